@@ -537,6 +537,13 @@ impl Context {
         self.table.is_large() && changes.count() >= recent_changes::CAPACITY
     }
 
+    /// Whether a member has come up again within the last interval.
+    pub(crate) fn has_just_come_up(&self, member: &Record) -> bool {
+        member.flaps > 0
+            && member.condition == Condition::Live
+            && self.now.saturating_since(member.since) < self.config.interval
+    }
+
     /// A multiple of the interval.
     pub(crate) fn intervals(&self, n: u32) -> Duration {
         self.config.interval.saturating_mul(n)

@@ -187,6 +187,13 @@ impl Failure {
         }
     }
 
+    /// A split seems to end: asks all observed members that are silent, so that the votes against them end together.
+    pub(crate) fn ping_silent(&self, context: &mut Context) {
+        for observation in self.observations.iter().filter(|o| o.is_silent()) {
+            context.ping(observation.id);
+        }
+    }
+
     /// Takes the steps that are due for the observed members.
     pub(crate) fn on_observations_due(&mut self, context: &mut Context) {
         let missing = self.missing(context);

@@ -399,11 +399,8 @@ fn has_just_voted(context: &Context, record: &Record) -> bool {
 /// While a cluster heals, the news that revives a member arrives earlier at some nodes than at
 /// others. The next round looks at the member again.
 fn has_just_come_up(context: &Context, id: NodeId) -> bool {
-    context.table.get(id).is_some_and(|record| {
-        record.flaps > 0
-            && record.condition == Condition::Live
-            && context.now.saturating_since(record.since) < context.config.interval
-    })
+    let record = context.table.get(id);
+    record.is_some_and(|record| context.has_just_come_up(record))
 }
 
 /// How much longer this node bears the silence of a member, because the member has flapped lately.

@@ -88,6 +88,9 @@ impl Node {
         let (context, sender) = (&mut self.context, datagram.sender);
         self.failure.on_life(context, sender, sign_of(datagram));
         self.sync.on_life(context, sender);
+        if self.sync.begin_healing(context, sender) {
+            self.failure.ping_silent(context);
+        }
         if let Message::Heartbeat { counter } = datagram.message {
             self.failure.on_heartbeat(context, sender, counter);
         }

@@ -17,7 +17,6 @@ use super::filter;
 use super::leg::{OVERTAKING, Progress};
 use crate::config::Mode;
 use crate::context::{Context, Receiver, Timer};
-use crate::identity::NodeId;
 use crate::membership::peers::sample;
 use crate::membership::{Region, Table};
 use crate::rng::below;
@@ -134,6 +133,15 @@ impl CatchUp {
         }
     }
 
+    /// All of the id space is to be learned, unless exchanges only give.
+    pub(super) fn begin_anew(&mut self, context: &Context) {
+        debug_assert!(!self.is_behind(), "parts do not overlap");
+        self.in_vain = 0;
+        if context.config.mode != Mode::Push {
+            self.begin(&context.table, Region::ALL);
+        }
+    }
+
     /// A peer has answered.
     fn on_answer(&mut self, now: Instant, part: &Part) {
         self.silent = 0;
@@ -215,29 +223,26 @@ impl CatchUp {
         true
     }
 
-    /// A peer that is not asked for anything yet.
+    /// A peer that is not asked for anything yet. One that has just come up again knows the other side of a split.
     fn choose(&self, context: &mut Context) -> Option<(SocketAddr, Receiver)> {
         let is_free =
             |address: SocketAddr| !self.parts.iter().any(|part| part.is_asked_of(address));
         let members = context.table.home(context.own).live();
         let drawn = sample(members, context.own, DRAWN, &mut context.rng);
         let start = below(&mut context.rng, drawn.len().max(1));
-        let is_up = |id: &NodeId| {
-            let record = context.table.get(*id);
-            record.is_some_and(|record| record.declared() == Declared::Up)
-        };
-        let turned = drawn.iter().cycle().skip(start).take(drawn.len()).copied();
-        let (up, others): (Vec<NodeId>, Vec<NodeId>) = turned.partition(is_up);
         if drawn.is_empty() {
             let seeds = context.config.seeds.iter().copied();
             let mut free = seeds.filter(|seed| *seed != context.address && is_free(*seed));
             return free.next().map(|seed| (seed, Receiver::Anybody(seed)));
         }
-        let mut members = up.into_iter().chain(others).map(Receiver::Member);
-        members.find_map(|to| {
-            let (address, _) = context.locate(to)?;
-            is_free(address).then_some((address, to))
-        })
+        let turned = drawn.iter().cycle().skip(start).take(drawn.len());
+        let known = turned.filter_map(|id| context.table.get(*id));
+        let free = known.filter(|record| record.address().is_some_and(is_free));
+        let best = free.min_by_key(|record| {
+            let is_up = record.declared() == Declared::Up;
+            (!is_up, !context.has_just_come_up(record))
+        })?;
+        Some((best.address()?, Receiver::Member(best.id)))
     }
 }
 

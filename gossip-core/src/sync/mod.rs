@@ -9,6 +9,7 @@
 //! - [narrowing] finds differences that nobody has told of, and [filter] says what a node holds where most differs;
 //! - [accept] decides what becomes of a delta, and [staging] keeps the parts of claims;
 //! - [catch_up] asks several peers at a time, each for another part, where this node is far behind;
+//! - [healing] puts that off for a moment when a split ends;
 //! - [relocations] asks at a member's old address before the member moves to another one;
 //! - [apply] is what a whole claim means for the table and for the application.
 //!
@@ -23,6 +24,7 @@ pub(crate) mod apply;
 mod catch_up;
 pub(crate) mod exchange;
 pub(crate) mod filter;
+mod healing;
 pub(crate) mod leg;
 mod narrowing;
 pub(crate) mod news;
@@ -42,6 +44,7 @@ use crate::state::room::Room;
 use crate::time::Instant;
 use crate::wire::message::Sender;
 use catch_up::CatchUp;
+use healing::Healing;
 use leg::Leg;
 use relocations::Relocations;
 use staging::{Begun, Staging};
@@ -53,6 +56,7 @@ pub(crate) struct Sync {
     /// When an exchange last found a difference that the peer had not explained.
     differed: Option<Instant>,
     catch_up: CatchUp,
+    healing: Healing,
     /// The strangers with which this node has begun an exchange since the last round, because they only take.
     met: Vec<SocketAddr>,
     /// The live members that seem to have moved.
@@ -94,6 +98,7 @@ impl Sync {
             staging: Staging::default(),
             differed: None,
             catch_up: CatchUp::default(),
+            healing: Healing::default(),
             met: Vec::new(),
             relocations: Relocations::default(),
             round: 0,
