@@ -126,8 +126,8 @@ pub(crate) struct Stale {
     pub(crate) generation: bool,
     /// The ring neighbours of this node.
     pub(crate) neighbours: bool,
-    /// The timer of the observations. It is not stale where the next step is due later than before: then
-    /// the timer fires once without need.
+    /// The timer of the observations. Where other messages than heartbeats put the next step off, it is not stale:
+    /// then the timer fires once without need.
     pub(crate) deadlines: bool,
     /// Who is down.
     pub(crate) verdicts: bool,

@@ -24,7 +24,7 @@ use alloc::sync::Arc;
 #[derive(Debug)]
 pub(crate) enum Outgoing {
     /// This node lives.
-    Heartbeat { to: NodeId },
+    Heartbeat { to: Receiver },
     /// Asks a member whether it lives.
     Ping { to: NodeId, token: u32 },
     /// Asks whether a datagram of a length arrives.
@@ -79,13 +79,14 @@ impl Outgoing {
     /// Who is to receive it.
     pub(crate) const fn receiver(&self) -> Receiver {
         match self {
-            Self::Pong { to, .. }
+            Self::Heartbeat { to }
+            | Self::Pong { to, .. }
             | Self::Challenge { to, .. }
             | Self::NameClaim { to }
             | Self::Syn { to }
             | Self::SynWithEcho { to, .. }
             | Self::Answer(Answer { to, .. }) => *to,
-            Self::Heartbeat { to } | Self::Ping { to, .. } => Receiver::Member(*to),
+            Self::Ping { to, .. } => Receiver::Member(*to),
             Self::PathProbe(PathProbe { to, .. }) => Receiver::Anybody(*to),
             Self::Push { delegation, .. } => Receiver::Member(delegation.to),
             #[cfg(feature = "map")]
@@ -168,6 +169,17 @@ impl Receiver {
             #[cfg(feature = "encryption")]
             Self::Repeater(address, _) => Some(address),
             Self::Member(_) => None,
+        }
+    }
+}
+
+#[cfg(test)]
+impl Receiver {
+    /// The id of a member or a peer.
+    pub(crate) fn id(self) -> NodeId {
+        match self {
+            Self::Member(id) | Self::Peer(_, Sender { id, .. }) => id,
+            _ => panic!("{self:?} is neither"),
         }
     }
 }

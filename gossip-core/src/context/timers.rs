@@ -73,74 +73,51 @@ impl Timer {
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     deadlines: [Option<Instant>; COUNT],
+    /// The earliest of them. It is asked for twice at each input.
+    next: Option<Instant>,
 }
 
 impl Timers {
-    fn slot(&mut self, timer: Timer) -> &mut Option<Instant> {
-        let [
-            heartbeat,
-            observation,
-            verdicts,
-            own_votes,
-            probe,
-            announce,
-            name_conflict,
-            round,
-            catch_up,
-            missing,
-            gap,
-            tell_runs,
-            repair,
-            relocation,
-            query,
-            leave,
-            flush,
-        ] = &mut self.deadlines;
-        match timer {
-            Timer::Heartbeat => heartbeat,
-            Timer::Observation => observation,
-            Timer::Verdicts => verdicts,
-            Timer::OwnVotes => own_votes,
-            Timer::Probe => probe,
-            Timer::Announce => announce,
-            Timer::NameConflict => name_conflict,
-            Timer::Round => round,
-            Timer::CatchUp => catch_up,
-            Timer::Missing => missing,
-            Timer::Gap => gap,
-            Timer::TellRuns => tell_runs,
-            Timer::Repair => repair,
-            Timer::Relocation => relocation,
-            Timer::Query => query,
-            Timer::Leave => leave,
-            Timer::Flush => flush,
-        }
+    #[expect(
+        clippy::as_conversions,
+        clippy::indexing_slicing,
+        reason = "the table has a slot for each timer"
+    )]
+    const fn slot(&mut self, timer: Timer) -> &mut Option<Instant> {
+        &mut self.deadlines[timer as usize]
     }
 
     /// Sets or clears a deadline.
     pub(crate) fn set(&mut self, timer: Timer, at: Option<Instant>) {
-        *self.slot(timer) = at;
+        if core::mem::replace(self.slot(timer), at) != at {
+            self.next = self.deadlines.iter().flatten().min().copied();
+        }
     }
 
     /// Sets a deadline, unless an earlier one is set.
     pub(crate) fn advance(&mut self, timer: Timer, at: Instant) {
-        let slot = self.slot(timer);
-        *slot = Some(slot.map_or(at, |earlier| earlier.min(at)));
+        if self.slot(timer).is_none_or(|set| at < set) {
+            self.set(timer, Some(at));
+        }
     }
 
     /// Clears a deadline that has been reached. Tells whether there was one.
     pub(crate) fn take_due(&mut self, timer: Timer, now: Instant) -> bool {
-        self.slot(timer).take_if(|at| *at <= now).is_some()
+        let is_due = self.slot(timer).is_some_and(|at| at <= now);
+        if is_due {
+            self.set(timer, None);
+        }
+        is_due
     }
 
     /// The earliest deadline.
-    pub(crate) fn next(&self) -> Option<Instant> {
-        self.deadlines.iter().flatten().min().copied()
+    pub(crate) const fn next(&self) -> Option<Instant> {
+        self.next
     }
 
     /// Moves deadlines that were missed to now.
     pub(crate) fn postpone(&mut self, now: Instant) {
-        for deadline in self.deadlines.iter_mut().flatten() {
+        for deadline in self.deadlines.iter_mut().chain([&mut self.next]).flatten() {
             *deadline = now.max(*deadline);
         }
     }

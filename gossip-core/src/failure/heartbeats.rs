@@ -4,12 +4,12 @@ use super::loss::Loss;
 use super::observation::{Beat, Due, Observation, Relief, position};
 use super::verdicts::damping;
 use super::{Failure, MAX_OBSERVED, Sign};
-use crate::context::{Context, Outgoing, Timer, count};
+use crate::context::{Context, Outgoing, Receiver, Timer, count};
 use crate::event::{Event, SuspicionReason};
 use crate::identity::{Generation, NodeId};
 use crate::membership::observers::{fallen_nearby, neighbours};
 use crate::membership::ring::Neighbours;
-use crate::membership::{Condition, Record, Table, Told};
+use crate::membership::{Condition, Contact, Record, Table, Told};
 use crate::wire::message::{Hint, Sender};
 
 /// Intervals for which a former neighbour still gets heartbeats, so that a changing ring raises no
@@ -71,10 +71,12 @@ impl Failure {
         if record.log.generation() != sender.generation {
             return;
         }
-        debug_assert!(record.heard <= Some(context.now), "time went back");
+        debug_assert!(record.heard() <= Some(context.now), "time went back");
         // What shows hearing counts for an interval, whatever else the member sends.
-        if hears || !record.shows_hearing || record.heard <= Some(lately) {
-            (record.heard, record.shows_hearing) = (Some(context.now), hears);
+        if hears {
+            record.note_contact(context.now, Contact::Hears);
+        } else if record.contact != Contact::Hears || record.heard() <= Some(lately) {
+            record.note_contact(context.now, Contact::Sends);
         }
         // This node hears the member now, so the member stays down only if a majority still says
         // so.
@@ -107,9 +109,7 @@ impl Failure {
     pub(crate) fn recognise(&self, table: &Table, hint: Hint) -> Option<Sender> {
         let region = hint.region();
         // Mostly it is a neighbour, and no other one has such an id.
-        let at = self
-            .observations
-            .partition_point(|observed| observed.id < region.first());
+        let (Ok(at) | Err(at)) = position(&self.observations, region.first());
         let observed = self
             .observations
             .get(at)
@@ -135,6 +135,8 @@ impl Failure {
         if observation.generation != sender.generation {
             return;
         }
+        // Otherwise the node would be woken for a heartbeat that has come.
+        context.stale.deadlines = true;
         match observation.heartbeat(context.now, counter, &self.detector) {
             Beat::Counted(expected) => self.loss.heartbeat(expected),
             Beat::Leapt => count(&mut context.metrics.heartbeats_leapt),
@@ -175,8 +177,10 @@ impl Failure {
             .retain(|(_, until)| *until > context.now);
         let former = self.former_neighbours.iter().map(|(former, _)| former);
         for to in self.neighbours.iter().chain(former) {
-            if !self.observes_silence(*to) {
-                context.send(Outgoing::Heartbeat { to: *to });
+            let observation = self.observation(*to);
+            if !observation.is_some_and(Observation::is_silent) {
+                let to = observation.map_or(Receiver::Member(*to), Observation::receiver);
+                context.send(Outgoing::Heartbeat { to });
             }
         }
         for observation in &self.observations {
@@ -211,6 +215,9 @@ impl Failure {
             debug_assert!(false, "no observation is at this position");
             return Due::Nothing;
         };
+        if observation.deadline().is_none_or(|due| due > context.now) {
+            return Due::Nothing;
+        }
         let id = observation.id;
         // The member's own missing heartbeats do not count as loss: whether they were lost or never
         // sent is the question.
@@ -365,6 +372,7 @@ impl Failure {
                 let window = context.config.window;
                 let mut observation =
                     Observation::new(*id, generation, window, &self.detector, context.now);
+                observation.locate(&context.table);
                 observation.damp(damping(context, *id));
                 self.observations.insert(at, observation);
             }
@@ -378,6 +386,9 @@ impl Failure {
     /// A member has written something new. The news may have come through others.
     pub(crate) fn on_progress(&mut self, context: &mut Context, id: NodeId) {
         self.probes.refuted(id);
+        if let Some(observation) = self.observation_mut(id) {
+            observation.locate(&context.table);
+        }
         if context.table.condition(id) == Some(Condition::Down) {
             self.revivable.push(id);
             context.stale.verdicts = true;

@@ -230,7 +230,7 @@ impl Failure {
         speaks_against: impl FnOnce() -> bool,
     ) -> Step {
         let is_heard =
-            evidence.has_heard(record) && record.heard >= Some(self.introductions.trusted_from);
+            evidence.has_heard(record) && record.heard() >= Some(self.introductions.trusted_from);
         if is_heard {
             return Step::Introduce;
         }

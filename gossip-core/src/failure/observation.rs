@@ -20,14 +20,18 @@
 //! - Patience is doubled at most [`MAX_DOUBLINGS`] times.
 
 use alloc::boxed::Box;
+use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::detector::{Detector, Window};
 use super::loss::{ANSWER_TO_BURST, Loss};
+use crate::context::Receiver;
 use crate::identity::{Generation, NodeId};
+use crate::membership::{Record, Table};
 #[cfg(feature = "serde")]
 use crate::public_form::seconds;
 use crate::time::{Instant, nanos, part};
+use crate::wire::message::Sender;
 
 /// How long a burst of pings takes.
 const BURST_TIME: Duration = Duration::from_millis(400);
@@ -69,6 +73,8 @@ pub struct Heartbeats {
 pub(crate) struct Observation {
     pub(super) id: NodeId,
     pub(super) generation: Generation,
+    /// The address that the member's log names. To look it up would cost more than all else that a heartbeat does.
+    address: Option<SocketAddr>,
     window: Box<Window>,
     /// How many of the member's heartbeats are lost.
     loss: Loss,
@@ -165,7 +171,12 @@ pub(super) enum Due {
 /// Where the observation of a member is in a list that is sorted by id, or where it is to be
 /// inserted.
 pub(super) fn position(observations: &[Observation], id: NodeId) -> Result<usize, usize> {
-    observations.binary_search_by_key(&id, |observation| observation.id)
+    // They are few and large. A count loads them all at once, where a binary search would wait for one after the other.
+    let at = observations.iter().filter(|other| other.id < id).count();
+    match observations.get(at) {
+        Some(observation) if observation.id == id => Ok(at),
+        _ => Err(at),
+    }
 }
 
 /// The observation of a member in a list that is sorted by id.
@@ -186,6 +197,7 @@ impl Observation {
         Self {
             id,
             generation,
+            address: None,
             overdue_after: detector.overdue_after(&window),
             suspect_after: detector.suspect_after(&window),
             convict_after: detector.convict_after(&window),
@@ -202,6 +214,20 @@ impl Observation {
             state: State::Alive,
             is_suspected: false,
             damping: Damping::default(),
+        }
+    }
+
+    /// Takes over the member's address. To be called whenever its log has changed.
+    pub(super) fn locate(&mut self, table: &Table) {
+        self.address = table.get(self.id).and_then(Record::address);
+    }
+
+    /// Where heartbeats go.
+    pub(super) const fn receiver(&self) -> Receiver {
+        let Self { id, generation, .. } = *self;
+        match self.address {
+            Some(address) => Receiver::Peer(address, Sender { id, generation }),
+            None => Receiver::Member(id),
         }
     }
 

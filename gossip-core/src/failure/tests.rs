@@ -227,7 +227,7 @@ fn a_neighbour_that_was_heard_once_is_known_to_exist() {
         let (mut failure, mut context) = machine(|_| {});
         let id = context.learn(7);
         failure.refresh_neighbours(&mut context);
-        let heard = |context: &Context| context.table.get(id).unwrap().heard;
+        let heard = |context: &Context| context.table.get(id).unwrap().heard();
         assert_eq!(heard(&context), None);
         failure.on_life(&mut context, sender(7), sign);
         assert_eq!(heard(&context), Some(context.now), "{sign:?}");
@@ -382,7 +382,7 @@ fn a_former_neighbour_gets_heartbeats_for_five_intervals() {
         failure.on_heartbeat_due(context);
         let messages = context.drain_messages();
         let to = messages.map(|message| match message {
-            Outgoing::Heartbeat { to } => to,
+            Outgoing::Heartbeat { to } => to.id(),
             other => panic!("{other:?}"),
         });
         to.collect::<Vec<_>>()

@@ -423,7 +423,7 @@ impl Evidence<'_> {
 
     /// Whether the member itself has lately sent this node anything.
     pub(super) fn has_heard(&self, member: &Record) -> bool {
-        member.heard.is_some_and(|heard| heard > self.heard_after)
+        member.heard().is_some_and(|heard| heard > self.heard_after)
     }
 
     /// Whether this node finds a member silent, by its observation or by a probe.
@@ -435,7 +435,7 @@ impl Evidence<'_> {
     pub(super) fn hears(&self, id: NodeId) -> bool {
         let lately = |heard: Option<Instant>| heard.is_some_and(|heard| heard > self.heard_after);
         lately(self.observation(id).and_then(Observation::heard))
-            || lately(self.table.get(id).and_then(|record| record.heard))
+            || lately(self.table.get(id).and_then(Record::heard))
     }
 }
 

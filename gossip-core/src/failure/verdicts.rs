@@ -11,7 +11,7 @@ use crate::context::{Context, Timer, count};
 use crate::event::{DownReason, Event};
 use crate::identity::NodeId;
 use crate::membership::ring::Neighbours;
-use crate::membership::{Condition, Record, Told};
+use crate::membership::{Condition, Contact, Record, Told};
 use crate::rng::below;
 use crate::state::attribute::{VOTES, decode_votes};
 use crate::time::{Instant, part};
@@ -120,7 +120,7 @@ impl Failure {
             || context
                 .table
                 .get(id)
-                .is_some_and(|record| record.shows_hearing);
+                .is_some_and(|record| record.contact == Contact::Hears);
         let is_clear = shows_hearing && self.evidence(context).hears(id);
         if id == context.own || is_clear || !reaches(context, id) {
             return;

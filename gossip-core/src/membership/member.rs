@@ -18,11 +18,9 @@ use crate::time::{Instant, UnixTime};
 pub(crate) struct Record {
     pub(crate) id: NodeId,
     pub(crate) log: Log,
-    /// When the member itself was last heard, as far as that is noted here. Of a ring neighbour the observation knows
-    /// better. `None`: it was never heard.
-    pub(crate) heard: Option<Instant>,
-    /// Whether that datagram showed that the member hears this node.
-    pub(crate) shows_hearing: bool,
+    /// What this node has heard of the member itself last, and when. Together they would take seven bytes more.
+    pub(crate) contact: Contact,
+    contact_at: Instant,
     /// Since when the member has its condition, or, if it is live, since when it has declared itself up.
     pub(crate) since: Instant,
     pub(crate) condition: Condition,
@@ -45,9 +43,22 @@ pub(crate) struct Record {
     pub(crate) returns: bool,
     /// The push trees in which this node has served the member's latest news, one bit for each.
     pub(crate) served: u8,
-    /// The member's encrypted datagrams that have arrived, and under which generation.
-    #[cfg(feature = "encryption")]
-    pub(crate) arrived: (Generation, crate::wire::encryption::ReplayWindow),
+}
+
+const _: () = assert!(
+    size_of::<Record>() <= 80,
+    "each node has one of each member"
+);
+
+/// What a node has heard of a member itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Contact {
+    /// Nothing.
+    None,
+    /// That it sends.
+    Sends,
+    /// That it hears this node.
+    Hears,
 }
 
 /// How a member counts for this replica.
@@ -81,8 +92,8 @@ impl Record {
         Self {
             id,
             log: Log::new(Generation::ZERO),
-            heard: None,
-            shows_hearing: false,
+            contact: Contact::None,
+            contact_at: now,
             since: now,
             condition: Condition::Live,
             datacenter_id: DatacenterId::UNSAID,
@@ -94,11 +105,6 @@ impl Record {
             is_doubted: false,
             returns: false,
             served: 0,
-            #[cfg(feature = "encryption")]
-            arrived: (
-                Generation::ZERO,
-                crate::wire::encryption::ReplayWindow::new(),
-            ),
         }
     }
 
@@ -110,20 +116,15 @@ impl Record {
             && self.address().is_some()
     }
 
-    /// Which of the member's encrypted datagrams have arrived under this generation. `None`: it is known under another one.
-    #[cfg(feature = "encryption")]
-    pub(crate) fn arrived_under(
-        &mut self,
-        generation: Generation,
-    ) -> Option<&mut crate::wire::encryption::ReplayWindow> {
-        if self.log.generation() != generation {
-            return None;
-        }
-        let (of, arrived) = &mut self.arrived;
-        if *of != generation {
-            (*of, *arrived) = (generation, crate::wire::encryption::ReplayWindow::new());
-        }
-        Some(arrived)
+    /// When the member itself was last heard, as far as that is noted here. Of a ring neighbour the observation knows
+    /// better. `None`: it was never heard.
+    pub(crate) fn heard(&self) -> Option<Instant> {
+        (self.contact != Contact::None).then_some(self.contact_at)
+    }
+
+    /// The member itself has been heard.
+    pub(crate) const fn note_contact(&mut self, now: Instant, contact: Contact) {
+        (self.contact, self.contact_at) = (contact, now);
     }
 
     /// The status that the member declares.

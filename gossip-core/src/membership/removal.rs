@@ -128,7 +128,11 @@ impl Removal {
     /// How many records are looked after in this round.
     pub(crate) fn records_this_round(context: &Context) -> usize {
         let members = context.table.len();
-        let records = members.div_ceil(TENDING).max(TENDED);
+        // While nobody is to be removed, there are only tombstones of attributes, and `max_state` bounds these.
+        let records = match context.table.are_all_live() {
+            true => TENDED,
+            false => members.div_ceil(TENDING).max(TENDED),
+        };
         records.min(members)
     }
 
@@ -184,7 +188,7 @@ pub(crate) fn may_return(context: &mut Context, id: NodeId) -> bool {
     let unheard = context
         .table
         .get(id)
-        .filter(|record| record.heard.is_none());
+        .filter(|record| record.heard().is_none());
     let Some(record) = unheard else {
         return true;
     };
@@ -460,7 +464,11 @@ mod tests {
     fn a_member_that_was_removed_while_it_was_down_is_looked_for_until_it_lives() {
         let (mut removal, mut context) = (Removal::default(), context(|_| {}));
         let (down, left) = (context.learn(7), context.learn(8));
-        context.table.get_mut(down).unwrap().heard = Some(at(0));
+        context
+            .table
+            .get_mut(down)
+            .unwrap()
+            .note_contact(at(0), crate::membership::Contact::Sends);
         context.table.set_condition(down, at(0), Condition::Down);
         context.table.set_condition(left, at(0), Condition::Left);
         removal.remove(&mut context, down);

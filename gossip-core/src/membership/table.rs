@@ -37,6 +37,8 @@ use crate::state::attribute::BRIDGE;
 use crate::state::log::{Claim, Log};
 use crate::state::table_hash::HashKey;
 use crate::time::Instant;
+#[cfg(feature = "encryption")]
+use crate::wire::encryption::ReplayWindow;
 use index::{Index, Slot, position};
 
 /// With more members than this a cluster counts as large.
@@ -46,6 +48,10 @@ const LARGE: usize = 256;
 #[derive(Debug)]
 pub(crate) struct Table {
     records: Vec<Record>,
+    /// Which encrypted datagrams of each record have arrived, and under which generation. It follows `records` when it is
+    /// asked, so a cluster without keys pays nothing for it.
+    #[cfg(feature = "encryption")]
+    arrived: Vec<(Generation, ReplayWindow)>,
     index: Index,
     /// The ids of all records, sorted.
     order: Vec<NodeId>,
@@ -74,6 +80,8 @@ impl Table {
     pub(crate) const fn new(hash_key: HashKey, index_key: SipHasher13, bridges: usize) -> Self {
         Self {
             records: Vec::new(),
+            #[cfg(feature = "encryption")]
+            arrived: Vec::new(),
             index: Index::new(index_key),
             order: Vec::new(),
             slots: Vec::new(),
@@ -212,6 +220,11 @@ impl Table {
         self.datacenters.down_len()
     }
 
+    /// Whether all members take part: none is down, has left or was removed.
+    pub(crate) const fn are_all_live(&self) -> bool {
+        self.live_len() == self.len()
+    }
+
     /// The members that are down.
     pub(crate) fn down(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.datacenters.down()
@@ -268,6 +281,28 @@ impl Table {
     pub(crate) fn get_mut(&mut self, id: NodeId) -> Option<&mut Record> {
         let slot = self.slot(id)?;
         self.records.get_mut(position(slot))
+    }
+
+    /// Which of a member's encrypted datagrams have arrived under this generation. `None`: it is not known under that.
+    #[cfg(feature = "encryption")]
+    pub(crate) fn arrived(
+        &mut self,
+        id: NodeId,
+        generation: Generation,
+    ) -> Option<&mut ReplayWindow> {
+        let slot = self.slot(id)?;
+        if self.at(slot).log.generation() != generation {
+            return None;
+        }
+        let more = self.records.len().saturating_sub(self.arrived.len());
+        crate::growth::make_room(&mut self.arrived, more);
+        let nothing = || (Generation::ZERO, ReplayWindow::new());
+        self.arrived.resize_with(self.records.len(), nothing);
+        let (of, arrived) = self.arrived.get_mut(position(slot))?;
+        if *of != generation {
+            (*of, *arrived) = (generation, ReplayWindow::new());
+        }
+        Some(arrived)
     }
 
     /// All members, in any order.
@@ -448,6 +483,11 @@ impl Table {
         }
         debug_assert!(over.is_sorted(), "iteration follows the ids");
         let stays = |id: &NodeId| over.binary_search(id).is_err();
+        #[cfg(feature = "encryption")]
+        {
+            let mut staying = self.records.iter().map(|record| stays(&record.id));
+            self.arrived.retain(|_| staying.next() == Some(true));
+        }
         self.records.retain(|record| stays(&record.id));
         self.order.retain(stays);
         // The records after those that are gone have moved up.

@@ -248,7 +248,7 @@ impl Node {
         let news = self.sync.news_lasts(&self.context, now, loss);
         let recents = || self.context.recent_changes.since(now, news);
         let has_news = learns || self.sync.is_behind() || recents().next().is_some();
-        if let Some(token) = self.proof_of(to).filter(|_| has_news) {
+        if has_news && let Some(token) = self.proof_of(to) {
             encoder.item(&Item::Prove(&token.to_le_bytes()));
         }
         #[cfg(feature = "map")]

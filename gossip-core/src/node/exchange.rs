@@ -54,9 +54,9 @@ impl Node {
         }
         // An exchange that ends here is not answered, so the sender need not prove its address. And whoever answers this
         // node is listened to.
-        let has_proved = self.has_proved(from, sender);
         let is_answer = head.leg > FIRST_LEG && self.is_where_it_says(from, sender);
-        if !self.ends_here(datagram, &head) && !has_proved && !is_answer {
+        let is_listened_to = is_answer || self.ends_here(datagram, &head);
+        if !is_listened_to && !self.has_proved(from, sender) {
             return self.challenge(from, sender);
         }
         #[cfg(feature = "map")]
@@ -88,7 +88,7 @@ impl Node {
             .is_some_and(|told| self.is_skewed(told));
         leg.tell_clock_if(is_skewed);
         leg.echo = datagram.found.prove;
-        if !has_proved {
+        if !self.has_proved(from, sender) {
             self.context.withdraw_pings(sender.id);
             leg.challenge = Some(self.addresses.challenge(self.context.now, from));
         }
@@ -194,11 +194,11 @@ impl Node {
         });
         // Who is at an address now need not be who was there in an earlier life: somebody may repeat what that one has said.
         let is_over = record.is_some_and(|record| record.log.generation() > sender.generation);
-        let has_proved = match is_over {
+        let has_proved = || match is_over {
             true => self.addresses.was_proved_by(from, sender),
             false => self.addresses.has_proved(from),
         };
-        is_proven || has_proved
+        is_proven || has_proved()
     }
 
     /// Whether a sender may tell of members at addresses that this node does not know: it is a member, in the life and at

@@ -186,9 +186,7 @@ impl Node {
 
     /// A stranger has been heard, and may be a member now: its numbers count from this one on.
     fn note_stranger(&mut self, sender: Sender, sequence: u64) {
-        if let Some(record) = self.context.table.get_mut(sender.id)
-            && let Some(arrived) = record.arrived_under(sender.generation)
-        {
+        if let Some(arrived) = self.context.table.arrived(sender.id, sender.generation) {
             arrived.confirm(sequence);
         }
     }
@@ -206,8 +204,7 @@ impl Node {
         let has_echoed = self.echoes(from, datagram);
         let may_be_forgotten = self.may_be_forgotten(datagram.sender);
         let (context, sender) = (&mut self.context, datagram.sender);
-        let record = context.table.get_mut(sender.id)?;
-        let arrived = record.arrived_under(sender.generation)?;
+        let arrived = context.table.arrived(sender.id, sender.generation)?;
         let arrival = match arrived.is_new() && may_be_forgotten {
             true => Arrival::Leap,
             false => arrived.note(sequence),
@@ -220,7 +217,7 @@ impl Node {
             return Some(Arrival::New);
         }
         // The ping goes to where the member is, and not to where the datagram seems to come from.
-        if let Some(address) = record.address() {
+        if let Some((address, _)) = context.locate(Receiver::Member(sender.id)) {
             let token = self.addresses.challenge(context.now, address);
             let to = Receiver::Peer(address, sender);
             context.send(Outgoing::Challenge { to, token });

@@ -121,7 +121,7 @@ impl Node {
     /// old tombstones of attributes are collected.
     fn tend(&mut self) {
         for _ in 0..Removal::records_this_round(&self.context) {
-            if self.removal.advance(&self.context) {
+            if self.removal.advance(&self.context) && !self.context.table.are_all_live() {
                 self.prune();
             }
             let Some(record) = self.removal.current(&self.context) else {

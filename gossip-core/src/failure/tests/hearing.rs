@@ -106,7 +106,7 @@ fn a_live_member_that_is_found_silent_gets_pings_and_no_heartbeats() {
     failure.on_heartbeat_due(&mut context);
     let sent: Vec<Outgoing> = context.drain_messages().collect();
     let heartbeats = sent.iter().filter_map(|message| match message {
-        Outgoing::Heartbeat { to } => Some(*to),
+        Outgoing::Heartbeat { to } => Some(to.id()),
         _ => None,
     });
     assert!(heartbeats.eq(others[1..].iter().copied()));

@@ -136,7 +136,10 @@ impl Scene {
     }
 
     fn hears(mut self, whom: u64) -> Self {
-        self.table.get_mut(id(whom)).unwrap().heard = Some(NOW);
+        self.table
+            .get_mut(id(whom))
+            .unwrap()
+            .note_contact(NOW, crate::membership::Contact::Sends);
         self
     }
 

@@ -1,5 +1,7 @@
 //! The hash index of the table: finds the record of an id.
 
+use core::hash::Hasher;
+
 use hashbrown::HashTable;
 use siphasher::sip::SipHasher13;
 
@@ -91,7 +93,9 @@ impl Index {
 }
 
 fn hash(key: &SipHasher13, id: NodeId) -> u64 {
-    key.hash(&id.as_u64().to_le_bytes())
+    let mut hasher = *key;
+    hasher.write_u64(id.as_u64());
+    hasher.finish()
 }
 
 fn id_at(records: &[Record], slot: Slot) -> Option<NodeId> {
