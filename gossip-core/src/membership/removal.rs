@@ -22,6 +22,7 @@
 //! so. A replica that slept through the prune time may still bring a tombstone back. Nobody hears such a
 //! member, so it goes down and is removed once more.
 
+use alloc::collections::BinaryHeap;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
@@ -280,8 +281,8 @@ fn eldest_of(context: &Context, max: u32, counts: fn(Condition) -> bool) -> u64 
     // An eighth more than needed, so that many go at a time.
     let over = count.saturating_sub(max).saturating_add(max.div_euclid(8));
     let at = counted.map(|record| gone(&context.clock, context.now, record));
-    let mut at: Vec<u64> = at.collect();
-    at.sort_unstable();
+    // One more copy of the sort of `core` would take 4 KB of flash.
+    let at = BinaryHeap::from_iter(at).into_sorted_vec();
     let last = over.min(count).saturating_sub(1);
     at.get(last).copied().unwrap_or(0)
 }
