@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::replica::Map;
+use super::replica::correct::Corrected;
 use crate::context::Context;
 use crate::hlc::Stamp;
 use crate::identity::{Generation, NodeId};
@@ -34,6 +35,7 @@ const MOMENT: Duration = Duration::from_millis(100);
 pub(super) struct Correction {
     /// By how much the clock was ahead.
     by: Duration,
+    began: Stamp,
     ends: Instant,
     latest: Instant,
     /// Logs that began since then are those into which others write again.
@@ -49,6 +51,7 @@ impl Correction {
         map.correct_stamps(limit, by, generation);
         Self {
             by,
+            began: generation.stamp(),
             ends: context.in_intervals(PATIENCE),
             latest: context.in_intervals(LONGEST),
             since: generation.stamp().earlier(context.intervals(TOGETHER)),
@@ -102,7 +105,11 @@ impl Correction {
         let limit = context.clock.limit(context.now);
         let writers = map.frontiers().map(|frontier| frontier.origin.id);
         let corrected = writers.filter(|id| self.has_written_again(map, *id, limit));
-        let corrected: Vec<NodeId> = corrected.collect();
+        let corrected = Corrected {
+            nodes: corrected.collect(),
+            logs_since: self.since,
+            writes_since: self.began,
+        };
         let now = context.clock.tick(context.now);
         map.adopt_refused(limit, self.by, now, &corrected);
     }

@@ -11,7 +11,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::reopen::{Again, OwnLog};
-use super::slab::WriteSlot;
+use super::slab::{Held, WriteSlot};
+use super::write::{CausalContext, Write};
 use super::{Map, Origin, Replaces};
 use crate::hlc::Stamp;
 use crate::identity::{Generation, NodeId};
@@ -28,6 +29,16 @@ fn right_stamp(stamp: Stamp, limit: Stamp, ahead_by: Duration) -> Stamp {
 
 /// A write that others refuse: when it was made, its dot, and where it is held.
 type Refused = (Stamp, Origin, u64, WriteSlot);
+
+/// The nodes that have written again what they held of their logs from the future.
+#[derive(Debug)]
+pub(crate) struct Corrected {
+    pub(crate) nodes: Vec<NodeId>,
+    /// They have done so in logs that began since then.
+    pub(crate) logs_since: Stamp,
+    /// What anybody has written since then may have replaced that.
+    pub(crate) writes_since: Stamp,
+}
 
 impl Map {
     /// Writes again what this node has written and what bears a stamp later than `limit` or is in a log that began
@@ -48,15 +59,23 @@ impl Map {
     }
 
     /// Writes in the own log what others have written and what is refused for its stamp, beside what this node has written
-    /// itself: `by` earlier, but at `now` at the latest. What the nodes in `corrected` have written in logs that began in
-    /// the future they have written again, so it is dropped. O(writes), times `corrected` for those in such logs.
-    pub fn adopt_refused(&mut self, limit: Stamp, by: Duration, now: Stamp, corrected: &[NodeId]) {
+    /// itself: `by` earlier, but at `now` at the latest. What the `corrected` have written in logs that began in the
+    /// future is dropped, unless they have lost it. O(writes), times `corrected` and the siblings for those in such logs.
+    pub(crate) fn adopt_refused(
+        &mut self,
+        limit: Stamp,
+        by: Duration,
+        now: Stamp,
+        corrected: &Corrected,
+    ) {
         let own = self.own.id;
         let refused = self.refused(limit, |origin| origin.id != own);
         let mut dropped = Vec::new();
         for refused in refused {
             let (stamp, origin, _, slot) = refused;
-            if origin.generation.stamp() > limit && corrected.contains(&origin.id) {
+            let is_corrected =
+                origin.generation.stamp() > limit && corrected.nodes.contains(&origin.id);
+            if is_corrected && !self.is_orphan(slot, origin, limit, corrected) {
                 dropped.push(slot);
             } else {
                 let stamp = right_stamp(stamp, limit, by).min(now);
@@ -65,6 +84,36 @@ impl Map {
         }
         self.drop_dead(dropped);
         self.remove_future_logs(limit, |origin| origin.id != own);
+    }
+
+    /// Whether the writer of a write has restarted without it, and it can be saved. Its key then holds nothing that may have
+    /// taken its place: no write of the same node in a new log, none that has replaced such a write, and none that has
+    /// replaced any lately. A part of a counter cannot be saved: it would count once for each node that adopts it.
+    fn is_orphan(
+        &self,
+        slot: WriteSlot,
+        writer: Origin,
+        limit: Stamp,
+        corrected: &Corrected,
+    ) -> bool {
+        let Some(write) = self.slab.get(slot).map(Held::write) else {
+            return false;
+        };
+        let is_counted = self
+            .reading(writer, &write)
+            .is_some_and(|read| read.counted().is_some());
+        let is_new_log = |log: Origin| {
+            log.id == writer.id && (corrected.logs_since..=limit).contains(&log.generation.stamp())
+        };
+        let may_succeed = |(origin, write): (Origin, Write<'_>)| {
+            let is_late = (corrected.writes_since..=limit).contains(&write.stamp);
+            let mut replaced = CausalContext(write.context).into_iter();
+            is_new_log(origin) || replaced.any(|(log, _)| is_new_log(log) || is_late)
+        };
+        let place = self.key_index.find(&self.slab, write.key);
+        !is_counted
+            && place
+                .is_ok_and(|place| !self.writes_of(self.key_index.first(place)).any(may_succeed))
     }
 
     /// The other origins of which this replica holds writes that others refuse for their stamps. O(writes).
@@ -150,6 +199,14 @@ mod tests {
         Map::new(Origin { id, generation }, "", 1000)
     }
 
+    fn corrected(nodes: &[u64]) -> Corrected {
+        Corrected {
+            nodes: nodes.iter().copied().map(NodeId::from_u64).collect(),
+            logs_since: at(40),
+            writes_since: at(60),
+        }
+    }
+
     fn put(map: &mut Map, time: u64, key: &str, value: &str) {
         let put = Put::value(value.as_bytes(), Policy::LastWriteWins);
         map.put(at(time), &Key::new(key).unwrap(), put);
@@ -162,10 +219,30 @@ mod tests {
         put(&mut ahead, 20, "right", "put right");
         super::super::tests::learn(&mut other, &ahead);
 
-        other.adopt_refused(at(100), Duration::from_millis(990), at(70), &[]);
+        other.adopt_refused(at(100), Duration::from_millis(990), at(70), &corrected(&[]));
 
         let stamp = |key: &[u8]| other.get(key).map(|read| read.stamp);
         assert_eq!([stamp(b"wrong"), stamp(b"right")], [Some(at(20)); 2]);
+    }
+
+    #[test]
+    fn what_a_writer_has_lost_is_adopted_and_what_it_has_written_again_is_not() {
+        let (mut ahead, mut restarted, mut other) = (map(1, 1000), map(1, 50), map(2, 1));
+        let mut earlier = map(1, 2);
+        put(&mut earlier, 3, "lost", "replaced");
+        super::super::tests::learn(&mut ahead, &earlier);
+        put(&mut ahead, 1010, "stored", "ahead");
+        put(&mut ahead, 1011, "lost", "ahead");
+        put(&mut restarted, 20, "stored", "again");
+        super::super::tests::learn(&mut other, &ahead);
+        super::super::tests::learn(&mut other, &restarted);
+
+        let by = Duration::from_millis(980);
+        other.adopt_refused(at(100), by, at(70), &corrected(&[1]));
+
+        let read = |key: &[u8]| other.get(key).map(|read| read.value);
+        assert_eq!(read(b"stored"), Some(&b"again"[..]));
+        assert_eq!(read(b"lost"), Some(&b"ahead"[..]));
     }
 
     #[test]

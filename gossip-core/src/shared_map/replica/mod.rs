@@ -58,7 +58,7 @@
 mod apply_order;
 mod changes;
 mod chunk;
-mod correct;
+pub(crate) mod correct;
 mod delta_apply;
 mod delta_codec;
 mod delta_receiver;

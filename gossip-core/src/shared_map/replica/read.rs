@@ -26,7 +26,7 @@ pub struct Reading<'a> {
 
 impl Reading<'_> {
     /// What one life of one node has added, if this is a part of a counter.
-    fn counted(&self) -> Option<i64> {
+    pub(super) fn counted(&self) -> Option<i64> {
         let text = core::str::from_utf8(self.value).ok();
         let number = text.and_then(|text| text.parse().ok());
         number.filter(|_| self.policy == Policy::Merge)
@@ -152,7 +152,7 @@ impl Map {
         readings
     }
 
-    fn reading<'a>(&self, writer: Origin, write: &Write<'a>) -> Option<Reading<'a>> {
+    pub(super) fn reading<'a>(&self, writer: Origin, write: &Write<'a>) -> Option<Reading<'a>> {
         if self.is_dead(write) {
             return None;
         }
