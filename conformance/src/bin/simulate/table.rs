@@ -1,5 +1,6 @@
 //! Figures for people.
 
+use anstream::println;
 use conformance::scenario::{Figure, Report};
 use conformance::stats::Sample;
 
