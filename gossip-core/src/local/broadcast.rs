@@ -16,9 +16,12 @@ use crate::local::attributes;
 use crate::membership::{Condition, Record};
 use crate::state::broadcast::{self, Body, BroadcastNumber};
 use crate::state::log::Log;
-use crate::time::Instant;
+use crate::time::{Instant, UnixTime};
 
-/// The broadcasts of this node that have not expired.
+/// Of so many members a node remembers what it was told beyond their logs.
+const OUTLIVED: usize = 32;
+
+/// The broadcasts of this node that have not expired, and what its application was told of those of others.
 #[derive(Debug, Default)]
 pub(crate) struct Broadcasts {
     /// The incarnation start that the first one told. A clock that is put right changes the node's, and numbers go on.
@@ -27,6 +30,9 @@ pub(crate) struct Broadcasts {
     last: u64,
     /// When each of those that have not expired will, oldest first. The last has number `last`.
     expire: VecDeque<Instant>,
+    /// What was told of logs that a log with fewer broadcasts has replaced, the latest last. After clocks have gone back, that may
+    /// be an earlier log of the same process, which then writes its broadcasts anew.
+    outlived: Vec<(NodeId, BroadcastNumber)>,
 }
 
 /// A broadcast that has not expired.
@@ -86,6 +92,57 @@ impl Broadcasts {
         *self.since.get_or_insert(context.incarnation_start)
     }
 
+    /// Writes all anew, in their order, if one was written by a clock that has turned out to be behind: newcomers would take it
+    /// for old. Who knows them is told nothing twice.
+    pub(crate) fn correct(&self, context: &mut Context) {
+        if self.expire.is_empty() {
+            return;
+        }
+        let now = context.clock.wall(context.now).max(context.common_time());
+        let own = || context.table.get(context.own).into_iter().flat_map(held);
+        if !own().any(|(body, _)| seems_old(context, &body, now)) {
+            return;
+        }
+        let mut anew = Vec::new();
+        for ((body, broadcast), at) in own().zip(&self.expire) {
+            let until = now
+                .saturating_add(at.saturating_since(context.now))
+                .as_millis();
+            anew.push((broadcast.number, Body { until, ..body }.encode()));
+        }
+        // A later time may take a byte more.
+        let most = context.entry_limit();
+        let fits = |(number, value): &(u64, Vec<u8>)| {
+            value.len() <= MAX_VALUE.min(most.saturating_sub(broadcast::key(*number).len()))
+        };
+        if anew.iter().all(fits) {
+            for (number, value) in anew {
+                context.write(&broadcast::key(number), Some(&value));
+            }
+        }
+    }
+
+    /// The latest broadcast of a member that was told before its log changed from `old` to what it is.
+    fn told(&mut self, member: &Record, old: &Log) -> BroadcastNumber {
+        let nothing = BroadcastNumber::default();
+        let at = self.outlived.iter().position(|(id, _)| *id == member.id);
+        let outlived = at.map(|at| self.outlived.remove(at).1);
+        // What a node removes, it forgets.
+        let outlived = outlived.filter(|_| old.frontier() > 0 && old.buried().is_none());
+        let told = outlived.unwrap_or_else(|| broadcast::latest(old.entries()));
+        let is_behind = |shown: BroadcastNumber| {
+            shown == nothing
+                || shown.incarnation_start == told.incarnation_start && shown.number < told.number
+        };
+        if told != nothing && is_behind(broadcast::latest(member.log.entries())) {
+            if self.outlived.len() >= OUTLIVED {
+                self.outlived.remove(0);
+            }
+            self.outlived.push((member.id, told));
+        }
+        told
+    }
+
     /// Ends those that have expired, all with one entry.
     pub(crate) fn end(&mut self, context: &mut Context) {
         let over = self.expire.partition_point(|at| *at <= context.now);
@@ -100,41 +157,43 @@ impl Broadcasts {
         };
         context.write(broadcast::OVER, Some(&over.encode()));
     }
+
+    /// Tells the application what a member's log holds that `old`, the log before, did not: all up
+    /// to the latest in there has been told.
+    pub(crate) fn tell(&mut self, context: &mut Context, from: NodeId, old: &Log) {
+        let Some(record) = context.table.get(from) else {
+            return;
+        };
+        let told = self.told(record, old);
+        // What a live writer has not ended has not expired, whatever the clocks show. A member that
+        // is new here may be dead for long.
+        let ends_them = record.condition == Condition::Live && old.frontier() > 0;
+        // Where a clock is wrong, what is old is told rather than what is new left out.
+        let [earliest, _] = context.range_of_clocks();
+        let news = held(record).filter_map(|(body, broadcast)| {
+            let known = broadcast.incarnation_start == told.incarnation_start
+                && broadcast.number <= told.number;
+            let expired = !ends_them && seems_old(context, &body, earliest);
+            let name = Key::new(broadcast.name).ok()?;
+            let payload = Value::new(broadcast.payload).ok()?;
+            (!known && !expired).then_some(Event::Broadcast {
+                from,
+                incarnation_start: broadcast.incarnation_start,
+                number: broadcast.number,
+                name,
+                payload,
+            })
+        });
+        let news: Vec<Event> = news.collect();
+        for event in news {
+            context.tell(event);
+        }
+    }
 }
 
-/// Tells the application what a member's log holds that `old`, the log before, did not: all up
-/// to the latest in there has been told.
-pub(crate) fn tell(context: &mut Context, from: NodeId, old: &Log) {
-    let Some(record) = context.table.get(from) else {
-        return;
-    };
-    let told = broadcast::latest(old.entries());
-    // What a live writer has not ended has not expired, whatever the clocks show. A member that
-    // is new here may be dead for long.
-    let ends_them = record.condition == Condition::Live && old.frontier() > 0;
-    // The clocks of writer and reader may differ by what the cluster tolerates. Where one is wrong, what is old is told
-    // rather than what is new left out.
-    let late = context.config.max_clock_skew.as_millis();
-    let [earliest, _] = context.range_of_clocks();
-    let now = u128::from(earliest.as_millis());
-    let news = held(record).filter_map(|(body, broadcast)| {
-        let known = broadcast.incarnation_start == told.incarnation_start
-            && broadcast.number <= told.number;
-        let expired = !ends_them && u128::from(body.until).saturating_add(late) < now;
-        let name = Key::new(broadcast.name).ok()?;
-        let payload = Value::new(broadcast.payload).ok()?;
-        (!known && !expired).then_some(Event::Broadcast {
-            from,
-            incarnation_start: broadcast.incarnation_start,
-            number: broadcast.number,
-            name,
-            payload,
-        })
-    });
-    let news: Vec<Event> = news.collect();
-    for event in news {
-        context.tell(event);
-    }
+/// Whether a broadcast has expired by a clock that shows `now`, and by all that differ from it as much as the cluster tolerates.
+fn seems_old(context: &Context, body: &Body<'_>, now: UnixTime) -> bool {
+    UnixTime::from_millis(body.until).saturating_add(context.config.max_clock_skew) < now
 }
 
 /// The broadcasts in a member's log, in their writer's order.

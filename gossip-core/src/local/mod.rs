@@ -29,7 +29,9 @@ mod tests;
 
 use crate::command::{CommandError, Key, Value};
 use crate::context::Context;
+use crate::identity::NodeId;
 use crate::state::attribute::Declared;
+use crate::state::log::Log;
 use crate::time::UnixTime;
 use agreement::Watches;
 use broadcast::Broadcasts;
@@ -119,10 +121,16 @@ impl Local {
         self.broadcasts.write(context, name, payload)
     }
 
-    /// Ends the broadcasts of this node that have expired.
+    /// Ends the broadcasts of this node that have expired, and corrects those that only seem so.
     pub(crate) fn end_broadcasts(&mut self, context: &mut Context) {
         debug_assert!(!self.has_left());
         self.broadcasts.end(context);
+        self.broadcasts.correct(context);
+    }
+
+    /// Tells the application the broadcasts that a member's log has brought since it was `old`.
+    pub(crate) fn tell_broadcasts(&mut self, context: &mut Context, from: NodeId, old: &Log) {
+        self.broadcasts.tell(context, from, old);
     }
 
     /// Begins to watch an attribute. Watching it a second time changes nothing.

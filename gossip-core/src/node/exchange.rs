@@ -11,7 +11,6 @@ use crate::context::{Answer, Context, Outgoing, Planned, Receiver, count};
 use crate::dissemination::{Arrived, note_served};
 use crate::failure::own_votes::LogChange;
 use crate::identity::NodeId;
-use crate::local::broadcast;
 use crate::membership::{Condition, Record};
 #[cfg(feature = "map")]
 use crate::shared_map::Peer;
@@ -389,7 +388,8 @@ impl Node {
             tell_attributes(&mut self.context, id, &change.old);
         }
         tell_settings(&mut self.context, change);
-        broadcast::tell(&mut self.context, id, &change.old);
+        self.local
+            .tell_broadcasts(&mut self.context, id, &change.old);
     }
 }
 
