@@ -26,6 +26,8 @@ pub(crate) enum Timer {
     Round,
     /// A node that is far behind may meet another peer.
     CatchUp,
+    /// A split has ended, or many have joined, a moment ago: the node catches up.
+    Healing,
     /// What pushes have shown has been missing for so long that it is asked for.
     Missing,
     /// A part of the map's delta has been overtaken for so long that it counts as lost.
@@ -44,7 +46,7 @@ pub(crate) enum Timer {
     Flush,
 }
 
-const COUNT: usize = 17;
+const COUNT: usize = 18;
 
 impl Timer {
     /// All timers, in the order in which those due at the same time run.
@@ -58,6 +60,7 @@ impl Timer {
         Self::NameConflict,
         Self::Round,
         Self::CatchUp,
+        Self::Healing,
         Self::Missing,
         Self::Gap,
         Self::TellRuns,
@@ -141,9 +144,9 @@ mod tests {
                 Some(Instant::from_nanos(100 - u64::try_from(n).unwrap())),
             );
         }
-        assert_eq!(timers.next(), Some(Instant::from_nanos(84)));
+        assert_eq!(timers.next(), Some(Instant::from_nanos(83)));
         timers.advance(Timer::Round, Instant::from_nanos(500));
-        assert_eq!(timers.next(), Some(Instant::from_nanos(84)));
+        assert_eq!(timers.next(), Some(Instant::from_nanos(83)));
         timers.advance(Timer::Round, Instant::from_nanos(3));
         assert!(!timers.take_due(Timer::Round, Instant::from_nanos(2)));
         assert!(timers.take_due(Timer::Round, Instant::from_nanos(3)));

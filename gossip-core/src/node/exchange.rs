@@ -288,6 +288,9 @@ impl Node {
                 arrived.serve_later(head, &delta);
             }
             let is_new = self.context.known(delta.origin) > before;
+            if is_new && before.1 == 0 {
+                self.sync.on_newcomer(&mut self.context);
+            }
             if note_served(&mut self.context, head.tree, &delta, is_new) {
                 arrived.serve(&delta);
             }

@@ -283,6 +283,7 @@ impl Node {
             Timer::NameConflict => self.local.on_name_conflict_due(context),
             Timer::Leave => self.on_leave_due(),
             Timer::CatchUp => self.sync.on_catch_up_due(context),
+            Timer::Healing => self.sync.on_healing_due(context),
             Timer::Missing => self.push.on_missing_due(context),
             Timer::Relocation => self.sync.on_relocation_due(context),
             #[cfg(feature = "map")]

@@ -133,12 +133,11 @@ impl CatchUp {
         }
     }
 
-    /// All of the id space is to be learned, unless exchanges only give.
-    pub(super) fn begin_anew(&mut self, context: &Context) {
-        debug_assert!(!self.is_behind(), "parts do not overlap");
-        self.in_vain = 0;
-        if context.config.mode != Mode::Push {
-            self.begin(&context.table, Region::ALL);
+    /// Learns all of the id space, unless that is under way or exchanges only give.
+    pub(super) fn begin_anew(&mut self, context: &mut Context) {
+        if !self.is_behind() && context.config.mode != Mode::Push {
+            self.in_vain = 0;
+            self.go_on(context);
         }
     }
 
@@ -257,6 +256,7 @@ mod tests {
     use super::*;
     use crate::context::Outgoing;
     use crate::context::testing::{address, at, context, generation, log_of};
+    use crate::identity::NodeId;
 
     /// A node that knows so many peers.
     fn node(peers: u16) -> (Context, CatchUp) {

@@ -131,7 +131,7 @@ impl Sync {
             self.explain(context, leg, loss);
         }
         // Nobody answers the last leg.
-        if leg.head.leg.saturating_add(1) < LAST_LEG && !self.is_healing() {
+        if leg.head.leg.saturating_add(1) < LAST_LEG && !self.awaits_withdrawals() {
             narrow_down(context, leg);
         }
         leg.learned(context)
@@ -158,12 +158,13 @@ impl Sync {
             self.catch_up.note_news();
         }
         let progress = leg.progress(context);
-        let is_done = !self.is_healing() && self.catch_up.on_leg(context, leg.from, progress);
+        let is_done =
+            !self.awaits_withdrawals() && self.catch_up.on_leg(context, leg.from, progress);
         let own = context.table.get(context.own);
         let joins = own.is_some_and(|own| own.declared() == Declared::Joining);
         let differs = leg.theirs() != context.table.hash();
-        let is_urgent = joins && !context.table.is_large() || self.healing.began_within(context, 1);
-        if is_done && differs && is_urgent {
+        let insists = joins && differs && !context.table.is_large();
+        if is_done && (self.healing.take_repeat(differs) || insists) {
             self.catch_up.go_on(context);
         }
         let most = self.most_for(context, &leg);
@@ -223,11 +224,8 @@ impl Sync {
         }
     }
 
-    /// Exchanges of a node that is far behind have taken too long, or it has waited for a split to heal.
+    /// Exchanges of a node that is far behind have taken too long, or peers have rested.
     pub(crate) fn on_catch_up_due(&mut self, context: &mut Context) {
-        if core::mem::take(&mut self.healing.waits) {
-            self.catch_up.begin_anew(context);
-        }
         self.catch_up.ask(context);
     }
 }

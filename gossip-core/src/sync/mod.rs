@@ -9,7 +9,7 @@
 //! - [narrowing] finds differences that nobody has told of, and [filter] says what a node holds where most differs;
 //! - [accept] decides what becomes of a delta, and [staging] keeps the parts of claims;
 //! - [catch_up] asks several peers at a time, each for another part, where this node is far behind;
-//! - [healing] puts that off for a moment when a split ends;
+//! - [healing] has it do so a moment after a split has ended, or hundreds have joined;
 //! - [relocations] asks at a member's old address before the member moves to another one;
 //! - [apply] is what a whole claim means for the table and for the application.
 //!

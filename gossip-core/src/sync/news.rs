@@ -78,15 +78,18 @@ impl Sync {
         changes.next().is_some() || self.differed.is_some_and(|at| at >= lately)
     }
 
+    /// Whether an exchange of the last two intervals has found a difference that the peer had not explained.
+    pub(super) fn differs(&self, context: &Context, now: Instant) -> bool {
+        self.differed >= Some(now.saturating_sub(context.intervals(2)))
+    }
+
     /// How long SYNs tell a change. `loss` is the share of datagrams that is being lost.
     ///
     /// A round reaches several peers. Within four rounds nearly everybody who missed the push has met
     /// somebody who did not. While tables still differ, much is being lost, and a change is told for longer.
     pub(crate) fn news_lasts(&self, context: &Context, now: Instant, loss: f64) -> Duration {
-        let lately = now.saturating_sub(context.intervals(2));
-        let differ = self.differed.is_some_and(|at| at >= lately);
         match context.config.mode {
-            _ if differ => context.intervals(LINGERING),
+            _ if self.differs(context, now) => context.intervals(LINGERING),
             Mode::Push => {
                 let live = context.table.home(context.own).live().len();
                 let fresh = rounds_of_pushing(live, context.config.fanout, loss);
