@@ -21,6 +21,7 @@ use super::{Failure, SETTLING_INTERVALS};
 use crate::context::Context;
 use crate::event::{Event, UpCause};
 use crate::identity::{Generation, NodeId};
+use crate::membership::ring::Liveness;
 use crate::membership::{Record, Told};
 use crate::state::entry::Entry;
 use crate::time::{Instant, UnixTime, part};
@@ -194,7 +195,9 @@ impl Failure {
                 is_cut = true;
                 return;
             }
-            let doubts = || may_speak && evidence.speaks_against(record, settled);
+            let is_unvouched = || self.may_lack_votes(context, record);
+            let doubts =
+                || may_speak && (evidence.speaks_against(record, settled) || is_unvouched());
             match self.next_step(context, &evidence, record, doubts) {
                 Step::Introduce => ready.push(record.id),
                 Step::Wait => waits = true,
@@ -220,6 +223,17 @@ impl Failure {
             self.ask_in_doubt(context, id);
         }
         ready
+    }
+
+    /// Whether a member that is new to this node may be dead without a vote against it: more have died in the datacenter of
+    /// both than a survivor votes against. Its observers would seem to vouch for it, and be dead as well.
+    fn may_lack_votes(&self, context: &Context, record: &Record) -> bool {
+        let home = context.table.home(context.own);
+        let lives_here = |id: &NodeId| home.contains(Liveness::Live, *id);
+        record.told == Told::Never
+            && self.votes.overtaxed().iter().any(lives_here)
+            && lives_here(&record.id)
+            && !is_fresh(context, record)
     }
 
     fn next_step(

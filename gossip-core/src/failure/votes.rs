@@ -17,6 +17,7 @@ use smallvec::SmallVec;
 use crate::growth::make_room;
 use crate::identity::{Generation, NodeId};
 use crate::membership::Record;
+use crate::membership::ring::MOST_FALLEN;
 use crate::state::attribute::{HELD_VOTE_BYTES, MAX_VOTES, PublishedVote};
 use crate::state::log::Log;
 use crate::time::Instant;
@@ -87,6 +88,8 @@ pub(crate) struct Votes {
     held: Vec<HeldVote>,
     /// The authors that vote against as many others as they can, sorted by id.
     full: Vec<NodeId>,
+    /// These, and those that vote against as many as they observe in place of others, sorted by id.
+    overtaxed: Vec<NodeId>,
     /// No vote begins to count between now and this moment.
     next: Option<Instant>,
 }
@@ -114,7 +117,12 @@ impl Votes {
     ) -> SmallVec<[NodeId; 8]> {
         let mut new: SmallVec<[PublishedVote; 8]> = new.collect();
         debug_assert!(new.len() <= MAX_VOTES, "longer lists are cut off");
-        self.note_full(observer, new.len() >= most);
+        list_if(new.len() >= most, &mut self.full, observer);
+        list_if(
+            new.len() >= most.min(MOST_FALLEN),
+            &mut self.overtaxed,
+            observer,
+        );
         let mut withdrawn = SmallVec::new();
         for vote in old {
             let same = new.iter().position(|other| other.subject == vote.subject);
@@ -194,15 +202,9 @@ impl Votes {
         self.by_subject().map(|(subject, _)| subject)
     }
 
-    /// Notes whether an author votes against as many others as it can.
-    fn note_full(&mut self, author: NodeId, is_full: bool) {
-        match self.full.binary_search(&author) {
-            Ok(at) if !is_full => {
-                self.full.remove(at);
-            }
-            Err(at) if is_full => self.full.insert(at, author),
-            _ => {}
-        }
+    /// The members that may hold more others down than they vote against.
+    pub(super) fn overtaxed(&self) -> &[NodeId] {
+        &self.overtaxed
     }
 
     /// Whether a member votes against as many others as it can. That it does not vote against a member says nothing.
@@ -260,6 +262,15 @@ impl Votes {
         if let Some(first) = later.filter(|counts_from| *counts_from > now).min() {
             assert!(self.next.is_some_and(|next| next <= first));
         }
+    }
+}
+
+/// Puts an author into a sorted list, or takes it out.
+fn list_if(belongs: bool, list: &mut Vec<NodeId>, author: NodeId) {
+    match list.binary_search(&author) {
+        Ok(at) if !belongs => drop(list.remove(at)),
+        Err(at) if belongs => list.insert(at, author),
+        _ => {}
     }
 }
 

@@ -19,6 +19,9 @@ use crate::identity::NodeId;
 /// A neighbourhood. The configuration allows at most 16 neighbours on one ring.
 pub(crate) type Neighbours = SmallVec<[NodeId; 16]>;
 
+/// Of the members that are down around it, a node observes the nearest, up to so many.
+pub(crate) const MOST_FALLEN: usize = 16;
+
 /// How a member counts on a ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Liveness {
@@ -162,7 +165,7 @@ impl Ring {
                     Liveness::Down if !found.contains(&id) => found.push(id),
                     Liveness::Down => {}
                 }
-                if live >= half || found.len() >= found.inline_size() {
+                if live >= half || found.len() >= MOST_FALLEN {
                     break;
                 }
             }
