@@ -472,6 +472,13 @@ impl Context {
         self.events.shrink_to(KEPT_EVENTS);
     }
 
+    /// Gives back the room to grow, but for so many messages.
+    pub(crate) fn trim(&mut self, messages: usize) {
+        self.messages.shrink_to(messages);
+        self.events.shrink_to(0);
+        self.table.trim();
+    }
+
     /// Writes one more entry into the own log. It is pushed together with others of the same moment.
     pub(crate) fn write(&mut self, key: &[u8], value: Option<&[u8]>) {
         let (generation, frontier) = self.known(self.own);

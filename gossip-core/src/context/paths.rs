@@ -257,9 +257,13 @@ impl Paths {
             });
             let lasts = now.saturating_since(suspect.since);
             let is_lasting = lasts >= interval.saturating_mul(LASTING);
-            suspect.intervals >= INTERVALS && is_lasting && is_in_doubt
+            is_lasting && is_in_doubt
         };
-        let due = self.suspects.iter().filter(is_due);
+        let frequent = self
+            .suspects
+            .iter()
+            .filter(|suspect| suspect.intervals >= INTERVALS);
+        let due = frequent.filter(is_due);
         let suspect = due.max_by_key(|suspect| suspect.intervals)?;
         let limit = self.limits.get(&suspect.to).copied();
         // The longest that is sent over a narrow path says nothing.

@@ -176,10 +176,15 @@ impl Failure {
         self.former_neighbours
             .retain(|(_, until)| *until > context.now);
         let former = self.former_neighbours.iter().map(|(former, _)| former);
-        for to in self.neighbours.iter().chain(former) {
-            let observation = self.observation(*to);
+        for id in self.neighbours.iter().chain(former) {
+            let observation = self.observation(*id);
             if !observation.is_some_and(Observation::is_silent) {
-                let to = observation.map_or(Receiver::Member(*to), Observation::receiver);
+                let to = observation.map_or(Receiver::Member(*id), Observation::receiver);
+                debug_assert_eq!(
+                    context.locate(to),
+                    context.locate(Receiver::Member(*id)),
+                    "it has moved"
+                );
                 context.send(Outgoing::Heartbeat { to });
             }
         }

@@ -189,6 +189,18 @@ impl Failure {
         others.count().saturating_add(own)
     }
 
+    /// Gives back the room to grow. A split leaves room for thousands of votes.
+    pub(crate) fn trim(&mut self) {
+        self.former_neighbours.shrink_to_fit();
+        self.observations.shrink_to_fit();
+        self.votes.trim();
+    }
+
+    /// How many heartbeats this node sends in an interval.
+    pub(crate) const fn neighbours(&self) -> usize {
+        self.neighbours.len()
+    }
+
     /// This process has stood still for `gap`, which was not the silence of its neighbours.
     pub(crate) fn on_pause(&mut self, context: &mut Context, gap: Duration) {
         context.stale.deadlines = true;

@@ -261,15 +261,12 @@ impl Evidence<'_> {
 
     /// The observers of a member.
     pub(super) fn observers(&self, id: NodeId) -> Neighbours {
-        observers(self.table, id, self.neighbours, |id| {
-            self.has_just_fallen(id)
-        })
+        observers(self.table, id, self.neighbours, self.just_fallen())
     }
 
-    fn has_just_fallen(&self, id: NodeId) -> bool {
+    fn just_fallen(&self) -> &[NodeId] {
         let fallen = || fallen_since(self.table, self.settled_before);
-        let fallen = self.just_fallen.get_or_init(fallen);
-        fallen.binary_search(&id).is_ok()
+        self.just_fallen.get_or_init(fallen)
     }
 
     /// The valid votes against a member. Of a member without a record there are none.
@@ -359,7 +356,8 @@ impl Evidence<'_> {
     /// Whether an observer is no witness from the start. There are two reasons: this node finds it
     /// silent, or it is down and nobody contests it any more.
     fn is_out(&self, observer: NodeId, is_contested: bool) -> bool {
-        self.finds_silent(observer) || !is_contested && self.has_just_fallen(observer)
+        self.finds_silent(observer)
+            || !is_contested && self.just_fallen().binary_search(&observer).is_ok()
     }
 
     fn observation(&self, id: NodeId) -> Option<&Observation> {

@@ -246,6 +246,11 @@ impl Votes {
         self.next
     }
 
+    /// Gives back the room to grow.
+    pub(super) fn trim(&mut self) {
+        self.held.shrink_to_fit();
+    }
+
     /// Checks the invariants. O(votes held).
     #[cfg(test)]
     pub(super) fn check(&self, now: Instant) {

@@ -93,6 +93,14 @@ impl Datacenters {
         }
     }
 
+    /// Gives back the room to grow.
+    pub(crate) fn trim(&mut self) {
+        self.all.shrink_to_fit();
+        for datacenter in &mut self.all {
+            datacenter.ring.trim();
+        }
+    }
+
     /// How many members take part.
     pub(crate) const fn live_len(&self) -> usize {
         self.live

@@ -21,12 +21,12 @@ use crate::time::Instant;
 /// - the `k` around it on the ring of its datacenter, half on each side, or all if there are fewer;
 /// - for a bridge, also those of the `k` around it on the ring of bridges that are in other datacenters.
 pub(crate) fn neighbours(table: &Table, own: NodeId, k: usize) -> Neighbours {
-    let mut found = table.home(own).around(own, k, |_| false);
+    let mut found = table.home(own).around(own, k, &[]);
     if table.datacenters().bridges().contains(Liveness::Live, own) {
         found.extend(abroad(
             table,
             own,
-            table.datacenters().bridges().around(own, k, |_| false),
+            table.datacenters().bridges().around(own, k, &[]),
         ));
     }
     found.sort_unstable();
@@ -64,19 +64,14 @@ pub(crate) fn fallen_since(table: &Table, moment: Instant) -> Vec<NodeId> {
 
 /// The members whose votes about `id` count: those of its neighbours that observe it, including members that have
 /// `just_fallen`. The members that take the places of those need some time before they can have an opinion.
-pub(crate) fn observers(
-    table: &Table,
-    id: NodeId,
-    k: usize,
-    just_fallen: impl Fn(NodeId) -> bool,
-) -> Neighbours {
+pub(crate) fn observers(table: &Table, id: NodeId, k: usize, just_fallen: &[NodeId]) -> Neighbours {
     let mut found = table.home(id).around(id, k, just_fallen);
     found.retain(|other| observes(table, *other, id, k));
     if table.datacenters().is_small(table.datacenter_of(id)) {
         found.extend(abroad(
             table,
             id,
-            table.datacenters().bridges().around(id, k, |_| false),
+            table.datacenters().bridges().around(id, k, &[]),
         ));
     }
     found.sort_unstable();
@@ -172,7 +167,7 @@ mod tests {
         assert_eq!(ids(&neighbours(&table, ten, 4)), [7, 8, 11, 12]);
         let observers = |since| {
             let fallen = fallen_since(&table, since);
-            ids(&observers(&table, ten, 4, |id| fallen.contains(&id)))
+            ids(&observers(&table, ten, 4, &fallen))
         };
         assert_eq!(observers(Instant::from_nanos(99)), [8, 9, 11, 12]);
         assert_eq!(observers(down_at), [7, 8, 11, 12]);

@@ -94,6 +94,12 @@ impl Ring {
         }
     }
 
+    /// Gives back the room to grow.
+    pub(crate) fn trim(&mut self) {
+        self.live.shrink_to_fit();
+        self.down.shrink_to_fit();
+    }
+
     const fn list(&mut self, liveness: Liveness) -> &mut Vec<NodeId> {
         match liveness {
             Liveness::Live => &mut self.live,
@@ -111,19 +117,21 @@ impl Ring {
     }
 
     /// The `k` members around `id`, half on each side. It considers the members that take part, and those
-    /// of the down that `counts` accepts. If there are no more than `k`, it returns all of them. Not
+    /// of the down that are among `fallen`, which is sorted. If there are no more than `k`, it returns all of them. Not
     /// sorted.
-    pub(crate) fn around(
-        &self,
-        id: NodeId,
-        k: usize,
-        counts: impl Fn(NodeId) -> bool,
-    ) -> Neighbours {
+    pub(crate) fn around(&self, id: NodeId, k: usize, fallen: &[NodeId]) -> Neighbours {
         let half = k.div_euclid(2);
+        let (live, down) = (Side::new(&self.live, id), Side::new(fallen, id));
         let side = |direction| {
-            let all = self.walk(id, direction);
-            let counting =
-                all.filter(|(other, liveness)| *liveness == Liveness::Live || counts(*other));
+            let all = Walk {
+                from: id,
+                direction,
+                live,
+                down,
+            };
+            let counting = all.filter(|(other, liveness)| {
+                *liveness == Liveness::Live || self.contains(*liveness, *other)
+            });
             counting.map(|(other, _)| other).take(half)
         };
         let mut found: Neighbours = side(Direction::Ahead).collect();
@@ -193,6 +201,7 @@ struct Walk<'a> {
 }
 
 /// One of the two lists of a ring during a walk.
+#[derive(Clone, Copy)]
 struct Side<'a> {
     ids: &'a [NodeId],
     /// How many ids are smaller than that of the start.
@@ -231,7 +240,7 @@ impl<'a> Side<'a> {
             Direction::Ahead => at.saturating_add(self.passed),
             Direction::Behind => at.saturating_sub(self.passed),
         };
-        self.ids.get(at.checked_rem(len)?).copied()
+        self.ids.get(at.checked_sub(len).unwrap_or(at)).copied()
     }
 }
 
@@ -319,14 +328,14 @@ mod tests {
         }
         ring.remove(Liveness::Live, NodeId::from_u64(20));
         ring.insert(Liveness::Down, NodeId::from_u64(20));
-        let around = |id, counts: fn(NodeId) -> bool| {
-            let mut around = ring.around(NodeId::from_u64(id), 2, counts);
+        let around = |id, fallen: &[NodeId]| {
+            let mut around = ring.around(NodeId::from_u64(id), 2, fallen);
             around.sort_unstable();
             around.iter().map(|id| id.as_u64()).collect::<Vec<_>>()
         };
-        assert_eq!(around(30, |_| false), [10, 40]);
-        assert_eq!(around(30, |_| true), [20, 40]);
-        assert_eq!(around(45, |_| false), [40, 50]);
-        assert_eq!(around(50, |_| false), [10, 40]);
+        assert_eq!(around(30, &[]), [10, 40]);
+        assert_eq!(around(30, &[20, 35].map(NodeId::from_u64)), [20, 40]);
+        assert_eq!(around(45, &[]), [40, 50]);
+        assert_eq!(around(50, &[]), [10, 40]);
     }
 }

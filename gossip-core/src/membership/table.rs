@@ -466,6 +466,14 @@ impl Table {
         true
     }
 
+    /// Gives back the room to grow.
+    pub(crate) fn trim(&mut self) {
+        self.records.shrink_to_fit();
+        self.order.shrink_to_fit();
+        self.slots.shrink_to_fit();
+        self.datacenters.trim();
+    }
+
     /// Drops the member tombstones that are over. O(members).
     pub(crate) fn prune(&mut self, is_over: impl Fn(&Record) -> bool) {
         let is_over = |record: &Record| record.condition == Condition::Removed && is_over(record);

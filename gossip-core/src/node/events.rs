@@ -72,6 +72,11 @@ impl Events {
         self.queue.is_empty()
     }
 
+    /// Gives back the room to grow.
+    pub(crate) fn trim(&mut self) {
+        self.queue.shrink_to(0);
+    }
+
     /// Takes the next event.
     pub(crate) fn pop(&mut self) -> Option<Event> {
         let event = self.queue.pop_front();

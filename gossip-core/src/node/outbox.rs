@@ -59,6 +59,11 @@ impl Outbox {
         })
     }
 
+    /// Gives back the room for more than so many messages.
+    pub(crate) fn trim(&mut self, messages: usize) {
+        self.queue.shrink_to(messages);
+    }
+
     /// Takes the next message.
     pub(crate) fn pop(&mut self) -> Option<Outgoing> {
         self.queue.pop_front()

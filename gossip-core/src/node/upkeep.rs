@@ -12,11 +12,20 @@ use crate::time::{Instant, part};
 /// After a stop of all, so many intervals later than a node another one may start and still be found at once.
 const LATE: u64 = 10;
 
+/// So many intervals after the last change of a log a node has come to rest.
+const REST: u32 = 8;
+
+/// The most messages of a round at rest: SYNs to a member, a seed and a bridge, and one to spare.
+const ROUND_AT_REST: usize = 4;
+
 impl Node {
     /// Meets the peers of this round, and looks after everything that changes with time alone.
     pub(super) fn on_round(&mut self) {
         let next = self.next_round();
         self.context.timers.set(Timer::Round, Some(next));
+        if self.has_come_to_rest() {
+            self.trim();
+        }
         self.sync.begin_round();
         self.meet_peers();
         let enough = self.failure.loss_now(&self.context).pings();
@@ -30,6 +39,26 @@ impl Node {
         self.failure.sweep(&mut self.context);
         // With time, an observer was not heard lately any more, or a member has been down for long.
         self.context.stale.verdicts |= self.failure.has_silence_reports();
+    }
+
+    /// Whether this is one of the first two or three rounds at rest.
+    fn has_come_to_rest(&self) -> bool {
+        let context = &self.context;
+        let changes = |intervals| {
+            context
+                .recent_changes
+                .since(context.now, context.intervals(intervals))
+        };
+        changes(REST + 2).next().is_some() && changes(REST).next().is_none()
+    }
+
+    /// Gives back the memory that joining or a split has taken.
+    fn trim(&mut self) {
+        let messages = self.failure.neighbours().saturating_add(ROUND_AT_REST);
+        self.context.trim(messages);
+        self.outbox.trim(messages);
+        self.events.trim();
+        self.failure.trim();
     }
 
     /// When the next round is due. Nodes that start together may start before their seeds. So the first rounds of

@@ -134,6 +134,20 @@ fn pruned_tombstones_leave_no_trace() {
     assert_eq!(kept, Some(Condition::Removed));
 }
 
+#[cfg(feature = "encryption")]
+#[test]
+fn what_has_arrived_stays_with_its_member_when_others_are_pruned() {
+    let mut table = table();
+    (1..=3).for_each(|id| learn(&mut table, id, 1, 1));
+    let [gone, heard, unheard] = [1, 2, 3].map(NodeId::from_u64);
+    let generation = Generation::new(Stamp::from_bits(1));
+    table.arrived(heard, generation).unwrap().confirm(7);
+    table.set_condition(gone, NOW, Condition::Removed);
+    table.prune(|_| true);
+    assert!(!table.arrived(heard, generation).unwrap().is_new());
+    assert!(table.arrived(unheard, generation).unwrap().is_new());
+}
+
 proptest! {
     #[test]
     fn the_lists_stay_sorted_and_true(
