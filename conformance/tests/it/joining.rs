@@ -182,6 +182,24 @@ fn a_newcomer_tells_nobody_up_whom_all_have_held_down_for_long() {
     }
 }
 
+/// The last one votes against a few of the dead. For each of the others, dead observers seem to vouch.
+#[test]
+fn a_newcomer_tells_nobody_up_where_more_have_died_than_survivors_vote_against() {
+    for (nodes, datagram) in [(24, 512), (60, 1400)] {
+        let options = Cluster::of(nodes).seeds([0]).spare(1);
+        let mut cluster = options
+            .config(|config| config.max_datagram = datagram)
+            .form();
+        (1..nodes).for_each(|number| cluster.crash(number));
+        cluster.pass(MINUTE);
+        cluster.take_told();
+        cluster.start(nodes);
+        cluster.pass(2 * MINUTE);
+        let (up, _) = told_by(&mut cluster, nodes);
+        assert_eq!(up, [cluster.id(0)], "{nodes} nodes");
+    }
+}
+
 /// The path drops what is long, and with it all that tells of the death.
 #[test]
 fn a_newcomer_that_learns_nothing_of_a_dead_member_asks_that_one() {

@@ -24,7 +24,7 @@ fn one_broken_link_takes_nobody_down_while_another_observer_vouches() {
 /// Each side holds all of the other side down and none of its own within 15 s; all is well within
 /// 1 s after healing, or 3 s where one side is small, and nobody is taken down on the way. Healing costs a node little: a mean over three
 /// seeds, since it differs by a fifth from one to the next.
-fn a_split_settles_and_heals(nodes: u32, smaller: u32) {
+fn a_split_settles_and_heals(nodes: u32, smaller: u32) -> f64 {
     // A large cluster takes long.
     let (seeds, most) = if nodes > 100 {
         (1, 150_000.0)
@@ -34,6 +34,7 @@ fn a_split_settles_and_heals(nodes: u32, smaller: u32) {
     let sent = (1..=seeds).map(|seed| bytes_of_healing(nodes, smaller, seed));
     let sent = sent.sum::<f64>() / f64::from(seeds);
     assert!(sent <= most, "{sent} bytes a node");
+    sent
 }
 
 /// What a node sends in the ten seconds after a split has healed.
@@ -85,9 +86,11 @@ fn a_split_of_twenty_against_eighty_settles_and_heals() {
     a_split_settles_and_heals(100, 20);
 }
 
+/// With the votes of the other side it would be 34 kB.
 #[test]
 fn a_split_of_fifty_against_fifty_settles_and_heals() {
-    a_split_settles_and_heals(100, 50);
+    let sent = a_split_settles_and_heals(100, 50);
+    assert!(sent <= 25_000.0, "{sent} bytes a node");
 }
 
 /// What takes most of a minute in a debug build: `.ci/run` runs it, in the profile `checked`.

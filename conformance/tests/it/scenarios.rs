@@ -26,6 +26,40 @@ fn twenty_nodes_join_within_five_seconds_and_no_datagram_is_too_long() {
 }
 
 #[test]
+#[ignore = "a minute: cargo test --release -p gossip-conformance --test it a_thousand_join -- --ignored"]
+fn a_thousand_join_soon_and_at_little_cost() {
+    let join = Scenario::Join(Join { limit: 60 * SECOND });
+    for seed in 1..=6 {
+        let outcome = play(
+            join,
+            &Setup {
+                seed,
+                ..nodes(1000)
+            },
+        );
+        for (key, most) in [
+            ("converged_s", 2.5),
+            ("bytes_per_node", 150_000.0),
+            ("datagrams_of_a_seed", 5000.0),
+        ] {
+            assert!(figure(&outcome, key) <= most, "seed {seed}: {key}");
+        }
+    }
+}
+
+#[test]
+fn a_node_at_rest_is_woken_for_its_heartbeats_and_its_round_alone() {
+    let steady = Scenario::Steady(Steady {
+        warm_up: 20 * SECOND,
+        lasts: 20 * SECOND,
+    });
+    let outcome = play(steady, &nodes(20));
+    let timers =
+        figure(&outcome, "inputs_per_node_per_s") - figure(&outcome, "datagrams_per_node_per_s");
+    assert!(timers <= 2.1, "{timers}");
+}
+
+#[test]
 fn a_newcomer_soon_knows_ten_kilobytes_of_each() {
     let newcomer = Scenario::Newcomer(Newcomer {
         warm_up: 10 * SECOND,

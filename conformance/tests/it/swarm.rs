@@ -73,8 +73,15 @@ const FAILED_BY_CLOCKS: [u64; 12] = [
 ///   had never come to vote, since it stood still or handled everything late;
 /// - 920923: a bridge that had just started was taken for one that would know who has died in its datacenter;
 /// - 901711: a writer of broadcasts was alone, and its clock behind for a while;
-/// - 901963: nodes restarted before they had put right what others had written ahead of time.
-const FAILED_LATELY: [u64; 6] = [820_004, 831_395, 900_328, 901_711, 901_963, 920_923];
+/// - 901963: nodes restarted before they had put right what others had written ahead of time;
+/// - 800295: values from the future were dropped, though their writer had restarted without them;
+/// - 940718: clocks went back and came right. An earlier log replaced the one with a broadcast, which was then told again;
+/// - 942450: a writer knew no other clock, and its own was far behind. Who learned of its broadcast later took it for old;
+/// - 1000529, 1002763: more had died than the last one had votes for, and a newcomer told the others up.
+const FAILED_LATELY: [u64; 11] = [
+    800_295, 820_004, 831_395, 900_328, 901_711, 901_963, 920_923, 940_718, 942_450, 1_000_529,
+    1_002_763,
+];
 
 /// Seeds in which writes were read late:
 /// - 430496, 600808: a request that nothing had answered was taken for the time that an answer takes;
