@@ -114,13 +114,11 @@ fn random_clusters_that_encrypt_come_to_rest_and_agree() {
 }
 
 /// Seeds that fail still:
-/// - 800295: half of all clocks were an hour ahead, and all processes ended before that was put right. Some had lost their
-///   stores, and values are gone;
-/// - 840049: with 20 ms on each way, one in ten writes is read by all after 110 ms, and the check allows 100 ms;
-/// - 940718: three of four clocks went back an hour. A broadcast of that time is told again once they are right;
-/// - 942450: a writer that knew no other clock, and whose own was far behind, broadcast. Who learns of it later takes that
-///   for old.
-const OPEN: [u64; 4] = [800_295, 840_049, 940_718, 942_450];
+/// - 840049: a write takes five ways of 20 ms each, and the check allows 100 ms;
+/// - 1001167, 1002643: half or all of the clocks go back an hour while nodes restart. Nodes take that for a correction, and
+///   values that were replaced are held again once the clocks are right;
+/// - 1003464: rounds alone carry a stream of writes in datagrams of 512 bytes, and one is not read within the 18 s allowed.
+const OPEN: [u64; 4] = [840_049, 1_001_167, 1_002_643, 1_003_464];
 
 #[test]
 #[ignore = "open: these seeds fail still"]

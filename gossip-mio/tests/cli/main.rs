@@ -20,6 +20,8 @@ mod handlers;
 mod http;
 #[cfg(target_os = "linux")]
 mod load;
+#[cfg(target_os = "linux")]
+mod network;
 #[cfg(unix)]
 mod page;
 #[cfg(unix)]
