@@ -14,7 +14,6 @@
 //! - Nothing is concluded while the short probes are not answered either: then the peer is gone. And the long ones have
 //!   to be as many as make chance an unlikely explanation, at the loss measured now.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -86,8 +85,8 @@ impl Lengths {
 /// What is known of the paths to some addresses, and the search that is under way.
 #[derive(Debug)]
 pub(crate) struct Paths {
-    /// The longest datagram that arrives, where longer ones do not.
-    limits: BTreeMap<SocketAddr, usize>,
+    /// The longest datagram that arrives, where longer ones do not. Sorted by address: a `BTreeMap` would take 5 KB of flash.
+    limits: Vec<(SocketAddr, usize)>,
     /// Where long datagrams go, or any over a narrow path.
     suspects: Vec<Suspect>,
     search: Option<Search>,
@@ -143,7 +142,7 @@ pub(crate) struct Found {
 impl Default for Paths {
     fn default() -> Self {
         Self {
-            limits: BTreeMap::new(),
+            limits: Vec::new(),
             suspects: Vec::new(),
             search: None,
             next: Instant::ORIGIN,
@@ -154,11 +153,30 @@ impl Default for Paths {
 impl Paths {
     /// How long datagrams to this address may be, if a path that carries all of them carries the `usual` ones.
     pub(crate) fn lengths(&self, to: SocketAddr, usual: Lengths) -> Lengths {
-        let limit = self.limits.get(&to).copied();
+        let limit = self.limit(to);
         let tried = self.search.as_ref().filter(|search| search.to == to);
         let tried = tried.and_then(Search::below_what_failed);
         let limits = limit.into_iter().chain(tried);
         limits.fold(usual, Lengths::within)
+    }
+
+    fn limit(&self, to: SocketAddr) -> Option<usize> {
+        let (_, limit) = self.limits.get(self.position(to).ok()?)?;
+        Some(*limit)
+    }
+
+    fn set_limit(&mut self, to: SocketAddr, limit: Option<usize>) {
+        if let Ok(at) = self.position(to) {
+            self.limits.remove(at);
+        }
+        if let (Err(at), Some(limit)) = (self.position(to), limit) {
+            self.limits.insert(at, (to, limit));
+        }
+    }
+
+    fn position(&self, to: SocketAddr) -> Result<usize, usize> {
+        self.limits
+            .binary_search_by_key(&to, |(address, _)| *address)
     }
 
     /// How many paths are known to drop long datagrams.
@@ -174,7 +192,7 @@ impl Paths {
         to: SocketAddr,
         len: usize,
     ) {
-        if len <= LEAST && !self.limits.contains_key(&to) {
+        if len <= LEAST && self.limit(to).is_none() {
             return;
         }
         let mut suspect = self.take_suspect(now, to);
@@ -246,7 +264,7 @@ impl Paths {
         rng: &mut ChaCha8Rng,
     ) -> Option<Search> {
         let is_due = |suspect: &&Suspect| {
-            let sure = if self.limits.contains_key(&suspect.to) {
+            let sure = if self.limit(suspect.to).is_some() {
                 SURE_IF_NARROW
             } else {
                 SURE
@@ -265,7 +283,7 @@ impl Paths {
             .filter(|suspect| suspect.intervals >= INTERVALS);
         let due = frequent.filter(is_due);
         let suspect = due.max_by_key(|suspect| suspect.intervals)?;
-        let limit = self.limits.get(&suspect.to).copied();
+        let limit = self.limit(suspect.to);
         // The longest that is sent over a narrow path says nothing.
         let length = match limit {
             Some(_) => most,
@@ -301,13 +319,13 @@ impl Paths {
         });
         match limit {
             Some(limit) => {
-                self.limits.insert(address, limit);
+                self.set_limit(address, Some(limit));
                 if self.limits.len() > NARROW {
-                    self.limits.pop_first();
+                    self.limits.remove(0);
                 }
             }
             None => {
-                self.limits.remove(&address);
+                self.set_limit(address, None);
             }
         }
         (search.limit != limit).then_some(Found { address, limit })
