@@ -194,6 +194,7 @@ impl Failure {
         self.former_neighbours.shrink_to_fit();
         self.observations.shrink_to_fit();
         self.votes.trim();
+        self.probes.trim();
     }
 
     /// How many heartbeats this node sends in an interval.

@@ -21,7 +21,6 @@
 //! The sample are the members that follow this node on the ring, so that each node probes other
 //! members.
 
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use heapless::Vec;
@@ -95,9 +94,9 @@ impl Probe {
     }
 }
 
-/// The members that are being probed, and those that did not answer.
+/// The members that are being probed, and those that did not answer. Sorted by id.
 #[derive(Debug, Default)]
-pub(super) struct Probes(BTreeMap<NodeId, Probe>);
+pub(super) struct Probes(alloc::vec::Vec<(NodeId, Probe)>);
 
 /// What a turn came to.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -109,15 +108,42 @@ pub(super) struct Turn {
 }
 
 impl Probes {
+    fn position(&self, id: NodeId) -> Result<usize, usize> {
+        self.0.binary_search_by_key(&id, |(id, _)| *id)
+    }
+
+    fn get(&self, id: NodeId) -> Option<&Probe> {
+        Some(&self.0.get(self.position(id).ok()?)?.1)
+    }
+
+    fn set(&mut self, id: NodeId, probe: Probe) {
+        let (Ok(at) | Err(at)) = self.position(id);
+        match self.0.get_mut(at) {
+            Some((known, old)) if *known == id => *old = probe,
+            _ => self.0.insert(at, (id, probe)),
+        }
+    }
+
+    fn remove(&mut self, id: NodeId) -> Option<Probe> {
+        Some(self.0.remove(self.position(id).ok()?).1)
+    }
+
+    /// Gives back the room to grow.
+    pub(super) fn trim(&mut self) {
+        self.0.shrink_to_fit();
+    }
+
     /// Probes a member, unless it is being probed or is silent already.
     pub(super) fn ask(&mut self, id: NodeId, now: Instant) {
-        self.0.entry(id).or_insert(Probe::begin(now));
+        if !self.awaits(id) {
+            self.set(id, Probe::begin(now));
+        }
     }
 
     /// Probes a member anew even if it is silent. A probe that is under way goes on.
     pub(super) fn ask_again(&mut self, id: NodeId, now: Instant) {
-        if !self.0.get(&id).is_some_and(Probe::is_asked) {
-            self.0.insert(id, Probe::begin(now));
+        if !self.get(id).is_some_and(Probe::is_asked) {
+            self.set(id, Probe::begin(now));
         }
     }
 
@@ -128,44 +154,43 @@ impl Probes {
                 pings: INFERRED,
                 since: now,
             };
-            self.0.insert(id, silent);
+            self.set(id, silent);
         }
     }
 
     /// A member has shown life. Returns whether it was silent before.
     pub(super) fn heard(&mut self, id: NodeId) -> bool {
-        // Most of the time no member is probed.
-        !self.0.is_empty() && self.0.remove(&id).is_some_and(|probe| probe.is_silent())
+        self.remove(id).is_some_and(|probe| probe.is_silent())
     }
 
     /// A member has written something new. That says more than an inference from others.
     pub(super) fn refuted(&mut self, id: NodeId) {
-        if self.0.get(&id).is_some_and(Probe::is_inferred) {
-            self.0.remove(&id);
+        if self.get(id).is_some_and(Probe::is_inferred) {
+            self.remove(id);
         }
     }
 
     /// A member runs under another generation. What was found of the earlier life says nothing of this one.
     pub(super) fn restarted(&mut self, id: NodeId) {
-        self.0.remove(&id);
+        self.remove(id);
     }
 
     /// Probes a member no further: it has come up by the word of others. If it is silent, it stays
     /// so.
     pub(super) fn stop_asking(&mut self, id: NodeId) {
-        if self.0.get(&id).is_some_and(Probe::is_asked) {
-            self.0.remove(&id);
+        if self.get(id).is_some_and(Probe::is_asked) {
+            self.remove(id);
         }
     }
 
     /// Whether a member is being probed, or did not answer.
     pub(super) fn awaits(&self, id: NodeId) -> bool {
-        self.0.contains_key(&id)
+        self.position(id).is_ok()
     }
 
     /// Whether a member did not answer.
     pub(super) fn is_silent(&self, id: NodeId) -> bool {
-        self.0.get(&id).is_some_and(Probe::is_silent)
+        self.get(id).is_some_and(Probe::is_silent)
     }
 
     /// The members that did not answer, in the order of their ids.
@@ -181,7 +206,7 @@ impl Probes {
 
     /// Whether any member is being probed.
     pub(super) fn is_asking(&self) -> bool {
-        self.0.values().any(Probe::is_asked)
+        self.0.iter().any(|(_, probe)| probe.is_asked())
     }
 
     /// Looks again at silences that are older than `lasting`. What is `settled` without them is forgotten. So is
@@ -195,7 +220,7 @@ impl Probes {
         settled: impl Fn(NodeId) -> bool,
     ) -> alloc::vec::Vec<NodeId> {
         let mut asked = alloc::vec::Vec::new();
-        self.0.retain(|id, probe| {
+        self.0.retain_mut(|(id, probe)| {
             if gone(*id) {
                 return false;
             }
@@ -217,7 +242,7 @@ impl Probes {
     /// The loss may be greater than was thought. A silence of fewer than `enough` pings may then be
     /// chance, and its member is probed further.
     pub(super) fn reopen_doubtful(&mut self, enough: Option<u32>) {
-        for probe in self.0.values_mut() {
+        for (_, probe) in &mut self.0 {
             if let Probe::Silent { pings, since } = *probe
                 && enough.is_none_or(|enough| pings < enough)
             {
@@ -316,11 +341,12 @@ impl Probes {
                 debug_assert!(inserted.is_ok(), "there is room for one more");
             }
         }
-        let chosen = first.iter().map(|(_, id)| *id).collect();
+        let chosen: Vec<NodeId, PINGS_PER_TURN> = first.iter().map(|(_, id)| *id).collect();
         for id in &chosen {
-            if let Some(Probe::Asked { pings, last }) = self.0.get_mut(id) {
-                debug_assert!(*pings != INFERRED, "a conclusion was due");
-                (*pings, *last) = (pings.saturating_add(1), now);
+            if let Some(&Probe::Asked { pings, .. }) = self.get(*id) {
+                debug_assert!(pings != INFERRED, "a conclusion was due");
+                let pings = pings.saturating_add(1);
+                self.set(*id, Probe::Asked { pings, last: now });
             }
         }
         chosen
