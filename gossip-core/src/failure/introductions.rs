@@ -21,7 +21,6 @@ use super::{Failure, SETTLING_INTERVALS};
 use crate::context::Context;
 use crate::event::{Event, UpCause};
 use crate::identity::{Generation, NodeId};
-use crate::membership::ring::Liveness;
 use crate::membership::{Record, Told};
 use crate::state::entry::Entry;
 use crate::time::{Instant, UnixTime, part};
@@ -195,7 +194,7 @@ impl Failure {
                 is_cut = true;
                 return;
             }
-            let is_unvouched = || self.may_lack_votes(context, record);
+            let is_unvouched = || may_lack_votes(context, &evidence, record);
             let doubts =
                 || may_speak && (evidence.speaks_against(record, settled) || is_unvouched());
             match self.next_step(context, &evidence, record, doubts) {
@@ -217,23 +216,16 @@ impl Failure {
         for id in asked {
             // Who cannot ask a member takes the word of others.
             let can_answer = reaches(context, id);
-            if let Some(record) = context.table.get_mut(id) {
-                record.is_doubted |= can_answer && record.is_untold();
+            if let Some(record) = context.table.get_mut(id)
+                && can_answer
+                && record.is_untold()
+            {
+                context.stale.neighbours |= !record.is_doubted;
+                record.is_doubted = true;
             }
             self.ask_in_doubt(context, id);
         }
         ready
-    }
-
-    /// Whether a member that is new to this node may be dead without a vote against it: more have died in the datacenter of
-    /// both than a survivor votes against. Its observers would seem to vouch for it, and be dead as well.
-    fn may_lack_votes(&self, context: &Context, record: &Record) -> bool {
-        let home = context.table.home(context.own);
-        let lives_here = |id: &NodeId| home.contains(Liveness::Live, *id);
-        record.told == Told::Never
-            && self.votes.overtaxed().iter().any(lives_here)
-            && lives_here(&record.id)
-            && !is_fresh(context, record)
     }
 
     fn next_step(
@@ -288,6 +280,7 @@ impl Failure {
             Told::Up | Told::Ended => (Acquaintance::Old, UpCause::Recovered),
         };
         (record.told, record.returns) = (Told::Up, false);
+        context.stale.neighbours |= core::mem::take(&mut record.is_doubted);
         let Some((record, address)) = context
             .table
             .get(id)
@@ -308,6 +301,15 @@ impl Failure {
         context.tell(event);
         acquaintance
     }
+}
+
+/// Whether a member that is new to this node may be dead without a vote against it: more have died in the datacenter of
+/// both than a survivor votes against. Its observers would seem to vouch for it, and be dead as well.
+fn may_lack_votes(context: &Context, evidence: &Evidence<'_>, record: &Record) -> bool {
+    record.told == Told::Never
+        && evidence.lacks_votes_around(context.own)
+        && record.datacenter_id == context.table.datacenter_of(context.own)
+        && !is_fresh(context, record)
 }
 
 /// By most wall clocks, who began before this moment has had the time to find others silent.

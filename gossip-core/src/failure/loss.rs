@@ -2,6 +2,8 @@
 
 use core::time::Duration;
 
+use crate::time::part;
+
 /// Pings that got no answer may all have been lost by chance, unless the probability is below this.
 const CHANCE: f64 = 1e-5;
 /// The fewest unanswered pings that make a silence.
@@ -17,6 +19,12 @@ pub(super) const ANSWER_TO_BURST: Duration = Duration::from_millis(150);
 /// How long after the last ping of a probe its answer may still come: longer than a round trip. See
 /// [`ANSWER_TO_BURST`].
 pub(super) const ANSWER_TO_PROBE: Duration = Duration::from_millis(200);
+
+/// How long the answer to a probe may take: a fifth of an interval, and at least [`ANSWER_TO_PROBE`]. Slow networks have
+/// long intervals.
+pub(super) fn answer_to_probe(interval: Duration) -> Duration {
+    part(interval, 5).max(ANSWER_TO_PROBE)
+}
 
 /// How many of the expected datagrams have arrived, by the counters of heartbeats.
 ///

@@ -25,7 +25,7 @@ use core::time::Duration;
 
 use heapless::Vec;
 
-use super::loss::{ANSWER_TO_PROBE, FEWEST_PINGS};
+use super::loss::FEWEST_PINGS;
 use crate::identity::NodeId;
 use crate::time::Instant;
 
@@ -253,8 +253,8 @@ impl Probes {
 
     /// Takes one turn: concludes which members are silent, and chooses the next pings.
     ///
-    /// `enough` unanswered pings make a silence. If no number is enough, all probes wait for better
-    /// times.
+    /// `enough` unanswered pings make a silence, once the last has had the time for an `answer`. If no number is enough,
+    /// all probes wait for better times.
     ///
     /// Members that follow `own` on the ring come first. Until the sample is complete, they are
     /// probed to the end before others are probed. After that, every member gets its first ping
@@ -264,6 +264,7 @@ impl Probes {
         now: Instant,
         own: NodeId,
         enough: Option<u32>,
+        answer: Duration,
         inference: impl Fn(NodeId) -> Inference,
     ) -> Turn {
         let Some(enough) = enough else {
@@ -273,8 +274,8 @@ impl Probes {
         let last_of_sample = self.asked_in_vain().filter(is_here).nth(SAMPLE - 1);
         let is_sampled = last_of_sample.is_some();
         Turn {
-            found_silent: self.conclude(now, enough, is_sampled, inference),
-            ping: self.next_pings(now, own, enough, is_sampled),
+            found_silent: self.conclude(now, enough, answer, is_sampled, inference),
+            ping: self.next_pings(now, own, enough, answer, is_sampled),
         }
     }
 
@@ -283,6 +284,7 @@ impl Probes {
         &mut self,
         now: Instant,
         enough: u32,
+        answer: Duration,
         is_sampled: bool,
         inference: impl Fn(NodeId) -> Inference,
     ) -> bool {
@@ -293,7 +295,7 @@ impl Probes {
             let Probe::Asked { pings, last } = *probe else {
                 continue;
             };
-            if !has_waited(now, pings, last, ANSWER_TO_PROBE) {
+            if !has_waited(now, pings, last, answer) {
                 continue;
             }
             let inferred = match is_sampled.then(|| inference(*id)) {
@@ -318,6 +320,7 @@ impl Probes {
         now: Instant,
         own: NodeId,
         enough: u32,
+        answer: Duration,
         is_sampled: bool,
     ) -> Vec<NodeId, PINGS_PER_TURN> {
         let mut first: Vec<((bool, u64), NodeId), PINGS_PER_TURN> = Vec::new();
@@ -326,7 +329,7 @@ impl Probes {
                 continue;
             };
             let awaits_all = *pings >= enough || is_sampled;
-            let pause = if awaits_all { ANSWER_TO_PROBE } else { SPACING };
+            let pause = if awaits_all { answer } else { SPACING };
             if !has_waited(now, *pings, *last, pause) {
                 continue;
             }

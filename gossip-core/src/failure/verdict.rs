@@ -3,7 +3,8 @@
 //! The *observers* of a member are its neighbours on the ring. Its *witnesses* are:
 //!
 //! - its observers, without those that are down, those that this node itself finds silent, and those that do not vote
-//!   and cannot vouch: their list of votes is full, or their vote was refuted and still stands;
+//!   and cannot vouch: their list of votes is full, their vote was refuted and still stands, or they are new where
+//!   most have died;
 //! - this node, if it has evidence of its own.
 //!
 //! The member is down if a strict majority of its witnesses stands against it. The clearest case is
@@ -27,7 +28,7 @@ use super::probes::Probes;
 use super::votes::{HeldVote, Votes};
 use crate::identity::NodeId;
 use crate::membership::observers::{fallen_since, observers};
-use crate::membership::ring::Neighbours;
+use crate::membership::ring::{Liveness, Neighbours};
 use crate::membership::{Condition, Record, Table};
 use crate::time::{Instant, UnixTime};
 
@@ -317,6 +318,7 @@ impl Evidence<'_> {
             let cannot_vouch = || {
                 vote.is_some_and(|vote| vote.is_refuted(&record.log))
                     || self.votes.is_full(observer)
+                    || self.is_new_among_dead(observer)
             };
             if !votes_against && cannot_vouch() {
                 continue;
@@ -343,6 +345,26 @@ impl Evidence<'_> {
         }
         tally.check();
         tally
+    }
+
+    /// Whether an observer is new, or in doubt, while more have died than there are votes. A newcomer first observes the
+    /// dead that nobody votes against. And who is in doubt is most likely one of them.
+    fn is_new_among_dead(&self, observer: NodeId) -> bool {
+        let is_new = |record: &Record| {
+            record.condition == Condition::Live
+                && record.unsteady == 0
+                && record.since > self.settled_before
+        };
+        !self.votes.overtaxed().is_empty()
+            && self.table.get(observer).is_some_and(|record| {
+                (record.is_doubted || is_new(record)) && self.lacks_votes_around(observer)
+            })
+    }
+
+    /// Whether more have died in the datacenter of a member than a survivor there votes against.
+    pub(super) fn lacks_votes_around(&self, id: NodeId) -> bool {
+        let lives_there = |other: &NodeId| self.table.home(id).contains(Liveness::Live, *other);
+        self.votes.overtaxed().iter().any(lives_there)
     }
 
     /// How many votes of bridges decide about a member elsewhere that this node cannot ask: two, since one may be sick, or

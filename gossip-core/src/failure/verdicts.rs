@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::cell::OnceCell;
 
+use super::loss::answer_to_probe;
 use super::observation::{Damping, Observation};
 use super::probes::{Inference, TURN};
 use super::verdict::{Evidence, Verdict};
@@ -134,7 +135,8 @@ impl Failure {
     pub(crate) fn on_probe_due(&mut self, context: &mut Context) {
         let enough = self.loss_now(context).pings();
         let mut probes = core::mem::take(&mut self.probes);
-        let turn = probes.turn(context.now, context.own, enough, |id| {
+        let answer = answer_to_probe(context.config.interval);
+        let turn = probes.turn(context.now, context.own, enough, answer, |id| {
             self.inference(context, id)
         });
         debug_assert!(self.probes.is_empty(), "a hint is a mere question");

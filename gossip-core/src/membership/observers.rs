@@ -9,7 +9,7 @@
 
 use alloc::vec::Vec;
 
-use super::member::Record;
+use super::member::{Record, Told};
 use super::ring::{Liveness, Neighbours};
 use super::table::Table;
 use crate::config::DEFAULT_NEIGHBOURS;
@@ -19,9 +19,17 @@ use crate::time::Instant;
 /// The members that `own` observes and is observed by, sorted by id:
 ///
 /// - the `k` around it on the ring of its datacenter, half on each side, or all if there are fewer;
+/// - while it doubts one of these, also the `k` around it that it has told up: others may have long closed the ring;
 /// - for a bridge, also those of the `k` around it on the ring of bridges that are in other datacenters.
 pub(crate) fn neighbours(table: &Table, own: NodeId, k: usize) -> Neighbours {
     let mut found = table.home(own).around(own, k, &[]);
+    if found
+        .iter()
+        .any(|id| table.get(*id).is_some_and(|record| record.is_doubted))
+    {
+        let is_told_up = |id| table.get(id).is_some_and(|record| record.told == Told::Up);
+        table.home(own).add_around(own, k, is_told_up, &mut found);
+    }
     if table.datacenters().bridges().contains(Liveness::Live, own) {
         found.extend(abroad(
             table,

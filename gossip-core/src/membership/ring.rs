@@ -144,6 +144,26 @@ impl Ring {
         found
     }
 
+    /// Adds to `found` the `k` members around `id` of those that take part and `count`. O(members that do not count).
+    pub(crate) fn add_around(
+        &self,
+        id: NodeId,
+        k: usize,
+        count: impl Fn(NodeId) -> bool,
+        found: &mut Neighbours,
+    ) {
+        for direction in [Direction::Ahead, Direction::Behind] {
+            let all = self.walk(id, direction);
+            let counting =
+                all.filter(|(other, liveness)| *liveness == Liveness::Live && count(*other));
+            for (other, _) in counting.take(k.div_euclid(2)) {
+                if !found.contains(&other) {
+                    found.push(other);
+                }
+            }
+        }
+    }
+
     /// Whether two members that take part are among the `k` around each other. If one of them does not
     /// take part, the answer is yes: the caller then looks closer. O(log n).
     pub(crate) fn is_near(&self, one: NodeId, other: NodeId, k: usize) -> bool {

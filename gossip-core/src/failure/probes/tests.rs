@@ -1,11 +1,14 @@
 use super::*;
+use crate::failure::loss::ANSWER_TO_PROBE;
 
 fn at(millis: u64) -> Instant {
     Instant::from_origin(Duration::from_millis(millis))
 }
 
 fn take_turn(probes: &mut Probes, now: Instant, enough: Option<u32>) -> Turn {
-    probes.turn(now, NodeId::from_u64(0), enough, |_| Inference::None)
+    probes.turn(now, NodeId::from_u64(0), enough, ANSWER_TO_PROBE, |_| {
+        Inference::None
+    })
 }
 
 #[test]
@@ -119,7 +122,7 @@ fn turns(probes: &mut Probes, inference: impl Fn(NodeId) -> Inference) -> usize 
         if !probes.is_asking() {
             break;
         }
-        probes.turn(at(n * 100), own, Some(5), &inference);
+        probes.turn(at(n * 100), own, Some(5), ANSWER_TO_PROBE, &inference);
         turns += 1;
     }
     turns
@@ -160,7 +163,9 @@ fn a_member_that_answers_is_not_silent_by_inference() {
     let lives = |id: &NodeId| usize::try_from(id.as_u64()).unwrap() >= SAMPLE;
     for n in 0.. {
         let own = NodeId::from_u64(0);
-        let turn = probes.turn(at(n * 100), own, Some(5), |_| Inference::None);
+        let turn = probes.turn(at(n * 100), own, Some(5), ANSWER_TO_PROBE, |_| {
+            Inference::None
+        });
         for id in turn.ping.iter().copied().filter(lives) {
             assert!(!probes.heard(id), "silent before it could answer");
         }
@@ -225,7 +230,9 @@ fn under_loss_nobody_is_silent_by_chance_despite_a_sample() {
     let mut probes = probing(0..SAMPLE);
     let own = NodeId::from_u64(0);
     for n in 0..1000 {
-        probes.turn(at(n * 100), own, Some(16), |_| Inference::None);
+        probes.turn(at(n * 100), own, Some(16), ANSWER_TO_PROBE, |_| {
+            Inference::None
+        });
     }
     let (some, accused) = (NodeId::from_u64(100), NodeId::from_u64(101));
     probes.ask(some, at(100_000));
@@ -239,7 +246,10 @@ fn under_loss_nobody_is_silent_by_chance_despite_a_sample() {
     };
     let mut pings = [0; 2];
     for n in 1000..1100 {
-        for id in probes.turn(at(n * 100), own, Some(16), hint).ping {
+        for id in probes
+            .turn(at(n * 100), own, Some(16), ANSWER_TO_PROBE, hint)
+            .ping
+        {
             pings[usize::from(id == accused)] += 1;
         }
     }
@@ -266,12 +276,20 @@ fn whether_a_member_that_is_down_is_back_is_not_inferred() {
 fn a_node_probes_the_members_after_itself_first_and_to_the_end() {
     let mut probes = probing(0..100);
     let own = NodeId::from_u64(95);
-    let mut first = || probes.turn(at(0), own, Some(5), |_| Inference::None).ping;
+    let mut first = || {
+        probes
+            .turn(at(0), own, Some(5), ANSWER_TO_PROBE, |_| Inference::None)
+            .ping
+    };
     let expected = |from: u64| {
         let ids = (from..from + 10).map(|n| NodeId::from_u64(n % 100));
         ids.collect::<std::vec::Vec<_>>()
     };
     assert_eq!(first()[..], expected(95));
-    let mut second = || probes.turn(at(100), own, Some(5), |_| Inference::None).ping;
+    let mut second = || {
+        probes
+            .turn(at(100), own, Some(5), ANSWER_TO_PROBE, |_| Inference::None)
+            .ping
+    };
     assert_eq!(second()[..], expected(95));
 }
