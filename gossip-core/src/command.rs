@@ -376,9 +376,9 @@ pub enum CommandError {
         /// The limit, in bytes.
         limit: usize,
     },
-    /// This node's wall clock is further ahead of its peers' than `max_clock_skew`, so they would refuse the write.
+    /// This node's wall clock is further ahead of its peers' than `max_clock_skew`, so the write would win over later ones.
     #[error(
-        "this node's clock is {} s ahead of its peers': they would refuse the write; set the clock right, a restart is not needed",
+        "this node's clock is {} s ahead of its peers': the write would win over later ones; set the clock right, a restart is not needed",
         ahead.as_secs()
     )]
     ClockAhead {

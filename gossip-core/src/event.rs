@@ -240,8 +240,8 @@ pub enum Event {
         address: SocketAddr,
     },
     /// The wall clock of a member differs from this node's by more than `max_clock_skew`. If the member is ahead, this
-    /// node refuses what it writes, until one of the two clocks is set right. If it is behind, it refuses this node's
-    /// writes.
+    /// node does not follow its stamps, and refuses it if it has started so, until one of the two clocks is set right. If it is
+    /// behind, it does the same with this node.
     ///
     /// If the member is this node itself: other nodes remember a process of this name whose clock was so far
     /// ahead. They do not accept this process until its clock has caught up, or until they have forgotten the
@@ -261,7 +261,7 @@ pub enum Event {
     /// This node's own wall clock differs from those of its peers by more than half of `max_clock_skew`. By the
     /// middle one of nine peers, so a few wrong clocks of others do not cause it.
     ///
-    /// A node that is further ahead than `max_clock_skew` is refused by the others, and so is what it writes to the
+    /// A node that is further ahead than `max_clock_skew` is refused by the others when it starts, and cannot write to the
     /// shared map. One that is so far behind refuses others. Set the clock right: a restart is not needed.
     OwnClockDeviates {
         /// By how much.

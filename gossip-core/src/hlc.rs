@@ -66,23 +66,6 @@ impl Stamp {
         Self(self.0.saturating_add(1))
     }
 
-    /// The same stamp so much earlier. Saturates.
-    pub(crate) fn earlier(self, by: Duration) -> Self {
-        let millis = u64::try_from(by.as_millis()).unwrap_or(u64::MAX);
-        let bits = millis.min(MAX_MILLIS) << COUNTER_BITS;
-        Self(self.0.saturating_sub(bits))
-    }
-
-    /// The same stamp so much later. Saturates.
-    #[cfg(feature = "map")]
-    pub(crate) fn later(self, by: Duration) -> Self {
-        let millis = u64::try_from(by.as_millis()).unwrap_or(u64::MAX);
-        Self(
-            self.0
-                .saturating_add(millis.min(MAX_MILLIS) << COUNTER_BITS),
-        )
-    }
-
     /// The next smaller stamp. Saturates.
     pub(crate) const fn previous(self) -> Self {
         Self(self.0.saturating_sub(1))
@@ -110,8 +93,6 @@ pub(crate) struct Clock {
     base: UnixTime,
     base_at: Instant,
     last: Stamp,
-    /// The latest stamp that an earlier life has kept of others.
-    inherited: Stamp,
     max_skew: Duration,
 }
 
@@ -121,7 +102,6 @@ impl Clock {
             base: wall,
             base_at: now,
             last: Stamp::ZERO,
-            inherited: Stamp::ZERO,
             max_skew,
         }
     }
@@ -152,13 +132,6 @@ impl Clock {
         self.last = self.last.max(last);
     }
 
-    /// An earlier process has kept stamps up to this one. If they are [ahead](Self::ran_ahead), it has ended before it had put
-    /// them right. Stamps to come need not be greater.
-    #[cfg(all(feature = "store", feature = "map"))]
-    pub(crate) fn inherit(&mut self, latest: Stamp) {
-        self.inherited = latest;
-    }
-
     /// The stamp that [`tick`](Self::tick) would give.
     pub(crate) fn next(&self, now: Instant) -> Stamp {
         Stamp::at(self.wall(now)).max(self.last.next())
@@ -178,18 +151,15 @@ impl Clock {
         Stamp::at(self.wall(now).saturating_add(self.max_skew))
     }
 
-    /// How far the latest stamp, given or inherited, is ahead of the wall clock, if that is further than `max_clock_skew`.
-    /// Others refuse it then: the wall clock was ahead, and has been set back.
-    pub(crate) fn ran_ahead(&self, now: Instant) -> Option<Duration> {
-        let (latest, wall) = (self.last.max(self.inherited), self.wall(now).as_millis());
-        let ahead = latest.time().as_millis().saturating_sub(wall);
-        (latest > self.limit(now)).then(|| Duration::from_millis(ahead))
+    /// Whether the latest stamp is further ahead of the wall clock than `max_clock_skew`: the wall clock was ahead, and has
+    /// been set back.
+    pub(crate) fn ran_ahead(&self, now: Instant) -> bool {
+        self.last > self.limit(now)
     }
 
     /// Begins anew at the wall clock. Stamps given before it, and those seen, may be greater than those to come.
     pub(crate) fn begin_anew(&mut self, now: Instant) {
         self.last = Stamp::at(self.wall(now));
-        self.inherited = Stamp::ZERO;
     }
 
     /// Accepts a stamp of another node, so that later ticks come after it. Refuses a stamp too far in the

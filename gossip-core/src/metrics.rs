@@ -49,7 +49,8 @@ pub struct Metrics {
     ///   these again;
     /// - `admit` leaves out the member or its address.
     pub refused_members: u64,
-    /// Deltas, generations and writes that were refused because they lie too far in the future.
+    /// Generations and stamps that were refused because they lie too far in the future. A write of the shared map is taken
+    /// all the same, and moves no clock.
     pub refused_skew: u64,
     /// Members that were configured otherwise than this node, in a setting that all members need the same.
     pub settings_differed: u64,

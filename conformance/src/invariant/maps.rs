@@ -27,8 +27,8 @@ pub struct Maps {
     written: BTreeMap<Said, Written>,
     /// The latest stamp of last-write-wins of each key, tombstones included.
     latest: BTreeMap<String, (Stamp, Origin)>,
-    /// The writes that have replaced each value, and the stamp that it had there, if they replace it everywhere.
-    killers: BTreeMap<Said, BTreeMap<Dot, Option<Stamp>>>,
+    /// The writes that have replaced each value.
+    killers: BTreeMap<Said, BTreeSet<Dot>>,
     /// How far each origin has written.
     origins: BTreeMap<Origin, u64>,
     /// How far each origin was known to any process but its own, the dead ones included.
@@ -175,11 +175,7 @@ impl Maps {
         }
         for replaced in before.iter().filter(of_key) {
             if let Some(said) = replaced.said() {
-                let killers = self.killers.entry(said).or_default();
-                // A stamp is later than those of all that its writer has seen, but for what is from the future: elsewhere that
-                // stands beside the new write (rule C4).
-                let stamp = Some(replaced.stamp).filter(|stamp| *stamp <= write.stamp);
-                killers.insert(write.dot(), stamp);
+                self.killers.entry(said).or_default().insert(write.dot());
             }
         }
         if let Some(said) = write.said() {
@@ -243,7 +239,6 @@ impl Maps {
     pub fn observe(&mut self, view: &MapView) -> Vec<Violation> {
         let mut found: Vec<Violation> = Vec::new();
         self.note(view);
-        self.note_corrected(view);
         found.extend(self.check_claims(view));
         found.extend(self.check_drops(view));
         found.extend(self.check_told(view));
@@ -267,12 +262,6 @@ impl Maps {
             let written = log.map_or(known, |(_, upto)| known.max(*upto));
             raise(&mut self.heard, old, written);
             raise(&mut self.origins, old, written);
-            if view.own.generation < old.generation {
-                // Its clock was ahead. So it has forgotten the logs that began in the future (rule C4).
-                let is_kept =
-                    |origin: &Origin| view.frontiers.iter().any(|(kept, _)| kept == origin);
-                replica.known.retain(|origin, _| is_kept(origin));
-            }
         }
         for (origin, upto) in &view.frontiers {
             raise(&mut replica.known, *origin, *upto);
@@ -286,23 +275,9 @@ impl Maps {
         }
     }
 
-    /// A node that holds a value in its own log under an earlier stamp than others has written it again, since they refuse the
-    /// first stamp (rule C4 of `PROTOCOL.md`). From then on it loses to what is later than the new stamp.
-    fn note_corrected(&mut self, view: &MapView) {
-        for held in view.held.iter().filter(|held| held.origin == view.own) {
-            let written = held.said().and_then(|said| self.written.get_mut(&said));
-            if let Some(written) = written.filter(|written| held.stamp < written.stamp) {
-                (written.stamp, written.origin) = (held.stamp, held.origin);
-            }
-        }
-    }
-
-    /// Whether a write that is known has replaced a value. A value that was written again under an earlier stamp is a write of
-    /// its own, which whoever had replaced the first one did not know.
-    fn is_replaced(&self, held: &Held, said: &Said, known: impl Fn(&Dot) -> bool) -> bool {
-        let killers = self.killers.get(said).into_iter().flatten();
-        let mut of_this = killers.filter(|(_, replaced)| **replaced == Some(held.stamp));
-        of_this.any(|(killer, _)| known(killer))
+    /// Whether a write that is known has replaced a value.
+    fn is_replaced(&self, said: &Said, known: impl Fn(&Dot) -> bool) -> bool {
+        self.killers.get(said).into_iter().flatten().any(known)
     }
 
     /// Nobody claims or holds what nobody wrote, or what it knows to be replaced.
@@ -320,9 +295,8 @@ impl Maps {
             }
         }
         let known = |dot: &Dot| self.knows(view.viewer, dot);
-        let said = |held| Some((held, Held::said(held)?));
-        for (held, said) in view.held.iter().filter_map(said) {
-            let replaced = self.is_replaced(held, &said, known);
+        for said in view.held.iter().filter_map(Held::said) {
+            let replaced = self.is_replaced(&said, known);
             let never = !self.written.contains_key(&said);
             let (key, value) = said;
             if never {
@@ -371,10 +345,7 @@ impl Maps {
         outdone
             || written.dies.is_some()
             || self.dropped.contains(said)
-            || self
-                .killers
-                .get(said)
-                .is_some_and(|killers| killers.keys().any(known))
+            || self.is_replaced(said, known)
     }
 
     /// The events of a node say what it reads.
@@ -411,9 +382,8 @@ impl Maps {
         let living = || self.replicas.keys().filter(|node| lives(**node));
         let known = |dot: &Dot| living().any(|node| self.knows(*node, dot));
         let mut found: Vec<Violation> = Vec::new();
-        let said = |held| Some((held, Held::said(held)?));
-        for (held, said) in view.held.iter().filter_map(said) {
-            if self.is_replaced(held, &said, known) {
+        for said in view.held.iter().filter_map(Held::said) {
+            if self.is_replaced(&said, known) {
                 let (key, value) = said;
                 found.push(MapViolation::Resurrected { key, value }.into());
             }

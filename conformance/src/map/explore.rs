@@ -133,6 +133,7 @@ impl Replicas {
                 budget.burials -= 1;
                 let live: Vec<_> = self.replicas.iter().map(Replica::id).collect();
                 let memory = PruneLimits {
+                    now: gossip_core::Stamp::from_bits(u64::MAX),
                     after: Duration::ZERO,
                     empty_logs: 0,
                     pruned_origins: usize::MAX,

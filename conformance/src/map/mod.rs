@@ -355,6 +355,7 @@ impl Replicas {
 
     fn forget(&mut self, at: usize) {
         let memory = PruneLimits {
+            now: gossip_core::Stamp::from_bits(u64::MAX),
             after: Duration::from_millis(self.rng.random_range(0..20)),
             empty_logs: self.rng.random_range(0..3),
             pruned_origins: self.graves,

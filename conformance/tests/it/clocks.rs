@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use conformance::forge::{Body, Known, item};
+use conformance::sim::Durability;
 use conformance::testkit::{Cluster, Loopback, MILLI, SECOND, key, liar, stamp, value};
 use gossip_core::{ClockDeviation, Command, CommandError, Config, Event, Policy, Status};
 
@@ -77,10 +78,9 @@ fn a_node_whose_clock_stepped_ahead_and_back_is_heard_again() {
     }
 }
 
-/// A node that is cut off for so long that it knows no clock writes under stamps that nobody takes. It writes them again
-/// once it knows better.
+/// A node that is cut off for so long that it knows no clock writes under stamps from the future.
 #[test]
-fn what_was_written_ahead_of_time_is_written_again_once_the_clock_is_right() {
+fn what_was_written_ahead_of_time_is_read_by_all_and_can_be_replaced() {
     for foreign in [false, true] {
         let mut cluster = Cluster::of(6).form();
         cluster.put(0, "k", "old");
@@ -103,8 +103,9 @@ fn what_was_written_ahead_of_time_is_written_again_once_the_clock_is_right() {
         cluster.pass(SECOND);
         cluster.mend();
         cluster.pass(90 * SECOND);
-        // They know by now, and the others have taken nothing.
-        assert_eq!(cluster.read(4, "k"), ["old"]);
+        cluster.assert_all_read("k", &["new 19"]);
+        cluster.put(4, "k3", "replaced");
+        cluster.delete(4, "k4");
         if !foreign {
             assert!(cluster.tells(0, deviates));
         }
@@ -117,6 +118,8 @@ fn what_was_written_ahead_of_time_is_written_again_once_the_clock_is_right() {
         cluster.pass(30 * SECOND);
         cluster.assert_all_read("other", &[]);
         cluster.assert_all_read("k7", &["x"]);
+        cluster.assert_all_read("k3", &["replaced"]);
+        cluster.assert_all_read("k4", &[]);
         cluster.assert_maps_agree();
         assert!(is_whole(&cluster));
     }
@@ -207,7 +210,7 @@ fn a_node_that_starts_behind_is_told_so_and_joins_once_its_clock_is_right() {
     cluster.until(5 * SECOND, |cluster| all_read(cluster, "k", "1"));
 }
 
-/// A right clock that is set back wrongly is no reason to write anything again.
+/// A right clock that is set back wrongly is no reason to begin anew.
 #[test]
 fn a_clock_that_is_set_back_wrongly_moves_nothing() {
     let mut cluster = Cluster::of(5).form();
@@ -344,4 +347,62 @@ fn a_clock_that_is_ahead_for_a_while_ends_no_value() {
     cluster.pass(5 * SECOND);
     cluster.assert_all_read("k", &["three"]);
     cluster.assert_maps_agree();
+}
+
+/// The writer's clock was a year ahead, or the clocks of all readers are a year behind.
+#[test]
+fn a_value_from_the_future_lives_for_its_lifetime() {
+    let year = 365 * 24 * HOUR;
+    for (then, now) in [(year, 0), (0, -year)] {
+        let mut cluster = Cluster::of(3).form();
+        (0..3).for_each(|n| cluster.set_clock(n, then));
+        cluster.pass(60 * SECOND);
+        let lease = Command::Put {
+            key: key("k"),
+            value: value("v"),
+            policy: Policy::LastWriteWins,
+            lifetime: Some(100 * SECOND),
+        };
+        cluster.command(0, lease);
+        cluster.pass(SECOND);
+        (0..3).for_each(|n| cluster.set_clock(n, now));
+        cluster.pass(98 * SECOND);
+        cluster.assert_all_read("k", &["v"]);
+        cluster.pass(5 * SECOND);
+        cluster.assert_all_read("k", &[]);
+        cluster.restart(2);
+        cluster.pass(10 * SECOND);
+        cluster.assert_all_read("k", &[]);
+        cluster.assert_maps_agree();
+    }
+}
+
+/// After a power cut all machines start with clocks that are far behind. One of them had missed a delete.
+#[test]
+fn a_start_of_all_with_clocks_behind_brings_no_deleted_key_back() {
+    let mut cluster = Cluster::of(4)
+        .disks(Durability::Synced)
+        .config(|config| config.gc_grace = 60 * SECOND)
+        .form();
+    cluster.put(3, "deleted", "v");
+    cluster.put(3, "kept", "v");
+    cluster.pass(5 * SECOND);
+    cluster.crash(3);
+    cluster.delete(0, "deleted");
+    cluster.pass(120 * SECOND);
+    (0..3).for_each(|n| cluster.crash(n));
+    for n in 0..4 {
+        cluster.set_clock(n, -24 * HOUR);
+        cluster.start(n);
+    }
+    for says in ["behind", "right"] {
+        cluster.pass(60 * SECOND);
+        cluster.put(1, "new", says);
+        cluster.pass(5 * SECOND);
+        cluster.assert_all_read("deleted", &[]);
+        cluster.assert_all_read("kept", &["v"]);
+        cluster.assert_all_read("new", &[says]);
+        cluster.assert_maps_agree();
+        (0..4).for_each(|n| cluster.set_clock(n, 0));
+    }
 }

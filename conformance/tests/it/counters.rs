@@ -117,7 +117,7 @@ fn a_counter_takes_sixty_bytes_for_each_that_adds() {
     assert!(bytes <= 20 * 60, "{bytes}");
 }
 
-/// Two nodes are apart, and their clocks are ahead. What they add meanwhile is refused by the others, until the clocks
+/// Two nodes are apart, and their clocks are ahead. All count what they add meanwhile, before and after the clocks
 /// come right: both at once, or one after the other.
 #[test]
 fn what_was_added_ahead_of_time_counts_once() {
@@ -139,9 +139,8 @@ fn what_was_added_ahead_of_time_counts_once() {
         }
         cluster.mend();
         cluster.pass(90 * SECOND);
-        assert_eq!(cluster.node(4).count(&key("hits")), 60);
+        assert_all_count(&cluster, 172);
         if apart {
-            // Each writes again what it has added before it hears that the other has done so, too.
             cluster.cut_off([0, 2, 3]);
             cluster.pass(100 * MILLI);
         }

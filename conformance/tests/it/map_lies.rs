@@ -108,13 +108,13 @@ fn graves_from_the_far_future_refuse_nobody_and_stay_bounded() {
             }
             cluster.forge(&body);
         }
-        // Soon: what is forgotten began in the future, and until then the own log is outdated.
         cluster.pass(5 * SECOND);
         let graves = cluster.node(0).map().pruned_origins().count();
         assert!(graves <= 72, "{graves} graves");
     }
     cluster.pass(60 * SECOND);
-    assert!(cluster.node(0).metrics().refused_skew >= 20);
+    let prune_stamp = cluster.node(0).map().summary().prune_stamp;
+    assert!(prune_stamp.stamp().to_bits() <= stamp(59_000));
     // Logs begin later than what is forgotten.
     for n in [2, 0] {
         let key = format!("of {n}");

@@ -250,6 +250,20 @@ fn a_death_is_told_in_time_whatever_came_before() {
     }
 }
 
+/// Nearly all of 300 have died, and no votes stand against most of them.
+#[test]
+fn a_death_is_told_in_time_though_a_newcomer_takes_the_dead_for_its_neighbours() {
+    let histories = Scenario::Histories(Histories {
+        warm_up: 20 * SECOND,
+        limit: 60 * SECOND,
+    });
+    let setup = Setup {
+        seed: 153,
+        ..nodes(300)
+    };
+    assert!(figure(&play(histories, &setup), "told_last_s") <= 6.0);
+}
+
 #[test]
 fn a_healed_partition_is_forgotten_and_both_writes_are_everywhere() {
     let partition = Scenario::Partition(Partition {

@@ -201,22 +201,27 @@ fn a_newcomer_is_sent_a_large_map_once_though_datagrams_overtake_one_another() {
 
 #[test]
 fn two_nodes_that_cannot_take_each_others_writes_do_not_ask_without_end() {
-    let mut cluster = formed(2, |config| config.max_clock_skew = 10 * SECOND);
-    // Apart for so long that neither knows the other's clock, so each finds its own to be right.
-    cluster.break_link(0, 1);
+    // Ten fill their maps apart. Then two gather as much of that as they may hold.
+    let mut cluster = formed(10, |config| config.max_map = 4096);
+    for n in 0..10 {
+        cluster.cut_off([n]);
+        for k in 0..4 {
+            cluster.put(n, &format!("{n}/{k}"), "x".repeat(800));
+        }
+    }
+    cluster.at(60 * SECOND);
+    cluster.mend();
+    cluster.cut_off([0, 2, 4, 6, 8]);
+    cluster.at(120 * SECOND);
+    (2..10).for_each(|n| cluster.command(n, Command::Leave));
     cluster.at(700 * SECOND);
-    cluster.set_clock(0, 1_200_000);
-    cluster.put(0, "one", "from the far future");
-    cluster.set_clock(0, 0);
-    cluster.set_clock(1, 600_000);
-    cluster.put(1, "two", "from the future");
     cluster.mend();
     cluster.at(720 * SECOND);
     let before = cluster.traffic();
     cluster.at(780 * SECOND);
     let sent = cluster.traffic().since(before).datagrams_out;
     for n in [0, 1] {
-        assert_eq!(cluster.node(n).map().logs(), 1, "n{n}");
+        assert_eq!(cluster.read(n, &format!("{}/0", 1 - n)), [""; 0], "n{n}");
     }
     assert!(sent < 60 * 20, "{sent} datagrams in a minute");
 }
@@ -244,7 +249,7 @@ fn a_node_whose_clock_went_back_never_writes_behind_its_own_past() {
 }
 
 #[test]
-fn a_write_from_too_far_ahead_is_refused_for_now_and_told() {
+fn a_write_from_too_far_ahead_is_told_and_moves_no_clock() {
     let mut cluster = formed(3, |config| config.max_clock_skew = 10 * SECOND);
     cluster.set_clock(2, 60_000);
     // Otherwise it knows the clocks of others, and refuses the write itself.
@@ -253,11 +258,11 @@ fn a_write_from_too_far_ahead_is_refused_for_now_and_told() {
     cluster.at(50 * SECOND);
     for n in [0, 1] {
         assert!(cluster.tells(n, |event| matches!(event, Event::ClockSkew { .. })));
-        assert_eq!(cluster.read(n, "X"), [""; 0], "n{n}");
         assert!(cluster.node(n).metrics().refused_skew > 0);
-        assert!(cluster.node(n).map().logs() == 0, "not even claimed");
+        cluster.put(n, "Y", "now");
+        let stamp = |name| cluster.node(n).get(&key(name)).unwrap().stamp;
+        assert!(stamp("Y") < stamp("X"), "n{n}");
     }
-    // When its time has come.
     cluster.at(80 * SECOND);
     cluster.assert_all_read("X", &["from the future"]);
     cluster.assert_maps_agree();

@@ -77,16 +77,18 @@ const FAILED_BY_CLOCKS: [u64; 12] = [
 /// - 800295: values from the future were dropped, though their writer had restarted without them;
 /// - 940718: clocks went back and came right. An earlier log replaced the one with a broadcast, which was then told again;
 /// - 942450: a writer knew no other clock, and its own was far behind. Who learned of its broadcast later took it for old;
-/// - 1000529, 1002763: more had died than the last one had votes for, and a newcomer told the others up.
-const FAILED_LATELY: [u64; 11] = [
-    800_295, 820_004, 831_395, 900_328, 901_711, 901_963, 920_923, 940_718, 942_450, 1_000_529,
-    1_002_763,
+/// - 1000529, 1002763: more had died than the last one had votes for, and a newcomer told the others up;
+/// - 1001167, 1002643: clocks went back an hour, values were written again under new dots, and replaced ones came back.
+const FAILED_LATELY: [u64; 13] = [
+    1_001_167, 1_002_643, 800_295, 820_004, 831_395, 900_328, 901_711, 901_963, 920_923, 940_718,
+    942_450, 1_000_529, 1_002_763,
 ];
 
 /// Seeds in which writes were read late:
 /// - 430496, 600808: a request that nothing had answered was taken for the time that an answer takes;
-/// - 901540: deltas were dropped whose first part had been overtaken.
-const READ_LATE: [u64; 3] = [430_496, 600_808, 901_540];
+/// - 901540: deltas were dropped whose first part had been overtaken;
+/// - 1003464: the sender of a delta had forgotten its session, and was asked to go on with it for 15 s.
+const READ_LATE: [u64; 4] = [430_496, 600_808, 901_540, 1_003_464];
 
 #[test]
 fn random_clusters_under_random_faults_come_to_rest_and_agree() {
@@ -105,20 +107,18 @@ fn random_clusters_under_random_faults_come_to_rest_and_agree() {
 
 /// Seeds that have failed with a key:
 /// - 81, 127, 208, 252, 372: what was sealed for an earlier life of a node made it say that it was answered;
-/// - 257: a node remembered the wrong clock of a member that it had removed, and could not hear that it was right again.
+/// - 257: a node remembered the wrong clock of a member that it had removed, and could not hear that it was right again;
+/// - 1066: answers took longer than a probe waited.
 #[cfg(feature = "encryption")]
 #[test]
 fn random_clusters_that_encrypt_come_to_rest_and_agree() {
-    let failed = [81, 127, 208, 252, 257, 372];
+    let failed = [81, 127, 208, 252, 257, 372, 1066];
     come_to_rest((1..=20).chain(failed).map(Plan::draw).map(Plan::encrypted));
 }
 
 /// Seeds that fail still:
-/// - 840049: a write takes five ways of 20 ms each, and the check allows 100 ms;
-/// - 1001167, 1002643: half or all of the clocks go back an hour while nodes restart. Nodes take that for a correction, and
-///   values that were replaced are held again once the clocks are right;
-/// - 1003464: rounds alone carry a stream of writes in datagrams of 512 bytes, and one is not read within the 18 s allowed.
-const OPEN: [u64; 4] = [840_049, 1_001_167, 1_002_643, 1_003_464];
+/// - 840049: a write takes five ways of 20 ms each, and the check allows 100 ms.
+const OPEN: [u64; 1] = [840_049];
 
 #[test]
 #[ignore = "open: these seeds fail still"]

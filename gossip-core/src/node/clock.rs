@@ -1,12 +1,13 @@
-//! The wall clock: it is set, peers tell theirs, and what was written while it was wrong is put right.
+//! The wall clock: it is set, peers tell theirs, and a node whose clock was wrong leaves the future.
 //!
-//! Nobody accepts a stamp that is further ahead than `max_clock_skew`. So a node whose clock is that far ahead writes for
-//! nobody; it tells its application, and refuses writes to the shared map. Once its clock is right again, it puts right
-//! what others refuse, without a restart:
+//! Nobody accepts a generation that is further ahead than `max_clock_skew`, and no clock follows such a stamp. A node whose
+//! clock is that far ahead tells its application, and refuses writes to the shared map. Once its clock is right again, it
+//! puts right what others refuse, without a restart:
 //!
 //! - its generation and its log, if they began in that future;
-//! - members under generations that lie in the future: it forgets them, and they tell it of themselves anew;
-//! - writes of the shared map: it writes them again under the stamp that would have been right.
+//! - members under generations that lie in the future: it forgets them, and they tell it of themselves anew.
+//!
+//! Writes of the shared map stay as they are. Under another dot, a value would escape the write that has replaced it.
 //!
 //! The clock counts as right if it agrees with those of peers. A clock that was right and is set back wrongly is no
 //! reason to put anything right.
@@ -23,17 +24,14 @@ use crate::time::UnixTime;
 impl Node {
     /// Takes over the wall clock.
     pub(super) fn set_wall_clock(&mut self, wall: UnixTime) {
-        let context = &mut self.context;
-        let known = context.clock.wall(context.now);
-        let back = known.as_millis().saturating_sub(wall.as_millis());
-        context.set_clock(wall);
-        self.put_right(Duration::from_millis(back));
+        self.context.set_clock(wall);
+        self.put_right();
     }
 
     /// A peer tells what its wall clock shows.
     pub(super) fn on_peer_clock(&mut self, peer: NodeId, wall: UnixTime) {
         self.context.note_peer_clock(peer, wall);
-        self.put_right(Duration::ZERO);
+        self.put_right();
     }
 
     /// Whether a time differs so much from the own clock that one of the two is worth a word.
@@ -44,15 +42,11 @@ impl Node {
         by.saturating_mul(2) > context.config.max_clock_skew
     }
 
-    /// If the clock was ahead and is right now: puts right what others refuse. The clock was set `back` by so much, as
-    /// far as that is known.
-    fn put_right(&mut self, back: Duration) {
+    /// If the clock was ahead and is right now: puts right what others refuse.
+    fn put_right(&mut self) {
         let context = &mut self.context;
         let now = context.now;
-        let Some(ran_ahead) = context.clock.ran_ahead(now) else {
-            return;
-        };
-        if !context.clock_agrees() {
+        if !context.clock.ran_ahead(now) || !context.clock_agrees() {
             return;
         }
         let limit = context.clock.limit(now);
@@ -62,11 +56,8 @@ impl Node {
             self.raise_generation();
             self.context.incarnation_start = self.context.generation;
         }
-        let by = ran_ahead.max(back);
         #[cfg(feature = "map")]
-        self.shared_map.correct_stamps(&mut self.context, limit, by);
-        #[cfg(not(feature = "map"))]
-        let _ = by;
+        self.shared_map.leave_future(&mut self.context);
     }
 
     /// Forgets the members whose generations are greater than a limit. Whoever lives tells of itself again, under a

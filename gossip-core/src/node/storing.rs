@@ -146,8 +146,8 @@ impl Node {
             .extend(attributes.into_iter().filter(|(key, _)| !named(key)));
         // While others may answer, this node does not take itself for the first.
         config.seeds_to_come |= !stored.addresses.is_empty();
-        // The clock may have gone back since. If it was wrong before, this life does not begin at what it said then. What was
-        // written meanwhile is put right as if the process had gone on.
+        // The clock may have gone back since. If it was wrong before, this life does not begin at what it said then. Its stamps
+        // are put right as if the process had gone on.
         let next = stored.stamp.time().saturating_add(Duration::from_millis(1));
         let is_credible = next <= wall.saturating_add(config.max_clock_skew);
         let begins = if is_credible { wall.max(next) } else { wall };
@@ -155,9 +155,7 @@ impl Node {
         node.context.clock.set(now, wall);
         node.context.clock.resume(stored.stamp);
         #[cfg(feature = "map")]
-        node.context
-            .clock
-            .inherit(node.shared_map.restore(replica)?);
+        node.shared_map.restore(replica)?;
         let own = node.id();
         let known = stored.addresses.iter().filter(|(id, _)| **id != own);
         let mut known: Vec<(NodeId, SocketAddr)> = known.map(|(id, at)| (*id, *at)).collect();

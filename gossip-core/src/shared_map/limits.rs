@@ -61,7 +61,7 @@ impl Relief {
     }
 }
 
-/// Counts, and tells the application, that a write was refused because its stamp is too far ahead.
+/// Counts, and tells the application, that a stamp is too far ahead.
 pub(super) fn refuse_stamp(context: &mut Context, id: NodeId, stamp: Stamp) {
     let wall = context.clock.wall(context.now).as_millis();
     let ahead = stamp.time().as_millis().saturating_sub(wall);

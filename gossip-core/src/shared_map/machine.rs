@@ -5,17 +5,16 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::correction::Correction;
 use super::first_sync::FirstSync;
-use super::limits::{Relief, limits, most_with_runs, refuse_stamp};
+use super::lifetimes::Lifetimes;
+use super::limits::{Relief, most_with_runs, refuse_stamp};
 use super::pushing::{Pushing, TREE};
 use super::receiving::{PULL_FRONTIERS, Receiving};
 use super::repair::Repair;
 #[cfg(feature = "store")]
 use super::replica::StoredReplica;
 use super::replica::{
-    ApplyLimits, Ask, Map, Origin, OwnLog, Pull, Pushed, RecentRuns, Run, Taken, VectorItem, Write,
-    read_pull, read_wanted,
+    Ask, Map, Origin, OwnLog, Pull, Pushed, Run, Taken, VectorItem, Write, read_pull, read_wanted,
 };
 use super::sending::{Peer, Sending, summary_of};
 use super::upkeep::{Upkeep, keep_own_log_open};
@@ -49,7 +48,7 @@ pub(crate) struct SharedMap {
     upkeep: Upkeep,
     pub(super) relief: Relief,
     first_sync: FirstSync,
-    correction: Option<Correction>,
+    lifetimes: Lifetimes,
     /// Room for the writes of a run.
     buffer: Vec<u8>,
     /// The application is told of changes of keys that begin with one of these. If there are none, it is
@@ -69,7 +68,7 @@ impl SharedMap {
             upkeep: Upkeep::default(),
             relief: Relief::default(),
             first_sync: FirstSync::default(),
-            correction: None,
+            lifetimes: Lifetimes::default(),
             buffer: Vec::new(),
             watched: Vec::new(),
         }
@@ -89,10 +88,9 @@ impl SharedMap {
 /// What outlives the process.
 #[cfg(feature = "store")]
 impl SharedMap {
-    /// Begins with what an earlier life has stored. Returns the latest stamp in there.
-    pub(crate) fn restore(&mut self, stored: StoredReplica) -> Result<Stamp, RestoreError> {
-        self.map.restore(stored)?;
-        Ok(self.map.latest_stamp())
+    /// Begins with what an earlier life has stored.
+    pub(crate) fn restore(&mut self, stored: StoredReplica) -> Result<(), RestoreError> {
+        self.map.restore(stored)
     }
 
     /// Tells what the store lacks of the map.
@@ -108,17 +106,10 @@ impl SharedMap {
         self.map.reopen(generation, OwnLog::Sound);
     }
 
-    /// This node's wall clock was ahead by so much, and is right again. See [`Correction`].
-    pub(crate) fn correct_stamps(&mut self, context: &mut Context, limit: Stamp, by: Duration) {
-        self.correction = Some(Correction::begin(context, &mut self.map, limit, by));
-        self.after_correction(context);
-    }
-
-    /// Peers refuse the runs that came before. A delta brings them what they lack.
-    fn after_correction(&mut self, context: &mut Context) {
-        self.repair.runs = RecentRuns::default();
-        context.flush_soon();
-        self.tell_changes(context);
+    /// This node's wall clock was ahead, and is right again.
+    pub(crate) fn leave_future(&mut self, context: &mut Context) {
+        let now = Generation::new(context.clock.tick(context.now));
+        self.map.leave_future(context.clock.limit(context.now), now);
     }
 
     /// This node has joined.
@@ -154,16 +145,8 @@ impl SharedMap {
         self.receiving.urge(context, enough);
         self.map.tick(context.expiry_time());
         self.relief.begin_round();
-        if let Some(mut correction) = self.correction.take() {
-            correction.wait(context, &self.map);
-            if correction.is_due(context, &self.map) {
-                correction.end(context, &mut self.map);
-                self.after_correction(context);
-            } else {
-                self.correction = Some(correction);
-            }
-        }
         if self.map.logs() > 0 {
+            self.lifetimes.count_down(context, &mut self.map);
             self.map.collect(context.config.gc_grace);
             self.relief.keep(context, &mut self.map);
             self.upkeep.tend_logs(context, &mut self.map);
@@ -227,12 +210,11 @@ impl SharedMap {
         items: Items<'_>,
         room: &mut Room,
     ) {
-        let limits = limits(context, items.bytes().len());
         for item in items {
             match item {
                 Item::MapRun(run) => {
                     let tree = Some(head.tree);
-                    let taken = self.on_run(context, peer, &run, tree, limits, room);
+                    let taken = self.on_run(context, peer, &run, tree, room);
                     if taken.is_first && context.is_eager() {
                         self.serve(context, votes, head, &run);
                     }
@@ -258,7 +240,6 @@ impl SharedMap {
         room: &mut Room,
     ) {
         self.repair.asking.on_answer(context, peer.origin.id);
-        let limits = limits(context, items.bytes().len());
         let segment = served(context, TREE).filter(|_| context.is_eager());
         let head = segment.map(|segment| PushHead {
             tree: TREE,
@@ -266,7 +247,7 @@ impl SharedMap {
         });
         for item in items {
             let Item::MapRun(run) = item else { continue };
-            let taken = self.on_run(context, peer, &run, None, limits, room);
+            let taken = self.on_run(context, peer, &run, None, room);
             if taken.pushed == Pushed::Applied {
                 self.repair.note_coming(context, run.origin);
             }
@@ -303,7 +284,6 @@ impl SharedMap {
         peer: Peer,
         run: &Run<'_>,
         tree: Option<u8>,
-        limits: ApplyLimits,
         room: &mut Room,
     ) -> Taken {
         const REFUSED: Taken = Taken {
@@ -311,11 +291,6 @@ impl SharedMap {
             is_first: false,
             is_new: false,
         };
-        let latest = latest_stamp(run).max(run.origin.generation.stamp());
-        if latest > limits.stamp {
-            refuse_stamp(context, run.origin.id, latest);
-            return REFUSED;
-        }
         let size = self.map.bytes().saturating_add(run.writes.len());
         if size > most_with_runs(context) || !room.take(run.overhead()) {
             count(&mut context.metrics.refused_state);
@@ -325,11 +300,9 @@ impl SharedMap {
         self.relief.keep(context, &mut self.map);
         match taken.pushed {
             Pushed::Own => keep_own_log_open(context, &mut self.map, OwnLog::Contested),
-            Pushed::Applied => {
-                let _ = context.clock.observe(context.now, latest);
-            }
+            Pushed::Applied => observe(context, run),
             Pushed::Early(origin, _) => {
-                let _ = context.clock.observe(context.now, latest);
+                observe(context, run);
                 if taken.is_new {
                     count(&mut context.metrics.map_runs_held_back);
                 }
@@ -521,6 +494,14 @@ fn is_new_to_all(context: &Context, run: &Run<'_>) -> bool {
     let written = latest_stamp(run).time().as_millis();
     let now = context.clock.wall(context.now).as_millis();
     u128::from(now.saturating_sub(written)) <= context.config.interval.as_millis()
+}
+
+/// Own writes come after those of a run. If it is from the future, it moves no clock, and the application is told.
+fn observe(context: &mut Context, run: &Run<'_>) {
+    let latest = latest_stamp(run).max(run.origin.generation.stamp());
+    if context.clock.observe(context.now, latest).is_err() {
+        refuse_stamp(context, run.origin.id, latest);
+    }
 }
 
 fn latest_stamp(run: &Run<'_>) -> Stamp {

@@ -10,7 +10,7 @@
 //! - `first_sync` finds out when this node has the whole map for the first time,
 //! - `writing` writes the messages,
 //! - `limits` makes room, and tells when there is none,
-//! - `correction` writes again what was written while a clock was wrong,
+//! - `lifetimes` ends values that were written while a clock was ahead,
 //! - `upkeep` looks after the logs of nodes that are gone.
 //!
 //! The conversation:
@@ -27,9 +27,9 @@
 #[cfg(feature = "map")]
 mod commands;
 #[cfg(feature = "map")]
-mod correction;
-#[cfg(feature = "map")]
 mod first_sync;
+#[cfg(feature = "map")]
+mod lifetimes;
 #[cfg(feature = "map")]
 mod limits;
 #[cfg(feature = "map")]

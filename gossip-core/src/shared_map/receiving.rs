@@ -86,7 +86,8 @@ impl Receiving {
     }
 
     /// Asks a peer for a delta, or to go on with the one that is on its way: then `told` is empty. Asks
-    /// nothing if another delta is on its way, since its sender would give that one up.
+    /// nothing if another delta is on its way, since its sender would give that one up. The sender of a delta that has
+    /// come to a halt is told frontiers again: it may have forgotten the session.
     pub(super) fn ask(
         &mut self,
         context: &mut Context,
@@ -94,7 +95,7 @@ impl Receiving {
         peer: Origin,
         told: Vec<VectorItem>,
     ) {
-        let goes_on = |busy| busy == peer && told.is_empty();
+        let goes_on = |busy| busy == peer && (told.is_empty() || self.tries > 0);
         if self.receiver.peer().is_some_and(|busy| !goes_on(busy)) {
             return;
         }

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use super::replica::{Map, Origin, OwnLog, PruneLimits, VectorItem};
 use crate::context::{Context, add, count};
 use crate::identity::Generation;
-use crate::membership::{Condition, Table};
+use crate::membership::Condition;
 use crate::rng;
 
 /// The fewest logs that one round looks at.
@@ -39,7 +39,7 @@ impl Upkeep {
                 VectorItem::Complete(..) => None,
             })
             .inspect(|origin| (met, last) = (met.saturating_add(1), Some(*origin)))
-            .filter(|origin| is_closed(&context.table, *origin))
+            .filter(|origin| is_closed(context, *origin))
             .collect();
         self.last = last.filter(|_| met == turn);
         for origin in closed {
@@ -63,6 +63,7 @@ fn prune(context: &mut Context, map: &mut Map) {
             after: context.config.forget_after,
             empty_logs: max,
             pruned_origins: max,
+            now: context.clock.next(context.now),
         });
         add(&mut context.metrics.map_logs_forgotten, pruned);
     }
@@ -78,9 +79,11 @@ pub(super) fn keep_own_log_open(context: &mut Context, map: &mut Map, standing: 
     }
 }
 
-/// Whether nobody writes a log any more: its node is gone, or has a later generation.
-fn is_closed(table: &Table, origin: Origin) -> bool {
-    table.get(origin.id).is_none_or(|record| {
-        record.condition == Condition::Removed || record.log.generation() > origin.generation
-    })
+/// Whether nobody writes a log any more: it began in the future, or its node is gone or has a later generation.
+fn is_closed(context: &Context, origin: Origin) -> bool {
+    let is_future = origin.generation.stamp() > context.clock.limit(context.now);
+    is_future
+        || context.table.get(origin.id).is_none_or(|record| {
+            record.condition == Condition::Removed || record.log.generation() > origin.generation
+        })
 }

@@ -147,15 +147,13 @@ fn a_value_that_comes_back_is_caught_at_once_and_in_the_end() {
 }
 
 #[test]
-fn a_value_that_was_written_again_under_an_earlier_stamp_is_a_write_of_its_own() {
+fn a_value_that_comes_back_under_another_stamp_is_caught() {
     let mut maps = deleted();
     let again = Held {
         stamp: Stamp::ZERO,
         ..write(A, 2, Some("1"))
     };
-    assert_eq!(observe(&mut maps, &view(A, [2, 1], [again])), []);
-    // Under the stamp that was replaced it would have come back.
-    let found = observe(&mut maps, &view(A, [2, 1], [write(A, 1, Some("1"))]));
+    let found = observe(&mut maps, &view(A, [2, 1], [again]));
     assert!(matches!(wrong(&found), MapViolation::Resurrected { .. }));
 }
 

@@ -127,10 +127,13 @@ impl Scene {
     /// Node 0 has probed a member in vain.
     fn probes_in_vain(mut self, whom: u64) -> Self {
         self.probes.ask(id(whom), Instant::ORIGIN);
-        self.probes
-            .turn(Instant::ORIGIN, NodeId::from_u64(0), Some(0), |_| {
-                Inference::None
-            });
+        self.probes.turn(
+            Instant::ORIGIN,
+            NodeId::from_u64(0),
+            Some(0),
+            Duration::ZERO,
+            |_| Inference::None,
+        );
         assert!(self.probes.is_silent(id(whom)));
         self
     }

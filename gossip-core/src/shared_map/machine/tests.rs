@@ -331,7 +331,7 @@ fn a_peer_that_has_missed_the_latest_is_sent_runs_and_no_delta() {
 }
 
 #[test]
-fn a_run_from_too_far_ahead_is_refused_and_told() {
+fn a_run_from_too_far_ahead_is_told_and_moves_no_clock() {
     let (mut a, mut b) = pair(|_| ());
     let ahead = b.context.config.max_clock_skew + Duration::from_secs(60);
     let wall = WALL.saturating_add(ahead);
@@ -339,9 +339,14 @@ fn a_run_from_too_far_ahead_is_refused_and_told() {
     a.put("k", "v");
     a.flush();
     deliver(&mut a, &mut b);
-    assert_eq!((b.get("k"), b.context.metrics.refused_skew), (None, 1));
+    assert!(b.get("k").is_some());
+    assert!(!b.context.clock.ran_ahead(b.context.now));
+    assert_eq!(b.context.metrics.refused_skew, 1);
     let events = b.events();
-    assert!(matches!(events[..], [Event::ClockSkew { id: OWN, .. }]));
+    assert!(matches!(
+        events[..],
+        [Event::ClockSkew { id: OWN, .. }, Event::MapChanged { .. }]
+    ));
 }
 
 #[test]

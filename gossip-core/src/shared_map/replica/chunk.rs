@@ -169,17 +169,6 @@ pub enum DeltaPiece<'a> {
 }
 
 impl DeltaPiece<'_> {
-    /// The origin that the piece is about.
-    pub(super) const fn origin(&self) -> Origin {
-        match self {
-            Self::Live(LiveSegment { origin, .. })
-            | Self::Died(LiveSegment { origin, .. })
-            | Self::Write { origin, .. }
-            | Self::Frontier(Frontier { origin, .. })
-            | Self::Pruned { origin, .. } => *origin,
-        }
-    }
-
     /// Whether the numbers of the piece fit together. The receiver checks the content of a write when it
     /// has all of its fragments.
     fn is_valid(&self) -> bool {

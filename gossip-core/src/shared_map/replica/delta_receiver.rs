@@ -31,7 +31,7 @@ pub enum ChunkOutcome {
     Ask,
     /// The delta was complete, and has been applied.
     Applied {
-        /// The latest stamp in it. Own writes must have later ones.
+        /// The latest stamp in it that does not lie in the future. Own writes must have later ones.
         latest: Stamp,
         /// How the own log stands. It must be reopened unless it is sound.
         own: OwnLog,
@@ -40,7 +40,7 @@ pub enum ChunkOutcome {
     Elsewhere,
     /// It completes a delta without a live set, which this replica needs by now. The delta is dropped.
     Outdated,
-    /// Something of this origin is from too far in the future. The delta is dropped.
+    /// The prune stamp of this sender is too far in the future. The delta is dropped.
     TooFarAhead(Origin, Stamp),
     /// The delta has outgrown the limits, and is dropped.
     TooLarge,
@@ -51,7 +51,7 @@ pub enum ChunkOutcome {
 /// The most that a replica accepts of peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ApplyLimits {
-    /// The latest stamp.
+    /// Later stamps lie in the future. They move no clock, and are refused as prune stamps.
     pub stamp: Stamp,
     /// The most bytes of a delta, and of the map and a delta together. What it takes beyond its bytes to keep a write
     /// while it waits does not count, as in the map itself.
@@ -75,7 +75,7 @@ struct StagedDelta {
     cursor: Cursor,
     /// The `as_of` of the last chunk.
     as_of: u64,
-    /// The latest stamp in it.
+    /// The latest stamp in it that does not lie in the future.
     latest: Stamp,
     fragments: Option<Fragments>,
     content: ReceivedDelta,
@@ -260,11 +260,6 @@ impl StagedDelta {
         self.content.prune_stamp = self.content.prune_stamp.max(head.prune_stamp);
         let mut room = limits.room;
         for piece in pieces {
-            let origin = piece.origin();
-            let began = origin.generation.stamp();
-            if began > limits.stamp {
-                return ChunkOutcome::TooFarAhead(origin, began);
-            }
             let overhead = match self.add_piece(piece, limits.stamp) {
                 Ok(overhead) => overhead,
                 Err(refused) => return refused,
@@ -335,10 +330,9 @@ impl StagedDelta {
         let Some(write) = Write::decode(&bytes) else {
             return Err(ChunkOutcome::Broken);
         };
-        if write.stamp > limit {
-            return Err(ChunkOutcome::TooFarAhead(origin, write.stamp));
+        if write.stamp <= limit {
+            self.latest = self.latest.max(write.stamp);
         }
-        self.latest = self.latest.max(write.stamp);
         let overhead = overhead::of_write(Some(&write));
         make_room(&mut self.content.writes, 1);
         self.content.writes.push((origin, bytes));

@@ -7,6 +7,7 @@ use super::slab::WriteSlot;
 use super::write::{Replaces, Write};
 use super::{Map, Origin, Put};
 use crate::command::Policy;
+use crate::hlc::Stamp;
 use crate::time::UnixTime;
 
 /// The most tombstones that one call looks at.
@@ -16,7 +17,44 @@ const BATCH: usize = 4096;
 /// that has collected the tombstone before it learns what that hides reads the hidden values until then.
 const PATIENCE: u64 = 60_000;
 
+/// A value with a lifetime.
+#[derive(Debug)]
+pub(crate) struct Mortal {
+    pub(crate) dot: (Origin, u64),
+    pub(crate) lifetime: Duration,
+    slot: WriteSlot,
+}
+
 impl Map {
+    /// The values with lifetimes whose stamps are later than a limit. O(1) if there were none the last time, and none has
+    /// come since. Otherwise O(writes that die after the limit).
+    pub(crate) fn mortal_after(&mut self, limit: Stamp) -> Vec<Mortal> {
+        if self.latest_mortal <= limit {
+            return Vec::new();
+        }
+        let later = self.deaths.range((limit.time().as_millis(), 0)..);
+        let found = later.filter_map(|&(_, slot)| {
+            let held = self.slab.get(slot)?;
+            let (dot, write) = ((self.origin_of(held)?, held.version), held.write());
+            let lifetime = Duration::from_millis(write.lifetime?);
+            (write.stamp > limit && write.value.is_some()).then_some(Mortal {
+                dot,
+                lifetime,
+                slot,
+            })
+        });
+        let found: Vec<Mortal> = found.collect();
+        if found.is_empty() {
+            self.latest_mortal = limit;
+        }
+        found
+    }
+
+    /// Ends a value that [`Map::mortal_after`] has just returned.
+    pub(crate) fn end(&mut self, value: &Mortal) {
+        self.expire(value.slot);
+    }
+
     /// Sets the time. Values whose lifetime is over are not read any more. A clock that was ahead goes back: what has
     /// expired by it stays so, and what is written from then on lives as long as elsewhere.
     pub fn tick(&mut self, wall: UnixTime) {
@@ -112,15 +150,20 @@ impl Map {
     }
 
     /// Collects the earliest dead writes before their time, a few thousand at most, until the map has no more
-    /// than `bytes`, or no more than `kept` bytes of it are dead. Those that hide values stay. O(n log n) for n dead
-    /// writes, where many hide values.
+    /// than `bytes`, or no more than `kept` bytes of it are dead. Those that hide values stay. O(n log n) for n writes
+    /// that are dead or will expire, where many hide values.
     pub fn relieve(&mut self, bytes: usize, kept: usize) {
-        let now = (self.wall.as_millis(), WriteSlot::MAX);
+        // Tombstones from the future stand among the values that are yet to expire.
+        let is_dead = |slot| {
+            self.slab
+                .get(slot)
+                .is_some_and(|held| self.is_dead(&held.write()))
+        };
         let dead: Vec<WriteSlot> = self
             .deaths
-            .range(..=now)
+            .iter()
             .map(|(_, slot)| *slot)
-            .filter(|slot| !self.hides_values(*slot))
+            .filter(|slot| is_dead(*slot) && !self.hides_values(*slot))
             .take(BATCH)
             .collect();
         for slot in dead {

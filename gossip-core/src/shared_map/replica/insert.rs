@@ -39,6 +39,9 @@ impl Map {
         };
         debug_assert!(write.version > self.frontier(origin), "the write is new");
         let (version, dies) = (write.version, write.dies_at());
+        if dies.is_some() && write.value.is_some() {
+            self.latest_mortal = self.latest_mortal.max(write.stamp);
+        }
         // A value that has expired before it came is never read, and is not to take room.
         let is_over = dies.is_some_and(|at| at <= self.wall.as_millis()) && write.value.is_some();
         let mut replaced: SmallVec<[WriteSlot; 2]> = SmallVec::new();

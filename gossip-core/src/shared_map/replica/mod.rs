@@ -58,7 +58,6 @@
 mod apply_order;
 mod changes;
 mod chunk;
-pub(crate) mod correct;
 mod delta_apply;
 mod delta_codec;
 mod delta_receiver;
@@ -92,6 +91,7 @@ use alloc::collections::BTreeSet;
 
 use smallvec::SmallVec;
 
+use crate::hlc::Stamp;
 use crate::state::table_hash::HashKey;
 use crate::time::UnixTime;
 use apply_order::ApplyOrder;
@@ -139,6 +139,8 @@ pub struct Map {
     apply_order: ApplyOrder,
     /// Writes that are dead or will expire: (when it dies, which).
     deaths: BTreeSet<(u64, WriteSlot)>,
+    /// No value with a lifetime has a later stamp.
+    latest_mortal: Stamp,
     pruned_origins: PrunedOrigins,
     /// The replica has pruned, or lost, knowledge that no prune marker stands for yet: see
     /// [`pruned_origins`].
@@ -176,6 +178,7 @@ impl Map {
             key_index: KeyIndex::new(),
             apply_order: ApplyOrder::new(),
             deaths: BTreeSet::new(),
+            latest_mortal: Stamp::ZERO,
             pruned_origins: PrunedOrigins::new(),
             owes_marker: false,
             epoch: 0,

@@ -8,6 +8,7 @@ use core::time::Duration;
 use super::logs::Origin;
 use super::write::{CausalContext, Write};
 use super::{DotList, Map};
+use crate::hlc::Stamp;
 use crate::time::UnixTime;
 
 /// After so many pruned logs, their dots are left out of all contexts.
@@ -22,6 +23,8 @@ pub struct PruneLimits {
     pub empty_logs: usize,
     /// How many pruned origins are remembered.
     pub pruned_origins: usize,
+    /// The prune stamp stays before this one.
+    pub now: Stamp,
 }
 
 impl Map {
@@ -42,7 +45,7 @@ impl Map {
         } else {
             self.prune_empty_logs(limits)
         };
-        if self.pruned_origins.limit(limits.pruned_origins) {
+        if self.pruned_origins.limit(limits.pruned_origins, limits.now) {
             self.begin_epoch();
         }
         pruned

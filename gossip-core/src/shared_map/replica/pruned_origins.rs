@@ -76,12 +76,12 @@ impl PrunedOrigins {
         rises
     }
 
-    /// Lowers the prune stamp to a limit, and forgets the pruned origins beyond it: a wrong clock has put them there.
-    pub(super) fn lower(&mut self, limit: Stamp) {
-        self.prune_stamp = self.prune_stamp.min(Generation::new(limit));
-        self.origins
-            .retain(|origin, _| origin.generation.stamp() <= limit);
-        self.revise();
+    /// Gives up a prune stamp that is later than a limit: a wrong clock has put it there.
+    pub(super) fn leave_future(&mut self, limit: Stamp) {
+        if self.prune_stamp.stamp() > limit {
+            self.prune_stamp = Generation::ZERO;
+            self.revise();
+        }
     }
 
     /// Notes that nothing of this origin lives up to this version.
@@ -116,8 +116,9 @@ impl PrunedOrigins {
     }
 
     /// If there are too many, keeps those of the latest generations, at most `max`. Tells whether the
-    /// prune stamp rose.
-    pub(super) fn limit(&mut self, max: usize) -> bool {
+    /// prune stamp rose. It stays before `now`, or it would refuse the logs that begin next. So of too many origins from
+    /// the future, the latest are forgotten without a trace.
+    pub(super) fn limit(&mut self, max: usize, now: Stamp) -> bool {
         if !self.has_more_than(max) {
             return false;
         }
@@ -128,21 +129,22 @@ impl PrunedOrigins {
             .collect();
         generations.sort_unstable();
         let beyond = generations.len().saturating_sub(max);
-        let last = beyond.checked_sub(1).and_then(|at| generations.get(at));
-        debug_assert!(last.is_some(), "there are more than `max`");
-        let Some(last) = last else {
-            return false;
-        };
-        self.origins.retain(|origin, _| origin.generation > *last);
+        let past = generations.partition_point(|generation| generation.stamp() < now);
+        let earliest = beyond.min(past);
+        let last = earliest.checked_sub(1).and_then(|at| generations.get(at));
+        let too_late = generations.get(earliest.saturating_add(max));
+        self.origins.retain(|Origin { generation, .. }, _| {
+            Some(generation) > last && too_late.is_none_or(|late| generation < late)
+        });
         debug_assert!(self.origins.len() <= max, "so many are beyond it");
-        self.raise(*last)
+        self.revise();
+        last.is_some_and(|last| self.raise(*last))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hlc::Stamp;
     use crate::identity::NodeId;
 
     fn origin(generation: u64) -> Origin {
@@ -153,14 +155,28 @@ mod tests {
     }
 
     #[test]
+    fn the_prune_stamp_does_not_rise_into_the_future() {
+        let mut pruned = PrunedOrigins::new();
+        (1..=9).for_each(|n| pruned.insert(origin(n), n));
+        assert!(pruned.limit(4, Stamp::from_bits(3)));
+        assert_eq!(pruned.prune_stamp(), origin(2).generation);
+        assert!(pruned.iter().map(|(_, upto)| upto).eq(3..=6));
+        pruned.leave_future(Stamp::from_bits(1));
+        assert_eq!(pruned.prune_stamp(), Generation::ZERO);
+    }
+
+    #[test]
     fn the_earliest_generations_are_forgotten_and_raise_the_prune_stamp() {
         let mut pruned = PrunedOrigins::new();
         for n in 1..=18 {
             pruned.insert(origin(n), n);
         }
-        assert!(!pruned.limit(16), "16 and an eighth are kept");
+        assert!(
+            !pruned.limit(16, Stamp::from_bits(u64::MAX)),
+            "16 and an eighth are kept"
+        );
         pruned.insert(origin(19), 19);
-        assert!(pruned.limit(16));
+        assert!(pruned.limit(16, Stamp::from_bits(u64::MAX)));
         assert_eq!(pruned.prune_stamp(), origin(3).generation);
         assert_eq!(pruned.iter().count(), 16);
         assert!(pruned.may_have_forgotten(origin(3)));

@@ -93,7 +93,6 @@ impl Map {
     pub fn counted_here(&self, key: &[u8]) -> i64 {
         let siblings = self.siblings(key);
         let own = siblings.iter().filter(|reading| reading.writer == self.own);
-        // There are several after it has adopted the parts of others.
         own.filter_map(Reading::counted)
             .fold(0, i64::saturating_add)
     }

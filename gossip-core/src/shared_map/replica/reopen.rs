@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use super::slab::{Held, WriteSlot};
 use super::write::{CausalContext, Write};
-use super::{DotList, Map, Origin, Put, Replaces};
+use super::{DotList, Map, Origin, Put};
 use crate::hlc::Stamp;
 use crate::identity::Generation;
 
@@ -17,19 +17,6 @@ pub enum OwnLog {
     Pruned,
     /// Another process has written under the same generation.
     Contested,
-}
-
-/// How a write is written again.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Again {
-    /// Under this stamp.
-    pub(super) stamp: Stamp,
-    /// Its context does not name logs that began later.
-    pub(super) limit: Stamp,
-    /// How the log of the write stands.
-    pub(super) standing: OwnLog,
-    /// What it replaces from now on, if that is something else than before.
-    pub(super) replaces: Option<Replaces>,
 }
 
 impl Map {
@@ -55,16 +42,7 @@ impl Map {
             .collect();
         writes.sort_unstable();
         for (version, slot) in writes {
-            let Some(held) = self.slab.get(slot) else {
-                continue;
-            };
-            let again = Again {
-                stamp: held.write().stamp,
-                limit: Stamp::from_bits(u64::MAX),
-                standing,
-                replaces: None,
-            };
-            self.write_again((old, version), slot, &again);
+            self.write_again((old, version), slot, standing);
         }
         if standing == OwnLog::Pruned {
             self.prune_log(old);
@@ -74,7 +52,7 @@ impl Map {
     }
 
     /// Writes in the own log what the write in this slot says, which has this dot. That one is dropped.
-    pub(super) fn write_again(&mut self, dot: (Origin, u64), slot: WriteSlot, again: &Again) {
+    fn write_again(&mut self, dot: (Origin, u64), slot: WriteSlot, standing: OwnLog) {
         let held = self.slab.get(slot);
         // An earlier one of these writes may have replaced it, and another may be in its slot now.
         let is_there = |held: &&Held| held.version == dot.1 && self.origin_of(held) == Some(dot.0);
@@ -86,13 +64,10 @@ impl Map {
             debug_assert!(false, "a held write was decoded before");
             return;
         };
-        let known = |(origin, _): &(Origin, u64)| origin.generation.stamp() <= again.limit;
-        let context = CausalContext(write.context).into_iter();
-        let loses_dots = !context.clone().all(|dot| known(&dot));
-        let mut dots: DotList = context.filter(known).collect();
+        let mut dots: DotList = CausalContext(write.context).into_iter().collect();
         // Of a contested log the same dot may be another write elsewhere, so the context must not name it.
-        let moved = (again.standing == OwnLog::Contested).then_some(slot);
-        if moved.is_none() && (dot.0 != self.own || write.replaces == Replaces::Context) {
+        let moved = (standing == OwnLog::Contested).then_some(slot);
+        if moved.is_none() {
             dots.push(dot);
         }
         let put = Put {
@@ -102,26 +77,22 @@ impl Map {
         };
         let place = self.key_index.find(&self.slab, write.key);
         self.append(
-            again.stamp,
+            write.stamp,
             (write.key, place),
             put,
-            again.replaces.unwrap_or(write.replaces),
+            write.replaces,
             &dots,
             moved,
         );
-        if loses_dots {
-            self.note_lost_dots();
-        }
     }
 
-    /// The latest own write does not tell all that it has replaced. So it is not pushed, and whoever lacks it needs the live
-    /// set (rule M2b of `PROTOCOL.md`).
-    fn note_lost_dots(&mut self) {
-        self.drop_unpushed();
-        let own = self.logs.slot(self.own);
-        if let Some((slot, log)) = own.and_then(|slot| Some((slot, self.logs.at(slot)?))) {
-            let frontier = log.frontier;
-            self.note_collected(slot, frontier);
+    /// Stamps after `limit` have turned out to lie in the future. If the own log began there, the next one begins `now`.
+    /// A prune stamp there would refuse all new logs, and is given up. What was written stays as it is.
+    pub(crate) fn leave_future(&mut self, limit: Stamp, now: Generation) {
+        if self.own.generation.stamp() > limit {
+            self.own.generation = now;
+            self.drop_unpushed();
         }
+        self.pruned_origins.leave_future(limit);
     }
 }

@@ -26,6 +26,7 @@ const LIMIT: ApplyLimits = ApplyLimits {
 
 /// Prunes every empty log.
 const PRUNE: PruneLimits = PruneLimits {
+    now: Stamp::from_bits(u64::MAX),
     after: Duration::ZERO,
     empty_logs: 0,
     pruned_origins: 32,
@@ -442,9 +443,29 @@ fn a_run_whose_writes_build_on_one_another_needs_nothing_else() {
 }
 
 #[test]
+fn what_a_contested_log_holds_moves_to_the_next() {
+    let mut a = map(1);
+    keep(&mut a, 10, "k", "v");
+    a.reopen(Generation::new(at(20)), OwnLog::Contested);
+    a.check();
+    let writers: Vec<Origin> = a.siblings(b"k").iter().map(|read| read.writer).collect();
+    assert_eq!(writers, [origin(1, 20)]);
+}
+
+#[test]
+fn tombstones_from_the_future_make_room() {
+    let mut a = map(1);
+    put(&mut a, 1 << 40, "k", "v");
+    delete(&mut a, 1 << 41, "k");
+    a.relieve(0, 0);
+    assert_eq!(a.dead_bytes(), 0);
+}
+
+#[test]
 fn a_delta_beyond_the_limits_is_refused_and_changes_nothing() {
     let (mut a, mut b) = (map(1), map(2));
     put(&mut a, 1_000, "k", "v");
+    a.pruned_origins.raise(Generation::new(at(1_000)));
     let mut sender = DeltaSender::default();
     let mut receiver = DeltaReceiver::default();
     let pull = receiver.pull(&b, a.own());

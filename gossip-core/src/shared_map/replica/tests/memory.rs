@@ -22,6 +22,7 @@ fn churn(members: u64, keys: u64) -> Map {
             a.close(origin);
         }
         a.prune(PruneLimits {
+            now: PRUNE.now,
             after: Duration::from_millis(1_000),
             empty_logs: 32,
             pruned_origins: 32,
