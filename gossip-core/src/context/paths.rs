@@ -89,6 +89,8 @@ pub(crate) struct Paths {
     limits: Vec<(SocketAddr, usize)>,
     /// Where long datagrams go, or any over a narrow path.
     suspects: Vec<Suspect>,
+    /// Whether any suspect has ever been one in [`INTERVALS`] intervals. Until then no round looks at them.
+    has_frequent: bool,
     search: Option<Search>,
     /// When the next search may begin.
     next: Instant,
@@ -144,6 +146,7 @@ impl Default for Paths {
         Self {
             limits: Vec::new(),
             suspects: Vec::new(),
+            has_frequent: false,
             search: None,
             next: Instant::ORIGIN,
         }
@@ -203,6 +206,7 @@ impl Paths {
         } else if since >= interval {
             (suspect.intervals, suspect.counted) = (suspect.intervals.saturating_add(1), now);
         }
+        self.has_frequent |= suspect.intervals >= INTERVALS;
         self.suspects.push(suspect);
     }
 
@@ -249,7 +253,7 @@ impl Paths {
                 }
             }
         }
-        if self.search.is_none() && self.next <= now {
+        if self.has_frequent && self.search.is_none() && self.next <= now {
             self.search = self.begin(now, interval, most, rng);
         }
         (found, self.search.as_mut().map(Search::probe))

@@ -33,7 +33,6 @@ mod verdicts;
 pub(crate) mod votes;
 mod window;
 
-use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -67,7 +66,7 @@ const MAX_OBSERVED: usize = MAX_VOTES;
 /// The failure detector of a node. See the [module](self).
 #[derive(Debug)]
 pub(crate) struct Failure {
-    detector: Box<Detector>,
+    detector: Detector,
     /// The ring neighbours, sorted by id. This node sends them heartbeats.
     neighbours: Vec<NodeId>,
     /// Members that were neighbours a moment ago, each with the time until which it gets
@@ -112,7 +111,7 @@ pub(crate) enum Sign {
 impl Failure {
     pub(crate) fn new(config: &Config) -> Self {
         Self {
-            detector: Box::new(Detector::new(
+            detector: Detector::new(
                 config.phi_model,
                 config.window,
                 config.phi_suspect,
@@ -120,7 +119,7 @@ impl Failure {
                 config.interval,
                 config.min_deviation,
                 config.acceptable_pause,
-            )),
+            ),
             neighbours: Vec::new(),
             former_neighbours: Vec::new(),
             neighbours_since: Instant::ORIGIN,

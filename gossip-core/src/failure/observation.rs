@@ -19,7 +19,6 @@
 //! - The thresholds follow from the window as it is now.
 //! - Patience is doubled at most [`MAX_DOUBLINGS`] times.
 
-use alloc::boxed::Box;
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -75,7 +74,7 @@ pub(crate) struct Observation {
     pub(super) generation: Generation,
     /// The address that the member's log names. To look it up would cost more than all else that a heartbeat does.
     address: Option<SocketAddr>,
-    window: Box<Window>,
+    window: Window,
     /// How many of the member's heartbeats are lost.
     loss: Loss,
     /// The silence that is forgiven because of that loss.
@@ -193,7 +192,7 @@ impl Observation {
         detector: &Detector,
         now: Instant,
     ) -> Self {
-        let window = Box::new(Window::new(capacity));
+        let window = Window::new(capacity);
         Self {
             id,
             generation,

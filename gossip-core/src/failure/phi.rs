@@ -20,7 +20,7 @@
 
 use core::f64::consts::{FRAC_1_SQRT_2, LN_2, LN_10, LOG10_E, PI};
 
-use heapless::Vec;
+use alloc::boxed::Box;
 
 use super::window::MOST_SAMPLES;
 use crate::config::PhiModel;
@@ -74,7 +74,11 @@ fn quantile(model: PhiModel, n: u32, phi: f64) -> f64 {
 #[derive(Clone, Debug)]
 pub(super) struct Quantiles {
     fewest: u8,
-    table: Vec<f64, MOST_SAMPLES>,
+    most: u8,
+    /// Most windows are full. Their quantile stands here, so that a heartbeat need not load the table.
+    of_most: f64,
+    /// Those of fewer samples.
+    table: Box<[f64]>,
 }
 
 impl Quantiles {
@@ -87,8 +91,9 @@ impl Quantiles {
         );
         Self {
             fewest,
-            table: (fewest..=most)
-                .take(MOST_SAMPLES)
+            most,
+            of_most: quantile(model, u32::from(most), phi),
+            table: (fewest..most)
                 .map(|n| quantile(model, u32::from(n), phi))
                 .collect(),
         }
@@ -99,8 +104,8 @@ impl Quantiles {
         debug_assert!(n >= u32::from(self.fewest), "too few samples");
         let index = usize::try_from(n.saturating_sub(u32::from(self.fewest)));
         let quantile = index.ok().and_then(|index| self.table.get(index));
-        debug_assert!(quantile.is_some(), "too many samples");
-        quantile.or(self.table.last()).copied().unwrap_or(0.0)
+        debug_assert!(n <= u32::from(self.most), "too many samples");
+        quantile.copied().unwrap_or(self.of_most)
     }
 }
 

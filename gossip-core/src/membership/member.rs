@@ -46,7 +46,7 @@ pub(crate) struct Record {
 }
 
 const _: () = assert!(
-    size_of::<Record>() <= 80,
+    size_of::<Record>() <= 72,
     "each node has one of each member"
 );
 

@@ -1,17 +1,17 @@
 //! The member table: all that a replica knows about members, itself included.
 //!
-//! Records live in a slab. A hash index finds a record by its id. `order` holds the ids of all records in
-//! order, and the rings of the [`Datacenters`] those of the members that take part or are down. They hold
-//! the ids themselves, because they are searched all the time.
+//! Records live in a slab. A hash index finds a record by its id. `slots` lists all records in the order
+//! of their ids. The rings of the [`Datacenters`] list the members that take part or are down. They hold the ids
+//! themselves, because they are searched all the time.
 //!
 //! # Invariants
 //!
-//! - The index, `order` and `slots` name each record exactly once.
+//! - The index and `slots` name each record exactly once.
 //! - A member is on the ring of its datacenter if and only if it is live or down, and counts there as it
 //!   does in its record.
 //! - The table hash is the sum of the contributions of all records, and each bucket that of its region.
 //! - `state_bytes` is the sum of the sizes of all logs.
-//! - Iteration follows `order`, so nothing depends on the order of the hash index.
+//! - Iteration follows `slots`, so nothing depends on the order of the hash index.
 //!
 //! # Costs
 //!
@@ -53,9 +53,7 @@ pub(crate) struct Table {
     #[cfg(feature = "encryption")]
     arrived: Vec<(Generation, ReplayWindow)>,
     index: Index,
-    /// The ids of all records, sorted.
-    order: Vec<NodeId>,
-    /// Where the records of `order` are, in the same order.
+    /// Where the records are, in the order of their ids.
     slots: Vec<Slot>,
     datacenters: Datacenters,
     hash_key: HashKey,
@@ -83,7 +81,6 @@ impl Table {
             #[cfg(feature = "encryption")]
             arrived: Vec::new(),
             index: Index::new(index_key),
-            order: Vec::new(),
             slots: Vec::new(),
             datacenters: Datacenters::new(bridges),
             hash_key,
@@ -177,14 +174,17 @@ impl Table {
 
     /// The records of a region in the order of their ids, tombstones included.
     pub(crate) fn region(&self, region: Region) -> impl ExactSizeIterator<Item = &Record> + Clone {
-        debug_assert_eq!(self.slots.len(), self.order.len());
         let slots = self.slots.get(self.span(region)).unwrap_or_default();
         slots.iter().map(|slot| self.at(*slot))
     }
 
     fn span(&self, region: Region) -> Range<usize> {
-        let start = self.order.partition_point(|id| *id < region.first());
-        let end = self.order.partition_point(|id| *id <= region.last());
+        let start = self
+            .slots
+            .partition_point(|slot| self.at(*slot).id < region.first());
+        let end = self
+            .slots
+            .partition_point(|slot| self.at(*slot).id <= region.last());
         start..end
     }
 
@@ -192,8 +192,8 @@ impl Table {
     /// parts; otherwise the region itself. Without it, ids that begin alike would take one leg of an
     /// exchange for every five bits that they share.
     pub(crate) fn crowded(&self, region: Region) -> Region {
-        let narrow = match self.order.get(self.span(region)) {
-            Some([first, .., last]) => Region::around(*first, *last),
+        let narrow = match self.slots.get(self.span(region)) {
+            Some([first, .., last]) => Region::around(self.at(*first).id, self.at(*last).id),
             _ => region,
         };
         let is_deep = narrow.bits() >= region.bits().saturating_add(SPLIT_BITS);
@@ -253,7 +253,8 @@ impl Table {
 
     /// The position of an id among all records, or the position that it would take.
     pub(crate) fn position(&self, id: NodeId) -> Result<usize, usize> {
-        self.order.binary_search(&id)
+        self.slots
+            .binary_search_by_key(&id, |slot| self.at(*slot).id)
     }
 
     /// The record at a position, in the order of the ids.
@@ -334,12 +335,10 @@ impl Table {
         let found = self.position(id);
         debug_assert!(found.is_err(), "the index and the order name the same ids");
         if let Err(at) = found {
-            grow(&mut self.order);
             grow(&mut self.slots);
-            self.order.insert(at, id);
             self.slots.insert(at, slot);
         }
-        if self.buckets.grow(self.order.len()) {
+        if self.buckets.grow(self.slots.len()) {
             for region in self.buckets.regions() {
                 let sum = self.sum(region);
                 self.buckets.add(region.first(), sum);
@@ -469,7 +468,6 @@ impl Table {
     /// Gives back the room to grow.
     pub(crate) fn trim(&mut self) {
         self.records.shrink_to_fit();
-        self.order.shrink_to_fit();
         self.slots.shrink_to_fit();
         self.datacenters.trim();
     }
@@ -496,17 +494,20 @@ impl Table {
             let mut staying = self.records.iter().map(|record| stays(&record.id));
             self.arrived.retain(|_| staying.next() == Some(true));
         }
+        let order: Vec<NodeId> = self.iter().map(|record| record.id).collect();
         self.records.retain(|record| stays(&record.id));
-        self.order.retain(stays);
         // The records after those that are gone have moved up.
         self.index.rebuild(&self.records);
-        let slots = self.order.iter().filter_map(|id| self.slot(*id)).collect();
+        let slots = order.iter().filter_map(|id| self.slot(*id)).collect();
         self.slots = slots;
         debug_assert_eq!(self.slots.len(), self.records.len());
-        debug_assert_eq!(self.order.len(), self.records.len());
     }
 
     fn slot(&self, id: NodeId) -> Option<Slot> {
+        // A node asks most often for its own record, which is the first.
+        if self.records.first().is_some_and(|first| first.id == id) {
+            return Some(0);
+        }
         self.index.find(&self.records, id)
     }
 

@@ -20,6 +20,7 @@ use core::time::Duration;
 
 use siphasher::sip::SipHasher13;
 
+use crate::membership::Table;
 use crate::state::attribute::encode_address;
 use crate::time::{Instant, nanos};
 use crate::wire::message::Sender;
@@ -28,6 +29,8 @@ use crate::wire::message::Sender;
 const TOKEN_LASTS: Duration = Duration::from_secs(10);
 /// The most addresses that this node remembers to have asked: more than it meets in a round.
 const ASKED: usize = 32;
+/// So many of the latest proofs are kept in any case.
+const PROVEN_AT_REST: usize = 8;
 /// How often a SYN is repeated. The answer to the first may be lost, or a token may run out.
 const REPEATS: u8 = 2;
 
@@ -109,6 +112,19 @@ impl AddressValidation {
         }
         self.proven.push_back((address, life));
         debug_assert!(self.proven.len() <= self.capacity);
+    }
+
+    /// Gives back the room of proofs that the table has, too. The latest stay: they hold for the next life at an address.
+    pub(super) fn trim(&mut self, table: &Table) {
+        let mut left = self.proven.len();
+        self.proven.retain(|(address, life)| {
+            left = left.saturating_sub(1);
+            let record = table.get(life.id);
+            left < PROVEN_AT_REST
+                || !record
+                    .is_some_and(|record| record.is_proven && record.address() == Some(*address))
+        });
+        self.proven.shrink_to_fit();
     }
 
     /// The token that a stranger at this address has to echo.

@@ -221,7 +221,9 @@ impl Node {
     fn on_ping(&mut self, from: SocketAddr, sender: Sender, to: Receiver, token: u32) {
         let message = if self.addresses.use_repeat(from) {
             #[cfg(feature = "encryption")]
-            self.keys.note_seed(from, sender);
+            if !self.framing.keyring.is_empty() {
+                self.keys.note_seed(from, sender);
+            }
             let to = Receiver::Peer(from, sender);
             Outgoing::SynWithEcho { to, token }
         } else {

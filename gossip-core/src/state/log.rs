@@ -12,7 +12,8 @@
 //! - A log changes only in two ways: its origin writes, or a replica applies a whole claim.
 //! - Generation and frontier never go back, compared in this order.
 
-use alloc::boxed::Box;
+mod content;
+
 use alloc::vec::Vec;
 
 use smallvec::SmallVec;
@@ -21,6 +22,7 @@ use super::attribute::BURIED;
 use super::broadcast;
 use super::entry::{Entries, Entry};
 use crate::identity::Generation;
+use content::Content;
 
 /// A log is buried under a multiple of this.
 const BURIAL: u64 = 1 << 32;
@@ -30,9 +32,7 @@ const BURIAL: u64 = 1 << 32;
 pub(crate) struct Log {
     generation: Generation,
     frontier: u64,
-    floor: u64,
-    /// The encoded entries. There are many logs and they change rarely, so they keep no room to grow.
-    run: Box<[u8]>,
+    content: Content,
 }
 
 impl Log {
@@ -41,8 +41,7 @@ impl Log {
         Self {
             generation,
             frontier: 0,
-            floor: 0,
-            run: Box::default(),
+            content: Content::default(),
         }
     }
 
@@ -56,18 +55,18 @@ impl Log {
     }
 
     /// Tombstones up to this version may have been collected.
-    pub(crate) const fn floor(&self) -> u64 {
-        self.floor
+    pub(crate) fn floor(&self) -> u64 {
+        self.content.floor()
     }
 
     /// The size of the encoded entries, in bytes.
-    pub(crate) const fn size(&self) -> usize {
-        self.run.len()
+    pub(crate) fn size(&self) -> usize {
+        self.content.run().len()
     }
 
     /// All entries in version order, tombstones included.
     pub(crate) fn entries(&self) -> Entries<'_> {
-        Entries::new(&self.run)
+        Entries::new(self.content.run())
     }
 
     /// The value of a key, or `None` if it was never written or was deleted. O(size).
@@ -87,11 +86,8 @@ impl Log {
         }
         .append_to(&mut entry);
         let old = self.position(key).map_or(0, |range| range.len());
-        debug_assert!(old <= self.run.len(), "an entry is part of the run");
-        self.run
-            .len()
-            .saturating_sub(old)
-            .saturating_add(entry.len())
+        debug_assert!(old <= self.size(), "an entry is part of the run");
+        self.size().saturating_sub(old).saturating_add(entry.len())
     }
 
     /// The origin writes: the entry takes the next version. Returns that version.
@@ -123,8 +119,7 @@ impl Log {
         *self = Self {
             generation,
             frontier,
-            floor: 0,
-            run: run.into_boxed_slice(),
+            content: Content::new(run, 0),
         };
         debug_assert!(self.is_in_order());
     }
@@ -138,7 +133,7 @@ impl Log {
     /// - the peer has buried the log, and holds nothing else of it.
     pub(crate) fn serve_from(&self, generation: Generation, frontier: u64) -> u64 {
         let continues = generation == self.generation
-            && frontier >= self.floor
+            && frontier >= self.floor()
             && frontier <= self.frontier
             && !frontier.is_multiple_of(BURIAL);
         if continues { frontier } else { 0 }
@@ -147,12 +142,12 @@ impl Log {
     /// The least version after which this log serves the same entries as after this one: what is dead is no entry. So
     /// more replicas can take the delta. It is 0, which stands for everything, below the floor.
     pub(crate) fn reach_back(&self, after: u64) -> u64 {
-        if after < self.floor {
+        if after < self.floor() {
             return 0;
         }
         let versions = self.entries().map(|entry| entry.version);
         let held = versions.take_while(|version| *version <= after).last();
-        held.unwrap_or(0).max(self.floor)
+        held.unwrap_or(0).max(self.floor())
     }
 
     /// The version after which to serve a peer that holds the beginning of a claim: everything up to
@@ -167,8 +162,9 @@ impl Log {
         upto: u64,
         least_frontier: u64,
     ) -> u64 {
-        let continues =
-            generation == self.generation && least_frontier >= self.floor && upto <= self.frontier;
+        let continues = generation == self.generation
+            && least_frontier >= self.floor()
+            && upto <= self.frontier;
         if continues { upto } else { 0 }
     }
 
@@ -191,8 +187,7 @@ impl Log {
             *self = Self {
                 generation: claim.generation,
                 frontier: claim.frontier,
-                floor: claim.floor,
-                run: newest(claim.run, claim.run),
+                content: Content::new(newest(claim.run, claim.run), claim.floor),
             };
             debug_assert!(self.is_in_order());
             return;
@@ -200,14 +195,14 @@ impl Log {
         debug_assert_eq!(claim.generation, self.generation, "it continues this log");
         debug_assert!(claim.after <= self.frontier, "nothing is missing between");
         debug_assert!(claim.floor <= self.frontier, "no tombstone was missed");
-        let mut run = core::mem::take(&mut self.run).into_vec();
+        let (mut run, floor) = self.content.take();
         let later = Entries::new(claim.run).after(self.frontier);
         run.extend_from_slice(later);
-        self.run = newest(&run, later);
+        self.content = Content::new(newest(&run, later), floor);
         self.frontier = self.frontier.max(claim.frontier);
         // What the origin has collected, nobody need keep.
         self.drop_tombstones(claim.floor);
-        self.floor = self.floor.max(claim.floor);
+        self.content.raise_floor(claim.floor);
         debug_assert!(self.is_in_order());
     }
 
@@ -223,7 +218,7 @@ impl Log {
             return;
         };
         self.retain(&|entry| !dead(entry));
-        self.floor = self.floor.max(floor);
+        self.content.raise_floor(floor);
         debug_assert!(self.is_in_order());
     }
 
@@ -237,7 +232,7 @@ impl Log {
     pub(crate) fn collect_earliest(&mut self, bytes: usize) {
         let (floor, _) = self.earliest_tombstones(bytes);
         self.drop_tombstones(floor);
-        self.floor = self.floor.max(floor);
+        self.content.raise_floor(floor);
         debug_assert!(self.is_in_order());
     }
 
@@ -268,11 +263,11 @@ impl Log {
     }
 
     fn retain(&mut self, stays: &dyn Fn(&Entry<'_>) -> bool) {
-        let mut run = Vec::with_capacity(self.run.len());
+        let mut run = Vec::with_capacity(self.size());
         for entry in self.entries().filter(stays) {
             entry.append_to(&mut run);
         }
-        self.run = run.into_boxed_slice();
+        self.content = Content::new(run, self.floor());
     }
 
     /// Makes the log a member tombstone: one entry stays. It says at what age of the generation, in milliseconds, the
@@ -282,9 +277,8 @@ impl Log {
             self.frontier > 0,
             "only a member of which something is known is removed"
         );
-        self.run = Box::default();
         self.frontier = self.burial();
-        self.floor = self.frontier;
+        self.content = Content::new(Vec::new(), self.frontier);
         self.put(Entry {
             version: self.frontier,
             age,
@@ -319,31 +313,30 @@ impl Log {
             "the last version goes to the end"
         );
         let old = self.position(entry.key);
-        let mut run = core::mem::take(&mut self.run).into_vec();
+        let (mut run, floor) = self.content.take();
         if let Some(range) = old {
             run.drain(range);
         }
         entry.append_to(&mut run);
-        self.run = if broadcast::over(&entry).is_some() {
-            newest(&run, &[])
-        } else {
-            run.into_boxed_slice()
-        };
+        if broadcast::over(&entry).is_some() {
+            run = newest(&run, &[]);
+        }
+        self.content = Content::new(run, floor);
         debug_assert!(self.is_in_order());
     }
 
     /// Whether versions rise strictly up to the frontier, and the floor does not exceed it. O(size).
     fn is_in_order(&self) -> bool {
-        self.floor <= self.frontier && Entries::check(&self.run, 0, self.frontier)
+        self.floor() <= self.frontier && Entries::check(self.content.run(), 0, self.frontier)
     }
 
     /// Where the entry of a key stands in the run.
     fn position(&self, key: &[u8]) -> Option<core::ops::Range<usize>> {
         let mut entries = self.entries();
         loop {
-            let start = self.run.len().saturating_sub(entries.rest().len());
+            let start = self.size().saturating_sub(entries.rest().len());
             if entries.next()?.key == key {
-                let end = self.run.len().saturating_sub(entries.rest().len());
+                let end = self.size().saturating_sub(entries.rest().len());
                 return Some(start..end);
             }
         }
@@ -375,7 +368,7 @@ pub(crate) fn keys(entries: Entries<'_>) -> SmallVec<[(&[u8], u64); 8]> {
 ///
 /// Only the `later` entries at the end of the run can overwrite others. O(n log m) for n entries, of which
 /// m are later.
-fn newest(run: &[u8], later: &[u8]) -> Box<[u8]> {
+fn newest(run: &[u8], later: &[u8]) -> Vec<u8> {
     let keys = keys(Entries::new(later));
     let over = Entries::new(run).filter_map(|entry| broadcast::over(&entry));
     let over = over.last();
@@ -387,7 +380,8 @@ fn newest(run: &[u8], later: &[u8]) -> Box<[u8]> {
             .is_some_and(|(number, over)| number <= over.number);
         !(overwritten || ended)
     };
-    let mut kept = Vec::with_capacity(run.len());
+    // Mostly all is kept, and a floor of 0 follows.
+    let mut kept = Vec::with_capacity(run.len().saturating_add(1));
     let mut entries = Entries::new(run);
     let mut rest = run;
     while let Some(entry) = entries.next() {
@@ -397,7 +391,7 @@ fn newest(run: &[u8], later: &[u8]) -> Box<[u8]> {
         }
         rest = entries.rest();
     }
-    kept.into_boxed_slice()
+    kept
 }
 
 /// Everything that lives above the version `after` at a replica that knows an origin's log up to

@@ -9,11 +9,10 @@ impl Table {
     /// Asserts the invariants.
     fn check(&self) {
         let len = self.records.len();
-        let lens = (self.order.len(), self.slots.len(), self.index.len());
-        assert_eq!(lens, (len, len, len));
-        assert!(self.order.is_sorted_by(|one, next| one < next));
-        for (id, slot) in self.order.iter().zip(&self.slots) {
-            assert_eq!((self.at(*slot).id, self.slot(*id)), (*id, Some(*slot)));
+        assert_eq!((self.slots.len(), self.index.len()), (len, len));
+        assert!(self.iter().is_sorted_by(|one, next| one.id < next.id));
+        for slot in &self.slots {
+            assert_eq!(self.slot(self.at(*slot).id), Some(*slot));
         }
         self.datacenters.check();
         let mut on_rings = 0;

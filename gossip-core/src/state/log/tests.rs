@@ -81,8 +81,8 @@ fn a_delta_reaches_back_over_what_is_dead_but_not_below_the_floor() {
     replica.apply(&log.claim_after(log.reach_back(3)));
     let missed = "two writes were missed, and both are dead";
     assert_eq!(
-        (replica.frontier(), &replica.run),
-        (4, &log.run),
+        (replica.frontier(), replica.content.run()),
+        (4, log.content.run()),
         "{missed}"
     );
     log.write(10, b"c", None);
@@ -139,10 +139,10 @@ fn an_end_of_broadcasts_overwrites_them_and_leaves_nothing_behind() {
     assert_eq!((numbers(&log), log.floor()), (std::vec![3], 0));
     // A replica that knew the broadcasts and one that knew none come to hold the same.
     replica.apply(&log.claim_after(replica.frontier()));
-    assert_eq!(replica.run, log.run);
+    assert_eq!(replica.content.run(), log.content.run());
     let mut late = Log::default();
     late.apply(&log.claim_after(0));
-    assert_eq!(late.run, log.run);
+    assert_eq!(late.content.run(), log.content.run());
 
     log.write(0, broadcast::OVER, Some(&ending(3)));
     assert_eq!(log.entries().count(), 2, "a, and the end of broadcasts");
@@ -180,7 +180,7 @@ proptest! {
         let from = log.serve_from(replica.generation(), replica.frontier());
         replica.apply(&log.claim_after(from));
         prop_assert_eq!(replica.frontier(), log.frontier());
-        prop_assert_eq!(&replica.run, &log.run);
+        prop_assert_eq!(replica.content.run(), log.content.run());
         let held = log.entries().filter_map(|e| broadcast::number(e.key));
         prop_assert!(held.eq(over + 1..=last));
         log.check();

@@ -1,0 +1,62 @@
+//! The entries of a log and its floor, in one allocation.
+//!
+//! Each node holds a log of each member, and most floors are 0. So the floor stands behind the entries in as few bytes as it
+//! needs, the least significant first. The last byte says how many these are.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+/// Encoded entries and a floor. Logs change rarely, so there is no room to grow.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Content(Box<[u8]>);
+
+impl Content {
+    pub(super) fn new(mut run: Vec<u8>, floor: u64) -> Self {
+        let len = (0..8_u8).find(|len| floor >> (len << 3) == 0).unwrap_or(8);
+        run.reserve_exact(usize::from(len).saturating_add(1));
+        run.extend(floor.to_le_bytes().iter().take(len.into()));
+        run.push(len);
+        Self(run.into_boxed_slice())
+    }
+
+    fn parts(&self) -> (&[u8], &[u8]) {
+        let (len, rest) = self.0.split_last().unwrap_or((&0, &[]));
+        rest.split_at(rest.len().saturating_sub(usize::from(*len)))
+    }
+
+    pub(super) fn run(&self) -> &[u8] {
+        self.parts().0
+    }
+
+    pub(super) fn floor(&self) -> u64 {
+        let bytes = self.parts().1.iter();
+        bytes.rfold(0, |floor, byte| floor << 8 | u64::from(*byte))
+    }
+
+    /// Takes out the entries and the floor.
+    pub(super) fn take(&mut self) -> (Vec<u8>, u64) {
+        let (len, floor) = (self.run().len(), self.floor());
+        let mut run = core::mem::take(&mut self.0).into_vec();
+        run.truncate(len);
+        (run, floor)
+    }
+
+    pub(super) fn raise_floor(&mut self, floor: u64) {
+        if floor > self.floor() {
+            *self = Self::new(self.take().0, floor);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn entries_and_floor_are_read_back(run: Vec<u8>, bits: u64, shift in 0..64_u32) {
+            let floor = bits >> shift;
+            proptest::prop_assert_eq!(Content::new(run.clone(), floor).take(), (run, floor));
+        }
+    }
+}
