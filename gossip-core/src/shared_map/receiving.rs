@@ -32,6 +32,11 @@ const SPACINGS: u32 = 4;
 /// The most chunks that wait because they have overtaken others: all of a window.
 const AHEAD: usize = 64;
 
+/// Intervals for which nothing is fetched of a peer whose delta was too large, and the most such peers that are remembered.
+/// Its next delta would most likely be the same.
+const SHUNNED_INTERVALS: u32 = 10;
+const SHUNNED: usize = 16;
+
 /// The receiving side.
 #[derive(Debug)]
 pub(super) struct Receiving {
@@ -54,6 +59,8 @@ pub(super) struct Receiving {
     asked_back: Option<Instant>,
     /// Chunks that have overtaken others, and who sent them.
     ahead: Vec<(Origin, ChunkHead, Vec<u8>)>,
+    /// The peers whose deltas were too large, each with the time until which nothing is fetched of it. The latest last.
+    shunned: Vec<(Origin, Instant)>,
 }
 
 impl Default for Receiving {
@@ -70,6 +77,7 @@ impl Default for Receiving {
             trip: Duration::ZERO,
             asked_back: None,
             ahead: Vec::new(),
+            shunned: Vec::new(),
         }
     }
 }
@@ -96,7 +104,7 @@ impl Receiving {
         told: Vec<VectorItem>,
     ) {
         let goes_on = |busy| busy == peer && (told.is_empty() || self.tries > 0);
-        if self.receiver.peer().is_some_and(|busy| !goes_on(busy)) {
+        if self.receiver.peer().is_some_and(|busy| !goes_on(busy)) || self.shuns(context, peer) {
             return;
         }
         if !self.is_busy() {
@@ -114,6 +122,24 @@ impl Receiving {
         } else {
             MapOutgoing::Pull { to, peer, told }
         }));
+    }
+
+    fn shuns(&self, context: &Context, peer: Origin) -> bool {
+        self.shunned
+            .iter()
+            .any(|(shunned, until)| *shunned == peer && context.now < *until)
+    }
+
+    fn shun(&mut self, context: &mut Context, peer: Origin) {
+        count(&mut context.metrics.refused_state);
+        if self.shuns(context, peer) {
+            return;
+        }
+        if self.shunned.len() >= SHUNNED {
+            self.shunned.remove(0);
+        }
+        self.shunned
+            .push((peer, context.in_intervals(SHUNNED_INTERVALS)));
     }
 
     /// Whether this node may answer a request by one of its own, and notes that it does. It may do so
@@ -164,6 +190,10 @@ impl Receiving {
         let Some((head, pieces)) = read_chunk(chunk) else {
             return;
         };
+        let is_whole = head.after.is_beginning() && head.end.is_complete();
+        if !is_whole && self.shuns(context, peer.origin) {
+            return;
+        }
         let limits = limits(context, chunk.len());
         let me = context.sender().into();
         // The first chunk of a delta may come after others, too.
@@ -201,7 +231,7 @@ impl Receiving {
                 keep_own_log_open(context, map, own);
             }
             ChunkOutcome::TooFarAhead(origin, stamp) => refuse_stamp(context, origin.id, stamp),
-            ChunkOutcome::TooLarge => count(&mut context.metrics.refused_state),
+            ChunkOutcome::TooLarge => self.shun(context, peer.origin),
             ChunkOutcome::Elsewhere | ChunkOutcome::Outdated | ChunkOutcome::Broken => {}
         }
     }
