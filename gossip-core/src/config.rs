@@ -182,7 +182,8 @@ pub struct Config {
     /// Silence that is forgiven beyond what past heartbeats predict, in intervals. Works from 0 to 60.
     /// Default 1.4: one lost heartbeat with jitter never makes a suspicion, two barely do.
     pub acceptable_pause: f64,
-    /// How far ahead of the local wall clock the stamp of another node may lie before it is refused. Works
+    /// How far ahead of the local wall clock the stamp of another node may lie before this node ceases to follow it,
+    /// and refuses a member that began then. Works
     /// from 1 s to 1 day. Default 1 min: far beyond the errors of NTP, far below a clock that is set an
     /// hour wrong.
     pub max_clock_skew: Duration,

@@ -50,7 +50,7 @@ pub struct Metrics {
     /// - `admit` leaves out the member or its address.
     pub refused_members: u64,
     /// Generations and stamps that were refused because they lie too far in the future. A write of the shared map is taken
-    /// all the same, and moves no clock.
+    /// all the same, and moves no clock. It counts here if it was pushed.
     pub refused_skew: u64,
     /// Members that were configured otherwise than this node, in a setting that all members need the same.
     pub settings_differed: u64,

@@ -399,7 +399,7 @@ impl Context {
             .agree(now, wall, self.peers_met(), max_skew)
     }
 
-    /// How far the next stamp would be ahead, if peers would refuse it for that.
+    /// How far the next stamp would be ahead, if the clocks of peers would not follow it.
     #[cfg(feature = "map")]
     pub(crate) fn stamp_is_refused(&self) -> Option<Duration> {
         let (now, peers) = (self.now, self.peers_met());

@@ -163,7 +163,7 @@ impl Metrics {
         };
         let refused = |reason, value| {
             let help =
-                "State over a limit, members without a place, and writes from the future (skew).";
+                "State over a limit, members without a place, and stamps from the future (skew).";
             counter("gossip_refused_total", help, value).of("reason", reason)
         };
         let held = |status, value| {

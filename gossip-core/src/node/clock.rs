@@ -1,6 +1,6 @@
 //! The wall clock: it is set, peers tell theirs, and a node whose clock was wrong leaves the future.
 //!
-//! Nobody accepts a generation that is further ahead than `max_clock_skew`, and no clock follows such a stamp. A node whose
+//! Nobody accepts a member that began further ahead than `max_clock_skew`, and no clock follows such a stamp. A node whose
 //! clock is that far ahead tells its application, and refuses writes to the shared map. Once its clock is right again, it
 //! puts right what others refuse, without a restart:
 //!

@@ -427,6 +427,7 @@ impl SharedMap {
         may_ask: bool,
     ) {
         let to = peer.address;
+        let may_ask = may_ask && !self.receiving.shuns(context, peer.origin);
         let reply = self.sending.on_pull(&self.map, peer, pull, told);
         if let Some(number) = reply.serve {
             let window = window
@@ -491,15 +492,22 @@ impl SharedMap {
 
 /// Whether a run is so young that others lack it, too: it was written within an interval, by this node's clock.
 fn is_new_to_all(context: &Context, run: &Run<'_>) -> bool {
-    let written = latest_stamp(run).time().as_millis();
+    let latest = latest_stamp(run);
+    let written = latest.time().as_millis();
     let now = context.clock.wall(context.now).as_millis();
-    u128::from(now.saturating_sub(written)) <= context.config.interval.as_millis()
+    latest <= context.clock.limit(context.now)
+        && u128::from(now.saturating_sub(written)) <= context.config.interval.as_millis()
 }
 
 /// Own writes come after those of a run. If it is from the future, it moves no clock, and the application is told.
 fn observe(context: &mut Context, run: &Run<'_>) {
-    let latest = latest_stamp(run).max(run.origin.generation.stamp());
-    if context.clock.observe(context.now, latest).is_err() {
+    let stamps = run
+        .writes()
+        .filter_map(Write::decode)
+        .map(|write| write.stamp);
+    let stamps = stamps.chain([run.origin.generation.stamp()]);
+    let refused = stamps.filter(|stamp| context.clock.observe(context.now, *stamp).is_err());
+    if let Some(latest) = refused.max() {
         refuse_stamp(context, run.origin.id, latest);
     }
 }

@@ -124,7 +124,8 @@ impl Receiving {
         }));
     }
 
-    fn shuns(&self, context: &Context, peer: Origin) -> bool {
+    /// Whether nothing is fetched of a peer for now.
+    pub(super) fn shuns(&self, context: &Context, peer: Origin) -> bool {
         self.shunned
             .iter()
             .any(|(shunned, until)| *shunned == peer && context.now < *until)

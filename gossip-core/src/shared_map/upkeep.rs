@@ -46,7 +46,17 @@ impl Upkeep {
             map.close(origin);
         }
         prune(context, map);
+        let limit = context.clock.limit(context.now);
+        if map.has_deaths_after(limit) && is_drawn(context, PRUNE_ROUNDS) {
+            map.supersede_after(limit);
+        }
     }
+}
+
+/// Whether it is this node's turn to do what one node of the cluster does in so many rounds, on average.
+fn is_drawn(context: &mut Context, rounds: usize) -> bool {
+    let nodes = context.table.live_len().saturating_add(1);
+    rng::chance(&mut context.rng, 1, nodes.saturating_mul(rounds))
 }
 
 /// Prunes empty logs. Not every node does so in every round: the node that is drawn writes a prune marker,
@@ -55,8 +65,7 @@ fn prune(context: &mut Context, map: &mut Map) {
     let max = usize::try_from(context.config.max_tombstones).unwrap_or(usize::MAX);
     let is_crowded = map.empty_logs() > max.saturating_add(max.div_euclid(8));
     let rounds = if is_crowded { 1 } else { PRUNE_ROUNDS };
-    let turns = (context.table.live_len().saturating_add(1)).saturating_mul(rounds);
-    let is_drawn = map.empty_logs() > 0 && rng::chance(&mut context.rng, 1, turns);
+    let is_drawn = map.empty_logs() > 0 && is_drawn(context, rounds);
     if is_drawn || map.has_more_pruned_origins_than(max) {
         keep_own_log_open(context, map, OwnLog::Sound);
         let pruned = map.prune(PruneLimits {

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::slab::WriteSlot;
+use super::slab::{Held, WriteSlot};
 use super::write::{Replaces, Write};
 use super::{Map, Origin, Put};
 use crate::command::Policy;
@@ -53,6 +53,36 @@ impl Map {
     /// Ends a value that [`Map::mortal_after`] has just returned.
     pub(crate) fn end(&mut self, value: &Mortal) {
         self.expire(value.slot);
+    }
+
+    /// Whether any write dies after a limit.
+    pub(crate) fn has_deaths_after(&self, limit: Stamp) -> bool {
+        self.deaths
+            .last()
+            .is_some_and(|(at, _)| *at > limit.time().as_millis())
+    }
+
+    /// Replaces the tombstones after a limit that hide values, a few thousand at most. Their time to be collected may never
+    /// come, and what they hide would take room for ever. O(writes that die after the limit).
+    pub(crate) fn supersede_after(&mut self, limit: Stamp) {
+        let hides = |map: &Self, slot| {
+            let write = map.slab.get(slot).map(Held::write);
+            write.is_some_and(|write| write.stamp > limit && write.value.is_none())
+                && map.hides_values(slot)
+        };
+        let later = self
+            .deaths
+            .range((limit.time().as_millis(), 0)..)
+            .map(|(_, slot)| *slot);
+        let hiding: Vec<WriteSlot> = later
+            .filter(|slot| hides(self, *slot))
+            .take(BATCH)
+            .collect();
+        for slot in hiding {
+            if hides(self, slot) && !self.is_outdated() {
+                self.supersede(slot);
+            }
+        }
     }
 
     /// Sets the time. Values whose lifetime is over are not read any more. A clock that was ahead goes back: what has

@@ -130,7 +130,8 @@ impl PrunedOrigins {
         generations.sort_unstable();
         let beyond = generations.len().saturating_sub(max);
         let past = generations.partition_point(|generation| generation.stamp() < now);
-        let earliest = beyond.min(past);
+        // Those from the future do not age. They displace no more than half of the others.
+        let earliest = beyond.min(past.saturating_sub(max.div_euclid(2)));
         let last = earliest.checked_sub(1).and_then(|at| generations.get(at));
         let too_late = generations.get(earliest.saturating_add(max));
         self.origins.retain(|Origin { generation, .. }, _| {
@@ -158,7 +159,7 @@ mod tests {
     fn the_prune_stamp_does_not_rise_into_the_future() {
         let mut pruned = PrunedOrigins::new();
         (1..=9).for_each(|n| pruned.insert(origin(n), n));
-        assert!(pruned.limit(4, Stamp::from_bits(3)));
+        assert!(pruned.limit(4, Stamp::from_bits(5)));
         assert_eq!(pruned.prune_stamp(), origin(2).generation);
         assert!(pruned.iter().map(|(_, upto)| upto).eq(3..=6));
         pruned.leave_future(Stamp::from_bits(1));

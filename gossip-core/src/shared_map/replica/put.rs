@@ -65,13 +65,13 @@ fn note(dots: &mut DotList, (origin, version): (Origin, u64)) {
 }
 
 impl Map {
-    /// Writes a key. The write replaces everything that is known of the key, but at most 32 of its
-    /// last-write-wins siblings, the latest. `stamp` must be later than every stamp seen. Returns the version.
+    /// Writes a key. The write replaces everything that is known of the key, but for those last-write-wins siblings
+    /// that lose to it and are not among the latest 32. Returns the version.
     pub fn put(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
         let key = key.as_str().as_bytes();
         let place = self.key_index.find(&self.slab, key);
         let dots = match place {
-            Ok(place) => self.context_to_replace(self.key_index.first(place)),
+            Ok(place) => self.context_to_replace(self.key_index.first(place), stamp),
             Err(_) => DotList::new(),
         };
         self.append(stamp, (key, place), put, Replaces::Own, &dots, None)
@@ -100,7 +100,7 @@ impl Map {
         let (siblings, context) = match self.key_index.find(&self.slab, key) {
             Ok(place) => {
                 let first = self.key_index.first(place);
-                let dots = self.context_to_replace(first);
+                let dots = self.context_to_replace(first, Stamp::at(self.wall));
                 (self.read(first).len(), dots.len())
             }
             Err(_) => (0, 0),
@@ -118,8 +118,8 @@ impl Map {
     /// After many nodes have written a key at once, there are many siblings. If the policy is
     /// last-write-wins, all but the latest of them are unread, so it does no harm to leave the earliest to
     /// later writes. Siblings that are kept must all be replaced, because they would be read beside the
-    /// write.
-    fn context_to_replace(&self, first: WriteSlot) -> DotList {
+    /// write. So must those from the future, which would win over its `stamp`.
+    fn context_to_replace(&self, first: WriteSlot, stamp: Stamp) -> DotList {
         let is_hidden = |write: &Write<'_>| write.policy == Policy::LastWriteWins;
         let mut stamps: SmallVec<[Stamp; 4]> = self
             .writes_of(first)
@@ -129,7 +129,7 @@ impl Map {
         stamps.sort_unstable_by_key(|stamp| Reverse(*stamp));
         let earliest = stamps.get(MAX_REPLACED).copied();
         self.context_of(first, Replaces::Own, |_, write| {
-            !is_hidden(write) || Some(write.stamp) > earliest
+            !is_hidden(write) || Some(write.stamp) > earliest || write.stamp >= stamp
         })
     }
 

@@ -107,8 +107,7 @@ impl Map {
         for origin in logs.keys() {
             self.logs.ensure(*origin).ok_or(Damaged)?;
         }
-        // A write is later than all that its writer had seen. So this order is one in which a replica may have applied
-        // them.
+        // None of them replaces another, so any order would do. This one is near that in which they were applied.
         writes.sort_unstable_by_key(|(stamp, origin, _)| (*stamp, *origin));
         for (_, origin, bytes) in writes {
             let log = logs.get(&origin).ok_or(Damaged)?;

@@ -453,6 +453,29 @@ fn what_a_contested_log_holds_moves_to_the_next() {
 }
 
 #[test]
+fn a_write_replaces_all_siblings_from_the_future() {
+    let mut a = map(1);
+    for id in 2..42 {
+        let mut other = map(id);
+        put(&mut other, 1 << 40, "k", "future");
+        learn(&mut a, &other);
+    }
+    put(&mut a, 10, "k", "now");
+    assert_eq!(get(&a, "k").as_deref(), Some("now"));
+}
+
+#[test]
+fn what_a_tombstone_from_the_future_hides_gives_back_its_room() {
+    let (mut a, mut b) = (map(1), map(2));
+    put(&mut a, 10, "k", "hidden");
+    delete(&mut b, 1 << 40, "k");
+    learn(&mut a, &b);
+    assert!(a.has_deaths_after(at(100)) && a.bytes() > a.dead_bytes());
+    a.supersede_after(at(100));
+    assert_eq!((get(&a, "k"), a.bytes()), (None, a.dead_bytes()));
+}
+
+#[test]
 fn tombstones_from_the_future_make_room() {
     let mut a = map(1);
     put(&mut a, 1 << 40, "k", "v");

@@ -38,7 +38,7 @@ pub struct Write<'a> {
     /// the rest.
     #[serde(serialize_with = "codec::bytes")]
     pub key: &'a [u8],
-    /// The time by the origin's clock: later than everything that the origin had seen.
+    /// The time by the origin's clock: later than everything that the origin had seen, but for what lay in its future.
     #[serde(with = "fixed")]
     pub stamp: Stamp,
     /// The origin's number for the write: 1, 2, 3, …
