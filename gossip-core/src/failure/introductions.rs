@@ -330,3 +330,39 @@ fn is_fresh(context: &Context, record: &Record) -> bool {
     let is_new = |entry: Entry<'_>| context.age_of(began).saturating_sub(entry.age) <= lately;
     !is_ahead && latest.is_some_and(is_new)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::context::testing::context;
+    use crate::state::attribute::PublishedVote;
+
+    #[test]
+    fn where_votes_are_too_few_a_member_is_asked_even_once_its_observers_vouch() {
+        let mut context = context(|_| ());
+        let mut failure = Failure::new(&context.config);
+        context.now = context.in_intervals(100);
+        let [survivor, dead, member, _] = [2, 3, 4, 5].map(|member| context.learn(member));
+        context.table.get_mut(member).unwrap().told = Told::Never;
+        let ((generation, frontier), now) = (context.known(dead), context.now);
+        let vote = PublishedVote {
+            subject: dead,
+            generation,
+            frontier,
+            age: 0,
+        };
+        let (none, full) = (core::iter::empty(), core::iter::once(vote));
+        failure.votes.replace(now, survivor, 1, none, full, |_| now);
+        let doubts = |context: &Context| {
+            let (evidence, record) = (
+                failure.evidence(context),
+                context.table.get(member).unwrap(),
+            );
+            let is_unvouched = evidence.speaks_against(record, settled_start(context));
+            (is_unvouched, may_lack_votes(context, &evidence, record))
+        };
+        assert!(doubts(&context).0, "its observers are new");
+        context.now = context.in_intervals(SETTLING_INTERVALS);
+        assert_eq!(doubts(&context), (false, true));
+    }
+}
