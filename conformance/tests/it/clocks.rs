@@ -125,6 +125,20 @@ fn what_was_written_ahead_of_time_is_read_by_all_and_can_be_replaced() {
     }
 }
 
+#[test]
+fn a_write_that_replaces_more_from_the_future_than_a_datagram_names_reaches_all() {
+    const NODES: usize = 90;
+    let mut cluster = Cluster::of(NODES).form();
+    (0..NODES).for_each(|n| cluster.set_clock(n, HOUR));
+    cluster.pass(90 * SECOND);
+    (0..NODES).for_each(|n| cluster.put(n, "k", "ahead"));
+    cluster.pass(5 * SECOND);
+    (0..NODES).for_each(|n| cluster.set_clock(n, 0));
+    cluster.pass(90 * SECOND);
+    cluster.put(0, "k", "now");
+    cluster.until(10 * SECOND, |cluster| all_read(cluster, "k", "now"));
+}
+
 /// A node starts with a clock that is ahead: it is told so, the others name it and where it is. Once its clock is right
 /// it is welcome, without a restart.
 #[test]

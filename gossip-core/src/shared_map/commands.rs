@@ -104,7 +104,8 @@ impl SharedMap {
         if let Some(ahead) = context.stamp_is_refused() {
             return Err(CommandError::ClockAhead { ahead });
         }
-        let (siblings, size) = self.map.weigh(key, put.value);
+        let next = context.clock.next(context.now);
+        let (siblings, size) = self.map.weigh(next, key, put.value);
         if siblings > 1 && others == Siblings::Refuse {
             return Err(CommandError::Unresolved { siblings });
         }

@@ -93,14 +93,14 @@ impl Map {
         self.append(stamp, (key, place), put, Replaces::Own, &dots, None)
     }
 
-    /// How many values are read under a key, and the most bytes that a write of this value would take.
+    /// How many values are read under a key, and the most bytes that a write of this value would take under `stamp`.
     #[must_use]
-    pub fn weigh(&self, key: &Key, value: Option<&[u8]>) -> (usize, usize) {
+    pub fn weigh(&self, stamp: Stamp, key: &Key, value: Option<&[u8]>) -> (usize, usize) {
         let key = key.as_str().as_bytes();
         let (siblings, context) = match self.key_index.find(&self.slab, key) {
             Ok(place) => {
                 let first = self.key_index.first(place);
-                let dots = self.context_to_replace(first, Stamp::at(self.wall));
+                let dots = self.context_to_replace(first, stamp);
                 (self.read(first).len(), dots.len())
             }
             Err(_) => (0, 0),

@@ -94,7 +94,7 @@ fn a_write_replaces_some_of_many_siblings_and_later_ones_the_rest() {
     for time in 200..204 {
         put(&mut all, time, "k", "later");
         let text = key("k");
-        let (siblings, size) = all.weigh(&text, Some(b"later"));
+        let (siblings, size) = all.weigh(at(time + 1), &text, Some(b"later"));
         assert_eq!(siblings, 1, "the latest is read");
         assert!(size < 1200, "a write fits a datagram: {size}");
         assert_eq!(get(&all, "k").as_deref(), Some("later"));
