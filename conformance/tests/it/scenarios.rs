@@ -4,6 +4,7 @@ use conformance::scenario::{
     Crash, Histories, Join, Load, Newcomer, Partition, Place, Restart, Scenario, Setup, Spread,
     Steady, Target,
 };
+use conformance::sim::network::Delay;
 use conformance::testkit::{MILLI, SECOND};
 use gossip_core::{Dissemination, Mode};
 
@@ -44,6 +45,17 @@ fn a_thousand_join_soon_and_at_little_cost() {
         ] {
             assert!(figure(&outcome, key) <= most, "seed {seed}: {key}");
         }
+    }
+}
+
+#[test]
+fn a_hundred_join_soon_over_a_slow_network() {
+    let join = Scenario::Join(Join { limit: 60 * SECOND });
+    for seed in 1..=5 {
+        let mut setup = Setup { seed, ..nodes(100) };
+        setup.delay = Delay::uniform(MILLI, 900 * MILLI);
+        let took = figure(&play(join, &setup), "converged_s");
+        assert!(took <= 4.0, "seed {seed}: {took} s");
     }
 }
 

@@ -540,8 +540,13 @@ impl Context {
     /// Whether as many logs of a large cluster change within an interval as this node remembers: many members join, or a
     /// split heals. Then each datagram for each change matters.
     pub(crate) fn churns(&self) -> bool {
+        self.table.is_large() && self.changes_much()
+    }
+
+    /// Whether as many logs have changed within an interval as a node remembers.
+    pub(crate) fn changes_much(&self) -> bool {
         let changes = self.recent_changes.since(self.now, self.config.interval);
-        self.table.is_large() && changes.count() >= recent_changes::CAPACITY
+        changes.count() >= recent_changes::CAPACITY
     }
 
     /// Whether a member has come up again within the last interval.

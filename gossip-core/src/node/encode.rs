@@ -262,6 +262,8 @@ impl Node {
             self.write_planned(&mut encoder, Planned::Filter(region), Cut::Refused);
         } else if learns && self.list_fits(Region::ALL, &encoder) {
             self.write_list(&mut encoder, Region::ALL);
+        } else if self.starts_with_many() {
+            self.write_planned(&mut encoder, Planned::Filter(Region::ALL), Cut::Refused);
         } else {
             let pushes = self.context.config.mode == Mode::Push;
             for (n, id) in recents().take(RECENTS_IN_SYN).enumerate() {

@@ -7,6 +7,7 @@ use crate::identity::NodeId;
 use crate::membership::Condition;
 use crate::membership::peers::{Peers, Seeds, choose};
 use crate::membership::removal::{self, Removal, due_prune_time, may_return};
+use crate::sync::leg;
 use crate::time::{Instant, part};
 
 /// After a stop of all, so many intervals later than a node another one may start and still be found at once.
@@ -63,15 +64,31 @@ impl Node {
     }
 
     /// When the next round is due. Nodes that start together may start before their seeds. So the first rounds of
-    /// one that has not found anybody follow one another faster.
+    /// one that has not found anybody follow one another faster. So do those of one that starts with many.
     fn next_round(&mut self) -> Instant {
         let next = self.context.next_interval();
         let context = &self.context;
-        if self.local.standing() != Standing::Joining || context.table.live_len() > 1 {
+        let is_alone = self.local.standing() == Standing::Joining && context.table.live_len() <= 1;
+        let parts = if is_alone {
+            self.sync.haste()
+        } else if self.starts_with_many() {
+            2
+        } else {
             return next;
-        }
+        };
         let whole = next.saturating_since(context.now);
-        context.now.saturating_add(part(whole, self.sync.haste()))
+        context.now.saturating_add(part(whole, parts))
+    }
+
+    /// Whether this node has just started, and more logs change than a SYN can name. Pushes reach only members that
+    /// are known, so it has to ask. If one answer has no room for the table, it catches up part by part instead.
+    pub(super) fn starts_with_many(&self) -> bool {
+        let context = &self.context;
+        self.failure.beats() < LATE
+            && context.config.mode != Mode::Push
+            && !context.table.is_large()
+            && context.table.state_bytes() <= leg::capacity(context)
+            && context.changes_much()
     }
 
     /// With how many live members a round begins exchanges. A node without news meets one: those that have some meet

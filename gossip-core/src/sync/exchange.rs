@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 
 use super::Sync;
 use super::accept::has_place;
-use super::leg::{BUDGET, FIRST_LEG, LAST_LEG, Learned, Leg};
+use super::leg::{BUDGET, FIRST_LEG, LAST_LEG, Learned, Leg, capacity};
 use super::narrowing::{give_what_is_not_held, give_what_is_not_named, narrow_down};
 use super::news::delta_size;
 use crate::context::{Answer, Context, Outgoing, Planned, Receiver};
@@ -205,9 +205,7 @@ impl Sync {
             _ => 0,
         });
         let size = sizes.fold(0, usize::saturating_add);
-        let whole = usize::try_from(BUDGET).unwrap_or(usize::MAX);
-        let whole = whole.saturating_mul(context.fill());
-        self.answered = self.answered.saturating_add(size.min(whole));
+        self.answered = self.answered.saturating_add(size.min(capacity(context)));
         BUDGET
     }
 

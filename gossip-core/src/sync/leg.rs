@@ -422,6 +422,12 @@ impl Leg {
     }
 }
 
+/// The bytes that one leg may take.
+pub(crate) fn capacity(context: &Context) -> usize {
+    let datagrams = usize::try_from(BUDGET).unwrap_or(usize::MAX);
+    datagrams.saturating_mul(context.fill())
+}
+
 /// The origin that a summary hints at, if this node knows it under the same generation.
 pub(crate) fn recognise(
     context: &Context,
