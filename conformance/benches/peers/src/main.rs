@@ -2,6 +2,7 @@
 //!
 //! `cargo run --release -- [NODES [RUNS]]` in this directory prints the table of the project's README. The default is one
 //! run of 100 nodes, which takes a minute. Each cell is the median of what was measured, with two significant digits.
+//! With `--rest` before these, clusters of gossip and foca only form and rest: that suits a thousand nodes.
 
 mod chitchat;
 mod foca;
@@ -22,11 +23,11 @@ use table::Table;
 #[global_allocator]
 static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
 
-const USAGE: &str =
-    "usage: gossip-peers [NODES [RUNS]]. NODES is a number from 5 to 65536, and RUNS one from 1 on";
+const USAGE: &str = "usage: gossip-peers [--rest] [NODES [RUNS]]. NODES is a number from 5 to 65536, and RUNS one from 1 on";
 
 fn main() -> Result<(), &'static str> {
-    let mut arguments = std::env::args().skip(1);
+    let mut arguments = std::env::args().skip(1).peekable();
+    let only_rests = arguments.next_if_eq("--rest").is_some();
     let mut next = |or| {
         arguments
             .next()
@@ -36,6 +37,14 @@ fn main() -> Result<(), &'static str> {
         return Err(USAGE);
     };
     let mut table = Table::default();
+    if only_rests {
+        for seed in (0..).take(runs) {
+            trial::rest::<gossip::Gossip>(&mut table, nodes, seed);
+            trial::rest::<foca::Foca>(&mut table, nodes, seed);
+        }
+        println!("{table}");
+        return Ok(());
+    }
     play::<gossip::Gossip>(&mut table, nodes, runs);
     play::<foca::Foca>(&mut table, nodes, runs);
     play::<chitchat::Chitchat>(&mut table, nodes, runs);

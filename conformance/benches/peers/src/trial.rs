@@ -20,8 +20,8 @@ const LIMIT: Duration = Duration::from_secs(60);
 const WRITES: usize = 10;
 const CRASHES: usize = 5;
 
-/// A cluster forms and rests, some nodes write, and some crash.
-pub fn calm<P: Peer>(table: &mut Table, nodes: usize, seed: u64) {
+/// A cluster forms and rests.
+pub fn rest<P: Peer>(table: &mut Table, nodes: usize, seed: u64) -> World<P> {
     let mut world = World::<P>::new(nodes, seed);
     let mut note = |question, figure| table.note(question, P::LIBRARY, figure);
 
@@ -54,7 +54,13 @@ pub fn calm<P: Peer>(table: &mut Table, nodes: usize, seed: u64) {
         "at rest: µs of processor time that a node takes in a second",
         1e6 * processor / node_seconds,
     );
+    world
+}
 
+/// A cluster forms and rests, some nodes write, and some crash.
+pub fn calm<P: Peer>(table: &mut Table, nodes: usize, seed: u64) {
+    let mut world = rest::<P>(table, nodes, seed);
+    let mut note = |question, figure| table.note(question, P::LIBRARY, figure);
     for writer in 0..WRITES {
         let all_read = write(&mut world, writer % nodes, LIMIT);
         note(
