@@ -115,8 +115,9 @@ fn check_member(id: NodeId, fate: Fate, shown: Option<&MemberView>) -> Option<Vi
         }
         (Fate::Died(generation), Some(shown)) => {
             let status = shown.status;
-            // Of an earlier life, the farewell may be the last that was heard.
-            let earlier = shown.mark.generation < generation && status == Status::Left;
+            // Of an earlier life, the farewell may be the last that was heard. Its generation is the greater one if the
+            // clock was set back between the two.
+            let earlier = shown.mark.generation != generation && status == Status::Left;
             let seen = status == Status::Down || earlier;
             (!seen).then_some(Violation::MissedVerdict { member, status })
         }
@@ -239,6 +240,15 @@ mod tests {
             truth.check(&view)[..],
             [Violation::MissedVerdict { .. }]
         ));
+    }
+
+    #[test]
+    fn a_farewell_of_an_earlier_life_may_bear_a_greater_generation() {
+        let mut truth = truth();
+        truth.nodes.insert(id(A), Fate::Died(generation(0)));
+        let mut view = right();
+        view.members[0].status = Status::Left;
+        assert!(truth.check(&view).is_empty());
     }
 
     #[test]
