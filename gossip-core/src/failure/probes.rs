@@ -140,11 +140,17 @@ impl Probes {
         }
     }
 
-    /// Probes a member anew even if it is silent. A probe that is under way goes on.
+    /// Probes a member anew even if it is silent. A probe that is under way keeps its pace, and only its last ping counts:
+    /// all of them may have been sent before the network was whole again.
     pub(super) fn ask_again(&mut self, id: NodeId, now: Instant) {
-        if !self.get(id).is_some_and(Probe::is_asked) {
-            self.set(id, Probe::begin(now));
-        }
+        let probe = match self.get(id) {
+            Some(&Probe::Asked { pings, last }) => Probe::Asked {
+                pings: pings.min(1),
+                last,
+            },
+            _ => Probe::begin(now),
+        };
+        self.set(id, probe);
     }
 
     /// Takes a member to be silent without probing it to the end.

@@ -293,3 +293,16 @@ fn a_node_probes_the_members_after_itself_first_and_to_the_end() {
     };
     assert_eq!(second()[..], expected(95));
 }
+
+#[test]
+fn pings_from_before_a_split_ended_make_no_silence() {
+    let (own, member) = (NodeId::from_u64(1), NodeId::from_u64(2));
+    let last = Instant::ORIGIN;
+    let mut probes = Probes::default();
+    probes.set(member, Probe::Asked { pings: 5, last });
+    probes.ask_again(member, last);
+    let later = last.saturating_add(Duration::from_secs(1));
+    let turn = probes.turn(later, own, Some(5), TURN, |_| Inference::Independent);
+    assert!(!turn.found_silent);
+    assert_eq!(turn.ping[..], [member]);
+}
