@@ -78,10 +78,11 @@ const FAILED_BY_CLOCKS: [u64; 12] = [
 /// - 940718: clocks went back and came right. An earlier log replaced the one with a broadcast, which was then told again;
 /// - 942450: a writer knew no other clock, and its own was far behind. Who learned of its broadcast later took it for old;
 /// - 1000529, 1002763: more had died than the last one had votes for, and a newcomer told the others up;
-/// - 1001167, 1002643: clocks went back an hour, values were written again under new dots, and replaced ones came back.
-const FAILED_LATELY: [u64; 13] = [
-    1_001_167, 1_002_643, 800_295, 820_004, 831_395, 900_328, 901_711, 901_963, 920_923, 940_718,
-    942_450, 1_000_529, 1_002_763,
+/// - 1001167, 1002643: clocks went back an hour, values were written again under new dots, and replaced ones came back;
+/// - 2007594: the check took the farewell of an earlier life, under a greater generation, for a missed verdict.
+const FAILED_LATELY: [u64; 14] = [
+    2_007_594, 1_001_167, 1_002_643, 800_295, 820_004, 831_395, 900_328, 901_711, 901_963, 920_923,
+    940_718, 942_450, 1_000_529, 1_002_763,
 ];
 
 /// Seeds in which writes were read late:
