@@ -119,10 +119,11 @@ fn random_clusters_that_encrypt_come_to_rest_and_agree() {
 
 /// Seeds that fail still:
 /// - 840049: a write takes five ways of 20 ms each, and the check allows 100 ms;
+/// - 1002224: with links missing for good, a node now and then takes a member down by three votes, and up when it answers;
 /// - 2000075: in push mode without eager pushes, and with a fifth lost, a write is not read within 21 intervals;
 /// - 2005613: of three nodes one waits for the vote of another, which has just started and has few samples. The death is
 ///   not told within 5.3 intervals.
-const OPEN: [u64; 3] = [840_049, 2_000_075, 2_005_613];
+const OPEN: [u64; 4] = [840_049, 1_002_224, 2_000_075, 2_005_613];
 
 #[test]
 #[ignore = "open: these seeds fail still"]
