@@ -29,6 +29,8 @@ pub struct Setup {
     pub named_bridges: u32,
     /// Peers met in a round.
     pub fanout: u8,
+    /// Members that observe each node.
+    pub neighbours: u8,
     /// Time between rounds and heartbeats.
     pub interval: Duration,
     /// Who sends news to whom.
@@ -58,6 +60,7 @@ impl Default for Setup {
             datacenters: 1,
             named_bridges: 0,
             fanout: config.fanout,
+            neighbours: config.neighbours,
             interval: config.interval,
             mode: config.mode,
             dissemination: config.dissemination,
@@ -93,6 +96,7 @@ impl Setup {
         let mut config = Config::lan();
         config.cluster = "simulation".to_owned();
         config.fanout = self.fanout;
+        config.neighbours = self.neighbours;
         config.interval = self.interval;
         config.mode = self.mode;
         config.dissemination = self.dissemination;

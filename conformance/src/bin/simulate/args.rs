@@ -267,6 +267,9 @@ pub(crate) struct Common {
     /// Peers met in a round
     #[arg(long, default_value_t = 3)]
     pub(crate) fanout: u8,
+    /// Members that observe each node
+    #[arg(long, default_value_t = Setup::default().neighbours)]
+    pub(crate) neighbours: u8,
     /// Time between rounds and between heartbeats
     #[arg(long, default_value = "1s", value_parser = parse::duration)]
     pub(crate) interval: Duration,
@@ -352,6 +355,7 @@ impl Common {
             datacenters: self.datacenters.unwrap_or(1),
             named_bridges: 0,
             fanout: self.fanout,
+            neighbours: self.neighbours,
             interval: self.interval,
             mode: match self.mode {
                 ModeArg::Push => Mode::Push,
