@@ -166,11 +166,12 @@ fn mark_of(node: &Node, id: NodeId) -> Option<Mark> {
     })
 }
 
-/// The last write of a key of the map under last-write-wins.
+/// A write of a key of the map under last-write-wins that no later one has seen. Of these, the greatest stamp is read.
 #[derive(Debug)]
 struct Last {
     stamp: Stamp,
     origin: Origin,
+    version: u64,
     value: Option<Vec<u8>>,
 }
 
@@ -180,7 +181,7 @@ pub(super) struct Reading {
     bound: Duration,
     readers: Vec<HostId>,
     unread: Vec<Unread>,
-    last: BTreeMap<Key, Last>,
+    last: BTreeMap<Key, Vec<Last>>,
     /// Seconds until all had read each write.
     lateness: Vec<f64>,
     pub(super) late: Option<Finding>,
@@ -245,22 +246,15 @@ impl Reading {
         let Ok(key) = Key::new(write.key_text()) else {
             return;
         };
-        let later = self
-            .last
-            .get(&key)
-            .is_none_or(|last| (last.stamp, last.origin) < (write.stamp, origin));
-        if later {
-            let value = write.value.map(<[u8]>::to_vec);
-            let stamp = write.stamp;
-            self.last.insert(
-                key,
-                Last {
-                    stamp,
-                    origin,
-                    value,
-                },
-            );
-        }
+        // A write replaces what it has seen, also a greater stamp of a clock that was ahead.
+        let concurrent = self.last.entry(key).or_default();
+        concurrent.retain(|last| !Dot::Map(last.origin, last.version).is_known(node));
+        concurrent.push(Last {
+            stamp: write.stamp,
+            origin,
+            version,
+            value: write.value.map(<[u8]>::to_vec),
+        });
     }
 
     /// A node has handled an input: notes what it reads now.
@@ -321,11 +315,14 @@ impl Reading {
             let Some(node) = world.host(*host).node() else {
                 continue;
             };
-            for (key, last) in &self.last {
+            for (key, concurrent) in &self.last {
+                let last = concurrent
+                    .iter()
+                    .max_by_key(|last| (last.stamp, last.origin));
+                let written = last.and_then(|last| last.value.clone());
                 let read = node.get(key).map(|reading| reading.value.to_vec());
-                if read != last.value {
+                if read != written {
                     let key = key.as_str().to_owned();
-                    let written = last.value.clone();
                     let wrong = MapViolation::NotTheLast { key, written, read };
                     found.push(finding(*host, wrong.into()));
                 }
