@@ -426,7 +426,6 @@ impl SharedMap {
         window: Option<u32>,
         may_ask: bool,
     ) {
-        let to = peer.address;
         let may_ask = may_ask && !self.receiving.shuns(context, peer.origin);
         let reply = self.sending.on_pull(&self.map, peer, pull, told);
         if let Some(number) = reply.serve {
@@ -436,8 +435,8 @@ impl SharedMap {
         }
         let is_table = (told.iter()).any(|item| matches!(item, VectorItem::Complete(..)));
         if let Some(differs) = reply.ask {
-            if may_ask && self.receiving.may_ask_back(context) {
-                self.receiving.ask(context, to, peer.origin, differs);
+            if may_ask {
+                self.receiving.ask_back(context, peer, differs);
             }
         } else if reply.unexplained && !is_table && !peer.awaits_vector {
             context.send(Outgoing::Map(MapOutgoing::Vector {

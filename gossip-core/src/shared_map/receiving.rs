@@ -6,11 +6,12 @@ use core::time::Duration;
 
 use super::limits::{limits, refuse_stamp};
 use super::replica::{
-    ChunkHead, ChunkOutcome, DeltaReceiver, Map, Origin, Pull, VectorItem, read_chunk,
+    ChunkEnd, ChunkHead, ChunkOutcome, DeltaReceiver, Map, Origin, Pull, VectorItem, read_chunk,
 };
 use super::sending::Peer;
 use super::upkeep::keep_own_log_open;
 use crate::context::{Context, MapOutgoing, Outgoing, Receiver, Timer, count};
+use crate::dissemination::asking::GRACE;
 use crate::membership::{Condition, Record};
 use crate::time::{Instant, nanos, part};
 
@@ -50,6 +51,8 @@ pub(super) struct Receiving {
     /// When a chunk of the delta last came or was asked for again, and how often it was asked for since it grew.
     heard_at: Instant,
     asked_again: u32,
+    /// Whether the last chunk of a window has overtaken others, and this node has not asked since.
+    is_window_over: bool,
     /// The usual time between two chunks.
     spacing: Duration,
     /// When this node asked for the next chunks, if none has come since, and the usual time until one does.
@@ -72,6 +75,7 @@ impl Default for Receiving {
             tries: 0,
             heard_at: Instant::ORIGIN,
             asked_again: 0,
+            is_window_over: false,
             spacing: Duration::ZERO,
             asked_at: None,
             trip: Duration::ZERO,
@@ -103,14 +107,14 @@ impl Receiving {
         peer: Origin,
         told: Vec<VectorItem>,
     ) {
-        let goes_on = |busy| busy == peer && (told.is_empty() || self.tries > 0);
-        if self.receiver.peer().is_some_and(|busy| !goes_on(busy)) || self.shuns(context, peer) {
+        if !self.may_ask(context, peer, &told) {
             return;
         }
         if !self.is_busy() {
             // Nothing may have answered an earlier request, so what comes next says nothing of how long that takes.
             self.asked_at = None;
         }
+        self.is_window_over = false;
         self.asked_at.get_or_insert(context.now);
         let to = Receiver::Peer(to, peer.into());
         context.send(Outgoing::Map(if told.len() > PULL_FRONTIERS {
@@ -122,6 +126,11 @@ impl Receiving {
         } else {
             MapOutgoing::Pull { to, peer, told }
         }));
+    }
+
+    fn may_ask(&self, context: &Context, peer: Origin, told: &[VectorItem]) -> bool {
+        let goes_on = |busy| busy == peer && (told.is_empty() || self.tries > 0);
+        self.receiver.peer().is_none_or(goes_on) && !self.shuns(context, peer)
     }
 
     /// Whether nothing is fetched of a peer for now.
@@ -143,17 +152,16 @@ impl Receiving {
             .push((peer, context.in_intervals(SHUNNED_INTERVALS)));
     }
 
-    /// Whether this node may answer a request by one of its own, and notes that it does. It may do so
-    /// once in half an interval until a delta has been applied. Otherwise two nodes that each lack
-    /// something of the other would ask each other without end while either cannot apply what it gets.
-    pub(super) fn may_ask_back(&mut self, context: &Context) -> bool {
+    /// Answers a request by one of its own, once in half an interval until a delta has been applied. Otherwise two nodes
+    /// that each lack something of the other would ask each other without end while either cannot apply what it gets.
+    /// A request that is not sent does not count.
+    pub(super) fn ask_back(&mut self, context: &mut Context, peer: Peer, told: Vec<VectorItem>) {
         let pause = part(context.config.interval, 2);
-        let asked = self.asked_back;
-        let may = asked.is_none_or(|asked| context.now.saturating_since(asked) >= pause);
-        if may {
+        let is_over = |asked| context.now.saturating_since(asked) >= pause;
+        if self.asked_back.is_none_or(is_over) && self.may_ask(context, peer.origin, &told) {
             self.asked_back = Some(context.now);
+            self.ask(context, peer.address, peer.origin, told);
         }
-        may
     }
 
     /// Takes in a chunk, and after it those that have overtaken it.
@@ -204,6 +212,8 @@ impl Receiving {
             !head.after.is_beginning()
         };
         if head.receiver == me && is_ahead {
+            self.is_window_over |= head.end != ChunkEnd::More;
+            self.note_trip(context.now);
             self.note_chunk(context.now);
             return self.keep_ahead(peer.origin, head, chunk);
         }
@@ -293,9 +303,12 @@ impl Receiving {
 
     /// When to ask again, if nothing more of the delta comes: later each time.
     fn next_ask(&self, patience: Duration) -> Instant {
-        let patience = patience
-            .max(self.spacing.saturating_mul(SPACINGS))
-            .max(self.trip.saturating_mul(2));
+        // After the end of a window only what was overtaken can still come (RFC 8985, 6.2).
+        let patience = match self.is_window_over {
+            true => GRACE.max(part(self.trip, 4)),
+            false => patience.max(self.trip.saturating_mul(2)),
+        };
+        let patience = patience.max(self.spacing.saturating_mul(SPACINGS));
         let doublings = self.asked_again.min(MOST_DOUBLINGS);
         let pause = patience.saturating_mul(1_u32.checked_shl(doublings).unwrap_or(u32::MAX));
         self.heard_at.saturating_add(pause)

@@ -542,3 +542,25 @@ fn the_log_of_a_node_that_is_gone_is_pruned_when_it_holds_nothing() {
     assert_eq!(a.map.map().frontier(log), 0);
     assert_eq!(a.context.metrics.map_logs_forgotten, 1);
 }
+
+#[test]
+fn a_delta_goes_on_at_once_whose_sender_has_forgotten_the_session() {
+    let (mut a, mut b) = pair(|_| ());
+    a.put("first", "v");
+    b.hear_summary(&a, ModeTag::PushPull);
+    deliver(&mut a, &mut b);
+    b.wait(INTERVAL);
+    begin_delta(&mut a, &mut b);
+    a.map.sending = Sending::default();
+    b.wait(INTERVAL);
+    // Meanwhile the sender begins another session, and the taker has a request that it does not send.
+    let summary = b.map.map().pull(true);
+    let reply = a.map.sending.on_pull(&a.map.map, b.peer(), &summary, &[]);
+    assert!(reply.unexplained);
+    let told = Vec::from([VectorItem::Complete(None, None)]);
+    b.map.receiving.ask_back(&mut b.context, a.peer(), told);
+    assert!(b.messages().is_empty());
+    b.tend(None);
+    deliver(&mut a, &mut b);
+    assert!(b.get("k19").is_some());
+}

@@ -118,8 +118,11 @@ impl DeltaSender {
             let ask = ask.then(|| map.difference(&session.vector));
             return self.serve(map, pull, session, None, ask);
         }
-        // The parts of a table may arrive in any order.
-        if let Some(mut session) = self.take_session(|session| is_same(session) && !session.known) {
+        // The parts of a table may arrive in any order. Who names a session takes the chunks of no other.
+        let is_meant = |session: &Session| pull.session == 0 || pull.session == session.number;
+        if let Some(mut session) =
+            self.take_session(|session| is_same(session) && !session.known && is_meant(session))
+        {
             session.vector.learn(map, told);
             return self.conclude(map, pull, session);
         }
