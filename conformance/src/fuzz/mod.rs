@@ -337,7 +337,6 @@ mod tests {
 
     /// A newcomer learns that a member is down, and is paused before it votes. Meanwhile the only voter restarts.
     #[test]
-    #[ignore = "open: this input fails still"]
     fn nobody_is_told_up_whose_only_voter_has_restarted() {
         script(&[
             11, 1, 53, 28, 36, 116, 151, 1, 174, 53, 212, 118, 97, 108, 117, 101, 32, 52, 32, 108,

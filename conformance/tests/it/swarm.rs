@@ -79,17 +79,20 @@ const FAILED_BY_CLOCKS: [u64; 12] = [
 /// - 942450: a writer knew no other clock, and its own was far behind. Who learned of its broadcast later took it for old;
 /// - 1000529, 1002763: more had died than the last one had votes for, and a newcomer told the others up;
 /// - 1001167, 1002643: clocks went back an hour, values were written again under new dots, and replaced ones came back;
-/// - 2007594: the check took the farewell of an earlier life, under a greater generation, for a missed verdict.
-const FAILED_LATELY: [u64; 14] = [
-    2_007_594, 1_001_167, 1_002_643, 800_295, 820_004, 831_395, 900_328, 901_711, 901_963, 920_923,
-    940_718, 942_450, 1_000_529, 1_002_763,
+/// - 2007594: the check took the farewell of an earlier life, under a greater generation, for a missed verdict;
+/// - 1002224: a member was up only since a node heard it, and that lapsed before the node asked again;
+/// - 2005613: a young observer held a member down, and was late with the vote for which another waited.
+const FAILED_LATELY: [u64; 16] = [
+    1_002_224, 2_005_613, 2_007_594, 1_001_167, 1_002_643, 800_295, 820_004, 831_395, 900_328,
+    901_711, 901_963, 920_923, 940_718, 942_450, 1_000_529, 1_002_763,
 ];
 
 /// Seeds in which writes were read late:
 /// - 430496, 600808: a request that nothing had answered was taken for the time that an answer takes;
 /// - 901540: deltas were dropped whose first part had been overtaken;
-/// - 1003464: the sender of a delta had forgotten its session, and was asked to go on with it for 15 s.
-const READ_LATE: [u64; 4] = [430_496, 600_808, 901_540, 1_003_464];
+/// - 1003464: the sender of a delta had forgotten its session, and was asked to go on with it for 15 s;
+/// - 2000075: such a sender was not told the frontiers, since requests that were never sent had used up the turn.
+const READ_LATE: [u64; 5] = [430_496, 600_808, 901_540, 1_003_464, 2_000_075];
 
 #[test]
 fn random_clusters_under_random_faults_come_to_rest_and_agree() {
@@ -118,12 +121,8 @@ fn random_clusters_that_encrypt_come_to_rest_and_agree() {
 }
 
 /// Seeds that fail still:
-/// - 840049: a write takes five ways of 20 ms each, and the check allows 100 ms;
-/// - 1002224: with links missing for good, a node now and then takes a member down by three votes, and up when it answers;
-/// - 2000075: in push mode without eager pushes, and with a fifth lost, a write is not read within 21 intervals;
-/// - 2005613: of three nodes one waits for the vote of another, which has just started and has few samples. The death is
-///   not told within 5.3 intervals.
-const OPEN: [u64; 4] = [840_049, 1_002_224, 2_000_075, 2_005_613];
+/// - 840049: a write takes five ways of 20 ms each, and the check allows 100 ms.
+const OPEN: [u64; 1] = [840_049];
 
 #[test]
 #[ignore = "open: these seeds fail still"]

@@ -13,9 +13,9 @@ const MOST_PINGS: u32 = 200;
 
 /// How long after the last ping of a burst to a suspect its answer may still come.
 ///
-/// This and [`ANSWER_TO_PROBE`] answer the same question with two values. A single value would move
-/// the moments at which nodes vote or send pings.
-pub(super) const ANSWER_TO_BURST: Duration = Duration::from_millis(150);
+/// Each death is told so much later. It may be shorter than [`ANSWER_TO_PROBE`], because a suspect has also missed
+/// heartbeats and the ping for the overdue one, and because no vote against a live member precedes `phi_convict`.
+pub(super) const ANSWER_TO_BURST: Duration = Duration::from_millis(100);
 /// How long after the last ping of a probe its answer may still come: longer than a round trip. See
 /// [`ANSWER_TO_BURST`].
 pub(super) const ANSWER_TO_PROBE: Duration = Duration::from_millis(200);

@@ -10,7 +10,7 @@
 //! - *Suspect*: the silence has reached the threshold for suspicion. The node pings the member in a
 //!   short burst before it finds it silent. When loss sets in suddenly, windows full of clean
 //!   samples convict by chance. A burst tells loss from death within half a second.
-//! - *Silent*: the burst got no answer, and the silence has reached the threshold for conviction.
+//! - *Silent*: the burst got no answer, and the silence has reached the threshold for conviction, or the member is down.
 //!   The node votes against the member. This vote is what *conviction* means everywhere in this module.
 //!
 //! # Invariants
@@ -331,6 +331,19 @@ impl Observation {
         }
     }
 
+    /// The member has gone down. Until this node votes, it seems to vouch for the member. So the burst goes on at once,
+    /// unless the member's heartbeats come in time. The ping for an overdue heartbeat was its first.
+    pub(super) fn hasten(&mut self, now: Instant) {
+        let answered = now.saturating_add(ANSWER_TO_BURST);
+        let (pinged, next) = match self.state {
+            State::Alive if self.heard.is_none() => (0, now),
+            State::Overdue => (1, now),
+            State::Suspect { pinged, next } => (pinged, next.min(answered)),
+            State::Alive | State::Silent { .. } => return,
+        };
+        self.state = State::Suspect { pinged, next };
+    }
+
     /// The application is told that the member is suspect.
     pub(super) const fn note_suspicion(&mut self) {
         self.is_suspected = true;
@@ -455,7 +468,6 @@ impl Observation {
                 Due::Suspected
             }
             State::Suspect { pinged, next } if now >= next => {
-                debug_assert!(pinged > 0, "a suspect has been pinged");
                 if pinged < pings {
                     let pinged = pinged.saturating_add(1);
                     let is_last = pinged == pings;
@@ -468,7 +480,7 @@ impl Observation {
                     return Due::Ping;
                 }
                 let convict_at = self.crosses(self.convict_after);
-                if now >= convict_at {
+                if is_down || now >= convict_at {
                     self.state = State::Silent { since: now };
                     return Due::Silent;
                 }

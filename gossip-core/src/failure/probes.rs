@@ -181,8 +181,8 @@ impl Probes {
         self.remove(id);
     }
 
-    /// Probes a member no further: it has come up by the word of others. If it is silent, it stays
-    /// so.
+    /// Probes a member no further: it has come up or gone down by the word of others. If it is silent, it
+    /// stays so.
     pub(super) fn stop_asking(&mut self, id: NodeId) {
         if self.get(id).is_some_and(Probe::is_asked) {
             self.remove(id);
@@ -264,7 +264,7 @@ impl Probes {
     ///
     /// Members that follow `own` on the ring come first. Until the sample is complete, they are
     /// probed to the end before others are probed. After that, every member gets its first ping
-    /// before any gets its second.
+    /// before any gets its second. Members that are known to be down or alive get the pings that are left.
     pub(super) fn turn(
         &mut self,
         now: Instant,
@@ -280,8 +280,8 @@ impl Probes {
         let last_of_sample = self.asked_in_vain().filter(is_here).nth(SAMPLE - 1);
         let is_sampled = last_of_sample.is_some();
         Turn {
-            found_silent: self.conclude(now, enough, answer, is_sampled, inference),
-            ping: self.next_pings(now, own, enough, answer, is_sampled),
+            found_silent: self.conclude(now, enough, answer, is_sampled, &inference),
+            ping: self.next_pings(now, own, enough, answer, is_sampled, &inference),
         }
     }
 
@@ -328,8 +328,9 @@ impl Probes {
         enough: u32,
         answer: Duration,
         is_sampled: bool,
+        inference: impl Fn(NodeId) -> Inference,
     ) -> Vec<NodeId, PINGS_PER_TURN> {
-        let mut first: Vec<((bool, u64), NodeId), PINGS_PER_TURN> = Vec::new();
+        let mut first: Vec<((bool, bool, u64), NodeId), PINGS_PER_TURN> = Vec::new();
         for (id, probe) in &self.0 {
             let Probe::Asked { pings, last } = probe else {
                 continue;
@@ -340,7 +341,8 @@ impl Probes {
                 continue;
             }
             let waits = is_sampled == (*pings > 0);
-            let entry = ((waits, own.distance_to(*id)), *id);
+            let is_known = inference(*id) == Inference::Independent;
+            let entry = ((is_known, waits, own.distance_to(*id)), *id);
             let at = first.partition_point(|other| *other < entry);
             if at < PINGS_PER_TURN {
                 if first.is_full() {

@@ -97,6 +97,8 @@ pub(super) struct Tally {
     observers: usize,
     /// The votes from other datacenters by members that are not observers.
     from_elsewhere: usize,
+    /// The votes against a live member from its datacenter, by members that are observers on their own rings only.
+    from_afar: usize,
 }
 
 impl Tally {
@@ -148,9 +150,10 @@ impl Tally {
     /// most half of the observers still vouch for it.
     ///
     /// A vote from another datacenter counts here, because observers may vouch for the member
-    /// although nobody outside can hear it.
+    /// although nobody outside can hear it. So does a vote from afar, because the observers may all be dead.
     pub(super) fn is_doubtful(self) -> bool {
-        self.against.saturating_add(self.from_elsewhere) >= 2
+        let others = self.from_elsewhere.saturating_add(self.from_afar);
+        self.against.saturating_add(others) >= 2
             || self.vouching.saturating_mul(2) <= self.observers
     }
 
@@ -328,13 +331,17 @@ impl Evidence<'_> {
                 testify(position, votes_against);
             }
         }
+        let is_of_other = |vote: &&HeldVote| {
+            !observers.contains(&vote.observer) && vote.is_valid(&record.log, self.now)
+        };
+        for vote in held.iter().filter(is_of_other) {
+            if self.table.datacenter_of(vote.observer) != record.datacenter_id {
+                tally.from_elsewhere = tally.from_elsewhere.saturating_add(1);
+            } else if record.condition == Condition::Live {
+                tally.from_afar = tally.from_afar.saturating_add(1);
+            }
+        }
         if self.table.datacenters().len() > 1 {
-            let from_elsewhere = held.iter().filter(|vote| {
-                self.table.datacenter_of(vote.observer) != record.datacenter_id
-                    && !observers.contains(&vote.observer)
-                    && vote.is_valid(&record.log, self.now)
-            });
-            tally.from_elsewhere = from_elsewhere.count();
             tally.hear_own_bridges(self.votes_that_decide());
         }
         if self.finds_silent(subject) {

@@ -117,12 +117,18 @@ impl Failure {
     /// Probes a member, unless it has shown lately that it hears this node. What an observed member sends is looked at by
     /// its observation.
     pub(crate) fn ask_in_doubt(&mut self, context: &mut Context, id: NodeId) {
-        let shows_hearing = self.observation(id).is_some()
-            || context
-                .table
-                .get(id)
-                .is_some_and(|record| record.contact == Contact::Hears);
-        let is_clear = shows_hearing && self.evidence(context).hears(id);
+        self.ask_unless_heard(context, id, HEARD_INTERVALS);
+    }
+
+    /// Probes a member, unless it is observed and heard, or has shown within so many `intervals` that it hears this node.
+    fn ask_unless_heard(&mut self, context: &mut Context, id: NodeId, intervals: u32) {
+        let lately = Some(context.intervals_ago(intervals));
+        let has_shown =
+            |record: &Record| record.contact == Contact::Hears && record.heard() > lately;
+        let is_clear = match self.observation(id) {
+            Some(_) => self.evidence(context).hears(id),
+            None => context.table.get(id).is_some_and(has_shown),
+        };
         if id == context.own || is_clear || !reaches(context, id) {
             return;
         }
@@ -234,7 +240,8 @@ impl Failure {
                 Verdict::Down => {
                     self.take_down(context, *id);
                 }
-                Verdict::Doubtful => self.ask_in_doubt(context, *id),
+                // That this node hears the member may be what keeps it up. So it asks before that lapses.
+                Verdict::Doubtful => self.ask_unless_heard(context, *id, 1),
                 Verdict::Cleared => {}
             }
         }
@@ -275,9 +282,11 @@ impl Failure {
             .table
             .set_condition(id, context.now, Condition::Down);
         count(&mut context.metrics.verdicts);
+        self.probes.stop_asking(id);
         context.stale.neighbours = true;
         if let Some(observation) = self.observation_mut(id) {
             observation.end_suspicion();
+            observation.hasten(context.now);
         }
         self.tell_down(context, id);
         true

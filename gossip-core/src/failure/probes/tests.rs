@@ -306,3 +306,15 @@ fn pings_from_before_a_split_ended_make_no_silence() {
     assert!(!turn.found_silent);
     assert_eq!(turn.ping[..], [member]);
 }
+
+#[test]
+fn members_that_are_known_to_be_down_or_alive_get_the_pings_that_are_left() {
+    let (own, last) = (NodeId::from_u64(0), NodeId::from_u64(50));
+    let mut probes = Probes::default();
+    (1..=50).for_each(|n| probes.ask(NodeId::from_u64(n), Instant::ORIGIN));
+    let turn = probes.turn(Instant::ORIGIN, own, Some(5), TURN, |id| match id == last {
+        true => Inference::None,
+        false => Inference::Independent,
+    });
+    assert_eq!((turn.ping[0], turn.ping.len()), (last, PINGS_PER_TURN));
+}

@@ -190,8 +190,16 @@ fn a_strict_majority_of_the_observers_takes_a_member_down() {
 
 #[test]
 fn votes_of_members_that_are_not_observers_do_not_count() {
-    let scene = Scene::new(40).votes(1..15, 20);
-    assert_eq!(scene.verdict(20), Some(Verdict::Cleared));
+    let one = Scene::new(40).votes([1], 20);
+    assert_eq!(one.verdict(20), Some(Verdict::Cleared));
+    let many = one.votes(2..15, 20).probes_in_vain(20);
+    assert_eq!(many.verdict(20), Some(Verdict::Doubtful), "and not down");
+}
+
+#[test]
+fn two_votes_from_afar_make_a_member_doubtful() {
+    let scene = Scene::new(40).votes([1, 2], 20);
+    assert_eq!(scene.verdict(20), Some(Verdict::Doubtful));
 }
 
 #[test]
