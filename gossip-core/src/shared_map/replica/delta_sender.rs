@@ -114,7 +114,9 @@ impl DeltaSender {
         {
             // A peer that asks anew may have lost what was sent, or be about to go on with it.
             session.go_to(pull.cursor);
-            let ask = map.lacks_of(&session.vector, session.prune_stamp);
+            // If it still lacks all of the own log, it may have pruned that by a forged word, which left no prune marker.
+            let lacks_own = map.frontier(map.own) > 0 && session.vector.frontier(map.own) == 0;
+            let ask = lacks_own || map.lacks_of(&session.vector, session.prune_stamp);
             let ask = ask.then(|| map.difference(&session.vector));
             return self.serve(map, pull, session, None, ask);
         }
