@@ -349,6 +349,7 @@ ITEM = kinds(
     ("Clock", within(fixed(6))),
     ("Prove", within(fixed(4))),
     ("Filter", BYTES),
+    ("Beat", BYTES),
     others=BYTES,
 )
 MESSAGE = kinds(

@@ -69,8 +69,10 @@ pub mod item {
     pub const PROVE: u8 = 13;
     /// The logs that the sender holds of a region.
     pub const FILTER: u8 = 14;
+    /// The counter of the heartbeat that a SYN stands for.
+    pub const BEAT: u8 = 15;
     /// The first kind that no node knows.
-    pub const UNKNOWN: u8 = 15;
+    pub const UNKNOWN: u8 = 16;
 }
 
 /// Kinds of what tells how far the shared map is known.

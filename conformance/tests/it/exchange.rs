@@ -1,7 +1,7 @@
 //! How often nodes meet, and peers that lie in an exchange about what they know.
 
 use conformance::forge::{self, Body, Known};
-use conformance::testkit::{Cluster, Loopback, MINUTE, SECOND, liar, stamp};
+use conformance::testkit::{Cluster, Loopback, MILLI, MINUTE, SECOND, liar, stamp};
 
 #[test]
 fn a_peer_that_acknowledges_what_it_does_not_hold_gets_it_anyway() {
@@ -103,4 +103,43 @@ fn a_node_without_news_begins_one_exchange_in_a_round() {
     cluster.put(3, "key", "value");
     let with_news = begun(&mut cluster, 2);
     assert!(with_news >= 120, "{with_news} in 40 rounds");
+}
+
+/// Those in the middle of a segment that has missed a push agree with all of their neighbours.
+#[test]
+fn at_rest_neighbours_find_what_some_nodes_have_missed() {
+    let mut cluster = Cluster::of(40).seeds([0]).form();
+    cluster.pass(MINUTE);
+    let (writer, ring) = (cluster.ring()[30], cluster.ring());
+    // Long enough to lose the push, and too short to lose a heartbeat of most nodes.
+    cluster.cut_off(ring[..12].iter().copied());
+    cluster.set(writer, "key", "value");
+    cluster.pass(40 * MILLI);
+    cluster.mend();
+    assert_eq!(cluster.attribute(ring[6], writer, "key"), None);
+    cluster.until(3 * SECOND, Cluster::is_at_rest);
+}
+
+#[test]
+fn a_syn_that_stands_for_a_heartbeat_is_counted_as_one() {
+    let mut cluster = Cluster::of(20).seeds([0]).form();
+    cluster.pass(MINUTE);
+    let before = cluster.traffic();
+    cluster.pass(MINUTE);
+    // A neighbour that missed it would ping, and meet three peers in each round for the loss.
+    let sent = cluster.traffic().since(before).datagrams_out;
+    assert!(sent.abs_diff(20 * 60 * 8) <= 24, "{sent}");
+}
+
+/// The first node of a cluster often has no seeds. After a restart it knows nobody, and heartbeats tell it nothing.
+#[test]
+fn at_rest_a_node_that_restarts_without_seeds_is_found_before_it_goes_down() {
+    for seed in 0..20 {
+        let mut cluster = Cluster::of(20).seeds([0]).seed(seed).form();
+        cluster.pass(20 * SECOND);
+        cluster.restart(0);
+        let all: Vec<usize> = cluster.numbers().collect();
+        cluster.until(2500 * MILLI, |cluster| cluster.is_whole(&all));
+        assert!(cluster.downs().is_empty(), "seed {seed}");
+    }
 }

@@ -195,7 +195,13 @@ fn steady_traffic_is_flat_and_small_at_any_size() {
     });
     for size in [5, 50] {
         let outcome = play(steady, &nodes(size));
-        assert!(figure(&outcome, "bytes_per_node_per_s") <= 600.0);
+        assert!(figure(&outcome, "bytes_per_node_per_s") <= 200.0);
+        // The jitter of intervals puts a round more or less into so short a time.
+        let datagrams = figure(&outcome, "datagrams_per_node_per_s");
+        assert!(
+            datagrams <= f64::from(size - 1).min(8.0) + 0.02,
+            "{datagrams}"
+        );
         assert_eq!(figure(&outcome, "wrong_down"), 0.0);
     }
 }

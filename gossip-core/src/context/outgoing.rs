@@ -39,6 +39,8 @@ pub(crate) enum Outgoing {
     Syn { to: Receiver },
     /// Begins an exchange anew, with a node that has asked for a proof of this node's address.
     SynWithEcho { to: Receiver, token: u32 },
+    /// Begins an exchange, and is the heartbeat to a neighbour.
+    SynWithBeat { to: Receiver },
     /// A later leg of an exchange.
     Answer(Answer),
     /// News on its way down a tree, to the member that serves a segment.
@@ -66,6 +68,7 @@ impl Outgoing {
             Self::NameClaim { .. }
             | Self::Syn { .. }
             | Self::SynWithEcho { .. }
+            | Self::SynWithBeat { .. }
             | Self::Answer(_)
             | Self::PathProbe(_)
             | Self::Push { .. } => false,
@@ -85,6 +88,7 @@ impl Outgoing {
             | Self::NameClaim { to }
             | Self::Syn { to }
             | Self::SynWithEcho { to, .. }
+            | Self::SynWithBeat { to }
             | Self::Answer(Answer { to, .. }) => *to,
             Self::Ping { to, .. } => Receiver::Member(*to),
             Self::PathProbe(PathProbe { to, .. }) => Receiver::Anybody(*to),
@@ -99,7 +103,10 @@ impl Outgoing {
     /// Whether the receiver asks again where the message does not arrive, or is asked again.
     pub(crate) const fn is_repeated(&self) -> bool {
         match self {
-            Self::Syn { .. } | Self::SynWithEcho { .. } | Self::Answer(_) => true,
+            Self::Syn { .. }
+            | Self::SynWithEcho { .. }
+            | Self::SynWithBeat { .. }
+            | Self::Answer(_) => true,
             #[cfg(feature = "map")]
             Self::Map(message) => !matches!(message, MapOutgoing::Push { .. }),
             #[cfg(feature = "queries")]
@@ -129,6 +136,7 @@ impl Outgoing {
             | Self::NameClaim { .. }
             | Self::Syn { .. }
             | Self::SynWithEcho { .. }
+            | Self::SynWithBeat { .. }
             | Self::Push { .. } => false,
         }
     }

@@ -168,8 +168,8 @@ impl Failure {
     }
 
     /// Sends the heartbeat of this interval. A heartbeat says that this node hears its receiver. So a live member that it
-    /// finds silent gets a ping instead, until it answers.
-    pub(crate) fn on_heartbeat_due(&mut self, context: &mut Context) {
+    /// finds silent gets a ping instead, until it answers. The heartbeat to the neighbour that is `met` is a SYN.
+    pub(crate) fn on_heartbeat_due(&mut self, context: &mut Context, met: Option<NodeId>) {
         let next = context.next_interval();
         context.timers.set(Timer::Heartbeat, Some(next));
         self.beats = self.beats.saturating_add(1);
@@ -185,7 +185,12 @@ impl Failure {
                     context.locate(Receiver::Member(*id)),
                     "it has moved"
                 );
-                context.send(Outgoing::Heartbeat { to });
+                if met == Some(*id) {
+                    count(&mut context.metrics.exchanges);
+                    context.send(Outgoing::SynWithBeat { to });
+                } else {
+                    context.send(Outgoing::Heartbeat { to });
+                }
             }
         }
         for observation in &self.observations {
@@ -194,6 +199,24 @@ impl Failure {
                 context.ping_in_turn(id);
             }
         }
+    }
+
+    /// The neighbour in this datacenter that a node at rest meets next: each in its turn. One that is overdue comes first,
+    /// since it may have restarted and know nobody.
+    pub(crate) fn neighbour_to_meet(&self, context: &Context) -> Option<NodeId> {
+        let table = &context.table;
+        let is_here = |id: &NodeId| {
+            table.datacenters().len() <= 1
+                || table.datacenter_of(*id) == table.datacenter_of(context.own)
+        };
+        let overdue = self.observations.iter().filter(|o| o.is_overdue());
+        let neighbours = self.neighbours.iter().copied();
+        // Nodes that start together would otherwise all meet the same one.
+        let turn = self.beats.wrapping_add(context.own.as_u64());
+        let turn = turn.checked_rem(u64::try_from(neighbours.len()).ok()?)?;
+        let in_turn = neighbours.clone().skip(usize::try_from(turn).ok()?);
+        let mut all = overdue.map(|o| o.id).chain(in_turn).chain(neighbours);
+        all.find(is_here)
     }
 
     /// A split seems to end: asks all observed members that are silent, so that the votes against them end together.

@@ -395,6 +395,11 @@ impl Observation {
         self.counter
     }
 
+    /// Whether a heartbeat is late, and the ping for it has had no answer so far.
+    pub(super) const fn is_overdue(&self) -> bool {
+        matches!(self.state, State::Overdue | State::Suspect { .. })
+    }
+
     pub(crate) fn is_suspect(&self) -> bool {
         matches!(self.state, State::Suspect { .. })
     }

@@ -379,7 +379,7 @@ fn a_former_neighbour_gets_heartbeats_for_five_intervals() {
     let (mut failure, mut context) = machine(|config| config.neighbours = 2);
     let heartbeats = |failure: &mut Failure, context: &mut Context, millis| {
         context.now = at(millis);
-        failure.on_heartbeat_due(context);
+        failure.on_heartbeat_due(context, None);
         let messages = context.drain_messages();
         let to = messages.map(|message| match message {
             Outgoing::Heartbeat { to } => to.id(),

@@ -21,6 +21,7 @@
 mod index;
 
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 use core::ops::Range;
 
 use siphasher::sip::SipHasher13;
@@ -276,6 +277,12 @@ impl Table {
         self.get(id).is_some_and(|record| {
             record.condition == Condition::Live && record.log.generation() == generation
         })
+    }
+
+    /// Whether a live member has this address. O(members).
+    pub(crate) fn lives_at(&self, address: SocketAddr) -> bool {
+        self.iter()
+            .any(|record| record.condition == Condition::Live && record.address() == Some(address))
     }
 
     /// The record, for changes of other fields than the log, the condition and the place.

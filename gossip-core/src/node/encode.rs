@@ -21,7 +21,7 @@ use crate::time::Instant;
 use crate::wire::datagram::{Encoder, Space, write_heartbeat};
 use crate::wire::message::{
     DELTA_HEAD, Delta, ExchangeHead, Extent, Item, Message, ModeTag, PushHead, Resume, Split,
-    Summary, write_clock,
+    Summary, write_beat, write_clock,
 };
 
 /// The most recent changes that a SYN names. A SYN is to be short, and the answer names the rest.
@@ -171,8 +171,14 @@ impl Node {
             Outgoing::Pong { token, .. } => bare(Message::Pong { token }, space),
             Outgoing::NameClaim { .. } => bare(Message::NameClaim { since }, space),
             Outgoing::Syn { to } => Some((self.write_syn(now, to, None, space)?, None)),
-            Outgoing::SynWithEcho { to, token } => {
-                Some((self.write_syn(now, to, Some(token), space)?, None))
+            Outgoing::SynWithEcho { to, token } => Some((
+                self.write_syn(now, to, Some(Item::Echo(token)), space)?,
+                None,
+            )),
+            Outgoing::SynWithBeat { to } => {
+                let counter = counter.to_le_bytes();
+                let beat = Item::Beat(write_beat(&counter));
+                Some((self.write_syn(now, to, Some(beat), space)?, None))
             }
             Outgoing::Answer(answer) => self.write_answer(answer, space),
             #[cfg(feature = "map")]
@@ -223,7 +229,7 @@ impl Node {
         })
     }
 
-    /// The SYN: the table hash, and the recent changes.
+    /// The SYN: the table hash, a `first` item if there is one, and the recent changes.
     ///
     /// A joining node that knows few members lists them all, so that its seed sees at once what it lacks.
     /// A node that was asked to echo a token is unknown there. So it gives its own log with the token.
@@ -234,13 +240,15 @@ impl Node {
         &self,
         now: Instant,
         to: Receiver,
-        token: Option<u32>,
+        first: Option<Item<'_>>,
         space: Space<'_>,
     ) -> Option<usize> {
         let head = self.head(FIRST_LEG, self.context.config.mode.into(), Extent::Whole);
         let mut encoder = Encoder::new(space, self.context.sender(), head)?;
-        if let Some(token) = token {
-            encoder.item(&Item::Echo(token));
+        if let Some(first) = &first {
+            encoder.item(first);
+        }
+        if matches!(first, Some(Item::Echo(_))) {
             self.write_delta(&mut encoder, self.context.own, 0, Cut::Refused);
         }
         let learns = self.local.standing() == Standing::Joining || self.context.table.len() <= 1;

@@ -273,7 +273,7 @@ impl Node {
         let context = &mut self.context;
         match timer {
             Timer::Round => self.on_round(),
-            Timer::Heartbeat => self.failure.on_heartbeat_due(context),
+            Timer::Heartbeat => self.on_heartbeat_due(),
             Timer::Observation => self.failure.on_observations_due(context),
             Timer::Verdicts => context.stale.verdicts = true,
             Timer::OwnVotes => context.stale.own_votes = true,

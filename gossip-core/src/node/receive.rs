@@ -91,7 +91,7 @@ impl Node {
         if self.sync.begin_healing(context, sender) {
             self.failure.ping_silent(context);
         }
-        if let Message::Heartbeat { counter } = datagram.message {
+        if let Some(counter) = datagram.beat() {
             self.failure.on_heartbeat(context, sender, counter);
         }
     }
@@ -267,6 +267,7 @@ pub(super) const fn sign_of(datagram: &Datagram<'_>) -> Sign {
         | Message::MapChunk
         | Message::MapRuns => Sign::Hearing,
         Message::Pong { .. } => Sign::Answer,
+        Message::Exchange(_) if datagram.beat().is_some() => Sign::Hearing,
         // A SYN that echoes the token of a ping is the answer to that ping.
         Message::Exchange(_) if datagram.found.echo.is_some() => Sign::Hearing,
         // The last leg but one also asks for what a push has lacked, and then answers nothing.

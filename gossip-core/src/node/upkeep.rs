@@ -1,7 +1,9 @@
 //! The periodic round: exchanges with a few peers, and upkeep of a part of the table.
 
+use core::net::SocketAddr;
+
 use super::{Node, Standing};
-use crate::config::Mode;
+use crate::config::{DEFAULT_NEIGHBOURS, Dissemination, Mode};
 use crate::context::Timer;
 use crate::identity::NodeId;
 use crate::membership::Condition;
@@ -91,9 +93,11 @@ impl Node {
             && context.changes_much()
     }
 
-    /// With how many live members a round begins exchanges. A node without news meets one: those that have some meet
+    /// With how many random members a round begins exchanges. A node without news meets one: those that have some meet
     /// more, and give and take in the same exchange. There are two exceptions, since some then wait for an exchange of
     /// their own: datagrams are lost, or exchanges only give or only take.
+    ///
+    /// Where the ring is enough, the round meets none. A heartbeat begins the one exchange then.
     fn fanout(&self) -> usize {
         let has_news = self.sync.has_news(&self.context);
         #[cfg(feature = "map")]
@@ -102,8 +106,30 @@ impl Node {
         if has_news || is_lossy || self.context.config.mode != Mode::PushPull {
             usize::from(self.context.config.fanout)
         } else {
-            1
+            usize::from(!self.is_ring_enough())
         }
+    }
+
+    /// Whether a node without news needs no other peers than its neighbours. Tables that differ anywhere differ between
+    /// two neighbours, and whoever learns of that has news. Random peers are needed
+    /// - where anybody is silent, since the ring may be broken;
+    /// - where news is not pushed, since it spreads by pulls, too;
+    /// - where the neighbours are too few to judge the own clock by.
+    fn is_ring_enough(&self) -> bool {
+        let config = &self.context.config;
+        self.local.standing() == Standing::Up
+            && !self.failure.has_silence_reports()
+            && config.dissemination == Dissemination::Eager
+            && config.neighbours >= DEFAULT_NEIGHBOURS
+    }
+
+    /// Sends the heartbeats of this interval. Where the round meets nobody, one of them is a SYN.
+    pub(super) fn on_heartbeat_due(&mut self) {
+        let met = match self.fanout() {
+            0 => self.failure.neighbour_to_meet(&self.context),
+            _ => None,
+        };
+        self.failure.on_heartbeat_due(&mut self.context, met);
     }
 
     /// Begins exchanges with the peers of this round.
@@ -142,7 +168,9 @@ impl Node {
             Seeds::All => context.ask_all_seeds(),
             Seeds::One(index) => {
                 debug_assert!(index < context.config.seeds.len());
-                if let Some(seed) = context.config.seeds.get(index) {
+                // Seeds are met so that islands merge. One that lives is on this island, and the ring leads to it.
+                let is_apart = |seed: &&SocketAddr| fanout > 0 || !context.table.lives_at(**seed);
+                if let Some(seed) = context.config.seeds.get(index).filter(is_apart) {
                     context.begin_exchange(*seed);
                 }
             }

@@ -280,6 +280,10 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
         ),
         ("bare-syn", from_a(leg(1, Extent::Whole), &[])),
         (
+            "beating-syn",
+            from_a(leg(1, Extent::Whole), &[encoded(&Item::Beat(&[44, 1]))]),
+        ),
+        (
             "syn",
             from_a(
                 leg(1, Extent::Whole),

@@ -44,7 +44,7 @@ pub(super) fn nested(of: &str, before: &[Part], part: Part) -> Part {
             .collect(),
         ("Write", "context") => dots(content(&part)),
         ("LiveSegment", "runs") => sequence::<(u64, u64)>(content(&part)),
-        ("Item", "") if matches!(kind, Some("Clock" | "Prove")) => {
+        ("Item", "") if matches!(kind, Some("Clock" | "Prove" | "Beat")) => {
             let number = number(content(&part));
             return holding_one(part, number);
         }

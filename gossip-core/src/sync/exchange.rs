@@ -86,6 +86,7 @@ impl Sync {
             | Item::Full(_)
             | Item::Echo(_)
             | Item::Prove(_)
+            | Item::Beat(_)
             | Item::Clock(_) => {}
         }
     }

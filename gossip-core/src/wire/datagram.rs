@@ -14,7 +14,7 @@ use super::codec::{self, Writer};
 use super::message::Ticket;
 use super::message::{
     HAS_MAP, HINT, Hint, ITEM_KINDS, Item, MapSummary, Message, Sender, TICKET, is_known,
-    read_clock,
+    read_beat, read_clock,
 };
 #[cfg(feature = "queries")]
 use crate::command::{Key, MAX_VALUE};
@@ -46,6 +46,8 @@ pub(crate) struct Found {
     pub(crate) clock: Option<UnixTime>,
     /// Whether the sender asks by a filter. It waits for an answer, even if it lacks nothing.
     pub(crate) filter: bool,
+    /// The counter of the heartbeat that an item stands for.
+    beat: Option<u64>,
 }
 
 /// Why a body cannot be read.
@@ -87,6 +89,15 @@ pub(crate) fn write_heartbeat(buffer: &mut [u8], sender: Sender, counter: u64) -
 }
 
 impl<'a> Datagram<'a> {
+    /// The counter, if this is a heartbeat or stands for one.
+    pub(crate) const fn beat(&self) -> Option<u64> {
+        match self.message {
+            Message::Heartbeat { counter } => Some(counter),
+            Message::Exchange(_) => self.found.beat,
+            _ => None,
+        }
+    }
+
     /// Reads any body whole. `recognise` finds out who has sent a short one.
     pub(crate) fn read(
         body: &'a [u8],
@@ -195,6 +206,7 @@ impl<'a> Items<'a> {
                 Item::MapSummary(summary) => found.map = found.map.or(Some(summary)),
                 Item::Clock(bytes) => found.clock = found.clock.or(read_clock(bytes)),
                 Item::Filter(_) => found.filter = true,
+                Item::Beat(bytes) => found.beat = found.beat.or(read_beat(bytes)),
                 _ => {}
             }
             is_first = false;

@@ -122,7 +122,7 @@ pub(super) const fn is_known(kind: u8) -> bool {
 
 /// How many kinds of items this version knows. Every node knows the eleven kinds of the first version. An
 /// item of a later kind, up to kind 127, tells its length.
-pub(crate) const ITEM_KINDS: u8 = 15;
+pub(crate) const ITEM_KINDS: u8 = 16;
 
 /// The head of one leg of an exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -218,6 +218,23 @@ pub(crate) enum Item<'a> {
     Prove(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
     /// "I hold these logs of this region. Give me the others." See [`filter`](crate::sync::filter).
     Filter(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
+    /// "This SYN is my heartbeat, too": its counter, in little-endian order and without the upper bytes that are zero.
+    Beat(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
+}
+
+/// The bytes of an [`Item::Beat`], of those of its counter in little-endian order.
+pub(crate) fn write_beat(mut counter: &[u8]) -> &[u8] {
+    while let [lower @ .., 0] = counter {
+        counter = lower;
+    }
+    counter
+}
+
+/// The counter that an [`Item::Beat`] tells.
+pub(crate) fn read_beat(bytes: &[u8]) -> Option<u64> {
+    let mut counter = [0; 8];
+    counter.get_mut(..bytes.len())?.copy_from_slice(bytes);
+    (bytes.last() != Some(&0)).then_some(u64::from_le_bytes(counter))
 }
 
 /// The bytes of a token in [`Item::Prove`].
@@ -247,6 +264,7 @@ impl Item<'_> {
             Self::MapRun(run) => !HAS_MAP || run.is_valid(),
             Self::Clock(bytes) => bytes.len() == CLOCK,
             Self::Prove(bytes) => bytes.len() == TOKEN,
+            Self::Beat(bytes) => read_beat(bytes).is_some(),
             Self::Summary(_)
             | Self::Want(_)
             | Self::Resume(_)

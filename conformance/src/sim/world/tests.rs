@@ -155,11 +155,12 @@ fn a_host_that_moved_is_not_where_it_was() {
         let traffic = world.host(host(1)).traffic();
         (traffic.datagrams_in, traffic.bytes_in)
     };
-    // A heartbeat is the shortest datagram that comes at rest.
-    let mut before = arrived(&world);
-    while arrived(&world).0 == before.0 || arrived(&world).1 - before.1 > 40 {
-        before = arrived(&world);
-        later(&mut world, MILLI);
+    // Nothing but heartbeats comes at rest.
+    let before = arrived(&world);
+    for _ in 0..2000 {
+        if arrived(&world) == before {
+            later(&mut world, MILLI);
+        }
     }
     world.perform(Action::Move(host(1)));
     let before = arrived(&world);

@@ -103,7 +103,7 @@ fn a_live_member_that_is_found_silent_gets_pings_and_no_heartbeats() {
         "one vote of four is no majority"
     );
     context.drain_messages().for_each(drop);
-    failure.on_heartbeat_due(&mut context);
+    failure.on_heartbeat_due(&mut context, None);
     let sent: Vec<Outgoing> = context.drain_messages().collect();
     let heartbeats = sent.iter().filter_map(|message| match message {
         Outgoing::Heartbeat { to } => Some(to.id()),

@@ -302,14 +302,16 @@ fn who_asks_by_a_filter_is_answered_though_it_lacks_nothing() {
 }
 
 /// The lengths of all SYNs sent between two moments, in which nodes send nothing but SYNs and
-/// heartbeats.
+/// heartbeats. Three bytes are left out where a SYN is a heartbeat, too.
 fn syns(nodes: &mut [Node], from: u64, to: u64) -> Vec<usize> {
     let mut lengths = Vec::new();
     play_and_watch(nodes, from, to, |datagram| {
         let body = frame::open(ClusterTag::of("test"), 1400, datagram).unwrap();
-        match Datagram::read(body, |_| None).map(|read| read.message) {
+        match Datagram::read(body, |_| None).map(|read| (read.message, read.beat())) {
             Err(DecodeError::Unrecognised) => {}
-            Ok(Message::Exchange(head)) if head.leg == FIRST_LEG => lengths.push(datagram.len()),
+            Ok((Message::Exchange(head), beat)) if head.leg == FIRST_LEG => {
+                lengths.push(datagram.len() - beat.map_or(0, |_| 3));
+            }
             other => panic!("{other:?}"),
         }
     });

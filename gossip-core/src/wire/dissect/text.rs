@@ -11,7 +11,7 @@ use crate::shared_map::replica::{
 use crate::state::attribute::{self, Declared};
 use crate::state::broadcast;
 use crate::state::entry::{Entries, Entry};
-use crate::wire::message::{Delta, Extent, Item, Message, ModeTag, Summary, read_clock};
+use crate::wire::message::{Delta, Extent, Item, Message, ModeTag, Summary, read_beat, read_clock};
 #[cfg(feature = "queries")]
 use crate::wire::{datagram::read_question, message::Ticket};
 
@@ -210,6 +210,9 @@ impl fmt::Display for AnyItem<'_> {
                 write!(f, "\n  has removed you, known under {generation}")
             }
             Self::Known(Item::Echo(token)) => write!(f, "\n  echoes {token:08x}"),
+            Self::Known(Item::Beat(bytes)) => {
+                write!(f, "\n  is heartbeat {}, too", read_beat(bytes).unwrap_or(0))
+            }
             Self::Known(Item::Prove(_)) => f.write_str("\n  wants to have a token echoed"),
             Self::Known(Item::Clock(bytes)) => {
                 let wall = read_clock(bytes).unwrap_or_default();
