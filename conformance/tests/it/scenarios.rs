@@ -51,7 +51,8 @@ fn a_thousand_join_soon_and_at_little_cost() {
 #[test]
 fn a_hundred_join_soon_over_a_slow_network() {
     let join = Scenario::Join(Join { limit: 60 * SECOND });
-    for seed in 1..=5 {
+    // With two rounds an interval, seed 19 takes 4.03 s.
+    for seed in [1, 2, 3, 4, 5, 19] {
         let mut setup = Setup { seed, ..nodes(100) };
         setup.delay = Delay::uniform(MILLI, 900 * MILLI);
         let took = figure(&play(join, &setup), "converged_s");

@@ -15,6 +15,10 @@ use crate::time::{Instant, part};
 /// After a stop of all, so many intervals later than a node another one may start and still be found at once.
 const LATE: u64 = 10;
 
+/// The rounds in an interval of a node that starts with many. With two, one start of a hundred nodes in 25 takes more than
+/// 4 s where datagrams take up to 900 ms.
+const ROUNDS_WITH_MANY: u32 = 3;
+
 /// So many intervals after the last change of a log a node has come to rest.
 const REST: u32 = 8;
 
@@ -74,7 +78,7 @@ impl Node {
         let parts = if is_alone {
             self.sync.haste()
         } else if self.starts_with_many() {
-            2
+            ROUNDS_WITH_MANY
         } else {
             return next;
         };
