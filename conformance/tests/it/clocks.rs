@@ -420,3 +420,18 @@ fn a_start_of_all_with_clocks_behind_brings_no_deleted_key_back() {
         (0..4).for_each(|n| cluster.set_clock(n, 0));
     }
 }
+
+/// The only node with a right clock refuses the others, so it votes against none of them and seems to vouch for the dead.
+#[test]
+fn a_clock_comes_right_though_the_others_that_were_as_wrong_have_died() {
+    let mut cluster = Cluster::of(5).seeds([0, 1]).start();
+    for n in 1..5 {
+        cluster.set_clock(n, HOUR);
+        cluster.restart(n);
+    }
+    cluster.pass(30 * SECOND);
+    (2..5).for_each(|n| cluster.crash(n));
+    cluster.pass(10 * SECOND);
+    cluster.set_clock(1, 0);
+    cluster.until(30 * SECOND, |cluster| cluster.is_whole(&[0, 1]));
+}

@@ -336,7 +336,7 @@ impl Context {
         self.review_own_clock();
         let (own, told) = (self.clock.wall(self.now), wall);
         let by = Duration::from_millis(told.as_millis().abs_diff(own.as_millis()));
-        if by > self.config.max_clock_skew && self.clock_agrees() {
+        if by > self.config.max_clock_skew && self.clock_agrees(&[]) {
             let by = match told > own {
                 true => ClockDeviation::Ahead(by),
                 false => ClockDeviation::Behind(by),
@@ -391,12 +391,14 @@ impl Context {
         self.peer_clocks.ahead(now, self.clock.wall(now), peers)
     }
 
-    /// Whether the own wall clock agrees with those of most peers.
-    pub(crate) fn clock_agrees(&self) -> bool {
+    /// Whether the own wall clock agrees with those of most peers. The clocks of `silent` members are forgotten, and
+    /// those members do not count: they cannot tell that their clocks have come right.
+    pub(crate) fn clock_agrees(&mut self, silent: &[NodeId]) -> bool {
+        self.peer_clocks.forget(|id| silent.contains(&id));
         let (now, max_skew) = (self.now, self.config.max_clock_skew);
-        let wall = self.clock.wall(now);
+        let peers = self.peers_met().saturating_sub(silent.len());
         self.peer_clocks
-            .agree(now, wall, self.peers_met(), max_skew)
+            .agree(now, self.clock.wall(now), peers, max_skew)
     }
 
     /// How far the next stamp would be ahead, if the clocks of peers would not follow it.

@@ -176,6 +176,13 @@ impl Failure {
         self.observation(id).is_some_and(Observation::is_silent)
     }
 
+    /// The live members that this node observes and finds silent.
+    pub(crate) fn silent_but_live(&self, context: &Context) -> Vec<NodeId> {
+        let silent = self.observations.iter().filter(|o| o.is_silent());
+        let is_live = |id: &NodeId| context.table.condition(*id) == Some(Condition::Live);
+        silent.map(|o| o.id).filter(is_live).collect()
+    }
+
     /// Whether all other members are down in this node's view.
     pub(crate) const fn is_isolated(&self) -> bool {
         self.isolated

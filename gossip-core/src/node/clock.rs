@@ -46,7 +46,12 @@ impl Node {
     fn put_right(&mut self) {
         let context = &mut self.context;
         let now = context.now;
-        if !context.clock.ran_ahead(now) || !context.clock_agrees() {
+        if !context.clock.ran_ahead(now) {
+            return;
+        }
+        // A dead member stays live here while peers that refuse its generation seem to vouch for it.
+        let silent = self.failure.silent_but_live(context);
+        if !context.clock_agrees(&silent) {
             return;
         }
         let limit = context.clock.limit(now);
