@@ -52,7 +52,8 @@
 //!
 //! **Deadlines.** For a given model, threshold and `n`, the quantile is a constant. So the time at
 //! which phi crosses the threshold is `pause + mean + quantile * s`, and nothing has to poll phi. A
-//! deadline is never later than `pause + 2.5 intervals + 5 deviations`. The
+//! deadline is never later than `pause + 2.5 intervals + 5 deviations`, of which
+//! the deviations count for twelve intervals at most. The
 //! [observation](super::observation) puts it off further, for the loss of the link and for its patience with
 //! the member.
 //!
@@ -196,15 +197,17 @@ impl Detector {
 
     /// The silence that is forgiven beyond the acceptable pause on a link that loses this share of
     /// heartbeats. It is as long as a run of lost heartbeats that has a probability of one in a
-    /// hundred.
-    pub(super) fn forgiven(&self, lost: f64) -> Duration {
+    /// hundred. Loss and the jitter in this window together add no more than [`LONGEST_RUN`] intervals.
+    pub(super) fn forgiven(&self, window: &Window, lost: f64) -> Duration {
         debug_assert!((0.0..=1.0).contains(&lost), "not a share: {lost}");
         if lost <= 0.0 {
             return Duration::ZERO;
         }
         let in_a_row = libm::log(RARE_RUN) / libm::log(lost.min(1.0));
         let silence = in_a_row.clamp(0.0, LONGEST_RUN) * self.interval;
-        Duration::try_from_secs_f64((silence - self.pause).max(0.0)).unwrap_or(Duration::ZERO)
+        let left = LONGEST_RUN * self.interval - self.for_jitter(&self.belief(window));
+        let forgiven = (silence - self.pause).min(left).max(0.0);
+        Duration::try_from_secs_f64(forgiven).unwrap_or(Duration::ZERO)
     }
 
     fn deadline(&self, window: &Window, quantiles: &Quantiles) -> Duration {
@@ -221,7 +224,12 @@ impl Detector {
 
     /// The longest silence beyond the acceptable pause, in seconds.
     fn granted(&self, belief: &Belief) -> f64 {
-        GRANTED_INTERVALS * self.interval + GRANTED_DEVIATIONS * belief.s
+        GRANTED_INTERVALS * self.interval + self.for_jitter(belief)
+    }
+
+    /// What a link's jitter adds to the longest silence, in seconds.
+    fn for_jitter(&self, belief: &Belief) -> f64 {
+        (GRANTED_DEVIATIONS * belief.s).min(LONGEST_RUN * self.interval)
     }
 
     fn belief(&self, window: &Window) -> Belief {

@@ -247,7 +247,6 @@ impl Observation {
             return Beat::Leapt;
         }
         self.loss.heartbeat(expected);
-        self.forgiven = detector.forgiven(self.loss.share());
         if let Some(last_beat) = last_beat.filter(|_| now >= self.samples_from) {
             let spanned = u32::try_from(expected).unwrap_or(u32::MAX);
             let interval = now.saturating_since(last_beat).checked_div(spanned);
@@ -257,6 +256,7 @@ impl Observation {
                 .push(interval.unwrap_or_default().min(self.suspect_after));
             self.update_thresholds(detector);
         }
+        self.forgiven = detector.forgiven(&self.window, self.loss.share());
         Beat::Counted(expected)
     }
 

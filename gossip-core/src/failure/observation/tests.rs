@@ -260,3 +260,20 @@ fn patience_with_an_unsteady_member_is_doubled_for_a_while() {
     });
     assert_eq!(silence(&observation), plain.saturating_mul(4), "bounded");
 }
+
+#[test]
+fn however_wild_and_lossy_heartbeats_are_a_death_is_suspected_within_sixteen_intervals() {
+    for lost in [0, 3] {
+        let mut observation = after(0);
+        let mut now = 0.0;
+        for n in 1..200 {
+            now += if n % 2 == 0 { 1.0 } else { 60.0 };
+            beat(&mut observation, now, n * (lost + 1));
+        }
+        let silence = suspicion(&observation).saturating_since(at(now));
+        assert!(
+            silence > 12 * SECOND && silence < 16 * SECOND,
+            "{silence:?}"
+        );
+    }
+}
