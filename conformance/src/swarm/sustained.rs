@@ -54,7 +54,7 @@ pub(super) fn draw_sustained(
     let lasts = bound * 5 / 4;
     let (moments, at_once) = draw_rate(rng, lasts, hosts, most(lasts, delay));
     let writes = Writes::draw(rng, moments, at_once);
-    let soon = soon(config, &writes, loss, delay);
+    let soon = soon(config, hosts, &writes, loss, delay);
     (lasts < LONGEST).then_some(Sustained {
         writes,
         lasts,
@@ -88,7 +88,8 @@ pub(super) fn reach(config: &Config, hosts: usize, datacenters: usize, loss: f64
 }
 
 /// How long after a write all must mostly have read it, where it is pushed: half an interval, so that few writes
-/// wait for an exchange. Where datagrams are lost, it may be as long as repairing once takes, if that is longer: a
+/// wait for an exchange, or as long as the way down a tree takes. Where datagrams are lost, it may be as long as repairing
+/// once takes, if that is longer: a
 /// run goes down one tree, so that somebody lacks more than one in ten of the writes of a large cluster. It is not
 /// asked
 /// - of attributes, since no node tells of its latest ones when no further ones come,
@@ -96,7 +97,13 @@ pub(super) fn reach(config: &Config, hosts: usize, datacenters: usize, loss: f64
 /// - where so much is lost that repairs are lost, too, or
 /// - where writes grow longer than a datagram, since a write that names many others is not pushed then. That is so in
 ///   plans with narrow paths, too.
-fn soon(config: &Config, writes: &Writes, loss: f64, delay: &Delay) -> Option<Duration> {
+fn soon(
+    config: &Config,
+    hosts: usize,
+    writes: &Writes,
+    loss: f64,
+    delay: &Delay,
+) -> Option<Duration> {
     let is_pushed = config.dissemination == Dissemination::Eager && config.push_trees > 1;
     let is_short = config.max_datagram >= 1400 && writes.to == Target::Map(Policy::LastWriteWins);
     let are_many = loss <= 0.0 || writes.moments >= MOMENTS;
@@ -105,9 +112,19 @@ fn soon(config: &Config, writes: &Writes, loss: f64, delay: &Delay) -> Option<Du
     } else {
         Duration::ZERO
     };
+    let pushed = (delay.longest() + RELAYED) * ways(hosts, config.push_fanout) + RELAYED;
     (is_pushed && is_short && are_many && loss <= 0.05)
-        .then_some((config.interval / 2).max(repaired))
+        .then_some((config.interval / 2).max(pushed).max(repaired))
 }
+
+/// How often a push is on its way: once to another datacenter, and once for each level of a tree.
+fn ways(hosts: usize, fanout: u8) -> u32 {
+    let levels = hosts.saturating_sub(1).checked_ilog(usize::from(fanout));
+    levels.map_or(0, |levels| levels + 1) + 1
+}
+
+/// How long news waits for more at each node through which it goes (rule P5).
+const RELAYED: Duration = Duration::from_millis(5);
 
 /// Writes of one moment share datagrams, and so their losses.
 const MOMENTS: u32 = 50;

@@ -81,18 +81,21 @@ const FAILED_BY_CLOCKS: [u64; 12] = [
 /// - 1001167, 1002643: clocks went back an hour, values were written again under new dots, and replaced ones came back;
 /// - 2007594: the check took the farewell of an earlier life, under a greater generation, for a missed verdict;
 /// - 1002224: a member was up only since a node heard it, and that lapsed before the node asked again;
-/// - 2005613: a young observer held a member down, and was late with the vote for which another waited.
-const FAILED_LATELY: [u64; 16] = [
-    1_002_224, 2_005_613, 2_007_594, 1_001_167, 1_002_643, 800_295, 820_004, 831_395, 900_328,
-    901_711, 901_963, 920_923, 940_718, 942_450, 1_000_529, 1_002_763,
+/// - 2005613: a young observer held a member down, and was late with the vote for which another waited;
+/// - 3000837: the heartbeats of a slow process were so irregular that its death was not told for twenty intervals;
+/// - 3001211: two shared a wrong clock, and one died. By that one's clock, the other never believed its own to be right.
+const FAILED_LATELY: [u64; 18] = [
+    3_000_837, 3_001_211, 1_002_224, 2_005_613, 2_007_594, 1_001_167, 1_002_643, 800_295, 820_004,
+    831_395, 900_328, 901_711, 901_963, 920_923, 940_718, 942_450, 1_000_529, 1_002_763,
 ];
 
 /// Seeds in which writes were read late:
 /// - 430496, 600808: a request that nothing had answered was taken for the time that an answer takes;
 /// - 901540: deltas were dropped whose first part had been overtaken;
 /// - 1003464: the sender of a delta had forgotten its session, and was asked to go on with it for 15 s;
-/// - 2000075: such a sender was not told the frontiers, since requests that were never sent had used up the turn.
-const READ_LATE: [u64; 5] = [430_496, 600_808, 901_540, 1_003_464, 2_000_075];
+/// - 2000075: such a sender was not told the frontiers, since requests that were never sent had used up the turn;
+/// - 840049: the check allowed less time than the way down a tree takes.
+const READ_LATE: [u64; 6] = [430_496, 600_808, 840_049, 901_540, 1_003_464, 2_000_075];
 
 #[test]
 fn random_clusters_under_random_faults_come_to_rest_and_agree() {
@@ -118,16 +121,6 @@ fn random_clusters_under_random_faults_come_to_rest_and_agree() {
 fn random_clusters_that_encrypt_come_to_rest_and_agree() {
     let failed = [81, 127, 208, 252, 257, 372, 1066];
     come_to_rest((1..=20).chain(failed).map(Plan::draw).map(Plan::encrypted));
-}
-
-/// Seeds that fail still:
-/// - 840049: a write takes five ways of 20 ms each, and the check allows 100 ms.
-const OPEN: [u64; 1] = [840_049];
-
-#[test]
-#[ignore = "open: these seeds fail still"]
-fn seeds_that_are_open_come_to_rest() {
-    come_to_rest(OPEN.into_iter().map(Plan::draw));
 }
 
 fn come_to_rest(plans: impl Iterator<Item = Plan>) {
