@@ -26,10 +26,11 @@ fn a_sick_node_takes_nobody_else_down() {
 }
 
 /// At the first seed it took seven healthy members down in its own eyes, at the others five and six:
-/// it asked everybody, and took what was lost by chance for their silence.
+/// it asked everybody, and took what was lost by chance for their silence. At the last two it measured a loss of
+/// a fifth by heartbeats, and took dozens down.
 #[test]
 fn a_sick_node_does_not_take_its_own_loss_for_the_silence_of_others() {
-    for seed in [7, 36, 51] {
+    for seed in [7, 36, 51, 62, 63] {
         let loss = Loss {
             warm_up: 70 * SECOND,
             share: 0.8,

@@ -242,6 +242,22 @@ fn a_crash_is_seen_by_all_within_seconds() {
     assert_eq!(figure(&outcome, "wrong_down"), 0.0);
 }
 
+/// In these seeds several of the dead stand side by side on the ring, and it took 4.0 and 6.1 s.
+#[test]
+fn a_tenth_and_a_half_that_crash_at_once_are_seen_by_all_in_time() {
+    for (victims, seed, within) in [(10, 152, 4.0), (50, 104, 6.0)] {
+        let crash = Scenario::Crash(Crash {
+            warm_up: 70 * SECOND,
+            victims,
+            limit: 60 * SECOND,
+        });
+        let outcome = play(crash, &Setup { seed, ..nodes(100) });
+        let took = figure(&outcome, "detect_last_s");
+        assert!(took <= within, "{victims} died: {took} s");
+        assert_eq!(figure(&outcome, "wrong_down"), 0.0);
+    }
+}
+
 /// The seeds are of histories with splits after which a death once took 8 to 54 s.
 #[test]
 fn a_death_is_told_in_time_whatever_came_before() {

@@ -1,6 +1,6 @@
 //! Heartbeats and other signs of life, and the suspicion that follows from their absence.
 
-use super::loss::Loss;
+use super::loss::{Loss, answer_to_probe};
 use super::observation::{Beat, Due, Observation, Relief, position};
 use super::verdicts::damping;
 use super::{Failure, MAX_OBSERVED, Sign};
@@ -81,6 +81,10 @@ impl Failure {
         // This node hears the member now, so the member stays down only if a majority still says
         // so.
         let down = record.condition == Condition::Down;
+        let answer = answer_to_probe(context.config.interval);
+        if let Some(lost) = self.probes.unanswered(sender.id, answer) {
+            self.answers.note(lost);
+        }
         if self.probes.heard(sender.id) || down {
             self.revivable.push(sender.id);
             context.stale.verdicts = true;

@@ -8,6 +8,8 @@ use crate::time::part;
 const CHANCE: f64 = 1e-5;
 /// The fewest unanswered pings that make a silence.
 pub(super) const FEWEST_PINGS: u32 = 5;
+/// The unanswered pings that make a silence where half of all datagrams are lost.
+pub(super) const PINGS_AT_HALF: u32 = 41;
 /// The most pings that are considered. At a loss of more than three quarters, silence says nothing.
 const MOST_PINGS: u32 = 200;
 
@@ -88,13 +90,47 @@ impl Loss {
             received: self.received.saturating_add(1),
         };
         let arrives = 1.0 - as_if.share();
-        let unanswered = 1.0 - arrives * arrives;
-        let mut chance = 1.0;
-        let is_enough = |n: &u32| {
-            chance *= unanswered;
-            *n >= FEWEST_PINGS && chance <= CHANCE
-        };
-        (1..=MOST_PINGS).find(is_enough)
+        enough_pings(1.0 - arrives * arrives)
+    }
+}
+
+/// How many pings it takes until chance hardly explains a silence, if this share of them is unanswered.
+fn enough_pings(unanswered: f64) -> Option<u32> {
+    let mut chance = 1.0;
+    let is_enough = |n: &u32| {
+        chance *= unanswered;
+        *n >= FEWEST_PINGS && chance <= CHANCE
+    };
+    (1..=MOST_PINGS).find(is_enough)
+}
+
+/// How many pings were lost lately, of those to members that have answered in the end.
+///
+/// Heartbeats show a sudden loss late, since those of a neighbour that is found silent do not count. Answers show it at
+/// once: where members have died, the others answer their first ping.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Answers {
+    lost: u32,
+    answered: u32,
+}
+
+impl Answers {
+    /// A member has answered after so many pings were lost.
+    pub(super) const fn note(&mut self, lost: u32) {
+        self.lost = self.lost.saturating_add(lost);
+        self.answered = self.answered.saturating_add(1);
+    }
+
+    /// A round has passed: what came before counts half.
+    pub(super) const fn fade(&mut self) {
+        self.lost = self.lost.div_euclid(2);
+        self.answered = self.answered.div_euclid(2);
+    }
+
+    /// As [`Loss::pings`]. Without any answer, no ping counts as lost.
+    pub(super) fn pings(self) -> Option<u32> {
+        let lost = f64::from(self.lost);
+        enough_pings(lost / (lost + f64::from(self.answered) + 1.0))
     }
 }
 
@@ -120,13 +156,24 @@ mod tests {
     }
 
     #[test]
+    fn late_answers_ask_for_more_pings_and_are_forgotten_in_a_few_rounds() {
+        let mut answers = Answers::default();
+        (0..10).for_each(|_| answers.note(0));
+        assert_eq!(answers.pings(), Some(5));
+        (0..20).for_each(|_| answers.note(30));
+        assert_eq!(answers.pings(), None);
+        (0..10).for_each(|_| answers.fade());
+        assert_eq!(answers.pings(), Some(5));
+    }
+
+    #[test]
     fn a_node_that_has_heard_little_expects_much_loss() {
         let after = |heartbeats: u32| {
             let mut loss = Loss::default();
             (0..heartbeats).for_each(|_| loss.heartbeat(1));
             loss.pings()
         };
-        assert_eq!(after(0), Some(41));
+        assert_eq!(after(0), Some(PINGS_AT_HALF));
         assert_eq!(after(1), Some(20));
         assert_eq!(after(8), Some(7));
         assert_eq!(after(30), Some(5));

@@ -46,7 +46,7 @@ use crate::state::attribute::MAX_VOTES;
 use crate::time::Instant;
 use detector::Detector;
 use introductions::Introductions;
-use loss::Loss;
+use loss::{Answers, Loss};
 pub use observation::Heartbeats;
 use observation::{Observation, find, position};
 use probes::Probes;
@@ -79,6 +79,7 @@ pub(crate) struct Failure {
     /// How many heartbeats this node has sent to each neighbour.
     beats: u64,
     loss: Loss,
+    answers: Answers,
     votes: Votes,
     probes: Probes,
     /// Until when the own list waits for further votes to come or go.
@@ -126,6 +127,7 @@ impl Failure {
             observations: Vec::new(),
             beats: 0,
             loss: Loss::default(),
+            answers: Answers::default(),
             votes: Votes::default(),
             probes: Probes::default(),
             waits_until: None,

@@ -9,7 +9,7 @@
 //! A probed member gets as many pings as make chance an unlikely explanation of its silence, at the
 //! loss measured now. A silence is evidence of this node alone, and is never published.
 //!
-//! At a hundred pings a second, probing half of a large cluster takes longer than a verdict may
+//! At 25 members a second, probing half of a large cluster takes longer than a verdict may
 //! take. So once a [sample](SAMPLE) of members has been probed to the end in vain, the silence of
 //! others is *inferred*:
 //!
@@ -25,20 +25,21 @@ use core::time::Duration;
 
 use heapless::Vec;
 
-use super::loss::FEWEST_PINGS;
+use super::loss::{FEWEST_PINGS, PINGS_AT_HALF};
 use crate::identity::NodeId;
-use crate::time::Instant;
+use crate::time::{Instant, nanos};
 
 /// The time between two pings to the same member.
-const SPACING: Duration = Duration::from_millis(100);
-/// The most pings in one turn.
-const PINGS_PER_TURN: usize = 10;
-/// The time between two turns: this makes a hundred pings a second.
-pub(super) const TURN: Duration = Duration::from_millis(100);
+const SPACING: Duration = Duration::from_millis(80);
+/// The time between two turns. A turn sends as many pings as make one silence. So 25 members a second are probed to the
+/// end, and loss does not slow that down.
+pub(super) const TURN: Duration = Duration::from_millis(40);
+/// The most pings in one turn: a silence takes so many where a third is lost. They make 500 pings or 16 kB a second.
+const MOST_PER_TURN: usize = 20;
 
 /// How many members of a datacenter are probed in vain before the others count as silent, too.
 ///
-/// At a hundred pings a second, so many take no longer than the verdict about one member. If one in
+/// At 25 members a second, so many take no longer than the verdict about one member. If one in
 /// ten of the members could be reached, a sample would miss all of them once in 800 times.
 pub(super) const SAMPLE: usize = 64;
 /// Stands in place of a number of pings if the silence was inferred. No loss that turns out to be
@@ -102,7 +103,7 @@ pub(super) struct Probes(alloc::vec::Vec<(NodeId, Probe)>);
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Turn {
     /// The members to ping now.
-    pub(super) ping: Vec<NodeId, PINGS_PER_TURN>,
+    pub(super) ping: Vec<NodeId, MOST_PER_TURN>,
     /// Whether a member was found silent.
     pub(super) found_silent: bool,
 }
@@ -162,6 +163,15 @@ impl Probes {
             };
             self.set(id, silent);
         }
+    }
+
+    /// How many pings to a member that is being probed have had the time for an `answer`.
+    pub(super) fn unanswered(&self, id: NodeId, answer: Duration) -> Option<u32> {
+        let Probe::Asked { pings, .. } = *self.get(id)? else {
+            return None;
+        };
+        let under_way = u32::try_from(nanos(answer).div_ceil(nanos(SPACING))).ok()?;
+        (pings > 0).then_some(pings.saturating_sub(under_way))
     }
 
     /// A member has shown life. Returns whether it was silent before.
@@ -301,7 +311,7 @@ impl Probes {
             let Probe::Asked { pings, last } = *probe else {
                 continue;
             };
-            if !has_waited(now, pings, last, answer) {
+            if pings < for_loss || !has_waited(now, pings, last, answer) {
                 continue;
             }
             let inferred = match is_sampled.then(|| inference(*id)) {
@@ -329,8 +339,9 @@ impl Probes {
         answer: Duration,
         is_sampled: bool,
         inference: impl Fn(NodeId) -> Inference,
-    ) -> Vec<NodeId, PINGS_PER_TURN> {
-        let mut first: Vec<((bool, bool, u64), NodeId), PINGS_PER_TURN> = Vec::new();
+    ) -> Vec<NodeId, MOST_PER_TURN> {
+        let most = pings_per_turn(enough);
+        let mut first: Vec<((bool, bool, u64), NodeId), MOST_PER_TURN> = Vec::new();
         for (id, probe) in &self.0 {
             let Probe::Asked { pings, last } = probe else {
                 continue;
@@ -341,18 +352,20 @@ impl Probes {
                 continue;
             }
             let waits = is_sampled == (*pings > 0);
-            let is_known = inference(*id) == Inference::Independent;
-            let entry = ((is_known, waits, own.distance_to(*id)), *id);
+            let entry = |is_known| ((is_known, waits, own.distance_to(*id)), *id);
+            // An inference is costly, and most members come too late whatever it is.
+            if first.len() == most && first.last() < Some(&entry(false)) {
+                continue;
+            }
+            let entry = entry(inference(*id) == Inference::Independent);
             let at = first.partition_point(|other| *other < entry);
-            if at < PINGS_PER_TURN {
-                if first.is_full() {
-                    first.pop();
-                }
+            if at < most {
+                first.truncate(most.saturating_sub(1));
                 let inserted = first.insert(at, entry);
                 debug_assert!(inserted.is_ok(), "there is room for one more");
             }
         }
-        let chosen: Vec<NodeId, PINGS_PER_TURN> = first.iter().map(|(_, id)| *id).collect();
+        let chosen: Vec<NodeId, MOST_PER_TURN> = first.iter().map(|(_, id)| *id).collect();
         for id in &chosen {
             if let Some(&Probe::Asked { pings, .. }) = self.get(*id) {
                 debug_assert!(pings != INFERRED, "a conclusion was due");
@@ -369,6 +382,19 @@ impl Probes {
         let probes = self.0.iter().filter(move |(_, probe)| in_vain(probe));
         probes.map(|(id, _)| *id)
     }
+}
+
+/// How many pings a turn sends where `enough` make a silence.
+///
+/// A node that loses half or more keeps the slowest pace. It may be the sick one, and its loss greater than it has measured
+/// so far: then each probe that ends may end in a wrong silence.
+fn pings_per_turn(enough: u32) -> usize {
+    let pings = if enough < PINGS_AT_HALF {
+        enough
+    } else {
+        FEWEST_PINGS
+    };
+    usize::try_from(pings).map_or(MOST_PER_TURN, |pings| pings.min(MOST_PER_TURN))
 }
 
 /// Whether a pause has passed since the last ping, if there was one.

@@ -88,6 +88,12 @@ impl Failure {
         silent > 0 && silent.saturating_mul(4) >= here.count()
     }
 
+    /// How many unanswered pings of a probe make a silence: as many as heartbeats ask for, or answers if these ask for more.
+    fn enough_pings(&self, context: &Context) -> Option<u32> {
+        let by_heartbeats = self.loss_now(context).pings()?;
+        Some(by_heartbeats.max(self.answers.pings()?))
+    }
+
     /// Has void votes withdrawn, and forgets old silences.
     fn tend_probes(&mut self, context: &mut Context) {
         context.stale.own_votes |= self.votes.own.iter().any(|vote| {
@@ -95,7 +101,7 @@ impl Failure {
             observation.is_some_and(|o| o.generation > vote.generation)
         });
         let lasting = context.intervals(SETTLING_INTERVALS);
-        let enough = self.loss_now(context).pings();
+        let enough = self.enough_pings(context);
         let is_gone = |id| {
             let condition = context.table.condition(id);
             !matches!(condition, Some(Condition::Live | Condition::Down))
@@ -108,6 +114,7 @@ impl Failure {
             context.ping(id);
         }
         self.probes.reopen_doubtful(enough);
+        self.answers.fade();
         if self.probes.is_asking() {
             let soon = context.at_once();
             context.timers.advance(Timer::Probe, soon);
@@ -139,7 +146,7 @@ impl Failure {
 
     /// Sends the next pings to members in doubt.
     pub(crate) fn on_probe_due(&mut self, context: &mut Context) {
-        let enough = self.loss_now(context).pings();
+        let enough = self.enough_pings(context);
         let mut probes = core::mem::take(&mut self.probes);
         let answer = answer_to_probe(context.config.interval);
         let turn = probes.turn(context.now, context.own, enough, answer, |id| {
@@ -234,15 +241,20 @@ impl Failure {
     /// Acts on what has changed. The verdicts are sorted by id.
     fn act_on(&mut self, context: &mut Context, verdicts: &[(NodeId, Verdict)]) {
         let revivable = core::mem::take(&mut self.revivable);
+        let mut has_fallen = false;
         for (id, verdict) in verdicts {
             match verdict {
                 Verdict::Down if has_just_come_up(context, *id) => {}
-                Verdict::Down => {
-                    self.take_down(context, *id);
-                }
+                Verdict::Down => has_fallen |= self.take_down(context, *id),
                 // That this node hears the member may be what keeps it up. So it asks before that lapses.
                 Verdict::Doubtful => self.ask_unless_heard(context, *id, 1),
                 Verdict::Cleared => {}
+            }
+        }
+        // Where many die side by side, each verdict uncovers the next doubt. A round for each would take seconds.
+        if has_fallen {
+            for id in self.evidence(context).members_that_lost_observers() {
+                self.ask_in_doubt(context, id);
             }
         }
         // A member stays down until there is news of it, or a voter has changed its mind. Voters

@@ -1,6 +1,9 @@
 use super::*;
 use crate::failure::loss::ANSWER_TO_PROBE;
 
+/// Where nothing is lost.
+const PINGS_PER_TURN: usize = 5;
+
 fn at(millis: u64) -> Instant {
     Instant::from_origin(Duration::from_millis(millis))
 }
@@ -100,10 +103,10 @@ fn a_sweep_is_paced_and_reaches_everybody() {
     }
     let mut turns = 0;
     while probes.is_asking() {
-        assert!(take_turn(&mut probes, at(turns * 100), Some(3)).ping.len() <= PINGS_PER_TURN);
+        assert!(take_turn(&mut probes, at(turns * 100), Some(3)).ping.len() <= 3);
         turns += 1;
     }
-    assert!((18..28).contains(&turns), "180 pings, 10 a turn: {turns}");
+    assert!((60..70).contains(&turns), "180 pings, 3 a turn: {turns}");
     assert_eq!(probes.silent().count(), 60);
     let long = Duration::from_secs(10);
     let is_settled = |id: NodeId| id.as_u64() >= 40;
@@ -112,6 +115,14 @@ fn a_sweep_is_paced_and_reaches_everybody() {
     let asked = probes.renew(at(105_000), long, |_| false, |_| true);
     assert_eq!(asked, [], "too soon");
     assert_eq!(probes.silent().count(), 30);
+}
+
+#[test]
+fn loss_makes_turns_longer_until_half_is_lost() {
+    for (enough, pings) in [(5, 5), (18, 18), (40, 20), (41, 5), (200, 5)] {
+        let turn = take_turn(&mut probing(0..100), at(0), Some(enough));
+        assert_eq!(turn.ping.len(), pings);
+    }
 }
 
 /// Takes turns until nobody is being probed any more. Returns how many.
@@ -183,7 +194,7 @@ fn news_of_a_member_ends_an_inferred_silence() {
     let silent: std::vec::Vec<_> = probes.silent().collect();
     assert_eq!(silent.len(), SAMPLE + 20);
     silent.iter().for_each(|id| probes.refuted(*id));
-    // Ten at a time are probed to the end.
+    // A few at a time are probed to the end.
     let asked = probes.silent().count();
     assert!(
         (SAMPLE..SAMPLE + PINGS_PER_TURN).contains(&asked),
@@ -282,7 +293,7 @@ fn a_node_probes_the_members_after_itself_first_and_to_the_end() {
             .ping
     };
     let expected = |from: u64| {
-        let ids = (from..from + 10).map(|n| NodeId::from_u64(n % 100));
+        let ids = (from..from + 5).map(|n| NodeId::from_u64(n % 100));
         ids.collect::<std::vec::Vec<_>>()
     };
     assert_eq!(first()[..], expected(95));
