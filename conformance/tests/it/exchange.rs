@@ -134,12 +134,16 @@ fn a_syn_that_stands_for_a_heartbeat_is_counted_as_one() {
 /// The first node of a cluster often has no seeds. After a restart it knows nobody, and heartbeats tell it nothing.
 #[test]
 fn at_rest_a_node_that_restarts_without_seeds_is_found_before_it_goes_down() {
-    for seed in 0..20 {
-        let mut cluster = Cluster::of(20).seeds([0]).seed(seed).form();
-        cluster.pass(20 * SECOND);
-        cluster.restart(0);
+    for first in 0..8 {
+        let mut cluster = Cluster::of(12).seeds([first]).form();
         let all: Vec<usize> = cluster.numbers().collect();
-        cluster.until(2500 * MILLI, |cluster| cluster.is_whole(&all));
-        assert!(cluster.downs().is_empty(), "seed {seed}");
+        // Its neighbours are at another point of their turns each time.
+        for _ in 0..8 {
+            let next = cluster.now() + 17 * SECOND;
+            cluster.restart(first);
+            cluster.until(2500 * MILLI, |cluster| cluster.is_whole(&all));
+            cluster.at(next);
+        }
+        assert!(cluster.downs().is_empty(), "n{first}");
     }
 }

@@ -503,3 +503,26 @@ fn a_majority_of_votes_takes_a_member_down_and_a_restart_of_a_voter_does_not_bri
         assert_eq!(context.table.condition(id(1)), Some(condition));
     }
 }
+
+#[test]
+fn a_member_is_asked_as_soon_as_half_of_its_observers_go_down() {
+    let (mut failure, mut context) = machine(|_| ());
+    for number in 100..140 {
+        context.learn(number);
+    }
+    let votes = [116, 117, 118, 119].map(|dead| vote_against(&context, dead));
+    for author in (112..116).chain(120..124) {
+        hear_votes(
+            &mut failure,
+            &mut context,
+            author,
+            &votes,
+            LogChange::Continued,
+        );
+    }
+    context.now = context.in_intervals(5);
+    failure.draw_verdicts(&mut context);
+    assert_eq!(context.table.down_len(), 4);
+    failure.on_probe_due(&mut context);
+    assert_eq!(pinged(&mut context), [id(115), id(120)]);
+}
