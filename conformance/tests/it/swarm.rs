@@ -83,10 +83,12 @@ const FAILED_BY_CLOCKS: [u64; 12] = [
 /// - 1002224: a member was up only since a node heard it, and that lapsed before the node asked again;
 /// - 2005613: a young observer held a member down, and was late with the vote for which another waited;
 /// - 3000837: the heartbeats of a slow process were so irregular that its death was not told for twenty intervals;
-/// - 3001211: two shared a wrong clock, and one died. By that one's clock, the other never believed its own to be right.
-const FAILED_LATELY: [u64; 18] = [
-    3_000_837, 3_001_211, 1_002_224, 2_005_613, 2_007_594, 1_001_167, 1_002_643, 800_295, 820_004,
-    831_395, 900_328, 901_711, 901_963, 920_923, 940_718, 942_450, 1_000_529, 1_002_763,
+/// - 3001211: two shared a wrong clock, and one died. By that one's clock, the other never believed its own to be right;
+/// - 1003020: a dead node had left votes against all, so the news of the next death went by way of the member that had died.
+const FAILED_LATELY: [u64; 19] = [
+    1_003_020, 3_000_837, 3_001_211, 1_002_224, 2_005_613, 2_007_594, 1_001_167, 1_002_643,
+    800_295, 820_004, 831_395, 900_328, 901_711, 901_963, 920_923, 940_718, 942_450, 1_000_529,
+    1_002_763,
 ];
 
 /// Seeds in which writes were read late:

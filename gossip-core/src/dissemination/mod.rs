@@ -370,7 +370,7 @@ pub(crate) fn split(context: &Context, votes: &Votes, tree: u8, segment: Segment
         segment,
         fanout,
         tree_of(context, tree),
-        |id| votes.has_any_against(id),
+        |id| votes.has_any_against(&context.table, id),
     )
 }
 

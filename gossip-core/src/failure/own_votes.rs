@@ -374,9 +374,9 @@ mod tests {
         let vote = vote_against(&context, context.table.get(dead).unwrap());
         failure.publish(&mut context, List::from_slice(&[vote]));
         assert!(
-            failure.votes().has_any_against(dead),
+            failure.votes().has_any_against(&context.table, dead),
             "no news goes by way of it"
         );
-        assert!(!failure.votes().has_any_against(other));
+        assert!(!failure.votes().has_any_against(&context.table, other));
     }
 }

@@ -526,3 +526,23 @@ fn a_member_is_asked_as_soon_as_half_of_its_observers_go_down() {
     failure.on_probe_due(&mut context);
     assert_eq!(pinged(&mut context), [id(115), id(120)]);
 }
+
+/// Otherwise no member would seem safer to relay the news of a death than the dead one.
+#[test]
+fn what_a_dead_author_has_voted_in_vain_keeps_nobody_from_relaying() {
+    let (mut failure, mut context) = machine(|_| ());
+    let votes = [2, 3].map(|number| {
+        context.learn(number);
+        vote_against(&context, number)
+    });
+    hear_votes(&mut failure, &mut context, 9, &votes, LogChange::Continued);
+    let refute = |log: &mut crate::state::log::Log| log.write(0, b"key", Some(b"value"));
+    context.table.change_log(id(2), refute);
+    let doubted = |context: &Context| {
+        [2, 3].map(|number| failure.votes.has_any_against(&context.table, id(number)))
+    };
+    assert_eq!(doubted(&context), [true, true], "its author lives");
+    let now = context.now;
+    context.table.set_condition(id(9), now, Condition::Down);
+    assert_eq!(doubted(&context), [false, true]);
+}

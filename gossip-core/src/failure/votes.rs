@@ -16,8 +16,8 @@ use smallvec::SmallVec;
 
 use crate::growth::make_room;
 use crate::identity::{Generation, NodeId};
-use crate::membership::Record;
 use crate::membership::ring::MOST_FALLEN;
+use crate::membership::{Condition, Record, Table};
 use crate::state::attribute::{HELD_VOTE_BYTES, MAX_VOTES, PublishedVote};
 use crate::state::log::Log;
 use crate::time::Instant;
@@ -95,9 +95,15 @@ pub(crate) struct Votes {
 }
 
 impl Votes {
-    /// Whether anybody votes against a member, this node included.
-    pub(crate) fn has_any_against(&self, id: NodeId) -> bool {
-        !self.against(id).is_empty() || self.own.iter().any(|vote| vote.subject == id)
+    /// Whether anybody votes against a member, this node included. The void votes of an author that is down do not count:
+    /// nobody withdraws them.
+    pub(crate) fn has_any_against(&self, table: &Table, id: NodeId) -> bool {
+        let counts = |vote: &HeldVote| {
+            let is_void = |log| !vote.is_against_life_of(log) || vote.is_refuted(log);
+            table.condition(vote.observer) == Some(Condition::Live)
+                || table.get(id).is_some_and(|record| !is_void(&record.log))
+        };
+        self.against(id).iter().any(counts) || self.own.iter().any(|vote| vote.subject == id)
     }
 
     /// Replaces the votes that an author published before by those that it publishes now.
