@@ -274,6 +274,10 @@ NUMBER = varint(64)
 REST = Codec(lambda reader: reader.take(reader.left()), bytes)
 BYTES = within(REST)
 TEXT = BYTES
+COUNTER = Codec(  # a number in all bytes that are left, the lowest first
+    lambda reader: int.from_bytes(REST.read(reader), "little"),
+    lambda value: value.to_bytes(8, "little").rstrip(b"\0"),
+)
 BOOL = Codec(read_bool, lambda value: bytes([value]))
 ORIGIN = Codec(
     lambda reader: Origin(*struct.unpack("<QQ", reader.take(16))),
@@ -349,7 +353,7 @@ ITEM = kinds(
     ("Clock", within(fixed(6))),
     ("Prove", within(fixed(4))),
     ("Filter", BYTES),
-    ("Beat", BYTES),
+    ("Beat", within(COUNTER)),
     others=BYTES,
 )
 MESSAGE = kinds(
