@@ -36,6 +36,7 @@ struct Member {
 impl Member {
     async fn start((name, role): (&str, &str), seeds: &[String]) -> Outcome<Self> {
         let mut config = Config::new(name, "127.0.0.1:0".parse()?);
+        config.node.cluster = "akka".to_owned();
         config.seeds = seeds.to_vec();
         config.node.interval = INTERVAL;
         config.node.attributes = vec![(Key::new("role")?, Value::new(role)?)];

@@ -14,6 +14,12 @@ const LIMIT: Duration = Duration::from_secs(30);
 fn config() -> Config {
     let mut config = Config::new("a", "127.0.0.1:0".parse().unwrap());
     config.node = gossip_core::Config::local();
+    // Nodes of other tests may still look for one that had this port.
+    config.node.cluster = format!(
+        "{:?} of {}",
+        std::thread::current().id(),
+        std::process::id()
+    );
     config
 }
 

@@ -51,6 +51,7 @@ fn start_all() -> Outcome<[Handle; 5]> {
     let mut seeds = Vec::new();
     let mut start = |(name, rack): (&str, &str)| {
         let mut config = Config::new(name, "127.0.0.1:0".parse()?);
+        config.node.cluster = "cassandra".to_owned();
         config.seeds.clone_from(&seeds);
         config.node.attributes = vec![(Key::new("rack")?, Value::new(rack)?)];
         let (handle, mut events) = spawn(config)?;

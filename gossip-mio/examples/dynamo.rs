@@ -47,6 +47,7 @@ impl Store {
     fn start(name: &str, disk: &Disk, seeds: &[String]) -> Outcome<Self> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let mut config = Config::new(name, "127.0.0.1:0".parse()?);
+        config.node.cluster = "dynamo".to_owned();
         config.seeds = seeds.to_vec();
         config.node.interval = Duration::from_millis(200);
         // Nobody ever sees this node without the address where it takes writes.

@@ -42,6 +42,7 @@ enum Answer {
 impl Server {
     fn start(name: &'static str, seeds: &[String]) -> Outcome<Self> {
         let mut config = Config::new(name, "127.0.0.1:0".parse()?);
+        config.node.cluster = "redis".to_owned();
         config.seeds = seeds.to_vec();
         let (handle, events) = spawn(config)?;
         Ok(Self {

@@ -71,6 +71,7 @@ struct Scheduler {
 impl Scheduler {
     fn start(name: &str, seeds: &[String], store: &Arc<Mutex<Store>>) -> Outcome<Handle> {
         let mut config = Config::new(name, "127.0.0.1:0".parse()?);
+        config.node.cluster = "scheduler".to_owned();
         config.seeds = seeds.to_vec();
         let (node, events) = spawn(config)?;
         let scheduler = Self {

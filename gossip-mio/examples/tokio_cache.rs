@@ -43,6 +43,7 @@ impl Cache {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = Value::new(listener.local_addr()?.to_string())?;
         let mut config = Config::new(name, "127.0.0.1:0".parse()?);
+        config.node.cluster = "cache".to_owned();
         config.node.attributes = vec![(Key::new("cache")?, address)];
         // For hundreds of broadcasts a second.
         config.node.broadcast_ttl = Duration::from_secs(1);

@@ -16,6 +16,8 @@ const LIMIT: Duration = Duration::from_secs(30);
 fn config(name: &str, seeds: &[String]) -> Config {
     let mut config = Config::new(name, "127.0.0.1:0".parse().unwrap());
     config.node = gossip_core::Config::local();
+    // Nodes of other tests may still look for one that had this port.
+    config.node.cluster = format!("{:?} of {}", thread::current().id(), std::process::id());
     config.seeds = seeds.to_vec();
     config
 }

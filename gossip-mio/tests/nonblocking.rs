@@ -19,6 +19,8 @@ const LIMIT: Duration = Duration::from_secs(30);
 async fn start(name: &str, seeds: &[&Handle]) -> (Handle, Events) {
     let mut config = Config::new(name, "127.0.0.1:0".parse().unwrap());
     config.node = gossip_core::Config::local();
+    // Nodes of other tests may still look for one that had this port.
+    config.node.cluster = format!("{:?} of {}", thread::current().id(), std::process::id());
     config.seeds = seeds
         .iter()
         .map(|seed| seed.local_addr().to_string())

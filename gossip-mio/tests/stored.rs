@@ -13,6 +13,12 @@ const LIMIT: Duration = Duration::from_secs(30);
 fn config(name: &str) -> Config {
     let mut config = Config::new(name, "127.0.0.1:0".parse().unwrap());
     config.node = gossip_core::Config::local();
+    // Nodes of other tests may still look for one that had this port.
+    config.node.cluster = format!(
+        "{:?} of {}",
+        std::thread::current().id(),
+        std::process::id()
+    );
     config
 }
 

@@ -12,12 +12,20 @@ use serde_json::Value;
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(40);
 
-/// The program, with a control socket of its own: tests run at the same time, and their agents have the same names.
+/// The program, with a control socket and a cluster of its own: tests run at the same time, and their agents have the same
+/// names.
 pub(crate) fn gossip(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip"));
     command.args(arguments);
     command.env("GOSSIP_SOCKET", new_socket());
+    command.env("GOSSIP_CLUSTER", cluster());
     command
+}
+
+/// The name of the cluster of this test. The system may give an agent the port of one that another test has killed, and
+/// whose members still look for it. In one cluster they would meet, and of two agents with one name, one would stop.
+pub(crate) fn cluster() -> String {
+    format!("{:?} of {}", thread::current().id(), std::process::id())
 }
 
 fn new_socket() -> PathBuf {
@@ -64,9 +72,16 @@ impl Agent {
             .args(more)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::null())
+            .stderr(Stdio::piped())
             .spawn()
             .unwrap();
+        // A test that fails shows why its agent has stopped.
+        let (stderr, who) = (child.stderr.take().unwrap(), name.to_owned());
+        thread::spawn(move || {
+            for line in BufReader::new(stderr).split(b'\n').map_while(Result::ok) {
+                eprintln!("{who}: {}", String::from_utf8_lossy(&line));
+            }
+        });
         let input = child.stdin.take().unwrap();
         let (sender, lines) = mpsc::channel();
         let stdout = BufReader::new(child.stdout.take().unwrap());

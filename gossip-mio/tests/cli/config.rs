@@ -35,6 +35,14 @@ impl Drop for File {
     }
 }
 
+/// An agent whose file names its cluster.
+#[cfg(unix)]
+fn without_a_cluster(more: &[&str]) -> Agent {
+    let mut command = gossip(&[]);
+    command.env_remove("GOSSIP_CLUSTER");
+    Agent::spawn(command, "100ms", "a", more)
+}
+
 #[cfg(unix)]
 #[test]
 fn an_agent_does_what_its_file_says_unless_an_option_says_otherwise() {
@@ -42,7 +50,7 @@ fn an_agent_does_what_its_file_says_unless_an_option_says_otherwise() {
         "settings",
         "name = 'ignored'\ncluster = 'orders'\nexpect = 1\n[attributes]\nrole = 'db'\nzone = 'x'\n",
     );
-    let a = Agent::start("a", &["--config", file.path(), "--set", "zone=y"]);
+    let a = without_a_cluster(&["--config", file.path(), "--set", "zone=y"]);
     let status = a.json(&["status"]);
     assert_eq!(
         (&status["name"], &status["cluster"]),
@@ -176,11 +184,10 @@ fn a_running_agent_takes_over_seeds_attributes_and_keys() {
     let [old, new] = ["0a", "0b"].map(|byte| byte.repeat(32));
     let (first, second) = (File::new("first", &old), File::new("second", &new));
     let keys = |file: &File| format!("[encryption]\nkey_file = '{}'\n", file.path());
-    let file = File::new(
-        "reload",
-        &format!("[attributes]\nrole = 'db'\nzone = 'x'\n{}", keys(&first)),
-    );
-    let a = Agent::start("a", &["--config", file.path()]);
+    let own = format!("cluster = '{}'\n", crate::agent::cluster());
+    let attributes = "[attributes]\nrole = 'db'\nzone = 'x'\n";
+    let file = File::new("reload", &format!("{own}{attributes}{}", keys(&first)));
+    let a = without_a_cluster(&["--config", file.path()]);
     let b = Agent::start("b", &["--key-file", second.path()]);
     assert!(told(&a, &["reload"]).contains("nothing has changed"));
 
@@ -195,6 +202,7 @@ fn a_running_agent_takes_over_seeds_attributes_and_keys() {
     assert!(error.contains("cannot change cluster:"), "{error}");
     assert_eq!(a.json(&["member", "a"])["attributes"]["role"], "db");
 
+    let changed = own + &changed;
     file.write(&changed);
     let done = told(&a, &["reload"]);
     for field in [

@@ -628,8 +628,8 @@ fn who_reads_events_too_slowly_is_told_and_holds_up_nobody() {
 /// The answer to the question why a node does not join.
 #[test]
 fn an_agent_that_is_alone_says_which_seeds_do_not_answer() {
-    let a = Agent::start("a", &["--cluster", "one"]);
-    let b = Agent::start("b", &["--cluster", "two", "--seed", &a.address]);
+    let a = Agent::start("a", &["--cluster", "this"]);
+    let b = Agent::start("b", &["--cluster", "that", "--seed", &a.address]);
     b.wait_for("seed_silent", |_| true);
     let status = stdout(&b.asked(&["status"]));
     let silent = format!("{} does not answer", a.address);
