@@ -32,10 +32,10 @@ pub fn rest<P: Peer>(table: &mut Table, nodes: usize, seed: u64) -> World<P> {
         world.totals.bytes as f64 / nodes as f64 / 1e3,
     );
 
-    world.run(REST);
+    world.run_unobserved(REST);
     let before = world.totals;
     let (processor, wall) = (ThreadTime::now(), Instant::now());
-    world.run(REST);
+    world.run_unobserved(REST);
     // Other programs may have run meanwhile. So it is the nodes' share of the time that counts.
     let share = (world.totals.took - before.took).as_secs_f64() / wall.elapsed().as_secs_f64();
     let processor = processor.elapsed().as_secs_f64() * share;

@@ -22,6 +22,8 @@ pub struct World<P: Peer> {
     rng: ChaCha8Rng,
     /// The share of datagrams that is lost.
     pub loss: f64,
+    /// Whether a node is asked after each input whom it takes for alive.
+    observes: bool,
     /// What has happened so far.
     pub totals: Totals,
 }
@@ -75,6 +77,7 @@ impl<P: Peer> World<P> {
             hosts: hosts.collect(),
             rng: ChaCha8Rng::seed_from_u64(seed),
             loss: 0.0,
+            observes: true,
             totals: Totals::default(),
         };
         world.plan(Duration::ZERO, Due::Start(0));
@@ -121,6 +124,14 @@ impl<P: Peer> World<P> {
     /// Lets time pass.
     pub fn run(&mut self, lasts: Duration) {
         self.run_until(lasts, |_| false);
+    }
+
+    /// Lets time pass, and does not look at the nodes meanwhile. A look walks all members of a node, and pushes out of the
+    /// caches what the next input needs. The processor time of each library would then be that of the looks.
+    pub fn run_unobserved(&mut self, lasts: Duration) {
+        self.observes = false;
+        self.run(lasts);
+        self.observes = true;
     }
 
     /// Lets time pass until something holds. The answer is how long that took, or `None` if it did not come to hold in
@@ -183,7 +194,9 @@ impl<P: Peer> World<P> {
         let sent: Vec<_> = std::iter::from_fn(|| peer.poll_transmit(now)).collect();
         let timeout = peer.poll_timeout();
         self.totals.took += began.elapsed();
-        self.observe(node);
+        if self.observes {
+            self.observe(node);
+        }
         for transmit in sent {
             self.carry(node, transmit);
         }
