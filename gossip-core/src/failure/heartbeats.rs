@@ -111,16 +111,11 @@ impl Failure {
 
     /// The member at which a heartbeat hints, in the life in which it is known.
     pub(crate) fn recognise(&self, table: &Table, hint: Hint) -> Option<Sender> {
-        let region = hint.region();
-        // Mostly it is a neighbour, and no other one has such an id.
-        let (Ok(at) | Err(at)) = position(&self.observations, region.first());
-        let observed = self
-            .observations
-            .get(at)
-            .map(|observed| (observed.id, observed.generation));
         let is_meant = |(id, generation): &(NodeId, Generation)| Hint::at(*id, *generation) == hint;
-        let found = observed.filter(is_meant).or_else(|| {
-            let alike = table.region(region);
+        // Mostly it is a neighbour.
+        let mut observed = self.observations.iter().map(|o| (o.id, o.generation));
+        let found = observed.find(is_meant).or_else(|| {
+            let alike = table.region(hint.region());
             alike
                 .map(|record| (record.id, record.log.generation()))
                 .find(is_meant)

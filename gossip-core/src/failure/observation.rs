@@ -68,19 +68,25 @@ pub struct Heartbeats {
 }
 
 /// What this node hears of one member.
+// Each heartbeat reads the id and the deadline of all observations. So the fields up to the address share a cache line.
+// A microcontroller has no such lines, and no memory to spare.
 #[derive(Debug)]
+#[cfg_attr(target_pointer_width = "64", repr(C, align(64)))]
 pub(crate) struct Observation {
     pub(super) id: NodeId,
     pub(super) generation: Generation,
+    state: State,
+    /// When the current silence began: the latest sign of life, or else the beginning of the
+    /// observation.
+    silent_from: Instant,
+    /// After this silence the member is overdue.
+    overdue_after: Duration,
     /// The address that the member's log names. To look it up would cost more than all else that a heartbeat does.
     address: Option<SocketAddr>,
-    window: Window,
     /// How many of the member's heartbeats are lost.
     loss: Loss,
     /// The silence that is forgiven because of that loss.
     forgiven: Duration,
-    /// After this silence the member is overdue.
-    overdue_after: Duration,
     /// After this silence the member is suspect.
     suspect_after: Duration,
     /// After this silence the member is convicted.
@@ -93,18 +99,21 @@ pub(crate) struct Observation {
     samples_from: Instant,
     /// When the observation of this generation began.
     observed_from: Instant,
-    /// When the current silence began: the latest sign of life, or else the beginning of the
-    /// observation.
-    silent_from: Instant,
     /// The latest sign of life.
     heard: Option<Instant>,
     /// The latest sign that the member hears this node, or the beginning of the observation.
     last_hearing: Instant,
-    state: State,
     /// Whether the application was told that the member is suspect, and not yet that this is over.
     is_suspected: bool,
     damping: Damping,
+    window: Window,
 }
+
+#[cfg(target_pointer_width = "64")]
+const _: () = assert!(
+    core::mem::offset_of!(Observation, address) <= 64,
+    "what is read of all observations fits a cache line"
+);
 
 /// How much longer this node bears the silence of a member that went down and came up again a short
 /// time ago.

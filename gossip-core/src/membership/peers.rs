@@ -129,6 +129,10 @@ pub(crate) fn sample(
     count: usize,
     rng: &mut impl Rng,
 ) -> SmallVec<[NodeId; 16]> {
+    // So it is in each round at rest, where the search below would be the dearest step.
+    if count == 0 {
+        return SmallVec::new();
+    }
     let own_at = members.binary_search(&own);
     let others = members.len().saturating_sub(usize::from(own_at.is_ok()));
     let mut picked: SmallVec<[usize; 16]> = SmallVec::new();

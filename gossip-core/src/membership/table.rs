@@ -279,9 +279,11 @@ impl Table {
         })
     }
 
-    /// Whether a live member has this address. O(members).
+    /// Whether a live member has this address. O(members), but a seed is found at once where it was among the first members
+    /// that this node has learned of.
     pub(crate) fn lives_at(&self, address: SocketAddr) -> bool {
-        self.iter()
+        self.records
+            .iter()
             .any(|record| record.condition == Condition::Live && record.address() == Some(address))
     }
 
