@@ -510,9 +510,7 @@ impl Context {
     /// member.
     pub(crate) fn known(&self, id: NodeId) -> (Generation, u64) {
         let record = self.table.get(id);
-        record.map_or((Generation::ZERO, 0), |record| {
-            (record.log.generation(), record.log.frontier())
-        })
+        record.map_or((Generation::ZERO, 0), |record| record.log.known())
     }
 
     /// Milliseconds since the own generation began, by the wall clock.

@@ -311,7 +311,7 @@ pub(crate) fn note_served(
     let Some(record) = context.table.get_mut(delta.origin) else {
         return false;
     };
-    let known = (record.log.generation(), record.log.frontier());
+    let known = record.log.known();
     let is_latest = known == (delta.generation, delta.frontier);
     let first = is_new || is_latest && record.served & bit == 0;
     if first {

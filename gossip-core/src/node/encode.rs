@@ -419,7 +419,7 @@ impl Node {
     fn write_list(&self, encoder: &mut Encoder<'_>, region: Region) {
         let salt = self.salt();
         for record in self.context.table.region(region) {
-            let (generation, frontier) = (record.log.generation(), record.log.frontier());
+            let (generation, frontier) = record.log.known();
             let summary = summary(salt, record.id, generation, frontier);
             let fits = encoder.item(&Item::Summary(summary));
             debug_assert!(fits, "the caller has checked that");
@@ -521,21 +521,19 @@ fn write_log(
     let entries = log.after(after);
     let room = encoder.room().saturating_sub(DELTA_HEAD);
     let most = encoder.room_for_one().saturating_sub(DELTA_HEAD);
-    let whole = entries.rest().len() <= room;
-    if !whole && cut == Cut::Refused {
-        return Progress::Nothing;
-    }
-    let (part, upto) = if whole {
+    let (part, upto) = if entries.rest().len() <= room {
         (entries.rest(), log.frontier())
+    } else if cut == Cut::Refused {
+        return Progress::Nothing;
+    } else if let (part, Some(upto)) = entries.fitting(room) {
+        (part, upto)
+    } else if let Some((entry, part)) = entries.with_bytes().next()
+        && part.len() <= most
+    {
+        // A single entry may take more than datagrams are filled with.
+        (part, entry.version)
     } else {
-        match entries.fitting(room) {
-            (part, Some(upto)) => (part, upto),
-            // A single entry may take more than datagrams are filled with.
-            (_, None) => match entries.first() {
-                Some((part, upto)) if part.len() <= most => (part, upto),
-                _ => return Progress::Nothing,
-            },
-        }
+        return Progress::Nothing;
     };
     let whole = part.len() == entries.rest().len();
     let upto = if whole { log.frontier() } else { upto };

@@ -84,29 +84,29 @@ impl<'a> Entries<'a> {
         }
     }
 
-    /// The first entry of the run, and its version.
-    pub(crate) fn first(mut self) -> Option<(&'a [u8], u64)> {
-        let run = self.0;
-        let version = self.next()?.version;
-        let len = run.len().saturating_sub(self.0.len());
-        Some((run.get(..len)?, version))
+    /// Each entry with the bytes in which it stands.
+    pub(crate) fn with_bytes(mut self) -> impl Iterator<Item = (Entry<'a>, &'a [u8])> {
+        core::iter::from_fn(move || {
+            let run = self.0;
+            let entry = self.next()?;
+            let len = run.len().saturating_sub(self.0.len());
+            Some((entry, run.get(..len)?))
+        })
     }
 
     /// The longest prefix of the run of at most `limit` bytes, and the version it reaches.
-    pub(crate) fn fitting(mut self, limit: usize) -> (&'a [u8], Option<u64>) {
-        let run = self.0;
-        let mut end = 0;
+    pub(crate) fn fitting(self, limit: usize) -> (&'a [u8], Option<u64>) {
+        let mut end = 0_usize;
         let mut reached = None;
-        while let Some(entry) = self.next() {
-            debug_assert!(self.0.len() <= run.len(), "the rest is a suffix of the run");
-            let read = run.len().saturating_sub(self.0.len());
+        for (entry, bytes) in self.with_bytes() {
+            let read = end.saturating_add(bytes.len());
             if read > limit {
                 break;
             }
             end = read;
             reached = Some(entry.version);
         }
-        (run.get(..end).unwrap_or_default(), reached)
+        (self.0.get(..end).unwrap_or_default(), reached)
     }
 }
 

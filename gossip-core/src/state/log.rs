@@ -54,6 +54,11 @@ impl Log {
         self.frontier
     }
 
+    /// How far the log is known: its generation and its frontier. Of two replicas the greater one knows more.
+    pub(crate) const fn known(&self) -> (Generation, u64) {
+        (self.generation, self.frontier)
+    }
+
     /// Tombstones up to this version may have been collected.
     pub(crate) fn floor(&self) -> u64 {
         self.content.floor()
@@ -240,15 +245,13 @@ impl Log {
     /// version is 0 if there are none.
     fn earliest_tombstones(&self, enough: usize) -> (u64, usize) {
         let (mut last, mut size) = (0, 0_usize);
-        let mut entries = self.entries();
-        while size < enough {
-            let before = entries.rest().len();
-            let Some(entry) = entries.next() else {
-                break;
-            };
+        let mut entries = self.entries().with_bytes();
+        while size < enough
+            && let Some((entry, bytes)) = entries.next()
+        {
             if entry.value.is_none() {
                 last = entry.version;
-                size = size.saturating_add(before.saturating_sub(entries.rest().len()));
+                size = size.saturating_add(bytes.len());
             }
         }
         (last, size)
@@ -332,14 +335,15 @@ impl Log {
 
     /// Where the entry of a key stands in the run.
     fn position(&self, key: &[u8]) -> Option<core::ops::Range<usize>> {
-        let mut entries = self.entries();
-        loop {
-            let start = self.size().saturating_sub(entries.rest().len());
-            if entries.next()?.key == key {
-                let end = self.size().saturating_sub(entries.rest().len());
+        let mut start = 0_usize;
+        for (entry, bytes) in self.entries().with_bytes() {
+            let end = start.saturating_add(bytes.len());
+            if entry.key == key {
                 return Some(start..end);
             }
+            start = end;
         }
+        None
     }
 }
 
@@ -382,14 +386,10 @@ fn newest(run: &[u8], later: &[u8]) -> Vec<u8> {
     };
     // Mostly all is kept, and a floor of 0 follows.
     let mut kept = Vec::with_capacity(run.len().saturating_add(1));
-    let mut entries = Entries::new(run);
-    let mut rest = run;
-    while let Some(entry) = entries.next() {
+    for (entry, bytes) in Entries::new(run).with_bytes() {
         if lives(&entry) {
-            let len = rest.len().saturating_sub(entries.rest().len());
-            kept.extend_from_slice(rest.get(..len).unwrap_or_default());
+            kept.extend_from_slice(bytes);
         }
-        rest = entries.rest();
     }
     kept
 }

@@ -47,14 +47,7 @@ impl HashKey {
         if frontier == 0 {
             return 0;
         }
-        let mut bytes = [0; 24];
-        for (part, number) in bytes.as_chunks_mut::<8>().0.iter_mut().zip([
-            origin.as_u64(),
-            generation.stamp().to_bits(),
-            frontier,
-        ]) {
-            *part = number.to_le_bytes();
-        }
+        let bytes = bytes_of_log(origin, generation, frontier);
         self.0.hash(&bytes).as_u128()
     }
 }
@@ -71,26 +64,19 @@ impl Salt {
 
     /// The salt of a push, which tells no table hash.
     pub(crate) fn of_sender(id: NodeId, generation: Generation) -> Self {
-        let generation = u128::from(generation.stamp().to_bits());
-        let both = u128::from(id.as_u64()) | generation << 64;
-        Self::of(&both.to_le_bytes())
+        Self::of(&number_of_life(id, generation).to_le_bytes())
     }
 
     /// A check by which a receiver tells apart the generations of an origin, and origins whose ids begin
     /// alike.
     pub(crate) fn check(&self, origin: NodeId, generation: Generation) -> u16 {
-        let generation = u128::from(generation.stamp().to_bits());
-        let [a, b, ..] = self.shorten(u128::from(origin.as_u64()) | generation << 64);
+        let [a, b, ..] = self.shorten(number_of_life(origin, generation));
         u16::from_le_bytes([a, b])
     }
 
     /// Two numbers by which a filter knows a log.
     pub(crate) fn traces(&self, origin: NodeId, generation: Generation, frontier: u64) -> [u32; 2] {
-        let mut bytes = [0; 24];
-        let numbers = [origin.as_u64(), generation.stamp().to_bits(), frontier];
-        for (part, number) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(numbers) {
-            *part = number.to_le_bytes();
-        }
+        let bytes = bytes_of_log(origin, generation, frontier);
         let [a, b, c, d, e, f, g, h] = self.0.hash(&bytes).to_le_bytes();
         [[a, b, c, d], [e, f, g, h]].map(u32::from_le_bytes)
     }
@@ -108,6 +94,21 @@ impl Salt {
 
 /// Bytes of a region's hash that travel.
 pub(crate) const DIGEST: usize = 4;
+
+/// What is hashed of a log.
+fn bytes_of_log(origin: NodeId, generation: Generation, frontier: u64) -> [u8; 24] {
+    let mut bytes = [0; 24];
+    let numbers = [origin.as_u64(), generation.stamp().to_bits(), frontier];
+    for (part, number) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(numbers) {
+        *part = number.to_le_bytes();
+    }
+    bytes
+}
+
+/// An id and a generation as one number.
+fn number_of_life(id: NodeId, generation: Generation) -> u128 {
+    u128::from(id.as_u64()) | u128::from(generation.stamp().to_bits()) << 64
+}
 
 #[cfg(test)]
 mod tests {

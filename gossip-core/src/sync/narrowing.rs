@@ -59,7 +59,7 @@ pub(super) fn give_what_is_not_held(context: &mut Context, leg: &mut Leg, bytes:
         if leg.plan.len() >= most_planned(context) {
             break;
         }
-        let (generation, frontier) = (record.log.generation(), record.log.frontier());
+        let (generation, frontier) = record.log.known();
         let known = filter.known(record.id, generation, frontier);
         if known < frontier {
             leg.give(record.id, record.log.serve_from(generation, known));

@@ -154,9 +154,7 @@ impl Staging {
         sent: Sent,
         max_state: usize,
     ) -> Acceptance<'a> {
-        let known = held.map_or((Generation::ZERO, 0), |log| {
-            (log.generation(), log.frontier())
-        });
+        let known = held.map_or((Generation::ZERO, 0), Log::known);
         if (delta.generation, delta.frontier) <= known {
             return Acceptance::Stale;
         }
