@@ -20,8 +20,8 @@ use crate::sync::news::{GIVEN, reach_back};
 use crate::time::Instant;
 use crate::wire::datagram::{Encoder, Space, write_heartbeat};
 use crate::wire::message::{
-    DELTA_HEAD, Delta, ExchangeHead, Extent, Item, Message, ModeTag, PushHead, Resume, Split,
-    Summary, write_beat, write_clock,
+    DELTA_HEAD, Delta, ExchangeHead, Extent, Item, Message, ModeTag, PushHead, Resume, Sender,
+    Split, Summary, write_beat,
 };
 
 /// The most recent changes that a SYN names. A SYN is to be short, and the answer names the rest.
@@ -81,7 +81,7 @@ impl Node {
     ) -> Option<Transmit<'b>> {
         let now = now.max(self.context.now);
         // A message writes nothing if its receiver is gone, or if it has become pointless.
-        let (to, life, shows_life, most, len, is_liveness, is_repeated) = loop {
+        loop {
             let message = self.outbox.pop()?;
             let Some((to, life)) = self.context.locate(message.receiver()) else {
                 continue;
@@ -91,38 +91,37 @@ impl Node {
             }
             let Lengths { fill, most } = self.lengths(to, &message);
             let most = most.min(buffer.len());
-            let buffer = buffer.get_mut(..most)?;
             let shows_life = message.receiver().is_shown_life();
             let is_liveness = message.is_liveness();
             let is_repeated = message.is_repeated();
-            let buffer = self.framing.body(buffer);
-            let frame = most.saturating_sub(buffer.len());
+            let body = self.framing.body(buffer.get_mut(..most)?);
+            let frame = most.saturating_sub(body.len());
             let fill = fill.saturating_sub(frame);
-            let space = Space { buffer, fill };
-            if let Some((len, rest)) = self.write_message(now, message, space) {
-                if let Some(message) = rest {
-                    self.outbox.push(message);
-                }
-                break (to, life, shows_life, most, len, is_liveness, is_repeated);
+            let space = Space { buffer: body, fill };
+            let Some((len, rest)) = self.write_message(now, message, space) else {
+                continue;
+            };
+            if let Some(message) = rest {
+                self.outbox.push(message);
             }
-        };
-        #[cfg(feature = "encryption")]
-        let life = life.or_else(|| self.keys.seed_at(to));
-        let buffer = buffer.get_mut(..most)?;
-        let payload = self.framing.seal(buffer, len, life, shows_life)?;
-        if is_repeated {
-            let (now, interval) = (self.context.now, self.context.config.interval);
-            self.context
-                .paths
-                .note_sent(now, interval, to, payload.len());
+            #[cfg(feature = "encryption")]
+            let life = life.or_else(|| self.keys.seed_at(to));
+            let buffer = buffer.get_mut(..most)?;
+            let payload = self.framing.seal(buffer, len, life, shows_life)?;
+            if is_repeated {
+                let (now, interval) = (self.context.now, self.context.config.interval);
+                self.context
+                    .paths
+                    .note_sent(now, interval, to, payload.len());
+            }
+            let metrics = &mut self.context.metrics;
+            count(&mut metrics.datagrams_out);
+            add(&mut metrics.bytes_out, payload.len());
+            if is_liveness {
+                add(&mut metrics.liveness_bytes_out, payload.len());
+            }
+            return Some(Transmit { to, payload });
         }
-        let metrics = &mut self.context.metrics;
-        count(&mut metrics.datagrams_out);
-        add(&mut metrics.bytes_out, payload.len());
-        if is_liveness {
-            add(&mut metrics.liveness_bytes_out, payload.len());
-        }
-        Some(Transmit { to, payload })
     }
 
     /// The largest datagram that this node sends or accepts, in bytes.
@@ -152,44 +151,37 @@ impl Node {
         let sender = self.context.sender();
         let counter = self.failure.beats();
         let since = self.context.incarnation_start;
-        let bare = |message, space| {
-            let encoder = Encoder::new(space, sender, message)?;
-            Some((encoder.len(), None))
-        };
-        match message {
-            Outgoing::Heartbeat { .. } => {
-                Some((write_heartbeat(space.buffer, sender, counter)?, None))
-            }
+        let bare = |message, space| Some(Encoder::new(space, sender, message)?.len());
+        let len = match message {
+            Outgoing::Heartbeat { .. } => write_heartbeat(space.buffer, sender, counter)?,
             Outgoing::Ping { token, .. } | Outgoing::Challenge { token, .. } => {
-                bare(Message::Ping { token }, space)
+                bare(Message::Ping { token }, space)?
             }
             Outgoing::PathProbe(PathProbe { token, .. }) => {
                 let mut encoder = Encoder::new(space, sender, Message::PathProbe { token })?;
                 encoder.pad();
-                Some((encoder.len(), None))
+                encoder.len()
             }
-            Outgoing::Pong { token, .. } => bare(Message::Pong { token }, space),
-            Outgoing::NameClaim { .. } => bare(Message::NameClaim { since }, space),
-            Outgoing::Syn { to } => Some((self.write_syn(now, to, None, space)?, None)),
-            Outgoing::SynWithEcho { to, token } => Some((
-                self.write_syn(now, to, Some(Item::Echo(token)), space)?,
-                None,
-            )),
+            Outgoing::Pong { token, .. } => bare(Message::Pong { token }, space)?,
+            Outgoing::NameClaim { .. } => bare(Message::NameClaim { since }, space)?,
+            Outgoing::Syn { to } => self.write_syn(now, to, None, space)?,
+            Outgoing::SynWithEcho { to, token } => {
+                self.write_syn(now, to, Some(Item::Echo(token)), space)?
+            }
             Outgoing::SynWithBeat { to } => {
                 let counter = counter.to_le_bytes();
                 let beat = Item::Beat(write_beat(&counter));
-                Some((self.write_syn(now, to, Some(beat), space)?, None))
+                self.write_syn(now, to, Some(beat), space)?
             }
-            Outgoing::Answer(answer) => self.write_answer(answer, space),
+            Outgoing::Answer(answer) => return self.write_answer(answer, space),
             #[cfg(feature = "map")]
             Outgoing::Map(message) => {
                 let written = self.shared_map.write_message(&self.context, message, space);
-                written.map(|(len, rest)| (len, rest.map(Outgoing::Map)))
+                return written.map(|(len, rest)| (len, rest.map(Outgoing::Map)));
             }
             #[cfg(feature = "queries")]
             Outgoing::Query(message) => {
-                let len = (self.queries).write_message(&self.context, now, &message, space)?;
-                Some((len, None))
+                (self.queries).write_message(&self.context, now, &message, space)?
             }
             Outgoing::Push {
                 tree,
@@ -203,18 +195,16 @@ impl Node {
                 };
                 let head = PushHead { tree, segment };
                 let len = self.write_push(head, &mut news, &told, space)?;
-                let rest = if news.is_empty() {
-                    None
-                } else {
-                    Some(Outgoing::Push {
-                        tree,
-                        delegation,
-                        news,
-                    })
+                let is_left = !news.is_empty();
+                let rest = Outgoing::Push {
+                    tree,
+                    delegation,
+                    news,
                 };
-                Some((len, rest))
+                return Some((len, is_left.then_some(rest)));
             }
-        }
+        };
+        Some((len, None))
     }
 
     /// The head of a leg.
@@ -243,6 +233,7 @@ impl Node {
         first: Option<Item<'_>>,
         space: Space<'_>,
     ) -> Option<usize> {
+        let (address, life) = self.context.locate(to)?;
         let head = self.head(FIRST_LEG, self.context.config.mode.into(), Extent::Whole);
         let mut encoder = Encoder::new(space, self.context.sender(), head)?;
         if let Some(first) = &first {
@@ -256,7 +247,7 @@ impl Node {
         let news = self.sync.news_lasts(&self.context, now, loss);
         let recents = || self.context.recent_changes.since(now, news);
         let has_news = learns || self.sync.is_behind() || recents().next().is_some();
-        if has_news && let Some(token) = self.proof_of(to) {
+        if has_news && let Some(token) = self.proof_of(address, life) {
             encoder.item(&Item::Prove(&token.to_le_bytes()));
         }
         #[cfg(feature = "map")]
@@ -264,7 +255,6 @@ impl Node {
         if learns || self.sync.tells_clock() {
             self.write_clock(&mut encoder);
         }
-        let (address, _) = self.context.locate(to)?;
         if let Some(region) = self.sync.asked_of(address) {
             // Recent changes do not explain what a node that is far behind lacks.
             self.write_planned(&mut encoder, Planned::Filter(region), Cut::Refused);
@@ -289,8 +279,7 @@ impl Node {
     }
 
     /// The token that a receiver has to echo, if it has not proved yet that it is where it is asked.
-    fn proof_of(&self, to: Receiver) -> Option<u32> {
-        let (address, life) = self.context.locate(to)?;
+    fn proof_of(&self, address: SocketAddr, life: Option<Sender>) -> Option<u32> {
         let has_proved = match life {
             Some(life) => self.has_proved(address, life),
             None => self.addresses.has_proved(address),
@@ -301,7 +290,7 @@ impl Node {
     /// Tells what the own wall clock shows now.
     fn write_clock(&self, encoder: &mut Encoder<'_>) -> bool {
         let wall = self.context.clock.wall(self.context.now);
-        encoder.item(&Item::Clock(&write_clock(wall)))
+        encoder.item(&Item::Clock(&wall.to_bytes()))
     }
 
     /// Writes as much of an answer as one datagram holds.

@@ -27,7 +27,7 @@ use crate::wire::codec;
 use crate::wire::frame::{self, ClusterTag, HEADER, TRAILER};
 use crate::wire::message::{
     Delta, ExchangeHead, Extent, Hint, Item, MapSummary, Message, ModeTag, PushHead, Resume,
-    Sender, Split, Summary, Ticket, write_clock,
+    Sender, Split, Summary, Ticket,
 };
 use crate::{Config, SettingsDigest};
 
@@ -293,7 +293,7 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
                     encoded(&Item::Prove(&[4, 3, 2, 1])),
                     encoded(&Item::MapSummary(map)),
                     encoded(&Item::MapTold(VectorItem::Frontier(origin(a()), 2))),
-                    encoded(&Item::Clock(&write_clock(UnixTime::from_millis(MILLIS)))),
+                    encoded(&Item::Clock(&UnixTime::from_millis(MILLIS).to_bytes())),
                     encoded(&Item::Summary(summary(a(), 5))),
                     encoded(&Item::Complete(Region::ALL)),
                 ],

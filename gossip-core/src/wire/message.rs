@@ -243,11 +243,6 @@ pub(crate) const TOKEN: usize = 4;
 /// The bytes of a time in [`Item::Clock`].
 pub(crate) const CLOCK: usize = 6;
 
-/// A time as [`Item::Clock`] tells it. Later than the year 10889 is that year.
-pub(crate) fn write_clock(wall: UnixTime) -> [u8; CLOCK] {
-    wall.to_bytes()
-}
-
 /// The time that an [`Item::Clock`] tells.
 pub(crate) fn read_clock(bytes: &[u8]) -> Option<UnixTime> {
     let bytes = <[u8; CLOCK]>::try_from(bytes).ok()?;
