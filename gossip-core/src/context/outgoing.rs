@@ -213,6 +213,22 @@ pub(crate) struct Answer {
     pub(crate) truncated: bool,
 }
 
+impl Answer {
+    /// A leg to a member that follows no leg of that member. It may take `most` datagrams.
+    pub(crate) const fn unasked(to: NodeId, leg: u8, plan: Vec<Planned>, most: u32) -> Self {
+        Self {
+            to: Receiver::Member(to),
+            echo: None,
+            leg,
+            mode: ModeTag::PushPull,
+            plan,
+            sent: 0,
+            most,
+            truncated: false,
+        }
+    }
+}
+
 /// A part of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Planned {

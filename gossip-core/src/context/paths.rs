@@ -83,7 +83,7 @@ impl Lengths {
 }
 
 /// What is known of the paths to some addresses, and the search that is under way.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Paths {
     /// The longest datagram that arrives, where longer ones do not. Sorted by address: a `BTreeMap` would take 5 KB of flash.
     limits: Vec<(SocketAddr, usize)>,
@@ -139,18 +139,6 @@ pub(crate) struct Found {
     pub(crate) address: SocketAddr,
     /// The longest datagram that arrives. `None`: all do.
     pub(crate) limit: Option<usize>,
-}
-
-impl Default for Paths {
-    fn default() -> Self {
-        Self {
-            limits: Vec::new(),
-            suspects: Vec::new(),
-            has_frequent: false,
-            search: None,
-            next: Instant::ORIGIN,
-        }
-    }
 }
 
 impl Paths {
@@ -321,16 +309,9 @@ impl Paths {
             searched: Some((now, upto.unwrap_or(usize::MAX))),
             ..Suspect::new(now, address)
         });
-        match limit {
-            Some(limit) => {
-                self.set_limit(address, Some(limit));
-                if self.limits.len() > NARROW {
-                    self.limits.remove(0);
-                }
-            }
-            None => {
-                self.set_limit(address, None);
-            }
+        self.set_limit(address, limit);
+        if self.limits.len() > NARROW {
+            self.limits.remove(0);
         }
         (search.limit != limit).then_some(Found { address, limit })
     }

@@ -7,11 +7,10 @@ use smallvec::SmallVec;
 use super::asking::{
     Asking, GRACE, MESSAGES, TOLD_IN_TURN, TOLD_LATEST, any_other, earliest, whom,
 };
-use crate::context::{Answer, Context, Outgoing, Planned, Receiver, Timer};
+use crate::context::{Answer, Context, Outgoing, Planned, Timer};
 use crate::identity::{Generation, NodeId};
 use crate::sync::leg::{BUDGET, LAST_LEG};
 use crate::time::Instant;
-use crate::wire::message::ModeTag;
 
 /// After so many requests the rest is left to rounds.
 const MOST_TRIES: u32 = 24;
@@ -114,16 +113,8 @@ impl Repair {
         }
         for (to, plan) in requests {
             self.asking.note_asked(context, to);
-            context.send(Outgoing::Answer(Answer {
-                to: Receiver::Member(to),
-                echo: None,
-                leg: LAST_LEG.saturating_sub(1),
-                mode: ModeTag::PushPull,
-                plan,
-                sent: 0,
-                most: BUDGET,
-                truncated: false,
-            }));
+            let request = Answer::unasked(to, LAST_LEG.saturating_sub(1), plan, BUDGET);
+            context.send(Outgoing::Answer(request));
         }
         let next = self.missing.iter().map(|log| log.next).min();
         let next = next.map(|next| next.max(earliest(now)));
@@ -134,6 +125,7 @@ impl Repair {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::context::Receiver;
     use crate::context::testing::{at, context, generation, log_of};
     use crate::state::attribute::Declared;
 

@@ -11,6 +11,7 @@
 
 use alloc::collections::VecDeque;
 
+use crate::context::add;
 use crate::event::Event;
 
 /// Events that the queue keeps room for once it is empty.
@@ -44,14 +45,14 @@ impl Events {
     /// Queues an event.
     pub(crate) fn push(&mut self, event: Event) {
         if self.queue.len() >= self.capacity {
-            self.note_lost(self.queue.len());
+            add(&mut self.lost, self.queue.len());
             self.queue.clear();
             self.of_map = 0;
             self.queue.push_back(Event::Lagged);
         }
         if event.is_of_map() {
             if self.of_map >= self.capacity.div_euclid(2) {
-                self.note_lost(self.of_map);
+                add(&mut self.lost, self.of_map);
                 self.queue.retain(|held| !held.is_of_map());
                 self.of_map = 1;
                 self.queue.push_back(Event::MapLagged);
@@ -60,11 +61,6 @@ impl Events {
         }
         self.queue.push_back(event);
         debug_assert!(self.queue.len() <= self.capacity);
-    }
-
-    fn note_lost(&mut self, events: usize) {
-        let events = u64::try_from(events).unwrap_or(u64::MAX);
-        self.lost = self.lost.saturating_add(events);
     }
 
     /// Whether no event waits.

@@ -25,7 +25,7 @@ use crate::sync::leg::{FIRST_LEG, LAST_LEG, Learned, OVERTAKING, recognise};
 use crate::sync::staging::Sent;
 use crate::sync::{Sync, Taken};
 use crate::wire::datagram::Datagram;
-use crate::wire::message::{Delta, ExchangeHead, Item, ModeTag, PushHead, Sender};
+use crate::wire::message::{Delta, ExchangeHead, Item, PushHead, Sender};
 
 impl Node {
     /// A leg has come in.
@@ -152,8 +152,7 @@ impl Node {
         let is_own = self.addresses.on_echo(now, from, sender, token);
         if is_own
             && let Some(record) = self.context.table.get_mut(sender.id)
-            && record.log.generation() == sender.generation
-            && record.address() == Some(from)
+            && is_home(record, from, sender)
         {
             record.is_proven = true;
         }
@@ -186,11 +185,8 @@ impl Node {
     /// it has sent: a log may be forged, and so may the address of a datagram.
     pub(super) fn has_proved(&self, from: SocketAddr, sender: Sender) -> bool {
         let record = self.context.table.get(sender.id);
-        let is_proven = record.is_some_and(|record| {
-            record.is_proven
-                && record.log.generation() == sender.generation
-                && record.address() == Some(from)
-        });
+        let is_proven =
+            record.is_some_and(|record| record.is_proven && is_home(record, from, sender));
         // Who is at an address now need not be who was there in an earlier life: somebody may repeat what that one has said.
         let is_over = record.is_some_and(|record| record.log.generation() > sender.generation);
         let has_proved = || match is_over {
@@ -210,9 +206,7 @@ impl Node {
     /// Whether the sender is a member, in the life and at the address of its log.
     pub(super) fn is_at_home(&self, from: SocketAddr, sender: Sender) -> bool {
         let record = self.context.table.get(sender.id);
-        record.is_some_and(|record| {
-            record.log.generation() == sender.generation && record.address() == Some(from)
-        })
+        record.is_some_and(|record| is_home(record, from, sender))
     }
 
     /// Whether the sender is believed to be at this address: it is a member and its log says so, or it has proved that, or
@@ -241,8 +235,7 @@ impl Node {
     fn is_known_to_be_up(&self, from: SocketAddr, sender: Sender) -> bool {
         let record = self.context.table.get(sender.id);
         record.is_some_and(|record| {
-            record.log.generation() == sender.generation
-                && record.address() == Some(from)
+            is_home(record, from, sender)
                 && record.condition != Condition::Removed
                 && record.declared() == Declared::Up
         })
@@ -396,34 +389,33 @@ impl Node {
     }
 }
 
+/// Whether the log of a sender is of the life in which it speaks, and names the address from which it does.
+fn is_home(record: &Record, from: SocketAddr, sender: Sender) -> bool {
+    record.log.generation() == sender.generation && record.address() == Some(from)
+}
+
 /// Tells a member that others have removed it. If it lives, it writes more.
 fn tell_of_removal(context: &mut Context, id: NodeId) {
-    context.send(Outgoing::Answer(Answer {
-        to: Receiver::Member(id),
-        echo: None,
-        leg: LAST_LEG,
-        mode: ModeTag::PushPull,
-        plan: vec![Planned::Burial(id)],
-        sent: 0,
-        most: 1,
-        truncated: false,
-    }));
+    let burial = Answer::unasked(id, LAST_LEG, vec![Planned::Burial(id)], 1);
+    context.send(Outgoing::Answer(burial));
+}
+
+/// All addresses that a delta tells.
+fn addresses_in(delta: &Delta<'_>) -> impl Iterator<Item = SocketAddr> {
+    let told = Entries::new(delta.entries).filter(|entry| entry.key == ADDRESS);
+    told.filter_map(|entry| decode_address(entry.value?))
 }
 
 /// Whether a delta tells of a member at an address at which this node does not know it.
 fn tells_new_address(context: &Context, delta: &Delta<'_>) -> bool {
     let known = context.table.get(delta.origin).and_then(Record::address);
-    let told = Entries::new(delta.entries).filter(|entry| entry.key == ADDRESS);
-    let mut addresses = told.filter_map(|entry| decode_address(entry.value?));
-    addresses.any(|address| known != Some(address))
+    addresses_in(delta).any(|address| known != Some(address))
 }
 
 /// Whether a delta tells of a member that is admitted, at an address that is.
 fn is_admitted(context: &Context, delta: &Delta<'_>) -> bool {
-    let told = Entries::new(delta.entries).filter(|entry| entry.key == ADDRESS);
-    let mut addresses = told.filter_map(|entry| decode_address(entry.value?));
     let admit = &context.config.admit;
     context.admits(delta.origin)
         && (admit.is_everywhere()
-            || addresses.all(|at| at == context.address || admit.admits_address(at)))
+            || addresses_in(delta).all(|at| at == context.address || admit.admits_address(at)))
 }
