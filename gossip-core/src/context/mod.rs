@@ -39,6 +39,7 @@ use crate::identity::{Generation, Name, NodeId};
 use crate::membership::{Condition, Record, Table};
 use crate::metrics::Metrics;
 use crate::rng::jitter;
+use crate::state::attribute::Declared;
 use crate::state::log::Log;
 use crate::time::{Instant, UnixTime};
 use crate::wire::frame::MOST_FRAME;
@@ -547,6 +548,18 @@ impl Context {
     pub(crate) fn changes_much(&self) -> bool {
         let changes = self.recent_changes.since(self.now, self.config.interval);
         changes.count() >= recent_changes::CAPACITY
+    }
+
+    /// The members whose logs changed within so many intervals, the latest change first.
+    pub(crate) fn changed_within(&self, intervals: u32) -> impl Iterator<Item = NodeId> + '_ {
+        self.recent_changes
+            .since(self.now, self.intervals(intervals))
+    }
+
+    /// Whether this node has not announced itself yet.
+    pub(crate) fn joins(&self) -> bool {
+        let own = self.table.get(self.own);
+        own.is_some_and(|own| own.declared() == Declared::Joining)
     }
 
     /// Whether a member has come up again within the last interval.

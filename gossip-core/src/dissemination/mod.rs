@@ -27,7 +27,6 @@ use crate::membership::peers::handovers;
 #[cfg(feature = "map")]
 use crate::membership::segment;
 use crate::membership::segment::{Delegation, Division, Segment, Tree, divide};
-use crate::state::attribute::Declared;
 use crate::wire::message::{Delta, PushHead};
 use relay::Relay;
 use repair::Repair;
@@ -101,7 +100,7 @@ impl Push {
     /// who misses them learns them in the next rounds.
     pub(crate) fn flush(&mut self, context: &mut Context, votes: &Votes, is_sparing: bool) {
         let (_, frontier) = context.known(context.own);
-        if !joins(context) {
+        if !context.joins() {
             let after = core::mem::replace(&mut self.pushed, frontier);
             if context.is_eager() && after < frontier {
                 let trees = if is_sparing {
@@ -126,7 +125,7 @@ impl Push {
 
     /// A peer has answered this node. If this node joins, the peer can make it known to others.
     pub(crate) fn note_acquaintance(&mut self, context: &Context, id: NodeId) {
-        if !joins(context) || self.acquaintances.contains(&id) {
+        if !context.joins() || self.acquaintances.contains(&id) {
             return;
         }
         if self.acquaintances.len() >= ACQUAINTANCES {
@@ -277,12 +276,6 @@ impl Push {
             _ => self.pass_on(context, votes),
         }
     }
-}
-
-/// Whether this node has not announced itself yet.
-fn joins(context: &Context) -> bool {
-    let own = context.table.get(context.own);
-    own.is_some_and(|own| own.declared() == Declared::Joining)
 }
 
 /// Each origin once. A datagram can bring many deltas of one; all that follows the first is given once.

@@ -78,10 +78,7 @@ impl Repair {
         if !self.asking.has_missed(context.now) {
             return told;
         }
-        let fresh = || {
-            let within = context.intervals(FRESH);
-            context.recent_changes.since(context.now, within)
-        };
+        let fresh = || context.changed_within(FRESH);
         told.extend(fresh().take(TOLD_LATEST));
         let others = fresh().count().saturating_sub(TOLD_LATEST);
         for _ in 0..TOLD_IN_TURN.min(others) {

@@ -166,7 +166,7 @@ impl Node {
         table.change_log(own, |held| *held = log);
         let mut node = Self {
             failure: Failure::new(&config),
-            sync: Sync::new(),
+            sync: Sync::default(),
             push: Push::default(),
             removal: Removal::default(),
             local: Local::new(),

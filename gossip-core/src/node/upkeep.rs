@@ -50,12 +50,7 @@ impl Node {
 
     /// Whether this is one of the first two or three rounds at rest.
     fn has_come_to_rest(&self) -> bool {
-        let context = &self.context;
-        let changes = |intervals| {
-            context
-                .recent_changes
-                .since(context.now, context.intervals(intervals))
-        };
+        let changes = |intervals| self.context.changed_within(intervals);
         changes(REST + 2).next().is_some() && changes(REST).next().is_none()
     }
 

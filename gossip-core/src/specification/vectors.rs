@@ -233,7 +233,7 @@ fn logs_are_merged_as_the_vectors_say() {
         ),
     ];
     let cases = cases.into_iter().map(|(what, deltas)| {
-        let (mut context, mut sync) = (context(|_| ()), Sync::new());
+        let (mut context, mut sync) = (context(|_| ()), Sync::default());
         let steps = deltas.iter().map(|delta| {
             let is_news = (delta.generation, delta.frontier) > context.known(node);
             let mut room = Room::of(1400);

@@ -190,7 +190,7 @@ pub(super) mod tests {
     #[test]
     fn a_whole_delta_takes_effect_at_once() {
         let mut context = context(|_| ());
-        let (mut sync, log) = (Sync::new(), member());
+        let (mut sync, log) = (Sync::default(), member());
         let mut room = Room::of(1400);
         let all = delta(&log, 0, 2);
         let (taken, change) = sync.accept(&mut context, &all, Sent::Alone, false, &mut room);
@@ -203,7 +203,7 @@ pub(super) mod tests {
     #[test]
     fn parts_wait_for_one_another_and_a_part_alone_is_asked_about() {
         let mut context = context(|_| ());
-        let (mut sync, log) = (Sync::new(), member());
+        let (mut sync, log) = (Sync::default(), member());
         let (first, second) = (delta(&log, 0, 1), delta(&log, 1, 2));
         let sent = Sent::InParts;
         assert_eq!(
@@ -214,7 +214,7 @@ pub(super) mod tests {
             accept(&mut context, &mut sync, &first, sent),
             (Taken::Done, true)
         );
-        let mut sync = Sync::new();
+        let mut sync = Sync::default();
         let mut other = crate::context::testing::context(|_| ());
         let alone = accept(&mut other, &mut sync, &first, Sent::Alone);
         assert_eq!(alone, (Taken::Lacks, false));
@@ -227,7 +227,7 @@ pub(super) mod tests {
     fn a_part_that_comes_again_is_asked_about_but_by_a_node_that_is_far_behind() {
         for is_behind in [false, true] {
             let mut context = context(|_| ());
-            let (mut sync, log) = (Sync::new(), member());
+            let (mut sync, log) = (Sync::default(), member());
             if is_behind {
                 let progress = Progress::LeavesMore;
                 context.learn(8);
@@ -249,7 +249,7 @@ pub(super) mod tests {
     #[test]
     fn a_generation_from_the_far_future_is_refused_counted_and_told() {
         let mut context = context(|_| ());
-        let mut sync = Sync::new();
+        let mut sync = Sync::default();
         let year = UnixTime::from_millis(WALL.as_millis() + 365 * 86_400_000);
         let log = log_of(Generation::new(Stamp::at(year)), 1, Declared::Up);
         let all = delta(&log, 0, 2);
@@ -263,7 +263,7 @@ pub(super) mod tests {
     #[test]
     fn a_full_table_and_a_pruned_tombstone_keep_out_unknown_members_alone() {
         let mut context = context(|config| config.max_members = 2);
-        let mut sync = Sync::new();
+        let mut sync = Sync::default();
         let log = member();
         let all = delta(&log, 0, 2);
         let mut room = Room::of(1400);
@@ -287,7 +287,7 @@ pub(super) mod tests {
     #[test]
     fn a_datagram_brings_only_as_many_members_as_it_has_room_for() {
         let mut context = context(|_| ());
-        let (mut sync, log) = (Sync::new(), member());
+        let (mut sync, log) = (Sync::default(), member());
         let mut room = Room::of(0);
         let mut brought = 0;
         for n in 1..100 {
@@ -305,7 +305,7 @@ pub(super) mod tests {
     #[test]
     fn a_log_that_outgrows_its_limit_is_refused_with_all_its_parts() {
         let mut context = context(|config| config.max_state = 0);
-        let mut sync = Sync::new();
+        let mut sync = Sync::default();
         let mut log = member();
         for n in 0..40_u8 {
             log.write(0, &[n + 32], Some(&[0; 1000]));

@@ -25,7 +25,6 @@ use crate::identity::{Generation, Name, NodeId};
 use crate::membership::Condition;
 use crate::membership::places::Account;
 use crate::rng::below;
-use crate::state::attribute::Declared;
 use crate::state::table_hash::Salt;
 use crate::wire::message::{ExchangeHead, Extent, Item, Sender, Summary};
 
@@ -161,10 +160,8 @@ impl Sync {
         let progress = leg.progress(context);
         let is_done =
             !self.awaits_withdrawals() && self.catch_up.on_leg(context, leg.from, progress);
-        let own = context.table.get(context.own);
-        let joins = own.is_some_and(|own| own.declared() == Declared::Joining);
         let differs = leg.theirs() != context.table.hash();
-        let insists = joins && differs && !context.table.is_large();
+        let insists = context.joins() && differs && !context.table.is_large();
         if is_done && (self.healing.take_repeat(differs) || insists) {
             self.catch_up.go_on(context);
         }
@@ -278,6 +275,7 @@ mod tests {
     use super::*;
     use crate::context::testing::{OWN, address, context, generation, log_of};
     use crate::membership::Region;
+    use crate::state::attribute::Declared;
     use crate::sync::staging::Sent;
     use crate::wire::message::{Delta, ModeTag};
     use alloc::vec::Vec;
@@ -286,7 +284,7 @@ mod tests {
     const HASH: u128 = 5;
 
     fn sync() -> Sync {
-        Sync::new()
+        Sync::default()
     }
 
     /// The answers that were noted: leg and plan, in the order in which it is carried out.

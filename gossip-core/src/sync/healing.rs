@@ -125,7 +125,7 @@ mod tests {
     #[test]
     fn a_few_newcomers_make_no_node_of_a_busy_cluster_catch_up() {
         for (newcomers, catches_up) in [(32, false), (33, true)] {
-            let (mut context, mut sync) = (context(|_| ()), Sync::new());
+            let (mut context, mut sync) = (context(|_| ()), Sync::default());
             for n in 1..300 {
                 let id = context.learn(n);
                 context.recent_changes.note(id, context.now);
@@ -141,7 +141,7 @@ mod tests {
     fn however_often_members_that_are_down_are_heard_a_node_waits_seldom() {
         // Where exchanges only give, no catching up stands in the way of the next wait.
         let mut context = context(|config| config.mode = crate::Mode::Push);
-        let mut sync = Sync::new();
+        let mut sync = Sync::default();
         let sender = Sender {
             id: NodeId::from_u64(1),
             generation: generation(),

@@ -190,10 +190,15 @@ impl Leg {
         self.brought_new > 0
     }
 
+    /// Whether the plan does anything but give.
+    fn asks(&self) -> bool {
+        let gives = |planned: &Planned| matches!(planned, Planned::Delta { .. });
+        !self.plan.iter().all(gives)
+    }
+
     /// What the leg means for a node that catches up.
     pub(super) fn progress(&self, context: &Context) -> Progress {
-        let gives = |planned: &Planned| matches!(planned, Planned::Delta { .. });
-        let asks = self.head.leg < LAST_LEG && !self.plan.iter().all(gives);
+        let asks = self.head.leg < LAST_LEG && self.asks();
         if self.head.extent == Extent::Part || asks {
             return Progress::GoesOn;
         }
@@ -400,14 +405,10 @@ impl Leg {
             return Learned::All;
         }
         let answers_me = self.head.leg.is_multiple_of(2) && self.head.extent != Extent::Part;
-        let asks = self
-            .plan
-            .iter()
-            .any(|planned| !matches!(planned, Planned::Delta { .. }));
         if !answers_me
             || !self.may_ask
             || self.head.extent == Extent::Truncated
-            || asks
+            || self.asks()
             || self.full
         {
             Learned::Part

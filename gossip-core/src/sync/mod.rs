@@ -50,7 +50,7 @@ use relocations::Relocations;
 use staging::{Begun, Staging};
 
 /// The anti-entropy of a node. See the [module](self).
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Sync {
     staging: Staging,
     /// When an exchange last found a difference that the peer had not explained.
@@ -93,19 +93,6 @@ pub(crate) enum Taken {
 }
 
 impl Sync {
-    pub(crate) fn new() -> Self {
-        Self {
-            staging: Staging::default(),
-            differed: None,
-            catch_up: CatchUp::default(),
-            healing: Healing::default(),
-            met: Vec::new(),
-            relocations: Relocations::default(),
-            round: 0,
-            answered: 0,
-        }
-    }
-
     /// A round begins.
     pub(crate) fn begin_round(&mut self) {
         self.met.clear();

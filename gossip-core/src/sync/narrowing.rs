@@ -5,7 +5,7 @@
 //! differs, a [filter](super::filter) takes the place of the lists.
 
 use super::filter::{self, Filter};
-use super::leg::{BUDGET, Leg, SUMMARY};
+use super::leg::{Leg, SUMMARY, capacity};
 use crate::context::{Context, HEAD, Planned, count};
 use crate::membership::Region;
 use crate::membership::region::PARTS;
@@ -126,9 +126,7 @@ fn ask_by_filter(context: &Context, leg: &mut Leg, fill: usize) {
 
 /// No leg can carry deltas of more origins than this.
 pub(super) fn most_planned(context: &Context) -> usize {
-    let datagrams = usize::try_from(BUDGET).unwrap_or(usize::MAX);
-    let bytes = context.fill().saturating_mul(datagrams);
-    bytes.div_euclid(LEAST_DELTA)
+    capacity(context).div_euclid(LEAST_DELTA)
 }
 
 /// The most origins that can be listed: as many as fit one datagram of this length.

@@ -48,8 +48,7 @@ impl Sync {
         let news = self.news_lasts(context, context.now, loss);
         let recent = context.recent_changes.since(context.now, news);
         let unnamed: SmallVec<[NodeId; 16]> = recent.filter(|id| !leg.named.contains(id)).collect();
-        let fresh = context.intervals(FRESH);
-        let fresh = context.recent_changes.since(context.now, fresh).count();
+        let fresh = context.changed_within(FRESH).count();
         // If everything that is remembered is fresh, then there is more news than is remembered.
         if unnamed.is_empty() || fresh >= CAPACITY {
             return false;
@@ -72,9 +71,8 @@ impl Sync {
 
     /// Whether a member's log has changed lately, or tables differ.
     pub(crate) fn has_news(&self, context: &Context) -> bool {
-        let lately = context.now.saturating_sub(context.intervals(FRESH));
-        let fresh = context.intervals(FRESH);
-        let mut changes = context.recent_changes.since(context.now, fresh);
+        let lately = context.intervals_ago(FRESH);
+        let mut changes = context.changed_within(FRESH);
         changes.next().is_some() || self.differed.is_some_and(|at| at >= lately)
     }
 
@@ -139,7 +137,7 @@ mod tests {
 
     /// The plan of a node that hears a SYN which does not explain the difference.
     fn explained(context: &Context) -> (Vec<Planned>, usize) {
-        let mut sync = Sync::new();
+        let mut sync = Sync::default();
         let mut leg = leg(context, 1, MODE, 5);
         sync.explain(context, &mut leg, 0.0);
         (leg.plan, leg.differing.len())
@@ -190,7 +188,7 @@ mod tests {
     #[test]
     fn a_change_is_told_for_longer_while_tables_differ() {
         let mut context = context(|_| ());
-        let mut sync = Sync::new();
+        let mut sync = Sync::default();
         let interval = context.config.interval;
         assert_eq!(
             sync.news_lasts(&context, context.now, 0.0),
