@@ -46,7 +46,8 @@ pub(crate) struct Push {
     relay: Relay<(NodeId, u64)>,
     /// News that this node could not apply when it came, the latest last.
     early: Vec<Early>,
-    repair: Repair,
+    /// What this node has missed of pushes.
+    pub(crate) repair: Repair,
     /// How much of the own log has been pushed.
     pushed: u64,
     /// The latest peers that have answered this node while it joined. So they know it, and others know them.
@@ -147,24 +148,16 @@ impl Push {
         let here = context.table.home(own).live();
         acquaintances.retain(|id| here.binary_search(id).is_ok());
         let mut acquaintances = acquaintances.iter().cycle();
+        let news = [(own, after)];
         for tree in 0..trees {
-            let news = [(own, after)];
             let Some(to) = acquaintances.next() else {
                 self.relay.add(context.now, tree, Segment::ALL, news);
                 continue;
             };
-            context.send(Outgoing::Push {
-                tree,
-                delegation: all_of_it(*to),
-                news: News::from_slice(&news),
-            });
+            send(context, tree, all_of_it(*to), &news);
         }
         for (tree, delegation) in hand_over(context) {
-            context.send(Outgoing::Push {
-                tree,
-                delegation,
-                news: News::from_slice(&[(own, after)]),
-            });
+            send(context, tree, delegation, &news);
         }
     }
 
@@ -176,47 +169,12 @@ impl Push {
             let news = merged(&batch.news);
             let Division { delegations, own } = split(context, votes, tree, batch.segment);
             for delegation in delegations {
-                context.send(Outgoing::Push {
-                    tree,
-                    delegation,
-                    news: news.clone(),
-                });
+                send(context, tree, delegation, &news);
             }
             if let Some(segment) = own {
                 self.relay.add(now, tree, segment, news);
             }
         }
-    }
-
-    /// Another node knows so much of a log. Sees to it that this node asks for what it misses.
-    pub(crate) fn note_known(
-        &mut self,
-        context: &mut Context,
-        origin: NodeId,
-        known: (Generation, u64),
-        by: NodeId,
-    ) {
-        self.repair.note(context, origin, known, by);
-    }
-
-    /// A peer misses something, so others may, too.
-    pub(crate) fn on_asked(&mut self, context: &Context) {
-        self.repair.asking.note_missed(context);
-    }
-
-    /// A peer has answered what this node has asked.
-    pub(crate) fn on_answered(&mut self, context: &Context, from: NodeId) {
-        self.repair.asking.on_answer(context, from);
-    }
-
-    /// Something has been missing for so long that it is asked for.
-    pub(crate) fn on_missing_due(&mut self, context: &mut Context) {
-        self.repair.on_due(context);
-    }
-
-    /// The logs that the next push tells of beside its news.
-    pub(crate) fn tell(&mut self, context: &Context) -> SmallVec<[NodeId; 4]> {
-        self.repair.tell(context)
     }
 
     /// News has come down a tree and has been applied. Serves the segment that was handed to this node.
@@ -230,11 +188,7 @@ impl Push {
         let Arrived { news, early } = arrived;
         for (origin, after) in &news {
             for delegation in hand_on(context, *origin, head.tree) {
-                context.send(Outgoing::Push {
-                    tree: head.tree,
-                    delegation,
-                    news: News::from_slice(&[(*origin, *after)]),
-                });
+                send(context, head.tree, delegation, &[(*origin, *after)]);
             }
         }
         let members = context.table.home(context.own).live();
@@ -276,6 +230,15 @@ impl Push {
             _ => self.pass_on(context, votes),
         }
     }
+}
+
+/// Notes a push of news to the member that serves a segment.
+fn send(context: &mut Context, tree: u8, delegation: Delegation, news: &[(NodeId, u64)]) {
+    context.send(Outgoing::Push {
+        tree,
+        delegation,
+        news: News::from_slice(news),
+    });
 }
 
 /// Each origin once. A datagram can bring many deltas of one; all that follows the first is given once.

@@ -23,9 +23,9 @@ const FRESH: u32 = 4;
 
 /// What is missing, and what has been asked for.
 #[derive(Debug, Default)]
-pub(super) struct Repair {
+pub(crate) struct Repair {
     missing: Vec<Missing>,
-    pub(super) asking: Asking,
+    pub(crate) asking: Asking,
     /// Which of the changes was told in turn last.
     turn: usize,
 }
@@ -43,8 +43,8 @@ struct Missing {
 }
 
 impl Repair {
-    /// Another node knows so much of a log.
-    pub(super) fn note(
+    /// Another node knows so much of a log. Sees to it that this node asks for what it misses.
+    pub(crate) fn note(
         &mut self,
         context: &mut Context,
         origin: NodeId,
@@ -73,7 +73,7 @@ impl Repair {
     }
 
     /// The logs that a push tells of.
-    pub(super) fn tell(&mut self, context: &Context) -> SmallVec<[NodeId; 4]> {
+    pub(crate) fn tell(&mut self, context: &Context) -> SmallVec<[NodeId; 4]> {
         let mut told = SmallVec::new();
         if !self.asking.has_missed(context.now) {
             return told;
@@ -89,7 +89,7 @@ impl Repair {
     }
 
     /// Asks for what has been missing for long enough.
-    pub(super) fn on_due(&mut self, context: &mut Context) {
+    pub(crate) fn on_due(&mut self, context: &mut Context) {
         let now = context.now;
         self.missing
             .retain(|log| log.tries < MOST_TRIES && context.known(log.origin) < log.known);

@@ -191,7 +191,7 @@ impl Node {
                 let segment = delegation.segment;
                 let told = match self.is_sparing() {
                     true => smallvec::SmallVec::new(),
-                    false => self.push.tell(&self.context),
+                    false => self.push.repair.tell(&self.context),
                 };
                 let head = PushHead { tree, segment };
                 let len = self.write_push(head, &mut news, &told, space)?;

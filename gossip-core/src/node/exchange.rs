@@ -75,7 +75,7 @@ impl Node {
             return self.local.on_learned(&mut self.context);
         }
         if head.leg == LAST_LEG {
-            self.push.on_answered(&self.context, sender.id);
+            self.push.repair.asking.on_answer(&self.context, sender.id);
         }
         if is_answer {
             self.push.note_acquaintance(&self.context, sender.id);
@@ -107,7 +107,8 @@ impl Node {
             }
         }
         if leg.only_asks() {
-            self.push.on_asked(&self.context);
+            // The peer misses something, so others may, too.
+            self.push.repair.asking.note_missed(&self.context);
         }
         let loss = self.failure.measured_loss_share();
         match self.sync.conclude(&mut self.context, &mut leg, loss) {
@@ -276,8 +277,8 @@ impl Node {
             };
             if taken == Taken::Lacks {
                 let known = (delta.generation, delta.frontier);
-                self.push
-                    .note_known(&mut self.context, delta.origin, known, sender.id);
+                let repair = &mut self.push.repair;
+                repair.note(&mut self.context, delta.origin, known, sender.id);
                 arrived.serve_later(head, &delta);
             }
             let is_new = self.context.known(delta.origin) > before;
@@ -296,8 +297,8 @@ impl Node {
                 && let Some((origin, generation)) = recognise(&self.context, salt, told)
             {
                 let known = (generation, told.frontier);
-                self.push
-                    .note_known(&mut self.context, origin, known, sender.id);
+                let repair = &mut self.push.repair;
+                repair.note(&mut self.context, origin, known, sender.id);
             }
         }
         let votes = self.failure.votes();

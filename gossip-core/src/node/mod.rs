@@ -284,8 +284,8 @@ impl Node {
             Timer::Leave => self.on_leave_due(),
             Timer::CatchUp => self.sync.on_catch_up_due(context),
             Timer::Healing => self.sync.on_healing_due(context),
-            Timer::Missing => self.push.on_missing_due(context),
-            Timer::Relocation => self.sync.on_relocation_due(context),
+            Timer::Missing => self.push.repair.on_due(context),
+            Timer::Relocation => self.sync.relocations.on_due(context),
             #[cfg(feature = "map")]
             Timer::TellRuns => self.shared_map.on_tell_runs_due(context),
             #[cfg(feature = "map")]

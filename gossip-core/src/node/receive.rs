@@ -87,7 +87,7 @@ impl Node {
     fn on_life(&mut self, datagram: &Datagram<'_>) {
         let (context, sender) = (&mut self.context, datagram.sender);
         self.failure.on_life(context, sender, sign_of(datagram));
-        self.sync.on_life(context, sender);
+        self.sync.relocations.on_life(context, sender);
         if self.sync.begin_healing(context, sender) {
             self.failure.ping_silent(context);
         }

@@ -42,7 +42,6 @@ use crate::membership::{Condition, Record, Region, Table};
 use crate::state::log::Log;
 use crate::state::room::Room;
 use crate::time::Instant;
-use crate::wire::message::Sender;
 use catch_up::CatchUp;
 use healing::Healing;
 use leg::Leg;
@@ -60,7 +59,7 @@ pub(crate) struct Sync {
     /// The strangers with which this node has begun an exchange since the last round, because they only take.
     met: Vec<SocketAddr>,
     /// The live members that seem to have moved.
-    relocations: Relocations,
+    pub(crate) relocations: Relocations,
     /// How many rounds have begun.
     round: u32,
     /// Bytes of answers to SYNs since the last round.
@@ -117,16 +116,6 @@ impl Sync {
             self.met.push(leg.from);
             context.begin_exchange_at(Receiver::Peer(leg.from, leg.sender));
         }
-    }
-
-    /// Somebody has been heard.
-    pub(crate) fn on_life(&mut self, context: &Context, sender: Sender) {
-        self.relocations.on_life(context, sender);
-    }
-
-    /// The old addresses of members that seem to have moved have had time to answer.
-    pub(crate) fn on_relocation_due(&mut self, context: &mut Context) {
-        self.relocations.on_due(context);
     }
 
     /// Whether this node is far behind.

@@ -55,7 +55,7 @@ enum State {
 
 /// The members that seem to have moved. See the [module](self).
 #[derive(Debug, Default)]
-pub(super) struct Relocations(heapless::Vec<Relocation, MOST>);
+pub(crate) struct Relocations(heapless::Vec<Relocation, MOST>);
 
 impl Relocations {
     /// Whether a log of a later life has to wait, because it moves a live member.
@@ -83,7 +83,7 @@ impl Relocations {
     }
 
     /// Somebody has been heard: a member that lives where it was stays there.
-    pub(super) fn on_life(&mut self, context: &Context, sender: Sender) {
+    pub(crate) fn on_life(&mut self, context: &Context, sender: Sender) {
         let Some(known) = self.0.iter_mut().find(|known| known.id == sender.id) else {
             return;
         };
@@ -94,7 +94,7 @@ impl Relocations {
     }
 
     /// Old addresses have had their time to answer. Asks again, or takes the member to have moved.
-    pub(super) fn on_due(&mut self, context: &mut Context) {
+    pub(crate) fn on_due(&mut self, context: &mut Context) {
         let now = context.now;
         let next = now.saturating_add(STEP);
         let mut is_open = false;
