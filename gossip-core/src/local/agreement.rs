@@ -20,7 +20,7 @@ use crate::command::{CommandError, Key, MAX_WATCHED, Value};
 use crate::context::Context;
 use crate::event::Event;
 use crate::identity::NodeId;
-use crate::membership::{Condition, Record, Table, Tracking};
+use crate::membership::{Condition, Record, Table};
 use crate::state::attribute::Declared;
 
 /// What the live members show of one attribute. Members that are still joining do not count.
@@ -69,7 +69,7 @@ impl Agreement {
 
 /// The attributes whose agreement is tracked: the application is told of it, or somebody waits for it.
 #[derive(Debug, Default)]
-pub(super) struct Watches(Vec<Watch>);
+pub(crate) struct Watches(Vec<Watch>);
 
 /// One watched attribute.
 #[derive(Debug)]
@@ -173,7 +173,7 @@ impl Watches {
     ///
     /// # Errors
     /// [`CommandError::TooManyWatched`].
-    pub(super) fn watch(&mut self, context: &mut Context, key: &Key) -> Result<(), CommandError> {
+    pub(crate) fn watch(&mut self, context: &mut Context, key: &Key) -> Result<(), CommandError> {
         self.track(context, key)?.tells = true;
         Ok(())
     }
@@ -182,7 +182,7 @@ impl Watches {
     ///
     /// # Errors
     /// [`CommandError::TooManyWatched`].
-    pub(super) fn begin_wait(
+    pub(crate) fn begin_wait(
         &mut self,
         context: &mut Context,
         key: &Key,
@@ -215,12 +215,12 @@ impl Watches {
             watch.look(record.id, Some(record));
         }
         self.0.push(watch);
-        context.table.track_changes(Tracking::On);
+        context.table.track_changes();
         Ok(at)
     }
 
     /// Tells the application no more of an attribute.
-    pub(super) fn unwatch(&mut self, context: &mut Context, key: &Key) {
+    pub(crate) fn unwatch(&mut self, context: &mut Context, key: &Key) {
         if let Some(watch) = self.0.iter_mut().find(|watch| watch.key == *key) {
             (watch.tells, watch.told) = (false, None);
         }
@@ -228,7 +228,7 @@ impl Watches {
     }
 
     /// One of those that wait for agreement on an attribute waits no longer.
-    pub(super) fn end_wait(&mut self, context: &mut Context, key: &Key) {
+    pub(crate) fn end_wait(&mut self, context: &mut Context, key: &Key) {
         if let Some(watch) = self.0.iter_mut().find(|watch| watch.key == *key) {
             debug_assert!(watch.waits > 0, "each wait ends once");
             watch.waits = watch.waits.saturating_sub(1);
@@ -239,7 +239,7 @@ impl Watches {
     fn forget_unused(&mut self, context: &mut Context) {
         self.0.retain(|watch| watch.tells || watch.waits > 0);
         if self.0.is_empty() {
-            context.table.track_changes(Tracking::Off);
+            context.table.stop_tracking();
         }
     }
 

@@ -136,10 +136,7 @@ impl Local {
         if self.standing != Standing::Joining {
             return;
         }
-        let known = context
-            .table
-            .live_len()
-            .saturating_add(context.table.down_len());
+        let known = context.table.living_len();
         if known < usize::from(context.config.expect) {
             let at = context.in_intervals(1);
             return context.timers.set(Timer::Announce, Some(at));

@@ -27,11 +27,9 @@ mod name_conflict;
 #[cfg(test)]
 mod tests;
 
-use crate::command::{CommandError, Key, Value};
+use crate::command::Key;
 use crate::context::Context;
-use crate::identity::NodeId;
 use crate::state::attribute::Declared;
-use crate::state::log::Log;
 use crate::time::UnixTime;
 use agreement::Watches;
 use broadcast::Broadcasts;
@@ -69,8 +67,8 @@ pub(crate) struct Local {
     farewells: u8,
     /// The other node of this name that has been asked who is older, while the conflict is open.
     conflict: Option<NameConflict>,
-    broadcasts: Broadcasts,
-    watches: Watches,
+    pub(crate) broadcasts: Broadcasts,
+    pub(crate) watches: Watches,
 }
 
 impl Local {
@@ -108,59 +106,11 @@ impl Local {
         }
     }
 
-    /// Writes a broadcast.
-    ///
-    /// # Errors
-    /// [`CommandError`] where there are too many, or this one is too large.
-    pub(crate) fn broadcast(
-        &mut self,
-        context: &mut Context,
-        name: &Key,
-        payload: &Value,
-    ) -> Result<(), CommandError> {
-        self.broadcasts.write(context, name, payload)
-    }
-
     /// Ends the broadcasts of this node that have expired, and corrects those that only seem so.
     pub(crate) fn end_broadcasts(&mut self, context: &mut Context) {
         debug_assert!(!self.has_left());
         self.broadcasts.end(context);
         self.broadcasts.correct(context);
-    }
-
-    /// Tells the application the broadcasts that a member's log has brought since it was `old`.
-    pub(crate) fn tell_broadcasts(&mut self, context: &mut Context, from: NodeId, old: &Log) {
-        self.broadcasts.tell(context, from, old);
-    }
-
-    /// Begins to watch an attribute. Watching it a second time changes nothing.
-    ///
-    /// # Errors
-    /// [`CommandError::TooManyWatched`].
-    pub(crate) fn watch(&mut self, context: &mut Context, key: &Key) -> Result<(), CommandError> {
-        self.watches.watch(context, key)
-    }
-
-    /// Ends watching an attribute.
-    pub(crate) fn unwatch(&mut self, context: &mut Context, key: &Key) {
-        self.watches.unwatch(context, key);
-    }
-
-    /// One more waits for agreement on an attribute.
-    ///
-    /// # Errors
-    /// [`CommandError::TooManyWatched`].
-    pub(crate) fn begin_wait(
-        &mut self,
-        context: &mut Context,
-        key: &Key,
-    ) -> Result<(), CommandError> {
-        self.watches.begin_wait(context, key)
-    }
-
-    /// One of those that wait for agreement on an attribute waits no longer.
-    pub(crate) fn end_wait(&mut self, context: &mut Context, key: &Key) {
-        self.watches.end_wait(context, key);
     }
 
     /// Whether all live members show the same of an attribute, as far as this node may say so. `None` unless

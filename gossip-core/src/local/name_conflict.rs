@@ -48,15 +48,6 @@ pub(crate) enum NameClaim {
     Unproven,
 }
 
-/// What this node does about another of its name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Contest {
-    /// It sends a claim, and gives the other node time to answer.
-    Begun,
-    /// It has sent a claim there already, and the other node still has time.
-    Open,
-}
-
 impl Local {
     /// A peer serves a log of this node's name. This node has not written it if it says more than is known here, or if it
     /// names another address.
@@ -92,30 +83,31 @@ impl Local {
         self.contest(context, from, rival, context.generation);
     }
 
-    /// Notes another node of this name. Sends it a claim, unless the conflict with it is open.
+    /// Notes another node of this name. Sends it a claim, unless the conflict with it is open. A conflict
+    /// with a node at another address ends.
     fn contest(
         &mut self,
         context: &mut Context,
         address: SocketAddr,
         rival: Sender,
         generation: Generation,
-    ) -> Contest {
+    ) -> &mut NameConflict {
         debug_assert_ne!(address, context.address, "a node is not its own rival");
-        let known = self.conflict.filter(|other| other.address == address);
-        self.conflict = Some(NameConflict {
-            address,
-            generation: known.map_or(generation, |other| other.generation.max(generation)),
-            told: known.is_some_and(|other| other.told),
-            is_unproven: known.is_some_and(|other| other.is_unproven),
-        });
-        if known.is_some() {
-            return Contest::Open;
+        if !self.contests_with(address) {
+            self.conflict = None;
+            let to = Receiver::Peer(address, rival);
+            context.send(Outgoing::NameClaim { to });
+            let at = context.in_intervals(PATIENCE);
+            context.timers.set(Timer::NameConflict, Some(at));
         }
-        let to = Receiver::Peer(address, rival);
-        context.send(Outgoing::NameClaim { to });
-        let at = context.in_intervals(PATIENCE);
-        context.timers.set(Timer::NameConflict, Some(at));
-        Contest::Begun
+        let other = self.conflict.get_or_insert(NameConflict {
+            address,
+            generation,
+            told: false,
+            is_unproven: false,
+        });
+        other.generation = other.generation.max(generation);
+        other
     }
 
     /// Another node of this name tells since when it holds it. The elder keeps the name. If both started
@@ -129,21 +121,16 @@ impl Local {
     ) -> NameClaim {
         let [theirs, ours] = [from, context.address].map(encode_address);
         if (since, theirs) < (context.incarnation_start, ours) {
-            self.contest(context, from, rival, context.generation);
-            if let Some(other) = &mut self.conflict {
-                other.is_unproven = true;
-            }
+            let other = self.contest(context, from, rival, context.generation);
+            other.is_unproven = true;
             return NameClaim::Unproven;
         }
-        let known = self.conflict.filter(|other| other.address == from);
-        if !known.is_some_and(|other| other.told) {
+        let was_open = self.contests_with(from);
+        let other = self.contest(context, from, rival, context.generation);
+        if !core::mem::replace(&mut other.told, true) {
             context.tell(Event::NameContested { address: from });
         }
-        let contest = self.contest(context, from, rival, context.generation);
-        if let Some(other) = &mut self.conflict {
-            other.told = true;
-        }
-        if contest == Contest::Open {
+        if was_open {
             let to = Receiver::Peer(from, rival);
             context.send(Outgoing::NameClaim { to });
         }

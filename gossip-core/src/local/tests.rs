@@ -4,6 +4,7 @@ use core::net::SocketAddr;
 use std::vec::Vec;
 
 use super::*;
+use crate::command::CommandError;
 use crate::config::Config;
 use crate::context::testing::{OWN, WALL, address, at, context, generation};
 use crate::context::{Outgoing, Timer};
@@ -400,7 +401,7 @@ fn nothing_is_agreed_by_a_node_that_has_not_joined_or_leaves() {
     let mut local = Local::new();
     local.begin_joining(&mut context);
     let key = Key::new("k").unwrap();
-    local.watch(&mut context, &key).unwrap();
+    local.watches.watch(&mut context, &key).unwrap();
     let reviewed = |local: &mut Local, context: &mut Context| {
         local.review_agreements(context);
         let view = agreement::agreement(context, local.standing(), &key);
@@ -426,7 +427,7 @@ fn agreement_is_told_when_it_is_reached_and_when_it_is_lost() {
     let key = Key::new("k").unwrap();
     let members = [context.learn(2), context.learn(3)];
     attributes::set(&mut context, b"k", Some(b"1")).unwrap();
-    local.watch(&mut context, &key).unwrap();
+    local.watches.watch(&mut context, &key).unwrap();
     let mut review = |context: &mut Context| {
         local.review_agreements(context);
         local.watches.check();
@@ -454,6 +455,6 @@ fn agreement_is_told_when_it_is_reached_and_when_it_is_lost() {
         .set_condition(members[1], now, crate::membership::Condition::Down);
     let told = review(&mut context);
     assert!(matches!(told[..], [Event::AgreementReached { .. }]));
-    local.unwatch(&mut context, &key);
+    local.watches.unwatch(&mut context, &key);
     assert_eq!(local.is_agreed(&key), None);
 }

@@ -30,4 +30,4 @@ pub(crate) mod table;
 
 pub(crate) use member::{Condition, Contact, Record, Told};
 pub(crate) use region::Region;
-pub(crate) use table::{Table, Tracking};
+pub(crate) use table::Table;

@@ -67,13 +67,6 @@ pub(crate) struct Table {
     changes: Option<Vec<NodeId>>,
 }
 
-/// Whether a table remembers which members change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Tracking {
-    On,
-    Off,
-}
-
 impl Table {
     /// An empty table. No peer may know `index_key`. `bridges` is how many a datacenter should have.
     pub(crate) const fn new(hash_key: HashKey, index_key: SipHasher13, bridges: usize) -> Self {
@@ -93,14 +86,14 @@ impl Table {
         }
     }
 
-    /// Begins or ceases to remember which members change.
-    pub(crate) fn track_changes(&mut self, tracking: Tracking) {
-        match tracking {
-            Tracking::On => {
-                self.changes.get_or_insert_default();
-            }
-            Tracking::Off => self.changes = None,
-        }
+    /// Begins to remember which members change.
+    pub(crate) fn track_changes(&mut self) {
+        self.changes.get_or_insert_default();
+    }
+
+    /// Ceases to remember which members change.
+    pub(crate) fn stop_tracking(&mut self) {
+        self.changes = None;
     }
 
     /// The members whose log or condition has changed since the last call. A member may occur more than

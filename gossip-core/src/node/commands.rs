@@ -61,7 +61,9 @@ impl Node {
             | Command::Delete { .. }
             | Command::Resolve { .. }
             | Command::WatchMap { .. } => Err(CommandError::NoMap),
-            Command::Broadcast { name, payload } => self.local.broadcast(context, &name, &payload),
+            Command::Broadcast { name, payload } => {
+                self.local.broadcasts.write(context, &name, &payload)
+            }
             #[cfg(feature = "queries")]
             Command::Query {
                 id,
@@ -77,9 +79,9 @@ impl Node {
             Command::Answer { token, payload } => self.answer(token, payload),
             #[cfg(not(feature = "queries"))]
             Command::Query { .. } | Command::Answer { .. } => Err(CommandError::NoQueries),
-            Command::Watch { key } => self.local.watch(context, &key),
+            Command::Watch { key } => self.local.watches.watch(context, &key),
             Command::Unwatch { key } => {
-                self.local.unwatch(context, &key);
+                self.local.watches.unwatch(context, &key);
                 Ok(())
             }
             Command::Leave => {
@@ -119,12 +121,12 @@ impl Node {
         if matches!(self.local.standing(), Standing::Leaving | Standing::Left) {
             return Err(CommandError::Left);
         }
-        self.local.begin_wait(&mut self.context, key)
+        self.local.watches.begin_wait(&mut self.context, key)
     }
 
     /// Ends what [`Node::begin_wait`] has begun.
     pub fn end_wait(&mut self, key: &Key) {
-        self.local.end_wait(&mut self.context, key);
+        self.local.watches.end_wait(&mut self.context, key);
     }
 
     fn leave(&mut self) {

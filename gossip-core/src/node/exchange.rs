@@ -386,7 +386,8 @@ impl Node {
         }
         tell_settings(&mut self.context, change);
         self.local
-            .tell_broadcasts(&mut self.context, id, &change.old);
+            .broadcasts
+            .tell(&mut self.context, id, &change.old);
     }
 }
 
