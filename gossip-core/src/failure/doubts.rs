@@ -9,7 +9,6 @@ use alloc::vec::Vec;
 use super::probes::SAMPLE;
 use super::verdict::Evidence;
 use crate::identity::NodeId;
-use crate::membership::Condition;
 use crate::membership::datacenter::DatacenterId;
 use crate::membership::ring::Ring;
 
@@ -29,7 +28,7 @@ impl Evidence<'_> {
         beside.sort_unstable();
         beside.dedup();
         beside.retain(|id| {
-            let is_live = self.table.condition(*id) == Some(Condition::Live);
+            let is_live = self.table.is_live(*id);
             let tally = || self.tally(*id, &[], |_, _| ());
             is_live && *id != self.own && tally().is_doubtful()
         });
@@ -63,19 +62,13 @@ impl Evidence<'_> {
     /// If one in ten of the members could be reached, a sample would miss all of them once in 800
     /// times. A node that does not cross itself takes the word of the bridges that do.
     pub(super) fn members_out_of_reach(&self) -> Vec<NodeId> {
-        let crosses = self.crosses();
+        let crosses = self.table.may_cross(self.own);
         let out_of_reach = self.behind_silent_bridges().filter(|(datacenter, ring)| {
             !crosses || self.silent_in(*datacenter) >= SAMPLE && !self.hears_any(ring.live())
         });
         out_of_reach
             .flat_map(|(_, ring)| ring.live().iter().copied())
             .collect()
-    }
-
-    /// Whether this node may reach other datacenters.
-    pub(super) fn crosses(&self) -> bool {
-        let datacenter = self.table.datacenter_of(self.own);
-        self.table.datacenters().may_cross(datacenter, self.own)
     }
 
     /// Whether a bridge of this datacenter votes against a member.
@@ -89,7 +82,7 @@ impl Evidence<'_> {
     /// The other datacenters with live members whose bridges this node all finds silent. Where it does not cross,
     /// the bridges of its own datacenter find them silent.
     fn behind_silent_bridges(&self) -> impl Iterator<Item = (DatacenterId, &Ring)> {
-        let (datacenters, crosses) = (self.table.datacenters(), self.crosses());
+        let (datacenters, crosses) = (self.table.datacenters(), self.table.may_cross(self.own));
         let others = datacenters.others(self.table.datacenter_of(self.own), 0);
         others.filter(move |(datacenter, ring)| {
             let bridges = datacenters.bridges_of(*datacenter);

@@ -194,7 +194,7 @@ impl Failure {
         }
         for observation in &self.observations {
             let id = observation.id;
-            if observation.is_silent() && context.table.condition(id) == Some(Condition::Live) {
+            if observation.is_silent() && context.table.is_live(id) {
                 context.ping_in_turn(id);
             }
         }
@@ -205,8 +205,7 @@ impl Failure {
     pub(crate) fn neighbour_to_meet(&self, context: &Context) -> Option<NodeId> {
         let table = &context.table;
         let is_here = |id: &NodeId| {
-            table.datacenters().len() <= 1
-                || table.datacenter_of(*id) == table.datacenter_of(context.own)
+            table.datacenters().len() <= 1 || table.share_datacenter(*id, context.own)
         };
         let overdue = self.observations.iter().filter(|o| o.is_overdue());
         let neighbours = self.neighbours.iter().copied();
@@ -253,7 +252,7 @@ impl Failure {
         let of_others = missing.saturating_sub(own_missing);
         let pings = self.loss.and_missing(of_others).pings();
         let pings = pings.unwrap_or(MAX_BURST_PINGS).min(MAX_BURST_PINGS);
-        let is_down = context.table.condition(id) == Some(Condition::Down);
+        let is_down = context.table.is_down(id);
         let due = observation.take_step(context.now, pings, is_down);
         match due {
             Due::Nothing => {}
@@ -361,10 +360,7 @@ impl Failure {
         }
         let beyond = all_former.len().saturating_sub(MAX_FORMER);
         all_former.drain(..beyond);
-        all_former.retain(|(former, _)| {
-            let is_live = context.table.condition(*former) == Some(Condition::Live);
-            is_live && !new.contains(former)
-        });
+        all_former.retain(|(former, _)| context.table.is_live(*former) && !new.contains(former));
         debug_assert!(all_former.len() <= MAX_FORMER);
     }
 
@@ -386,7 +382,7 @@ impl Failure {
                 _ => false,
             };
             let stays = is_open || new.contains(&id);
-            let is_live = context.table.condition(id) == Some(Condition::Live);
+            let is_live = context.table.is_live(id);
             if !stays && observation.end_suspicion() && is_live {
                 context.tell_cleared(id);
             }
@@ -416,7 +412,7 @@ impl Failure {
         if let Some(observation) = self.observation_mut(id) {
             observation.locate(&context.table);
         }
-        if context.table.condition(id) == Some(Condition::Down) {
+        if context.table.is_down(id) {
             self.revivable.push(id);
             context.stale.verdicts = true;
         }

@@ -16,7 +16,7 @@ use core::time::Duration;
 
 use super::own_votes::LATE_INTERVALS;
 use super::verdict::Evidence;
-use super::verdicts::{DRAWS_PER_INTERVAL, reaches};
+use super::verdicts::DRAWS_PER_INTERVAL;
 use super::{Failure, SETTLING_INTERVALS};
 use crate::context::Context;
 use crate::event::{Event, UpCause};
@@ -215,7 +215,7 @@ impl Failure {
         }
         for id in asked {
             // Who cannot ask a member takes the word of others.
-            let can_answer = reaches(context, id);
+            let can_answer = context.table.reaches(context.own, id);
             if let Some(record) = context.table.get_mut(id)
                 && can_answer
                 && record.is_untold()

@@ -41,7 +41,6 @@ use smallvec::SmallVec;
 use crate::config::Config;
 use crate::context::Context;
 use crate::identity::NodeId;
-use crate::membership::Condition;
 use crate::state::attribute::MAX_VOTES;
 use crate::time::Instant;
 use detector::Detector;
@@ -181,7 +180,7 @@ impl Failure {
     /// The live members that this node observes and finds silent.
     pub(crate) fn silent_but_live(&self, context: &Context) -> Vec<NodeId> {
         let silent = self.observations.iter().filter(|o| o.is_silent());
-        let is_live = |id: &NodeId| context.table.condition(*id) == Some(Condition::Live);
+        let is_live = |id: &NodeId| context.table.is_live(*id);
         silent.map(|o| o.id).filter(is_live).collect()
     }
 
@@ -219,7 +218,7 @@ impl Failure {
             observation.skip_sample(context.now, interval);
             // Nobody is taken down too early who is down already. Its silence goes on, so that a node that stands still
             // again and again comes to vote, too.
-            if context.table.condition(observation.id) != Some(Condition::Down) {
+            if !context.table.is_down(observation.id) {
                 observation.begin_silence_anew(context.now, gap, interval);
             }
             if !observation.is_silent() && observation.end_suspicion() {

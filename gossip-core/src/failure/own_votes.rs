@@ -210,8 +210,7 @@ impl Failure {
             if vote.subject == context.own {
                 against_own.push(vote);
             }
-            let condition = context.table.condition(vote.subject);
-            context.stale.verdicts |= condition == Some(Condition::Live);
+            context.stale.verdicts |= context.table.is_live(vote.subject);
         }
         against_own
     }

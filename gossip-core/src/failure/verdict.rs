@@ -255,11 +255,7 @@ impl Evidence<'_> {
             .collect();
         subjects.sort_unstable();
         subjects.dedup();
-        let takes_part =
-            |record: &Record| matches!(record.condition, Condition::Live | Condition::Down);
-        subjects.retain(|subject| {
-            *subject != self.own && self.table.get(*subject).is_some_and(takes_part)
-        });
+        subjects.retain(|subject| *subject != self.own && self.table.is_living(*subject));
         subjects
     }
 
@@ -379,7 +375,7 @@ impl Evidence<'_> {
     fn votes_that_decide(&self) -> Option<usize> {
         let home = self.table.datacenter_of(self.own);
         let bridges = self.table.datacenters().bridges_of(home).len();
-        (!self.crosses()).then_some(bridges.clamp(1, 2))
+        (!self.table.may_cross(self.own)).then_some(bridges.clamp(1, 2))
     }
 
     /// Whether an observer is no witness from the start. There are two reasons: this node finds it
@@ -430,8 +426,7 @@ impl Evidence<'_> {
         let Some(record) = self.table.get(id) else {
             return false;
         };
-        let is_here = record.datacenter_id == self.table.datacenter_of(self.own);
-        let can_ask = is_here || self.crosses();
+        let can_ask = self.table.reaches(self.own, id);
         let mut votes = self.votes.against(id).iter();
         votes.any(|vote| {
             vote.is_against_life_of(&record.log) && (can_ask || !vote.is_refuted(&record.log))

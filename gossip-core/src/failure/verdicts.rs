@@ -102,10 +102,7 @@ impl Failure {
         });
         let lasting = context.intervals(SETTLING_INTERVALS);
         let enough = self.enough_pings(context);
-        let is_gone = |id| {
-            let condition = context.table.condition(id);
-            !matches!(condition, Some(Condition::Live | Condition::Down))
-        };
+        let is_gone = |id| !context.table.is_living(id);
         let has_vote = |id| {
             let mut votes = self.votes.valid_against(context.table.get(id), context.now);
             votes.next().is_some()
@@ -136,7 +133,7 @@ impl Failure {
             Some(_) => self.evidence(context).hears(id),
             None => context.table.get(id).is_some_and(has_shown),
         };
-        if id == context.own || is_clear || !reaches(context, id) {
+        if id == context.own || is_clear || !context.table.reaches(context.own, id) {
             return;
         }
         self.probes.ask(id, context.now);
@@ -331,16 +328,14 @@ impl Failure {
 
     /// Takes a member up again, if it is down.
     fn revive(&mut self, context: &mut Context, id: NodeId) {
-        let is_down = context.table.condition(id) == Some(Condition::Down);
-        let is_deserted = context.table.home(id).live().is_empty();
-        let are_many_down = context.table.down_len() >= context.table.live_len();
-        if !is_down
-            || !context
-                .table
-                .set_condition(id, context.now, Condition::Live)
-        {
+        if !context.table.is_down(id) {
             return;
         }
+        let is_deserted = context.table.home(id).live().is_empty();
+        let are_many_down = context.table.down_len() >= context.table.live_len();
+        context
+            .table
+            .set_condition(id, context.now, Condition::Live);
         context.stale.neighbours = true;
         // If many members are asked whether they are back, those come first about which nobody else
         // says so.
@@ -364,7 +359,7 @@ impl Failure {
             for down in
                 others.filter(|down| are_many_down || table.datacenter_of(*down) == datacenter)
             {
-                if reaches(context, down) {
+                if context.table.reaches(context.own, down) {
                     self.probes.ask_again(down, context.now);
                 } else {
                     // It is down by the word of the bridges, who say no longer that nobody there is heard.
@@ -389,23 +384,15 @@ impl Failure {
     /// Somebody has removed a member. Tells whether this node believes that. It does so of a live member only if it finds
     /// the member silent, or does not talk to it: then the member goes down. Otherwise it asks the member.
     pub(crate) fn believes_removal(&mut self, context: &mut Context, id: NodeId) -> bool {
-        if context.table.condition(id) != Some(Condition::Live) {
+        if !context.table.is_live(id) {
             return true;
         }
-        if !reaches(context, id) || self.evidence(context).finds_silent(id) {
+        if !context.table.reaches(context.own, id) || self.evidence(context).finds_silent(id) {
             return self.take_down(context, id);
         }
         self.ask_in_doubt(context, id);
         false
     }
-}
-
-/// Whether this node may reach a member: it is in the datacenter of this node, or this node is one of those that
-/// cross.
-pub(super) fn reaches(context: &Context, id: NodeId) -> bool {
-    let (table, own) = (&context.table, context.own);
-    let datacenter = table.datacenter_of(own);
-    table.datacenter_of(id) == datacenter || table.datacenters().may_cross(datacenter, own)
 }
 
 /// Whether a member has cast a vote lately, by its own clock.

@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 use crate::growth::make_room;
 use crate::identity::{Generation, NodeId};
 use crate::membership::ring::MOST_FALLEN;
-use crate::membership::{Condition, Record, Table};
+use crate::membership::{Record, Table};
 use crate::state::attribute::{HELD_VOTE_BYTES, MAX_VOTES, PublishedVote};
 use crate::state::log::Log;
 use crate::time::Instant;
@@ -100,7 +100,7 @@ impl Votes {
     pub(crate) fn has_any_against(&self, table: &Table, id: NodeId) -> bool {
         let counts = |vote: &HeldVote| {
             let is_void = |log| !vote.is_against_life_of(log) || vote.is_refuted(log);
-            table.condition(vote.observer) == Some(Condition::Live)
+            table.is_live(vote.observer)
                 || table.get(id).is_some_and(|record| !is_void(&record.log))
         };
         self.against(id).iter().any(counts) || self.own.iter().any(|vote| vote.subject == id)

@@ -49,7 +49,7 @@ impl Buckets {
 
     /// The regions that the buckets stand for.
     pub(crate) fn regions(&self) -> impl Iterator<Item = Region> + use<> {
-        Region::all_of(self.bits)
+        Region::ALL.split(self.bits)
     }
 
     /// The contribution of an id has changed by this much.

@@ -10,7 +10,7 @@
 use alloc::vec::Vec;
 
 use super::member::{Record, Told};
-use super::ring::{Liveness, Neighbours};
+use super::ring::Neighbours;
 use super::table::Table;
 use crate::config::DEFAULT_NEIGHBOURS;
 use crate::identity::NodeId;
@@ -30,7 +30,7 @@ pub(crate) fn neighbours(table: &Table, own: NodeId, k: usize) -> Neighbours {
         let is_told_up = |id| table.get(id).is_some_and(|record| record.told == Told::Up);
         table.home(own).add_around(own, k, is_told_up, &mut found);
     }
-    if table.datacenters().bridges().contains(Liveness::Live, own) {
+    if table.is_bridge(own) {
         found.extend(abroad(
             table,
             own,
@@ -44,14 +44,14 @@ pub(crate) fn neighbours(table: &Table, own: NodeId, k: usize) -> Neighbours {
 /// Whether a member is among the `k` around `own` in the datacenter of both. If it does not take part, the
 /// answer is yes: the caller then looks closer. O(log n).
 pub(crate) fn is_near(table: &Table, own: NodeId, id: NodeId, k: usize) -> bool {
-    table.datacenter_of(own) == table.datacenter_of(id) && table.home(own).is_near(own, id, k)
+    table.share_datacenter(own, id) && table.home(own).is_near(own, id, k)
 }
 
 /// The members that are down and that `own` would observe if they were not: at most the nearest 16 on each
 /// ring. Sorted by id.
 pub(crate) fn fallen_nearby(table: &Table, own: NodeId, k: usize) -> Neighbours {
     let mut found = table.home(own).fallen_nearby(own, k);
-    if table.datacenters().bridges().contains(Liveness::Live, own) {
+    if table.is_bridge(own) {
         found.extend(abroad(
             table,
             own,

@@ -24,7 +24,6 @@ use smallvec::SmallVec;
 
 use crate::identity::NodeId;
 use crate::membership::Table;
-use crate::membership::ring::Liveness;
 use crate::rng::{below, chance};
 
 /// The peers of one round.
@@ -100,12 +99,11 @@ fn one_of(count: usize, of: usize, rng: &mut impl Rng) -> Option<usize> {
 
 /// Draws one live member and one that is down, both of other datacenters.
 fn abroad(table: &Table, own: NodeId, rng: &mut impl Rng) -> (Option<NodeId>, Option<NodeId>) {
-    let datacenters = table.datacenters();
-    if datacenters.len() <= 1 || !datacenters.may_cross(table.datacenter_of(own), own) {
+    if table.datacenters().len() <= 1 || !table.may_cross(own) {
         return (None, None);
     }
     let home = table.home(own);
-    let is_bridge = datacenters.bridges().contains(Liveness::Live, own);
+    let is_bridge = table.is_bridge(own);
     let live_abroad = if is_bridge {
         bridge_abroad(table, own, rng)
     } else {
@@ -165,15 +163,9 @@ fn bridge_abroad(table: &Table, own: NodeId, rng: &mut impl Rng) -> Option<NodeI
 }
 
 /// The `nth` member that is down in other datacenters. O(datacenters).
-fn down_abroad(table: &Table, own: NodeId, mut nth: usize) -> Option<NodeId> {
+fn down_abroad(table: &Table, own: NodeId, nth: usize) -> Option<NodeId> {
     let others = table.datacenters().others(table.datacenter_of(own), 0);
-    for (_, ring) in others {
-        if let Some(down) = ring.down().get(nth) {
-            return Some(*down);
-        }
-        nth = nth.saturating_sub(ring.down().len());
-    }
-    None
+    others.flat_map(|(_, ring)| ring.down()).nth(nth).copied()
 }
 
 /// To whom of each other datacenter a push is handed: to a bridge, chosen at random; down another tree
@@ -186,7 +178,7 @@ pub(crate) fn handovers(
 ) -> SmallVec<[(u8, NodeId); 4]> {
     let datacenters = table.datacenters();
     let mut found = SmallVec::new();
-    if datacenters.len() <= 1 || !datacenters.may_cross(table.datacenter_of(own), own) {
+    if datacenters.len() <= 1 || !table.may_cross(own) {
         return found;
     }
     let start = below(rng, datacenters.len());

@@ -23,17 +23,6 @@ impl Region {
     /// The whole id space.
     pub(crate) const ALL: Self = Self { prefix: 0, bits: 0 };
 
-    /// All regions of this many bits, in the order of their ids.
-    pub(crate) fn all_of(bits: u8) -> impl Iterator<Item = Self> {
-        debug_assert!(bits < 64, "the count of regions fits 64 bits");
-        let shift = 64_u32.saturating_sub(u32::from(bits));
-        let count = 1_u64.checked_shl(u32::from(bits)).unwrap_or(0);
-        (0..count).map(move |prefix| Self {
-            prefix: prefix.checked_shl(shift).unwrap_or(0),
-            bits,
-        })
-    }
-
     /// The region of all ids whose upper half is this.
     pub(crate) fn with_prefix(prefix: u32) -> Self {
         Self {
@@ -90,20 +79,21 @@ impl Region {
 
     /// The quarters of the region, in the order of their ids. There are none if it holds a single id.
     pub(crate) fn quarters(self) -> impl Iterator<Item = Self> {
-        let bits = self.bits.saturating_add(2);
-        let shift = 64_u32.saturating_sub(u32::from(bits));
-        let count = if bits <= 64 { 4_u64 } else { 0 };
-        (0..count).map(move |quarter| Self {
-            prefix: self.prefix | quarter.checked_shl(shift).unwrap_or(0),
-            bits,
-        })
+        self.split(2)
     }
 
     /// The equal parts of the region, in the order of their ids. There are none if the region is too small.
     pub(crate) fn parts(self) -> impl Iterator<Item = Self> {
-        let bits = self.bits.saturating_add(SPLIT_BITS);
+        self.split(SPLIT_BITS)
+    }
+
+    /// The regions within this one that have `more` bits more, in the order of their ids. There are none if the region is
+    /// too small.
+    pub(super) fn split(self, more: u8) -> impl Iterator<Item = Self> {
+        debug_assert!(more < 64, "the count of regions fits 64 bits");
+        let bits = self.bits.saturating_add(more);
         let shift = 64_u32.saturating_sub(u32::from(bits));
-        let count = if bits <= 64 { 1_u64 << SPLIT_BITS } else { 0 };
+        let count = if bits <= 64 { 1_u64 << more } else { 0 };
         (0..count).map(move |part| Self {
             prefix: self.prefix | part.checked_shl(shift).unwrap_or(0),
             bits,

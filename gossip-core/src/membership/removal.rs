@@ -24,7 +24,6 @@
 
 use alloc::collections::BinaryHeap;
 use alloc::vec::Vec;
-use core::net::SocketAddr;
 
 use super::member::buried_at;
 use super::removed_addresses::RemovedAddresses;
@@ -59,8 +58,8 @@ const DOUBTFUL: u32 = 16;
 pub(crate) struct Removal {
     /// Tombstones of members that were removed at or before this second of Unix time are pruned.
     prune_time: u64,
-    /// The addresses of members that were removed while they were down.
-    addresses: RemovedAddresses,
+    /// The addresses of members that were removed while they were down. This node still looks for them.
+    pub(crate) sought: RemovedAddresses,
     /// The position in the table of the record that was looked after last.
     tended: usize,
 }
@@ -71,29 +70,13 @@ impl Removal {
         self.prune_time
     }
 
-    /// How many removed members this node still looks for.
-    pub(crate) fn sought(&self) -> usize {
-        self.addresses.len()
-    }
-
-    /// A member that was down has been removed: this node goes on to look for it.
-    pub(crate) fn note(&mut self, id: NodeId, address: SocketAddr) {
-        self.addresses.note(id, address);
-    }
-
-    /// A removed member is no longer looked for.
-    pub(crate) fn forget(&mut self, id: NodeId) {
-        self.addresses.forget(id);
-    }
-
     /// Begins an exchange with the address of a removed member: the one at this position, if there is one.
     pub(crate) fn look_for(&mut self, context: &mut Context, at: usize) {
-        let Some((id, address)) = self.addresses.get(at) else {
+        let Some((id, address)) = self.sought.get(at) else {
             return;
         };
-        let returned = context.table.condition(id);
-        if matches!(returned, Some(Condition::Live | Condition::Down)) {
-            self.addresses.forget(id);
+        if context.table.is_living(id) {
+            self.sought.forget(id);
         } else if may_return(context, id) {
             context.begin_exchange(address);
         }
@@ -165,7 +148,7 @@ impl Removal {
         if record.condition == Condition::Down
             && let Some(address) = record.address()
         {
-            self.addresses.note(id, address);
+            self.sought.note(id, address);
         }
         // When a member left, all nodes know alike. When one that is down was removed, each node tells for itself.
         let left = record.log.entries().find(says_left);
@@ -474,14 +457,21 @@ mod tests {
         context.table.set_condition(left, at(0), Condition::Left);
         removal.remove(&mut context, down);
         removal.remove(&mut context, left);
-        assert_eq!(removal.sought(), 1, "the other one announced its departure");
+        assert_eq!(
+            removal.sought.len(),
+            1,
+            "the other one announced its departure"
+        );
         removal.look_for(&mut context, 0);
         let asked: Vec<_> = context.drain_messages().collect();
         assert!(matches!(asked[..], [Outgoing::Syn { to }] if to.address() == Some(address(7))));
 
         context.table.set_condition(down, at(0), Condition::Live);
         removal.look_for(&mut context, 0);
-        assert_eq!((removal.sought(), context.drain_messages().count()), (0, 0));
+        assert_eq!(
+            (removal.sought.len(), context.drain_messages().count()),
+            (0, 0)
+        );
     }
 
     #[test]

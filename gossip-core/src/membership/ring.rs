@@ -252,13 +252,11 @@ impl<'a> Side<'a> {
         if self.passed >= len.saturating_sub(self.own) {
             return None;
         }
+        let first_ahead = self.before.saturating_add(self.own);
+        let first_behind = self.before.saturating_add(len).saturating_sub(1);
         let at = match direction {
-            Direction::Ahead => self.before.saturating_add(self.own),
-            Direction::Behind => self.before.saturating_add(len).saturating_sub(1),
-        };
-        let at = match direction {
-            Direction::Ahead => at.saturating_add(self.passed),
-            Direction::Behind => at.saturating_sub(self.passed),
+            Direction::Ahead => first_ahead.saturating_add(self.passed),
+            Direction::Behind => first_behind.saturating_sub(self.passed),
         };
         self.ids.get(at.checked_sub(len).unwrap_or(at)).copied()
     }

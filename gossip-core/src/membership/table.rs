@@ -240,6 +240,26 @@ impl Table {
             .map_or(DatacenterId::UNSAID, |record| record.datacenter_id)
     }
 
+    /// Whether two members are in the same datacenter.
+    pub(crate) fn share_datacenter(&self, one: NodeId, other: NodeId) -> bool {
+        self.datacenter_of(one) == self.datacenter_of(other)
+    }
+
+    /// Whether a member is a bridge that takes part.
+    pub(crate) fn is_bridge(&self, id: NodeId) -> bool {
+        self.datacenters.bridges().contains(Liveness::Live, id)
+    }
+
+    /// Whether a member may reach other datacenters.
+    pub(crate) fn may_cross(&self, id: NodeId) -> bool {
+        self.datacenters.may_cross(self.datacenter_of(id), id)
+    }
+
+    /// Whether one member may reach another: both are in the same datacenter, or it is one of those that cross.
+    pub(crate) fn reaches(&self, from: NodeId, to: NodeId) -> bool {
+        self.share_datacenter(from, to) || self.may_cross(from)
+    }
+
     /// The ring of a member's datacenter.
     pub(crate) fn home(&self, id: NodeId) -> &Ring {
         self.datacenters.ring(self.datacenter_of(id))
@@ -263,6 +283,21 @@ impl Table {
     /// How a member counts, if it is known.
     pub(crate) fn condition(&self, id: NodeId) -> Option<Condition> {
         self.get(id).map(|record| record.condition)
+    }
+
+    /// Whether a member is known and takes part.
+    pub(crate) fn is_live(&self, id: NodeId) -> bool {
+        self.condition(id) == Some(Condition::Live)
+    }
+
+    /// Whether a member is known and down.
+    pub(crate) fn is_down(&self, id: NodeId) -> bool {
+        self.condition(id) == Some(Condition::Down)
+    }
+
+    /// Whether a member is known, and takes part or is down.
+    pub(crate) fn is_living(&self, id: NodeId) -> bool {
+        matches!(self.condition(id), Some(Condition::Live | Condition::Down))
     }
 
     /// Whether a member takes part under this generation, as far as this replica knows.

@@ -77,7 +77,7 @@ impl Node {
         let present: Vec<NodeId> = present.map(|record| record.id).collect();
         for id in present {
             self.remove(id);
-            self.removal.forget(id);
+            self.removal.sought.forget(id);
         }
         self.context.table.prune(is_future);
         let table = &self.context.table;

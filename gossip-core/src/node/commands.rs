@@ -142,7 +142,7 @@ impl Node {
             Some(Condition::Live) => Err(CommandError::MemberAlive(id)),
             Some(Condition::Down | Condition::Left) => {
                 self.remove(id);
-                self.removal.forget(id);
+                self.removal.sought.forget(id);
                 Ok(())
             }
         }

@@ -350,7 +350,7 @@ impl Node {
         debug_assert!(context.table.get(id).is_some());
         context.stale.verdicts |= change.is_new && self.failure.has_silence_reports();
         if let Some(address) = change.address_when_removed {
-            self.removal.note(id, address);
+            self.removal.sought.note(id, address);
         }
         if change.restarted {
             let (generation, _) = context.known(id);

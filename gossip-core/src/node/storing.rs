@@ -165,7 +165,7 @@ impl Node {
             known.swap(at, other);
         }
         for (id, address) in known {
-            node.removal.note(id, address);
+            node.removal.sought.note(id, address);
         }
         node.stored = Some(Box::new(stored));
         Ok(node)

@@ -147,7 +147,7 @@ impl Node {
             &context.table,
             context.own,
             context.config.seeds.len(),
-            self.removal.sought(),
+            self.removal.sought.len(),
             fanout,
             &mut context.rng,
         );
@@ -177,7 +177,7 @@ impl Node {
         }
         if cfg!(feature = "store") && awaits_others {
             // An earlier life knew them.
-            for at in 0..self.removal.sought() {
+            for at in 0..self.removal.sought.len() {
                 self.removal.look_for(context, at);
             }
         } else if let Some(at) = removed {
