@@ -17,20 +17,16 @@ impl Evidence<'_> {
     ///
     /// The remaining observers may be too few for a verdict, and without any observer nobody votes.
     pub(super) fn members_that_lost_observers(&self) -> Vec<NodeId> {
-        let down = self.table.down().filter_map(|id| self.table.get(id));
-        let fallen = down.filter(|record| record.since > self.settled_before);
-        let silent = self.observations.iter().filter(|o| o.is_silent());
-        let lost = fallen
-            .map(|record| record.id)
-            .chain(silent.map(|o| o.id))
-            .chain(self.probes.silent());
+        let lost = self
+            .just_fallen()
+            .iter()
+            .copied()
+            .chain(self.found_silent());
         let mut beside: Vec<NodeId> = lost.flat_map(|id| self.observers(id)).collect();
         beside.sort_unstable();
         beside.dedup();
         beside.retain(|id| {
-            let is_live = self.table.is_live(*id);
-            let tally = || self.tally(*id, &[], |_, _| ());
-            is_live && *id != self.own && tally().is_doubtful()
+            self.table.is_live(*id) && *id != self.own && self.tally_alone(*id).is_doubtful()
         });
         beside
     }

@@ -23,7 +23,7 @@ use crate::event::{Event, UpCause};
 use crate::identity::{Generation, NodeId};
 use crate::membership::{Record, Told};
 use crate::state::entry::Entry;
-use crate::time::{Instant, UnixTime, part};
+use crate::time::{Instant, UnixTime, millis, part};
 
 /// Intervals after which a member is asked itself, if no exchange has ended with nothing to ask for.
 const LEARNING_INTERVALS: u32 = 3;
@@ -36,7 +36,7 @@ const DOUBT_INTERVALS: u32 = 12 * 4;
 const EVENTS_EACH: u16 = 16;
 
 /// What is known of the members that are still to be introduced.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Introductions {
     /// Whether there may be any.
     are_due: bool,
@@ -62,22 +62,6 @@ impl Introductions {
     /// Whether a member may have to be introduced.
     pub(super) const fn are_due(&self) -> bool {
         self.are_due
-    }
-}
-
-impl Default for Introductions {
-    fn default() -> Self {
-        Self {
-            are_due: false,
-            are_cut: false,
-            next: Instant::ORIGIN,
-            learned_at: None,
-            heard_at: None,
-            hears_since: Instant::ORIGIN,
-            heard: None,
-            returning: Vec::new(),
-            trusted_from: Instant::ORIGIN,
-        }
     }
 }
 
@@ -325,7 +309,7 @@ fn is_fresh(context: &Context, record: &Record) -> bool {
     let began = record.log.generation();
     let lately = context.intervals(LATE_INTERVALS);
     let is_ahead = began.stamp().time() > context.clock.wall(context.now).saturating_add(lately);
-    let lately = u64::try_from(lately.as_millis()).unwrap_or(u64::MAX);
+    let lately = millis(lately);
     let latest = record.log.entries().last();
     let is_new = |entry: Entry<'_>| context.age_of(began).saturating_sub(entry.age) <= lately;
     !is_ahead && latest.is_some_and(is_new)

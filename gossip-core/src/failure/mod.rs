@@ -47,7 +47,7 @@ use detector::Detector;
 use introductions::Introductions;
 use loss::{Answers, Loss};
 pub use observation::Heartbeats;
-use observation::{Observation, find, position};
+use observation::{Observation, find, position, silent};
 use probes::Probes;
 use votes::Votes;
 
@@ -179,9 +179,8 @@ impl Failure {
 
     /// The live members that this node observes and finds silent.
     pub(crate) fn silent_but_live(&self, context: &Context) -> Vec<NodeId> {
-        let silent = self.observations.iter().filter(|o| o.is_silent());
         let is_live = |id: &NodeId| context.table.is_live(*id);
-        silent.map(|o| o.id).filter(is_live).collect()
+        silent(&self.observations).filter(is_live).collect()
     }
 
     /// Whether all other members are down in this node's view.

@@ -192,6 +192,11 @@ pub(super) fn find(observations: &[Observation], id: NodeId) -> Option<&Observat
     observations.get(position(observations, id).ok()?)
 }
 
+/// The members that are silent, in the order of the list.
+pub(super) fn silent(observations: &[Observation]) -> impl Iterator<Item = NodeId> + Clone {
+    observations.iter().filter(|o| o.is_silent()).map(|o| o.id)
+}
+
 impl Observation {
     /// Begins to observe a member.
     pub(super) fn new(

@@ -10,17 +10,17 @@
 //! - A vote that is withdrawn may revive its subject. A vote that ends for another reason never
 //!   does.
 
-use alloc::vec::Vec;
 use core::time::Duration;
 
 use smallvec::SmallVec;
 
+use super::observation::silent;
 use super::{Failure, SETTLING_INTERVALS, STEADY_INTERVALS};
 use crate::context::{Context, Timer};
 use crate::identity::NodeId;
 use crate::membership::{Condition, Record, Told};
 use crate::state::attribute::{MAX_VOTES, PublishedVote, VOTES, decode_votes, encode_votes};
-use crate::time::{Instant, UnixTime, part};
+use crate::time::{Instant, UnixTime, millis, part};
 
 /// How often a list that only withdraws votes is published within an interval, at most.
 const WITHDRAWALS_PER_INTERVAL: u32 = 5;
@@ -48,38 +48,29 @@ type List = SmallVec<[PublishedVote; 8]>;
 impl Failure {
     /// Publishes the votes that follow from the observations, if they have changed.
     pub(crate) fn publish_votes(&mut self, context: &mut Context) {
-        let silent = self.observations.iter().filter(|o| o.is_silent());
-        let silent: Vec<NodeId> = silent.map(|o| o.id).collect();
-        let lapsing =
-            self.votes.own.iter().filter(|vote| {
-                !silent.contains(&vote.subject) && self.is_kept_for_now(context, vote)
-            });
+        let lapsing = self.votes.own.iter().filter(|vote| {
+            !self.observes_silence(vote.subject) && self.is_kept_for_now(context, vote)
+        });
         let mut list: List = lapsing.copied().collect();
-        self.add_votes_against_silent(context, &silent, most_votes(context), &mut list);
+        self.add_votes_against_silent(context, &mut list);
         debug_assert!(has_distinct_subjects(&list), "two votes against one member");
         self.publish(context, list);
     }
 
-    /// Adds votes against silent members, up to `most` votes in all.
+    /// Adds votes against silent members, as long as the list has room.
     ///
     /// In a small minority more members fall silent than a list holds. Votes that stand come first:
     /// if one made room for another, peers would take its end for a change of mind.
-    fn add_votes_against_silent(
-        &self,
-        context: &Context,
-        silent: &[NodeId],
-        most: usize,
-        list: &mut List,
-    ) {
+    fn add_votes_against_silent(&self, context: &Context, list: &mut List) {
         let standing = |record: &Record| {
             self.votes.own.iter().find(|vote| {
                 vote.subject == record.id && vote.generation == record.log.generation()
             })
         };
-        let silent = silent.iter().filter_map(|id| context.table.get(*id));
+        let silent = silent(&self.observations).filter_map(|id| context.table.get(id));
         let stand = silent.clone().filter(|record| standing(record).is_some());
         let taken = list.len().saturating_add(stand.count());
-        let mut room = most.saturating_sub(taken);
+        let mut room = most_votes(context).saturating_sub(taken);
         for record in silent {
             if let Some(vote) = standing(record) {
                 list.push(*vote);
@@ -257,7 +248,7 @@ fn counts_from(context: &Context, author: NodeId) -> impl Fn(&PublishedVote) -> 
     });
     let (now, second_thought) = (context.now, context.in_intervals(1));
     let wall = context.clock.wall(now).as_millis();
-    let late = u64::try_from(context.intervals(LATE_INTERVALS).as_millis()).unwrap_or(u64::MAX);
+    let late = millis(context.intervals(LATE_INTERVALS));
     move |vote| {
         let voted_at = generation_start.as_millis().saturating_add(vote.age);
         let subject = context.table.get(vote.subject);

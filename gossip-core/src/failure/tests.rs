@@ -244,7 +244,7 @@ fn what_is_inferred_of_a_member_follows_from_its_votes_and_those_against_it() {
     hear_votes(&mut failure, &mut context, 7, &[vote], LogChange::Continued);
     let mut hint = |millis, id| {
         context.now = at(millis);
-        failure.inference(&context, id)
+        verdicts::inference(&context, &failure.votes, id)
     };
     assert_eq!(
         hint(1_000, voter),
@@ -258,7 +258,7 @@ fn what_is_inferred_of_a_member_follows_from_its_votes_and_those_against_it() {
     context
         .table
         .set_condition(accused, at(13_000), Condition::Down);
-    let hint = failure.inference(&context, accused);
+    let hint = verdicts::inference(&context, &failure.votes, accused);
     assert_eq!(
         hint,
         Inference::Independent,

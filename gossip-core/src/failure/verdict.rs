@@ -23,7 +23,7 @@
 use alloc::vec::Vec;
 use core::cell::OnceCell;
 
-use super::observation::{Observation, find};
+use super::observation::{Observation, find, silent};
 use super::probes::Probes;
 use super::votes::{HeldVote, Votes};
 use crate::identity::NodeId;
@@ -245,13 +245,11 @@ impl Evidence<'_> {
     /// The members that take part or are down, and against which there is a vote, valid or refuted, or
     /// evidence of this node itself. Sorted by id.
     fn contested_subjects(&self) -> Vec<NodeId> {
-        let observed = self.observations.iter().filter(|o| o.is_silent());
         let voted = self.votes.by_subject();
         let voted = voted.filter(|(subject, votes)| self.is_spoken_against(*subject, votes));
-        let mut subjects: Vec<NodeId> = observed
-            .map(|o| o.id)
-            .chain(voted.map(|(subject, _)| subject))
-            .chain(self.probes.silent())
+        let mut subjects: Vec<NodeId> = voted
+            .map(|(subject, _)| subject)
+            .chain(self.found_silent())
             .collect();
         subjects.sort_unstable();
         subjects.dedup();
@@ -264,7 +262,7 @@ impl Evidence<'_> {
         observers(self.table, id, self.neighbours, self.just_fallen())
     }
 
-    fn just_fallen(&self) -> &[NodeId] {
+    pub(super) fn just_fallen(&self) -> &[NodeId] {
         let fallen = || fallen_since(self.table, self.settled_before);
         self.just_fallen.get_or_init(fallen)
     }
@@ -275,7 +273,8 @@ impl Evidence<'_> {
     }
 
     pub(super) fn has_valid_vote(&self, subject: NodeId) -> bool {
-        self.valid_votes(subject).next().is_some()
+        self.votes
+            .has_valid_against(self.table.get(subject), self.now)
     }
 
     /// Whether one of the votes against a member says that its author finds the member silent, be it refuted or not.
@@ -293,7 +292,7 @@ impl Evidence<'_> {
     ///
     /// Calls `testify` for each witness that is contested itself, with its position in `contested`
     /// and whether it votes against the member.
-    pub(super) fn tally(
+    fn tally(
         &self,
         subject: NodeId,
         contested: &[NodeId],
@@ -350,6 +349,11 @@ impl Evidence<'_> {
         tally
     }
 
+    /// Counts the witnesses of a member as if no other member were contested.
+    pub(super) fn tally_alone(&self, subject: NodeId) -> Tally {
+        self.tally(subject, &[], |_, _| ())
+    }
+
     /// Whether an observer is new, or in doubt, while more have died than there are votes. A newcomer first observes the
     /// dead that nobody votes against. And who is in doubt is most likely one of them.
     fn is_new_among_dead(&self, observer: NodeId) -> bool {
@@ -397,9 +401,8 @@ impl Evidence<'_> {
     /// - it is in another datacenter where somebody is down or voted against, and no bridge there is heard that began before
     ///   `settled`: others have not had the time to find anybody silent.
     pub(super) fn speaks_against(&self, member: &Record, settled: UnixTime) -> bool {
-        let tally = || self.tally(member.id, &[], |_, _| ());
         let is_contested = self.finds_silent(member.id) || self.is_voted_against(member.id);
-        if is_contested || tally().vouching == 0 {
+        if is_contested || self.tally_alone(member.id).vouching == 0 {
             return true;
         }
         let datacenters = self.table.datacenters();
@@ -437,10 +440,9 @@ impl Evidence<'_> {
     pub(super) fn asked_about(&self, member: &Record) -> impl Iterator<Item = NodeId> + '_ {
         let is_here = member.datacenter_id == self.table.datacenter_of(self.own);
         let bridges = self.table.datacenters().bridges_of(member.datacenter_id);
-        let bridges = bridges.get(..if is_here { 0 } else { bridges.len() });
-        let bridges = bridges.unwrap_or_default().iter().copied();
+        let bridges = if is_here { &[] } else { bridges };
         let itself = is_here || self.is_voted_against(member.id);
-        bridges.chain(itself.then_some(member.id))
+        bridges.iter().copied().chain(itself.then_some(member.id))
     }
 
     /// Whether the member itself has lately sent this node anything.
@@ -451,6 +453,11 @@ impl Evidence<'_> {
     /// Whether this node finds a member silent, by its observation or by a probe.
     pub(super) fn finds_silent(&self, id: NodeId) -> bool {
         self.observation(id).is_some_and(Observation::is_silent) || self.probes.is_silent(id)
+    }
+
+    /// The members that this node finds silent. A member may occur twice.
+    pub(super) fn found_silent(&self) -> impl Iterator<Item = NodeId> + '_ {
+        silent(self.observations).chain(self.probes.silent())
     }
 
     /// Whether this node has heard a member lately.

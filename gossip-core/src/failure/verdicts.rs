@@ -7,6 +7,7 @@ use super::loss::answer_to_probe;
 use super::observation::{Damping, Observation};
 use super::probes::{Inference, TURN};
 use super::verdict::{Evidence, Verdict};
+use super::votes::Votes;
 use super::{Failure, SETTLING_INTERVALS, STEADY_INTERVALS};
 use crate::context::{Context, Timer, count};
 use crate::event::{DownReason, Event};
@@ -15,7 +16,7 @@ use crate::membership::ring::Neighbours;
 use crate::membership::{Condition, Contact, Record, Told};
 use crate::rng::below;
 use crate::state::attribute::{VOTES, decode_votes};
-use crate::time::{Instant, part};
+use crate::time::{Instant, millis, part};
 
 /// Intervals for which a message makes its sender count as heard.
 const HEARD_INTERVALS: u32 = 3;
@@ -69,18 +70,13 @@ impl Failure {
 
     /// Whether a member that this node observes has fallen silent lately.
     pub(crate) fn has_anybody_just_fallen_silent(&self, context: &Context) -> bool {
-        let lately = context.intervals_ago(SETTLING_INTERVALS);
-        let mut silences = self
-            .observations
-            .iter()
-            .filter_map(Observation::silent_since);
-        silences.any(|since| since > lately)
+        let mut observations = self.observations.iter();
+        observations.any(|o| has_just_fallen_silent(context, o))
     }
 
     /// Whether a quarter of the observed members of this datacenter have just fallen silent.
     fn may_be_in_minority(&self, context: &Context) -> bool {
-        let lately = context.intervals_ago(SETTLING_INTERVALS);
-        let fell_silent = |o: &&Observation| o.silent_since().is_some_and(|since| since > lately);
+        let fell_silent = |o: &&Observation| has_just_fallen_silent(context, o);
         let home = context.table.datacenter_of(context.own);
         let observations = self.observations.iter();
         let here = observations.filter(|o| context.table.datacenter_of(o.id) == home);
@@ -104,8 +100,8 @@ impl Failure {
         let enough = self.enough_pings(context);
         let is_gone = |id| !context.table.is_living(id);
         let has_vote = |id| {
-            let mut votes = self.votes.valid_against(context.table.get(id), context.now);
-            votes.next().is_some()
+            self.votes
+                .has_valid_against(context.table.get(id), context.now)
         };
         for id in self.probes.renew(context.now, lasting, is_gone, has_vote) {
             context.ping(id);
@@ -113,8 +109,7 @@ impl Failure {
         self.probes.reopen_doubtful(enough);
         self.answers.fade();
         if self.probes.is_asking() {
-            let soon = context.at_once();
-            context.timers.advance(Timer::Probe, soon);
+            probe_at_once(context);
         }
     }
 
@@ -137,20 +132,17 @@ impl Failure {
             return;
         }
         self.probes.ask(id, context.now);
-        let soon = context.at_once();
-        context.timers.advance(Timer::Probe, soon);
+        probe_at_once(context);
     }
 
     /// Sends the next pings to members in doubt.
     pub(crate) fn on_probe_due(&mut self, context: &mut Context) {
         let enough = self.enough_pings(context);
-        let mut probes = core::mem::take(&mut self.probes);
         let answer = answer_to_probe(context.config.interval);
-        let turn = probes.turn(context.now, context.own, enough, answer, |id| {
-            self.inference(context, id)
-        });
-        debug_assert!(self.probes.is_empty(), "a hint is a mere question");
-        self.probes = probes;
+        let infer = |id| inference(context, &self.votes, id);
+        let turn = self
+            .probes
+            .turn(context.now, context.own, enough, answer, infer);
         for id in turn.ping {
             context.ping(id);
         }
@@ -158,29 +150,6 @@ impl Failure {
         if self.probes.is_asking() {
             let next = context.now.saturating_add(TURN);
             context.timers.set(Timer::Probe, Some(next));
-        }
-    }
-
-    /// What is known of a member that is being probed, beside its answer.
-    pub(super) fn inference(&self, context: &Context, id: NodeId) -> Inference {
-        let Some(record) = context.table.get(id) else {
-            return Inference::None;
-        };
-        if record.datacenter_id != context.table.datacenter_of(context.own) {
-            return Inference::Elsewhere;
-        }
-        let long_ago = context.intervals_ago(REFUTATION_INTERVALS);
-        if record.condition == Condition::Down || has_just_voted(context, record) {
-            Inference::Independent
-        } else if self
-            .votes
-            .valid_against(Some(record), long_ago)
-            .next()
-            .is_some()
-        {
-            Inference::Unrefuted
-        } else {
-            Inference::None
         }
     }
 
@@ -311,7 +280,7 @@ impl Failure {
         let Some(record) = context.table.get(id) else {
             return;
         };
-        let has_votes = self.votes.valid_against(Some(record), context.now).next();
+        let has_votes = self.votes.has_valid_against(Some(record), context.now);
         let event = Event::MemberDown {
             id,
             name: record.display_name(),
@@ -319,8 +288,8 @@ impl Failure {
             phi: self.phi(context.now, id),
             votes: self.count_votes(context, id),
             reason: match has_votes {
-                Some(_) => DownReason::Votes,
-                None => DownReason::Silence,
+                true => DownReason::Votes,
+                false => DownReason::Silence,
             },
         };
         context.tell(event);
@@ -368,8 +337,7 @@ impl Failure {
                     context.stale.verdicts = true;
                 }
             }
-            let soon = context.at_once();
-            context.timers.advance(Timer::Probe, soon);
+            probe_at_once(context);
         }
     }
 
@@ -395,11 +363,40 @@ impl Failure {
     }
 }
 
+/// Has the probes take their next turn without delay.
+fn probe_at_once(context: &mut Context) {
+    let soon = context.at_once();
+    context.timers.advance(Timer::Probe, soon);
+}
+
+/// Whether an observed member has fallen silent lately.
+fn has_just_fallen_silent(context: &Context, observation: &Observation) -> bool {
+    let since = observation.silent_since();
+    since.is_some_and(|since| since > context.intervals_ago(SETTLING_INTERVALS))
+}
+
+/// What is known of a member that is being probed, beside its answer.
+pub(super) fn inference(context: &Context, votes: &Votes, id: NodeId) -> Inference {
+    let Some(record) = context.table.get(id) else {
+        return Inference::None;
+    };
+    if record.datacenter_id != context.table.datacenter_of(context.own) {
+        return Inference::Elsewhere;
+    }
+    let long_ago = context.intervals_ago(REFUTATION_INTERVALS);
+    if record.condition == Condition::Down || has_just_voted(context, record) {
+        Inference::Independent
+    } else if votes.has_valid_against(Some(record), long_ago) {
+        Inference::Unrefuted
+    } else {
+        Inference::None
+    }
+}
+
 /// Whether a member has cast a vote lately, by its own clock.
 fn has_just_voted(context: &Context, record: &Record) -> bool {
     let age = context.age_of(record.log.generation());
-    let lately = context.intervals(SETTLING_INTERVALS).as_millis();
-    let lately = u64::try_from(lately).unwrap_or(u64::MAX);
+    let lately = millis(context.intervals(SETTLING_INTERVALS));
     let mut votes = decode_votes(record.log.get(VOTES).unwrap_or_default());
     votes.any(|vote| age.saturating_sub(vote.age) < lately)
 }

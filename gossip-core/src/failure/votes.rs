@@ -135,7 +135,10 @@ impl Votes {
             match same {
                 // Most lists repeat most votes, and in a split there are thousands of lists.
                 Some(at) if new.get(at) == Some(&vote) => {
-                    debug_assert!(self.holds(&vote, observer), "a vote that was published");
+                    debug_assert!(
+                        self.position(vote.subject, observer).is_ok(),
+                        "a vote that was published"
+                    );
                     new.swap_remove(at);
                 }
                 Some(_) => {}
@@ -157,16 +160,19 @@ impl Votes {
         withdrawn
     }
 
-    fn holds(&self, vote: &PublishedVote, observer: NodeId) -> bool {
-        let mut against = self.against(vote.subject).iter();
-        against.any(|held| held.observer == observer)
+    /// Where the vote of an observer against a subject is, or where it is to be inserted.
+    fn position(&self, subject: NodeId, observer: NodeId) -> Result<usize, usize> {
+        let (start, against) = self.find(subject);
+        match against.iter().position(|vote| vote.observer == observer) {
+            Some(at) => Ok(start.saturating_add(at)),
+            None => Err(start.saturating_add(against.len())),
+        }
     }
 
     /// Removes the vote of an observer against a subject, if there is one.
     fn remove(&mut self, subject: NodeId, observer: NodeId) {
-        let (start, against) = self.find(subject);
-        if let Some(at) = against.iter().position(|vote| vote.observer == observer) {
-            let removed = self.held.remove(start.saturating_add(at));
+        if let Ok(at) = self.position(subject, observer) {
+            let removed = self.held.remove(at);
             debug_assert_eq!((removed.subject, removed.observer), (subject, observer));
         }
     }
@@ -174,16 +180,12 @@ impl Votes {
     /// Adds a vote in place of the earlier one of the same observer against the same subject.
     /// Returns whether the vote says something new.
     fn put(&mut self, vote: HeldVote) -> bool {
-        let (start, against) = self.find(vote.subject);
-        let end = start.saturating_add(against.len());
-        let at = against.iter().position(|old| old.observer == vote.observer);
-        match at.and_then(|at| self.held.get_mut(start.saturating_add(at))) {
-            Some(old) if old.says_the_same(&vote) => return false,
-            Some(old) => {
-                debug_assert_eq!((old.subject, old.observer), (vote.subject, vote.observer));
-                *old = vote;
-            }
-            None => self.held.insert(end, vote),
+        match self.position(vote.subject, vote.observer) {
+            Ok(at) => match self.held.get_mut(at) {
+                Some(old) if !old.says_the_same(&vote) => *old = vote,
+                _ => return false,
+            },
+            Err(at) => self.held.insert(at, vote),
         }
         true
     }
@@ -233,6 +235,11 @@ impl Votes {
             let against = self.against(record.id).iter();
             against.filter(move |vote| vote.is_valid(&record.log, now))
         })
+    }
+
+    /// Whether any vote against a member counts now.
+    pub(super) fn has_valid_against(&self, subject: Option<&Record>, now: Instant) -> bool {
+        self.valid_against(subject, now).next().is_some()
     }
 
     /// Passes over the votes that count by now. Returns when the next one begins to count. The

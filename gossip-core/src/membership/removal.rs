@@ -36,7 +36,7 @@ use crate::rng::chance;
 use crate::state::attribute::{BURIED, Declared, STATUS};
 use crate::state::entry::{Entries, Entry};
 use crate::state::log::Log;
-use crate::time::{Instant, nanos};
+use crate::time::{Instant, millis, nanos};
 use crate::wire::message::Delta;
 
 /// Intervals for which a tombstone is kept, whatever the bounds say.
@@ -216,10 +216,8 @@ pub(crate) fn has_left_for_long(context: &Context, record: &Record) -> bool {
 
 /// Up to which age the tombstones of attributes in a log are collected, if there are any: they are older than `gc_grace`.
 pub(crate) fn collectable(context: &Context, log: &Log) -> Option<u64> {
-    let began = log.generation().stamp().time().as_millis();
-    let grace = u64::try_from(context.config.gc_grace.as_millis()).unwrap_or(u64::MAX);
-    let wall = context.clock.wall(context.now).as_millis();
-    let age = wall.saturating_sub(began).checked_sub(grace)?;
+    let grace = millis(context.config.gc_grace);
+    let age = context.age_of(log.generation()).checked_sub(grace)?;
     log.has_tombstone(age).then_some(age)
 }
 
