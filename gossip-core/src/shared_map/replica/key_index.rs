@@ -12,7 +12,7 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use core::cmp::Ordering;
+use core::ops::Range;
 
 use super::slab::{Held, NONE, Slab, WriteSlot};
 use crate::growth::make_room;
@@ -21,14 +21,12 @@ use crate::growth::make_room;
 const PAGE: usize = 256;
 
 /// The first write of each key, in the order of the keys. See the [module](self).
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct KeyIndex {
     pages: Vec<Page>,
     len: usize,
-    /// The common prefix of the least keys of all pages but the first.
-    prefix: Box<[u8]>,
-    /// The eight bytes after that prefix, of each of these keys.
-    heads: Vec<u64>,
+    /// The heads of the least keys of all pages but the first.
+    heads: Heads,
 }
 
 /// Some keys in order.
@@ -36,12 +34,18 @@ pub(super) struct KeyIndex {
 struct Page {
     /// No key in this page is less than this one, and every key in the pages before is.
     least: Box<[u8]>,
-    /// The common prefix of its keys.
-    prefix: Box<[u8]>,
-    /// The eight bytes after that prefix, of each key.
-    heads: Vec<u64>,
+    heads: Heads,
     /// The first write of each key.
     slots: Vec<WriteSlot>,
+}
+
+/// What tells most of some sorted keys apart.
+#[derive(Clone, Debug, Default)]
+struct Heads {
+    /// The common prefix of the keys.
+    prefix: Box<[u8]>,
+    /// The eight bytes after that prefix, of each key.
+    list: Vec<u64>,
 }
 
 /// Where a key is, or would be.
@@ -51,66 +55,71 @@ pub(super) struct KeyPlace {
     index: usize,
 }
 
-/// The first eight bytes as a number. Such numbers sort as the bytes do.
-fn head_of(bytes: &[u8]) -> u64 {
-    let mut head = [0; 8];
-    for (place, byte) in head.iter_mut().zip(bytes) {
-        *place = *byte;
-    }
-    u64::from_be_bytes(head)
-}
-
-/// How many bytes two keys have in common at their beginning.
-fn shared(a: &[u8], b: &[u8]) -> usize {
-    a.iter().zip(b).take_while(|(a, b)| a == b).count()
-}
-
 fn key_at(slab: &Slab, slot: WriteSlot) -> &[u8] {
     debug_assert!(slab.get(slot).is_some(), "a key goes with its last write");
     slab.get(slot).map_or(&[], Held::key)
 }
 
-impl Page {
-    /// A page of these keys. They are in order.
-    fn new(slab: &Slab, least: Box<[u8]>, slots: Vec<WriteSlot>) -> Self {
-        let mut page = Self {
-            least,
-            slots,
-            ..Self::default()
+impl Heads {
+    /// The heads of the keys of some items. The keys are in order.
+    fn of<'a, T>(items: &'a [T], key: impl Fn(&'a T) -> &'a [u8]) -> Self {
+        let first = items.first().map(&key).unwrap_or_default();
+        let last = items.last().map(&key).unwrap_or_default();
+        let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
+        let mut heads = Self {
+            prefix: first.get(..common).unwrap_or_default().into(),
+            list: Vec::new(),
         };
-        let ends = page.slots.first().zip(page.slots.last());
-        let prefix = ends.map_or(&[][..], |(first, last)| {
-            let first = key_at(slab, *first);
-            let common = shared(first, key_at(slab, *last));
-            first.get(..common).unwrap_or_default()
-        });
-        page.prefix = prefix.into();
-        page.heads = page
-            .slots
-            .iter()
-            .map(|slot| page.head(key_at(slab, *slot)))
-            .collect();
-        page
+        heads.list = items.iter().map(|item| heads.head(key(item))).collect();
+        heads
     }
 
-    /// The head of a key that begins with the prefix.
+    /// The head of a key that begins with the prefix, as a number. Such numbers sort as the bytes do.
     fn head(&self, key: &[u8]) -> u64 {
-        head_of(key.get(self.prefix.len()..).unwrap_or_default())
+        let rest = key.get(self.prefix.len()..).unwrap_or_default();
+        let mut head = [0; 8];
+        for (place, byte) in head.iter_mut().zip(rest) {
+            *place = *byte;
+        }
+        u64::from_be_bytes(head)
+    }
+
+    /// The indices of the keys that their heads do not tell from this key. Those before are less than it, and those
+    /// after are greater.
+    fn alike(&self, key: &[u8]) -> Range<usize> {
+        if !key.starts_with(&self.prefix) {
+            let at = if *key < *self.prefix {
+                0
+            } else {
+                self.list.len()
+            };
+            return at..at;
+        }
+        let head = self.head(key);
+        let start = self.list.partition_point(|other| *other < head);
+        let rest = self.list.get(start..).unwrap_or_default();
+        start..start.saturating_add(rest.partition_point(|other| *other == head))
+    }
+
+    /// Adds the head of a key, if the prefix can stay. Tells whether it can. Otherwise the caller makes all heads anew.
+    fn insert(&mut self, index: usize, key: &[u8]) -> bool {
+        let fits = !self.list.is_empty() && key.starts_with(&self.prefix);
+        if fits {
+            make_room(&mut self.list, 1);
+            self.list.insert(index, self.head(key));
+        }
+        fits
+    }
+}
+
+impl Page {
+    fn make_heads(&mut self, slab: &Slab) {
+        self.heads = Heads::of(&self.slots, |slot| key_at(slab, *slot));
     }
 
     /// The index at which a key is, or would be.
     fn find(&self, slab: &Slab, key: &[u8]) -> Result<usize, usize> {
-        if !key.starts_with(&self.prefix) {
-            return Err(match key.cmp(&self.prefix) {
-                Ordering::Less => 0,
-                _ => self.slots.len(),
-            });
-        }
-        let head = self.head(key);
-        let start = self.heads.partition_point(|other| *other < head);
-        let rest = self.heads.get(start..).unwrap_or_default();
-        let alike = rest.partition_point(|other| *other == head);
-        let end = start.saturating_add(alike);
+        let Range { start, end } = self.heads.alike(key);
         let slots = self.slots.get(start..end).unwrap_or_default();
         slots
             .binary_search_by(|slot| key_at(slab, *slot).cmp(key))
@@ -120,43 +129,37 @@ impl Page {
 
     /// Adds a key. If the page becomes too large, returns its upper part as another page.
     fn insert(&mut self, slab: &Slab, index: usize, slot: WriteSlot) -> Option<Self> {
-        let key = key_at(slab, slot);
         debug_assert!(index <= self.slots.len(), "`find` gave the index");
         let index = index.min(self.slots.len());
         make_room(&mut self.slots, 1);
         self.slots.insert(index, slot);
         if self.slots.len() > PAGE {
-            // Keys are often written in rising order, so the lower page stays well filled.
-            let upper = self.slots.split_off(PAGE.saturating_mul(3).div_euclid(4));
-            self.slots.shrink_to_fit();
-            let least = upper.first().map_or(&[][..], |slot| key_at(slab, *slot));
-            let upper = Self::new(slab, least.into(), upper);
-            let least = core::mem::take(&mut self.least);
-            *self = Self::new(slab, least, core::mem::take(&mut self.slots));
-            return Some(upper);
+            return Some(self.split(slab));
         }
-        if self.heads.is_empty() || !key.starts_with(&self.prefix) {
-            let least = core::mem::take(&mut self.least);
-            *self = Self::new(slab, least, core::mem::take(&mut self.slots));
-        } else {
-            let head = self.head(key);
-            make_room(&mut self.heads, 1);
-            self.heads.insert(index, head);
+        if !self.heads.insert(index, key_at(slab, slot)) {
+            self.make_heads(slab);
         }
         None
+    }
+
+    /// Takes out the upper part, as another page.
+    fn split(&mut self, slab: &Slab) -> Self {
+        // Keys are often written in rising order, so the lower page stays well filled.
+        let slots = self.slots.split_off(PAGE.saturating_mul(3).div_euclid(4));
+        self.slots.shrink_to_fit();
+        let least = slots.first().map_or(&[][..], |slot| key_at(slab, *slot));
+        let mut upper = Self {
+            least: least.into(),
+            heads: Heads::default(),
+            slots,
+        };
+        upper.make_heads(slab);
+        self.make_heads(slab);
+        upper
     }
 }
 
 impl KeyIndex {
-    pub(super) fn new() -> Self {
-        Self {
-            pages: Vec::new(),
-            len: 0,
-            prefix: Box::default(),
-            heads: Vec::new(),
-        }
-    }
-
     /// How many keys there are.
     pub(super) const fn len(&self) -> usize {
         self.len
@@ -174,18 +177,7 @@ impl KeyIndex {
 
     /// The index of the page that a key is in, or would be.
     fn page_of(&self, key: &[u8]) -> usize {
-        if !key.starts_with(&self.prefix) {
-            return match key.cmp(&self.prefix) {
-                Ordering::Less => 0,
-                _ => self.heads.len(),
-            };
-        }
-        let head = head_of(key.get(self.prefix.len()..).unwrap_or_default());
-        let start = self.heads.partition_point(|other| *other < head);
-        let rest = self.heads.get(start..).unwrap_or_default();
-        let end = rest
-            .partition_point(|other| *other == head)
-            .saturating_add(start);
+        let Range { start, end } = self.heads.alike(key);
         // The first page has no head, so the head at an index is that of the page after it.
         let alike = start.saturating_add(1)..end.saturating_add(1);
         let alike = self.pages.get(alike).unwrap_or_default();
@@ -195,24 +187,12 @@ impl KeyIndex {
 
     /// Adds a page. It is not the first.
     fn insert_page(&mut self, at: usize, page: Page) {
-        let is_alike = page.least.starts_with(&self.prefix) && !self.heads.is_empty();
-        let head = page.least.get(self.prefix.len()..).map(head_of);
+        let fits = self.heads.insert(at.saturating_sub(1), &page.least);
         self.pages.insert(at, page);
-        if let Some(head) = head.filter(|_| is_alike) {
-            self.heads.insert(at.saturating_sub(1), head);
-            return;
+        if !fits {
+            let others = self.pages.get(1..).unwrap_or_default();
+            self.heads = Heads::of(others, |page| &page.least);
         }
-        let others = self.pages.get(1..).unwrap_or_default();
-        let ends = others.first().zip(others.last());
-        let prefix = ends.map_or(&[][..], |(first, last)| {
-            let common = shared(&first.least, &last.least);
-            first.least.get(..common).unwrap_or_default()
-        });
-        self.heads = others
-            .iter()
-            .map(|page| head_of(page.least.get(prefix.len()..).unwrap_or_default()))
-            .collect();
-        self.prefix = prefix.into();
     }
 
     /// Takes out a page that has become empty. The first page keeps the least of all keys.
@@ -223,8 +203,8 @@ impl KeyIndex {
         {
             first.least = page.least;
         }
-        if !self.heads.is_empty() {
-            self.heads.remove(at.saturating_sub(1));
+        if !self.heads.list.is_empty() {
+            self.heads.list.remove(at.saturating_sub(1));
         }
     }
 
@@ -278,11 +258,11 @@ impl KeyIndex {
         if let Some(page) = self.pages.get_mut(place.page)
             && place.index < page.slots.len()
         {
-            page.heads.remove(place.index);
+            page.heads.list.remove(place.index);
             page.slots.remove(place.index);
             debug_assert!(self.len > 0, "every key is counted");
             self.len = self.len.saturating_sub(1);
-            debug_assert_eq!(page.heads.len(), page.slots.len(), "a head for each");
+            debug_assert_eq!(page.heads.list.len(), page.slots.len(), "a head for each");
             if page.slots.is_empty() {
                 self.remove_page(place.page);
             }
@@ -318,14 +298,14 @@ impl KeyIndex {
     pub(super) fn check(&self, slab: &Slab) {
         let keys = self.pages.iter().map(|page| page.slots.len());
         assert_eq!(keys.sum::<usize>(), self.len);
-        assert_eq!(self.heads.len(), self.pages.len().saturating_sub(1));
+        assert_eq!(self.heads.list.len(), self.pages.len().saturating_sub(1));
         let start = KeyPlace { page: 0, index: 0 };
         let key = |slot| key_at(slab, slot);
         assert!(self.from(start).map(key).is_sorted_by(|a, b| a < b));
         for page in &self.pages {
             assert!(!page.slots.is_empty() && page.slots.len() <= PAGE);
-            let heads = page.slots.iter().map(|slot| page.head(key(*slot)));
-            assert!(heads.eq(page.heads.iter().copied()));
+            let heads = page.slots.iter().map(|slot| page.heads.head(key(*slot)));
+            assert!(heads.eq(page.heads.list.iter().copied()));
         }
     }
 }
@@ -365,7 +345,7 @@ mod tests {
 
         #[test]
         fn it_is_a_sorted_map(acts in keys()) {
-            let (mut slab, mut index) = (Slab::new(), KeyIndex::new());
+            let (mut slab, mut index) = (Slab::new(), KeyIndex::default());
             let mut model = BTreeMap::new();
             for (key, is_put) in acts {
                 let key = key.into_bytes();

@@ -175,7 +175,7 @@ impl Map {
             own,
             logs: Logs::new(HashKey::of(cluster)),
             slab: Slab::new(),
-            key_index: KeyIndex::new(),
+            key_index: KeyIndex::default(),
             apply_order: ApplyOrder::new(),
             deaths: BTreeSet::new(),
             latest_mortal: Stamp::ZERO,
