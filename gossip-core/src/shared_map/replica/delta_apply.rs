@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 
 use super::Map;
 use super::changes::{DroppedValue, MapChange, Version};
+use super::delta_receiver::ChunkOutcome;
 use super::live_set::{LiveSet, LiveSetPart};
 use super::logs::{Origin, OriginLog};
 use super::reopen::OwnLog;
@@ -35,16 +36,6 @@ pub(super) struct Claim {
     pub(super) floor: u64,
 }
 
-/// Why a delta has not been applied.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Unapplied {
-    /// The map and the delta together would be too large.
-    TooLarge,
-    /// The delta was made for a replica that knew nothing, so it has no live set. This replica has
-    /// learned something since, and would need one.
-    Outdated,
-}
-
 /// What has become of the writes that a peer knew and did not list.
 #[derive(Debug)]
 struct Dropped {
@@ -62,16 +53,18 @@ impl Map {
         &mut self,
         delta: ReceivedDelta,
         limit: usize,
-    ) -> Result<OwnLog, Unapplied> {
+    ) -> Result<OwnLog, ChunkOutcome> {
         if self.bytes().saturating_add(delta.bytes) > limit {
-            return Err(Unapplied::TooLarge);
+            return Err(ChunkOutcome::TooLarge);
         }
         let ReceivedDelta {
             mut claims, writes, ..
         } = delta;
         let is_below = |(origin, claim): (&Origin, &Claim)| self.frontier(*origin) < claim.floor;
         if !delta.has_live_set && self.writes() > 0 && claims.iter().any(is_below) {
-            return Err(Unapplied::Outdated);
+            // The delta was made for a replica that knew nothing, so it has no live set. This replica has
+            // learned something since, and would need one.
+            return Err(ChunkOutcome::Outdated);
         }
         let before = self.summary();
         // What a delta leaves out as dead was never here, so it is not noted when it dies.

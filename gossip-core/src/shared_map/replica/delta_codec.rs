@@ -51,7 +51,7 @@ impl<'a, T: Deserialize<'a>> Iterator for EncodedItems<'a, T> {
 /// Writes parts into a buffer of fixed size, and no more than a receiver accepts for their length.
 #[derive(Debug)]
 pub(super) struct DeltaWriter<'b> {
-    parts: codec::Writer<'b>,
+    pub(super) parts: codec::Writer<'b>,
     /// Bytes that the receiver must hold for the parts, beyond the bytes of the parts.
     held_beside: usize,
 }
@@ -68,35 +68,16 @@ impl<'b> DeltaWriter<'b> {
     /// whether the part fits: both into the buffer and into what a receiver accepts for the bytes
     /// written so far.
     pub(super) fn put_with_overhead(&mut self, part: &impl Serialize, overhead: usize) -> bool {
-        let before = self.len();
+        let before = self.parts.len();
         let held_beside = self.held_beside.saturating_add(overhead);
-        if !self.put(part) {
+        if !self.parts.put(part) {
             return false;
         }
-        if held_beside > Room::of(self.len()).left() {
+        if held_beside > Room::of(self.parts.len()).left() {
             self.parts.truncate(before);
             return false;
         }
         self.held_beside = held_beside;
         true
-    }
-
-    /// Appends a part. Tells whether it fits.
-    pub(super) fn put(&mut self, part: &impl Serialize) -> bool {
-        self.parts.put(part)
-    }
-
-    /// Replaces the first part by another one of the same length.
-    pub(super) fn rewrite(&mut self, part: &impl Serialize) {
-        self.parts.rewrite(part);
-    }
-
-    pub(super) const fn len(&self) -> usize {
-        self.parts.len()
-    }
-
-    /// Bytes that are left in the buffer.
-    pub(super) fn free(&self) -> usize {
-        self.parts.room()
     }
 }

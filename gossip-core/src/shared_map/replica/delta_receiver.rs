@@ -12,8 +12,8 @@ use alloc::vec::Vec;
 
 use super::Map;
 use super::chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece};
-use super::delta_apply::{Claim, ReceivedDelta, Unapplied};
-use super::live_set::LiveSetPart;
+use super::delta_apply::{Claim, ReceivedDelta};
+use super::live_set::{LiveSetPart, Says};
 use super::logs::{Frontier, Origin};
 use super::overhead;
 use super::pull::Pull;
@@ -161,26 +161,13 @@ impl DeltaReceiver {
         if head.receiver != me {
             return ChunkOutcome::Elsewhere;
         }
-        let begins = head.after.is_beginning();
-        let is_whole = begins && head.end.is_complete();
-        let mut delta = match self.delta.take() {
-            Some(delta) if delta.peer == peer && delta.session == head.session => delta,
-            // A chunk that is a delta by itself does not disturb the one that waits.
-            Some(other) if is_whole => {
-                let mut delta = StagedDelta::new(peer, head.session);
-                delta.cursor = head.after;
-                let outcome = delta.add(head, pieces, limits);
-                self.delta = Some(other);
-                return match outcome {
-                    ChunkOutcome::Kept => delta.apply(map, head.end, limits),
-                    outcome => outcome,
-                };
-            }
-            Some(other) => {
-                self.delta = Some(other);
-                return ChunkOutcome::Elsewhere;
-            }
-            None if begins => StagedDelta::new(peer, head.session),
+        // A chunk that is a delta by itself does not disturb the one that waits.
+        let may_begin = self.delta.is_none() || head.end.is_complete();
+        let is_meant =
+            |delta: &mut StagedDelta| (delta.peer, delta.session) == (peer, head.session);
+        let mut delta = match self.delta.take_if(is_meant) {
+            Some(delta) => delta,
+            None if may_begin && head.after.is_beginning() => StagedDelta::new(peer, head.session),
             None => return ChunkOutcome::Elsewhere,
         };
         // A chunk from before the last one may claim what the last one has left out as dead.
@@ -191,19 +178,16 @@ impl DeltaReceiver {
         if delta.has_new_live_set(head) {
             delta.drop_live_set();
         }
-        let outcome = delta.add(head, pieces, limits);
-        match (outcome, head.end) {
-            (ChunkOutcome::Kept, end) if end.is_complete() => delta.apply(map, end, limits),
-            (ChunkOutcome::Kept, end) => {
-                self.delta = Some(delta);
-                if end == ChunkEnd::Pause {
-                    ChunkOutcome::Ask
-                } else {
-                    ChunkOutcome::Kept
-                }
-            }
-            (dropped, _) => dropped,
+        if let Err(refused) = delta.add(head, pieces, limits) {
+            return refused;
         }
+        let outcome = match head.end {
+            ChunkEnd::More => ChunkOutcome::Kept,
+            ChunkEnd::Pause => ChunkOutcome::Ask,
+            ChunkEnd::Complete | ChunkEnd::Synced => return delta.apply(map, head.end, limits),
+        };
+        self.delta = Some(delta);
+        outcome
     }
 }
 
@@ -247,42 +231,39 @@ impl StagedDelta {
         }
     }
 
-    /// Takes in a chunk. `Kept` unless something in it is refused.
+    /// Takes in a chunk, unless something in it is refused.
     fn add<'a>(
         &mut self,
         head: &ChunkHead,
         pieces: impl Iterator<Item = DeltaPiece<'a>>,
         limits: ApplyLimits,
-    ) -> ChunkOutcome {
+    ) -> Result<(), ChunkOutcome> {
         if head.prune_stamp.stamp() > limits.stamp {
-            return ChunkOutcome::TooFarAhead(self.peer, head.prune_stamp.stamp());
+            return Err(ChunkOutcome::TooFarAhead(
+                self.peer,
+                head.prune_stamp.stamp(),
+            ));
         }
         self.content.prune_stamp = self.content.prune_stamp.max(head.prune_stamp);
         let mut room = limits.room;
         for piece in pieces {
-            let overhead = match self.add_piece(piece, limits.stamp) {
-                Ok(overhead) => overhead,
-                Err(refused) => return refused,
-            };
-            let Some(rest) = room.checked_sub(overhead) else {
-                return ChunkOutcome::TooLarge;
-            };
-            room = rest;
+            let overhead = self.add_piece(piece, limits.stamp)?;
+            room = room.checked_sub(overhead).ok_or(ChunkOutcome::TooLarge)?;
             if self.content.bytes > limits.bytes {
-                return ChunkOutcome::TooLarge;
+                return Err(ChunkOutcome::TooLarge);
             }
         }
         (self.cursor, self.as_of) = (head.upto, head.as_of);
-        ChunkOutcome::Kept
+        Ok(())
     }
 
     /// Takes in a piece. Returns how many bytes it takes beyond its own.
     fn add_piece(&mut self, piece: DeltaPiece<'_>, limit: Stamp) -> Result<usize, ChunkOutcome> {
         match piece {
-            DeltaPiece::Live(segment) => Ok(self.add_part(LiveSetPart::live(&segment))),
+            DeltaPiece::Live(segment) => Ok(self.add_part(LiveSetPart::new(&segment, Says::Live))),
             DeltaPiece::Died(segment) => {
                 self.claim_floors();
-                Ok(self.add_part(LiveSetPart::died(&segment)))
+                Ok(self.add_part(LiveSetPart::new(&segment, Says::Died)))
             }
             DeltaPiece::Pruned { origin, upto } => {
                 Ok(self.add_part(LiveSetPart::pruned(origin, upto)))
@@ -380,8 +361,7 @@ impl StagedDelta {
                 map.is_synced |= end == ChunkEnd::Synced;
                 ChunkOutcome::Applied { latest, own }
             }
-            Err(Unapplied::TooLarge) => ChunkOutcome::TooLarge,
-            Err(Unapplied::Outdated) => ChunkOutcome::Outdated,
+            Err(refused) => refused,
         }
     }
 }

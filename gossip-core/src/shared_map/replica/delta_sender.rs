@@ -7,7 +7,7 @@
 //! Invariants:
 //! - Each peer has three sessions at most. A peer that goes on with one of them also tells summaries, which may lead
 //!   to others.
-//! - The vector of a `known` session has the peer's hash.
+//! - The number of a session's live set is that in its cursor. The peer cannot choose it once the session exists.
 
 use alloc::vec::Vec;
 
@@ -22,7 +22,6 @@ use super::pull::{Ask, Pull, VectorItem};
 use super::recent_runs::Wanted;
 use super::slab::Held;
 use super::version_vector::VersionVector;
-use crate::identity::Generation;
 
 /// The most sessions, and the most of one peer. The one that has not been used for the longest time makes room.
 const SESSIONS: usize = 8;
@@ -58,14 +57,9 @@ struct Session {
     vector: VersionVector,
     /// The hash over the peer's frontiers, which `vector` has once the peer has told enough.
     hash: [u8; 16],
-    prune_stamp: Generation,
-    /// Whether `vector` is known to be the peer's.
-    known: bool,
     basis: Basis,
     /// The live set that the peer needs first, and what has died since it was made.
     segments: Vec<LiveSetPart>,
-    /// The number of this live set; 0 for none.
-    live_set: u32,
     cursor: Cursor,
 }
 
@@ -102,7 +96,7 @@ impl DeltaSender {
         let is_same = |session: &Session| session.peer == peer && session.hash == pull.hash;
         if goes_on
             && let Some(mut session) =
-                self.take_session(|session| session.is_with(peer, pull.session) && session.known)
+                self.take_session(|session| session.serves(peer, pull.session))
         {
             let has_all = session.cursor == pull.cursor;
             session.go_to(pull.cursor);
@@ -110,20 +104,20 @@ impl DeltaSender {
         }
         if pull.session == 0
             && let Some(mut session) =
-                self.take_session(|session| is_same(session) && session.known)
+                self.take_session(|session| is_same(session) && session.is_known())
         {
             // A peer that asks anew may have lost what was sent, or be about to go on with it.
             session.go_to(pull.cursor);
             // If it still lacks all of the own log, it may have pruned that by a forged word, which left no prune marker.
             let lacks_own = map.frontier(map.own) > 0 && session.vector.frontier(map.own) == 0;
-            let ask = lacks_own || map.lacks_of(&session.vector, session.prune_stamp);
+            let ask = lacks_own || map.lacks_of(&session.vector);
             let ask = ask.then(|| map.difference(&session.vector));
             return self.serve(map, pull, session, None, ask);
         }
         // The parts of a table may arrive in any order. Who names a session takes the chunks of no other.
         let is_meant = |session: &Session| pull.session == 0 || pull.session == session.number;
-        if let Some(mut session) =
-            self.take_session(|session| is_same(session) && !session.known && is_meant(session))
+        if let Some(mut session) = self
+            .take_session(|session| is_same(session) && !session.is_known() && is_meant(session))
         {
             session.vector.learn(map, told);
             return self.conclude(map, pull, session);
@@ -139,11 +133,8 @@ impl DeltaSender {
             number,
             vector: VersionVector::of(map),
             hash: pull.hash,
-            prune_stamp: pull.prune_stamp,
-            known: false,
             basis: Basis::Unknown,
             segments: Vec::new(),
-            live_set: pull.cursor.live_set,
             cursor: pull.cursor,
         };
         if pull.hash == [0; 16] {
@@ -203,16 +194,15 @@ impl DeltaSender {
 
     /// Decides what follows from a session's vector, and keeps the session if it is needed.
     fn conclude(&mut self, map: &Map, pull: &Pull, mut session: Session) -> PullReply {
-        session.known = session.vector.hash().to_le_bytes() == pull.hash;
-        session.prune_stamp = pull.prune_stamp;
+        session.vector.prune_stamp = pull.prune_stamp;
         let mut reply = PullReply {
             serve: None,
             ask: None,
-            unexplained: !session.known,
+            unexplained: !session.is_known(),
             goes_on: None,
         };
-        if session.known {
-            if map.lacks_of(&session.vector, session.prune_stamp) {
+        if session.is_known() {
+            if map.lacks_of(&session.vector) {
                 reply.ask = Some(map.difference(&session.vector));
             }
             let serves = session.has_answer(map, pull.ask);
@@ -228,9 +218,9 @@ impl DeltaSender {
     /// them as runs. Then it needs a delta.
     #[must_use]
     pub fn lacking(&self, map: &Map, (peer, number): (Origin, u32)) -> Option<Vec<Wanted>> {
-        let is_it = |session: &&Session| session.is_with(peer, number) && session.known;
+        let is_it = |session: &&Session| session.serves(peer, number);
         let session = self.sessions.iter().rfind(is_it)?;
-        map.lacking(&session.vector, session.prune_stamp, peer)
+        map.lacking(&session.vector, peer)
     }
 
     /// Writes the next chunk of a session with a peer into `buffer`. After the `last` one the stream pauses until
@@ -242,7 +232,7 @@ impl DeltaSender {
         last: bool,
         buffer: &mut [u8],
     ) -> Option<(usize, ChunkEnd)> {
-        let is_it = |session: &&mut Session| session.is_with(peer, number) && session.known;
+        let is_it = |session: &&mut Session| session.serves(peer, number);
         let session = self.sessions.iter_mut().rfind(is_it)?;
         session.write_chunk(map, last, buffer)
     }
@@ -251,7 +241,7 @@ impl DeltaSender {
 impl Session {
     /// Whether the peer gets a delta.
     fn has_answer(&self, map: &Map, asked: Ask) -> bool {
-        let has_news = || map.has_news_for(&self.vector, self.prune_stamp);
+        let has_news = || map.has_news_for(&self.vector);
         match asked {
             Ask::Nothing => false,
             Ask::News => has_news(),
@@ -259,14 +249,20 @@ impl Session {
         }
     }
 
-    fn is_with(&self, peer: Origin, number: u32) -> bool {
-        (self.peer, self.number) == (peer, number)
+    /// Whether `vector` is known to be the peer's.
+    fn is_known(&self) -> bool {
+        self.vector.hash().to_le_bytes() == self.hash
+    }
+
+    /// Whether this is the session of a peer with this number, and chunks can be written for it.
+    fn serves(&self, peer: Origin, number: u32) -> bool {
+        (self.peer, self.number) == (peer, number) && self.is_known()
     }
 
     /// Makes the live set if the peer needs it and has none, or one that does not tell all that is dead.
     /// Otherwise adds what has died since the last time.
     fn update_live_set(&mut self, map: &Map) {
-        debug_assert!(self.known, "the vector is the peer's");
+        debug_assert!(self.is_known(), "the vector is the peer's");
         let died_since = match &self.basis {
             Basis::Contexts { epoch } if *epoch == map.epoch => return,
             Basis::LiveSet {
@@ -283,7 +279,7 @@ impl Session {
         if let (Some(dots), Basis::LiveSet { died, .. }) = (died_since, &mut self.basis) {
             push_died(&mut self.segments, dots);
             *died = map.died.count();
-        } else if map.is_below_a_floor(&self.vector, self.prune_stamp) {
+        } else if map.is_below_a_floor(&self.vector) {
             self.make_live_set(map);
         } else {
             self.basis = Basis::Contexts { epoch: map.epoch };
@@ -298,16 +294,16 @@ impl Session {
             unnoted: map.unnoted,
             died: map.died.count(),
         };
-        self.live_set = self.live_set.max(self.cursor.live_set).saturating_add(1);
-        self.cursor.live_set = self.live_set;
+        self.cursor.live_set = self.cursor.live_set.saturating_add(1);
         self.cursor.segments = 0;
     }
 
     /// Goes on from a place in the stream, with the live set as it is now. The peer chooses the place.
     fn go_to(&mut self, cursor: Cursor) {
+        let live_set = self.cursor.live_set;
         self.cursor = cursor;
-        if cursor.live_set != self.live_set {
-            self.cursor.live_set = self.live_set;
+        if cursor.live_set != live_set {
+            self.cursor.live_set = live_set;
             self.cursor.segments = 0;
         }
     }
@@ -330,7 +326,7 @@ impl Session {
             prune_stamp: map.pruned_origins.prune_stamp(),
             end,
         };
-        if !writer.put(&head(after, ChunkEnd::More)) {
+        if !writer.parts.put(&head(after, ChunkEnd::More)) {
             return None;
         }
         let mut cursor = after;
@@ -342,8 +338,8 @@ impl Session {
             (false, true) => ChunkEnd::Pause,
             (false, false) => ChunkEnd::More,
         };
-        writer.rewrite(&head(cursor, end));
-        let len = writer.len();
+        writer.parts.rewrite(&head(cursor, end));
+        let len = writer.parts.len();
         self.cursor = cursor;
         Some((len, end))
     }
@@ -366,7 +362,7 @@ impl Session {
         if start > cursor.position {
             (cursor.position, cursor.offset) = (start, 0);
         }
-        let empty = writer.free();
+        let empty = writer.parts.room();
         for (position, applied) in map.apply_order.after(cursor.position) {
             if position > cursor.position.saturating_add(1) {
                 // The write that was told in part is dead, or stands at a later position.
@@ -440,7 +436,7 @@ fn write_fragment(
     }
     let told = usize::try_from(cursor.offset).unwrap_or(usize::MAX);
     let rest = bytes.get(told..).unwrap_or_default();
-    let room = writer.free().saturating_sub(PIECE_HEAD);
+    let room = writer.parts.room().saturating_sub(PIECE_HEAD);
     let is_large = bytes.len().saturating_add(PIECE_HEAD) > empty;
     let part = match rest.get(..room) {
         Some(part) if rest.len() > room => {

@@ -24,35 +24,30 @@ pub(super) struct LiveSetPart {
     origin: Origin,
     after: u64,
     upto: u64,
+    /// As in a [`LiveSegment`].
+    runs: Vec<u8>,
     says: Says,
 }
 
 /// What a part says of its versions.
-#[derive(Clone, Debug)]
-enum Says {
-    /// Those in the runs of a [`LiveSegment`] live, and no others.
-    Live(Vec<u8>),
-    /// Those in the runs of a [`LiveSegment`] have died.
-    Died(Vec<u8>),
-    /// The origin has been pruned: none of them lives.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Says {
+    /// Those in the runs live, and no others.
+    Live,
+    /// Those in the runs have died.
+    Died,
+    /// The origin has been pruned: none of them lives. There are no runs.
     Pruned,
 }
 
 impl LiveSetPart {
-    pub(super) fn live(segment: &LiveSegment<'_>) -> Self {
-        Self::new(segment, Says::Live)
-    }
-
-    pub(super) fn died(segment: &LiveSegment<'_>) -> Self {
-        Self::new(segment, Says::Died)
-    }
-
-    fn new(segment: &LiveSegment<'_>, says: fn(Vec<u8>) -> Says) -> Self {
+    pub(super) fn new(segment: &LiveSegment<'_>, says: Says) -> Self {
         Self {
             origin: segment.origin,
             after: segment.after,
             upto: segment.upto,
-            says: says(segment.runs.to_vec()),
+            runs: segment.runs.to_vec(),
+            says,
         }
     }
 
@@ -61,33 +56,33 @@ impl LiveSetPart {
             origin,
             after: 0,
             upto,
+            runs: Vec::new(),
             says: Says::Pruned,
+        }
+    }
+
+    fn segment(&self) -> LiveSegment<'_> {
+        LiveSegment {
+            origin: self.origin,
+            after: self.after,
+            upto: self.upto,
+            runs: &self.runs,
         }
     }
 
     /// The part as a chunk tells it.
     pub(super) fn piece(&self) -> DeltaPiece<'_> {
         let (origin, upto) = (self.origin, self.upto);
-        let segment = |runs| LiveSegment {
-            origin,
-            after: self.after,
-            upto,
-            runs,
-        };
-        match &self.says {
-            Says::Live(runs) => DeltaPiece::Live(segment(runs)),
-            Says::Died(runs) => DeltaPiece::Died(segment(runs)),
+        match self.says {
+            Says::Live => DeltaPiece::Live(self.segment()),
+            Says::Died => DeltaPiece::Died(self.segment()),
             Says::Pruned => DeltaPiece::Pruned { origin, upto },
         }
     }
 
     /// Bytes that the part takes, about.
     pub(super) fn size(&self) -> usize {
-        let runs = match &self.says {
-            Says::Live(runs) | Says::Died(runs) => runs.len(),
-            Says::Pruned => 0,
-        };
-        size_of::<Self>().saturating_add(runs)
+        size_of::<Self>().saturating_add(self.runs.len())
     }
 }
 
@@ -134,7 +129,7 @@ fn push_segments(
     origin: Origin,
     versions: impl Iterator<Item = u64>,
     upto: u64,
-    says: fn(Vec<u8>) -> Says,
+    says: Says,
 ) {
     let mut versions = versions.peekable();
     let (mut after, mut read, mut runs) = (0, 0_u64, Vec::new());
@@ -153,7 +148,8 @@ fn push_segments(
                 origin,
                 after,
                 upto: read,
-                says: says(core::mem::take(&mut runs)),
+                runs: core::mem::take(&mut runs),
+                says,
             });
             after = read;
         }
@@ -162,7 +158,8 @@ fn push_segments(
         origin,
         after,
         upto,
-        says: says(runs),
+        runs,
+        says,
     });
 }
 
@@ -201,21 +198,18 @@ impl LiveSet {
     pub(super) fn new(parts: &[LiveSetPart]) -> Self {
         let mut live_set = Self::default();
         for part in parts {
-            match part.piece() {
-                DeltaPiece::Live(segment) => {
+            match part.says {
+                Says::Live => {
                     let versions = live_set.origins.entry(part.origin).or_default();
-                    versions.live.0.extend(segment.runs());
+                    versions.live.0.extend(part.segment().runs());
                     versions.upto = versions.upto.max(part.upto);
                 }
-                DeltaPiece::Died(segment) => {
+                Says::Died => {
                     let died = live_set.died.entry(part.origin).or_default();
-                    died.0.extend(segment.runs());
+                    died.0.extend(part.segment().runs());
                 }
-                DeltaPiece::Pruned { origin, upto } => {
-                    live_set.pruned.insert(origin, upto);
-                }
-                DeltaPiece::Write { .. } | DeltaPiece::Frontier(_) => {
-                    debug_assert!(false, "no part of a live set");
+                Says::Pruned => {
+                    live_set.pruned.insert(part.origin, part.upto);
                 }
             }
         }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Map;
 use super::chunk::Cursor;
-use super::delta_codec::{DeltaWriter, EncodedItems};
+use super::delta_codec::EncodedItems;
 use super::logs::Origin;
 use crate::identity::Generation;
 use crate::wire::{codec, fixed};
@@ -73,7 +73,7 @@ pub fn read_pull(bytes: &[u8]) -> Option<(Pull, EncodedItems<'_, VectorItem>)> {
 /// how many items it tells. `None` if the buffer does not even hold the head.
 #[must_use]
 pub fn write_pull(pull: &Pull, items: &[VectorItem], buffer: &mut [u8]) -> Option<(usize, usize)> {
-    let mut writer = DeltaWriter::new(buffer);
+    let mut writer = codec::Writer::new(buffer);
     if !writer.put(pull) {
         return None;
     }
@@ -104,12 +104,12 @@ impl Map {
         after: Option<Origin>,
         buffer: &mut [u8],
     ) -> Option<(usize, Option<Origin>)> {
-        let mut writer = DeltaWriter::new(buffer);
+        let mut writer = codec::Writer::new(buffer);
         if !writer.put(pull) {
             return None;
         }
         let fitting = writer
-            .free()
+            .room()
             .saturating_sub(2 * FRONTIER_ITEM)
             .div_euclid(FRONTIER_ITEM)
             .max(1);

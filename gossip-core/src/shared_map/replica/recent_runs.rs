@@ -20,9 +20,10 @@ use core::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-use super::delta_codec::{DeltaWriter, EncodedItems};
+use super::delta_codec::EncodedItems;
 use super::{Map, Origin, Pushed, Run};
 use crate::identity::{Generation, NodeId};
+use crate::wire::codec;
 
 /// The most bytes of all runs, with what it takes to keep them: half a second of a flood, many seconds of
 /// what is usual.
@@ -120,7 +121,7 @@ pub fn read_wanted(bytes: &[u8]) -> Option<EncodedItems<'_, Wanted>> {
 
 /// Writes what is asked for, or the first of it where not all fits. Returns the length.
 pub fn write_wanted(wanted: &[Wanted], buffer: &mut [u8]) -> usize {
-    let mut writer = DeltaWriter::new(buffer);
+    let mut writer = codec::Writer::new(buffer);
     let _ = wanted.iter().all(|wanted| writer.put(wanted));
     writer.len()
 }

@@ -43,12 +43,13 @@ impl ReplicaSummary {
     }
 }
 
-/// A peer's frontiers, as far as they are known. Until the peer tells otherwise, they are taken to be as
-/// here.
+/// A peer's frontiers and its prune stamp, as far as they are known. Until the peer tells otherwise, they are
+/// taken to be as here.
 #[derive(Clone, Debug)]
 pub(super) struct VersionVector {
     frontiers: BTreeMap<Origin, u64>,
     hash: u128,
+    pub(super) prune_stamp: Generation,
 }
 
 impl VersionVector {
@@ -61,6 +62,7 @@ impl VersionVector {
                 .map(|log| (log.origin, log.frontier))
                 .collect(),
             hash: map.logs.hash(),
+            prune_stamp: map.pruned_origins.prune_stamp(),
         }
     }
 
@@ -169,28 +171,21 @@ impl Map {
         known_here.chain(unknown_here).collect()
     }
 
-    /// Whether a peer with these frontiers and this prune stamp lacks something that this replica has:
+    /// Whether a peer with this vector lacks something that this replica has:
     /// - a version,
     /// - a higher prune stamp,
     /// - the knowledge that an origin has been pruned.
-    pub(super) fn has_news_for(&self, peer: &VersionVector, prune_stamp: Generation) -> bool {
+    pub(super) fn has_news_for(&self, peer: &VersionVector) -> bool {
         let lacks = |log: &OriginLog| peer.frontier(log.origin) < log.frontier;
-        self.pruned_origins.prune_stamp() > prune_stamp
-            || self.logs.iter().any(lacks)
-            || self.has_pruned_any_of(peer)
+        self.logs.iter().any(lacks) || self.has_pruned_more_than(peer)
     }
 
     /// The versions that a peer with these frontiers lacks. `None` if runs do not help it:
     /// - it does not know that an origin has been pruned,
     /// - it would refuse an origin as forgotten, or
     /// - it lacks writes of its own log, which another process must have written.
-    pub(super) fn lacking(
-        &self,
-        vector: &VersionVector,
-        prune_stamp: Generation,
-        peer: Origin,
-    ) -> Option<Vec<Wanted>> {
-        if self.pruned_origins.prune_stamp() > prune_stamp || self.has_pruned_any_of(vector) {
+    pub(super) fn lacking(&self, vector: &VersionVector, peer: Origin) -> Option<Vec<Wanted>> {
+        if self.has_pruned_more_than(vector) {
             return None;
         }
         let mut lacking = Vec::new();
@@ -201,7 +196,7 @@ impl Map {
                 upto: log.frontier,
             };
             if wanted.after < wanted.upto {
-                let is_refused = wanted.after == 0 && log.origin.generation <= prune_stamp;
+                let is_refused = wanted.after == 0 && log.origin.generation <= vector.prune_stamp;
                 if is_refused || log.origin == peer {
                     return None;
                 }
@@ -211,31 +206,29 @@ impl Map {
         Some(lacking)
     }
 
-    /// Whether a peer with these frontiers and this prune stamp has something that this replica lacks.
-    pub(super) fn lacks_of(&self, peer: &VersionVector, prune_stamp: Generation) -> bool {
+    /// Whether a peer with this vector has something that this replica lacks.
+    pub(super) fn lacks_of(&self, peer: &VersionVector) -> bool {
         let is_forgotten_there = |log: &OriginLog| {
-            log.origin.generation <= prune_stamp && peer.frontier(log.origin) == 0
+            log.origin.generation <= peer.prune_stamp && peer.frontier(log.origin) == 0
         };
-        prune_stamp > self.pruned_origins.prune_stamp()
+        peer.prune_stamp > self.pruned_origins.prune_stamp()
             || peer
                 .iter()
                 .any(|(origin, upto)| upto > self.known(origin) && !self.refuses(origin))
             || self.logs.iter().any(is_forgotten_there)
     }
 
-    /// Whether a peer with these frontiers and this prune stamp needs the live set: one of its frontiers
+    /// Whether a peer with this vector needs the live set: one of its frontiers
     /// is below a floor, or it does not know that an origin has been pruned.
-    pub(super) fn is_below_a_floor(&self, peer: &VersionVector, prune_stamp: Generation) -> bool {
+    pub(super) fn is_below_a_floor(&self, peer: &VersionVector) -> bool {
         let is_below = |log: &OriginLog| peer.frontier(log.origin) < log.floor;
-        self.pruned_origins.prune_stamp() > prune_stamp
-            || self.logs.iter().any(is_below)
-            || self.has_pruned_any_of(peer)
+        self.logs.iter().any(is_below) || self.has_pruned_more_than(peer)
     }
 
-    /// Whether this replica has pruned an origin that is in a peer's vector.
-    fn has_pruned_any_of(&self, peer: &VersionVector) -> bool {
-        peer.iter()
-            .any(|(origin, upto)| self.is_pruned(origin, upto) || self.refuses(origin))
+    /// Whether this replica has a higher prune stamp than a peer, or has pruned an origin that is in the peer's vector.
+    fn has_pruned_more_than(&self, peer: &VersionVector) -> bool {
+        let is_gone = |(origin, upto)| self.is_pruned(origin, upto) || self.refuses(origin);
+        self.pruned_origins.prune_stamp() > peer.prune_stamp || peer.iter().any(is_gone)
     }
 
     /// Whether an origin has been pruned, and nothing of it lives up to this version.
