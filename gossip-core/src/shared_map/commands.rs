@@ -10,6 +10,7 @@ use super::upkeep::keep_own_log_open;
 use crate::command::{CommandError, Key, MAX_WATCHED, Policy, Value};
 use crate::context::{Context, count};
 use crate::event::Event;
+use crate::time::millis;
 
 /// What a write does if there are several values.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,7 +43,7 @@ impl SharedMap {
         lifetime: Option<Duration>,
     ) -> Result<(), CommandError> {
         let value = Some(value.as_bytes());
-        let lifetime = lifetime.map(|life| u64::try_from(life.as_millis()).unwrap_or(u64::MAX));
+        let lifetime = lifetime.map(millis);
         let put = Put {
             value,
             policy,

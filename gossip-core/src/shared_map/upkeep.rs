@@ -3,7 +3,7 @@
 
 use smallvec::SmallVec;
 
-use super::replica::{Map, Origin, OwnLog, PruneLimits, VectorItem};
+use super::replica::{Map, Origin, OwnLog, PruneLimits};
 use crate::context::{Context, add, count};
 use crate::identity::Generation;
 use crate::membership::Condition;
@@ -32,12 +32,8 @@ impl Upkeep {
         let turn = map.logs().div_ceil(MOST_ROUNDS).max(LEAST_LOGS);
         let (mut met, mut last) = (0_usize, None);
         let closed: SmallVec<[Origin; LEAST_LOGS]> = map
-            .frontiers_after(self.last)
+            .origins_after(self.last)
             .take(turn)
-            .filter_map(|item| match item {
-                VectorItem::Frontier(origin, _) => Some(origin),
-                VectorItem::Complete(..) => None,
-            })
             .inspect(|origin| (met, last) = (met.saturating_add(1), Some(*origin)))
             .filter(|origin| is_closed(context, *origin))
             .collect();
@@ -63,7 +59,7 @@ fn is_drawn(context: &mut Context, rounds: usize) -> bool {
 /// and the others take the change over with its live set.
 fn prune(context: &mut Context, map: &mut Map) {
     let max = usize::try_from(context.config.max_tombstones).unwrap_or(usize::MAX);
-    let is_crowded = map.empty_logs() > max.saturating_add(max.div_euclid(8));
+    let is_crowded = map.has_more_empty_logs_than(max);
     let rounds = if is_crowded { 1 } else { PRUNE_ROUNDS };
     let is_drawn = map.empty_logs() > 0 && is_drawn(context, rounds);
     if is_drawn || map.has_more_pruned_origins_than(max) {

@@ -112,12 +112,10 @@ impl Map {
         claims: &BTreeMap<Origin, Claim>,
         live_set: Option<&LiveSet>,
     ) {
-        let position = self.apply_order.latest();
+        // Every log is marked before the first write is applied.
         for (origin, claim) in claims {
-            if claim.frontier > self.known(*origin)
-                && let Some(log) = self.open(*origin)
-            {
-                self.logs.mark(log, position);
+            if claim.frontier > self.known(*origin) {
+                self.open(*origin);
             }
         }
         for (origin, bytes) in writes {
@@ -198,7 +196,9 @@ impl Map {
             owes_marker: false,
             own: OwnLog::Sound,
         };
-        self.drop_dead(dead);
+        for slot in dead {
+            self.drop_collected(slot);
+        }
         for origin in gone {
             if !is_forgotten(origin) {
                 self.prune_log(origin);
@@ -218,18 +218,6 @@ impl Map {
             self.changes.push(change);
         }
         dropped
-    }
-
-    /// Drops these writes. What they replaced is told by nothing here any more, so they count as collected.
-    pub(super) fn drop_dead(&mut self, dead: Vec<WriteSlot>) {
-        for slot in dead {
-            let held = self.slab.get(slot);
-            let collected = held.map(|held| (held.log, held.version));
-            self.discard(slot);
-            if let Some((log, version)) = collected {
-                self.note_collected(log, version);
-            }
-        }
     }
 
     /// What the application is told of a value that is dropped, though no node is known to have replaced

@@ -8,7 +8,7 @@ use super::write::{Replaces, Write};
 use super::{Map, Origin, Put};
 use crate::command::Policy;
 use crate::hlc::Stamp;
-use crate::time::UnixTime;
+use crate::time::{UnixTime, millis};
 
 /// The most tombstones that one call looks at.
 const BATCH: usize = 4096;
@@ -125,12 +125,7 @@ impl Map {
         let write = held.write();
         let stamp = write.stamp;
         let old = self.first_value(place);
-        let bytes = Write {
-            value: None,
-            ..write
-        }
-        .encode();
-        self.rewrite(slot, bytes);
+        self.rewrite(slot, write.encode_expired());
         let new = self.first_value(place);
         if let Some(origin) = origin {
             self.tell_change(&key, old, new, origin, stamp);
@@ -151,7 +146,7 @@ impl Map {
     /// on. Its own writer does so at once. Others do so a minute later, or after an eighth of `grace` if
     /// that is less.
     pub fn collect(&mut self, grace: Duration) {
-        let grace = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
+        let grace = millis(grace);
         let Some(due) = self.wall.as_millis().checked_sub(grace) else {
             return;
         };
@@ -167,12 +162,9 @@ impl Map {
             let Some(held) = self.slab.get(slot) else {
                 continue;
             };
-            let (log, version) = (held.log, held.version);
             let is_own = self.origin_of(held) == Some(self.own);
             if !self.hides_values(slot) {
-                self.discard(slot);
-                self.note_collected(log, version);
-                self.collected = self.collected.saturating_add(1);
+                self.collect_write(slot);
             } else if !self.is_outdated() && (is_own || patient.is_some_and(|due| at <= due)) {
                 self.supersede(slot);
             }
@@ -200,15 +192,16 @@ impl Map {
             if self.bytes() <= bytes || self.dead_bytes() <= kept {
                 break;
             }
-            if let Some(held) = self.slab.get(slot)
-                && !self.hides_values(slot)
-            {
-                let (log, version) = (held.log, held.version);
-                self.discard(slot);
-                self.note_collected(log, version);
-                self.collected = self.collected.saturating_add(1);
+            if self.slab.get(slot).is_some() && !self.hides_values(slot) {
+                self.collect_write(slot);
             }
         }
+    }
+
+    /// Collects a dead write, and counts it.
+    fn collect_write(&mut self, slot: WriteSlot) {
+        self.drop_collected(slot);
+        self.collected = self.collected.saturating_add(1);
     }
 
     /// Whether siblings would be read if this dead write were gone.
@@ -217,13 +210,13 @@ impl Map {
             return false;
         };
         let write = held.write();
-        let Ok(place) = self.key_index.find(&self.slab, write.key) else {
+        let Some(first) = self.first_of(write.key) else {
             debug_assert!(false, "the key of a held write is in the index");
             return false;
         };
         let at = (write.stamp, self.origin_of(held));
         let mut hides = false;
-        for (origin, other) in self.writes_of(self.key_index.first(place)) {
+        for (origin, other) in self.writes_of(first) {
             if other.policy == Policy::LastWriteWins {
                 if (other.stamp, Some(origin)) > at {
                     return false;

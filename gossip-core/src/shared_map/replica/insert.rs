@@ -83,14 +83,10 @@ impl Map {
             (key, old, write.stamp)
         });
         let bytes = match is_over {
-            true => Write {
-                value: None,
-                ..write
-            }
-            .encode(),
+            true => write.encode_expired(),
             false => bytes,
         };
-        let slot = self.slab.insert(bytes, log, version, 0)?;
+        let slot = self.slab.insert(bytes, log, version)?;
         self.unstored.note(slot);
         let place = match place {
             Err(place) => {
@@ -197,6 +193,15 @@ impl Map {
     pub(super) fn rewrite(&mut self, slot: WriteSlot, bytes: Box<[u8]>) {
         self.unstored.note(slot);
         self.slab.rewrite(slot, bytes);
+    }
+
+    /// Drops the write in a slot. What it replaced is told by nothing here any more, so it counts as collected.
+    pub(super) fn drop_collected(&mut self, slot: WriteSlot) {
+        if let Some(held) = self.slab.get(slot) {
+            let (log, version) = (held.log, held.version);
+            self.discard(slot);
+            self.note_collected(log, version);
+        }
     }
 
     /// Drops the write in a slot, and tells what that changes.

@@ -331,7 +331,7 @@ mod tests {
             value: None,
             context: &[],
         };
-        slab.insert(write.encode(), 0, 1, 0).unwrap()
+        slab.insert(write.encode(), 0, 1).unwrap()
     }
 
     /// Keys with a common prefix and keys without one, each to be put or taken out.

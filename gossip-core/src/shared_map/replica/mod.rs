@@ -179,7 +179,7 @@ impl Map {
             apply_order: ApplyOrder::new(),
             deaths: BTreeSet::new(),
             latest_mortal: Stamp::ZERO,
-            pruned_origins: PrunedOrigins::new(),
+            pruned_origins: PrunedOrigins::default(),
             owes_marker: false,
             epoch: 0,
             died: Died::default(),
@@ -287,16 +287,20 @@ impl Map {
         }
     }
 
-    /// The log of an origin. If there is none, it is made; the log of a pruned origin returns into the
-    /// vector. `None` if there are too many logs.
+    /// The log of an origin whose frontier is about to rise, marked as by [`Logs::mark`]. If there is none, it is
+    /// made; the log of a pruned origin returns into the vector. `None` if there are too many logs.
     fn open(&mut self, origin: Origin) -> Option<LogSlot> {
-        if let Some(log) = self.logs.slot(origin) {
-            return Some(log);
-        }
-        let log = self.logs.ensure(origin)?;
-        let upto = self.pruned_origins.remove(origin);
-        self.logs.raise(log, upto);
-        self.logs.raise_floor(log, upto);
+        let log = match self.logs.slot(origin) {
+            Some(log) => log,
+            None => {
+                let log = self.logs.ensure(origin)?;
+                let upto = self.pruned_origins.remove(origin);
+                self.logs.raise(log, upto);
+                self.logs.raise_floor(log, upto);
+                log
+            }
+        };
+        self.logs.mark(log, self.apply_order.latest());
         Some(log)
     }
 

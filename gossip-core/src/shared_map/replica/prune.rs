@@ -6,10 +6,11 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::logs::Origin;
+use super::pruned_origins::is_crowded;
 use super::write::{CausalContext, Write};
 use super::{DotList, Map};
 use crate::hlc::Stamp;
-use crate::time::UnixTime;
+use crate::time::{UnixTime, millis};
 
 /// After so many pruned logs, their dots are left out of all contexts.
 const TRIM: usize = 64;
@@ -52,12 +53,9 @@ impl Map {
     }
 
     fn prune_empty_logs(&mut self, limits: PruneLimits) -> usize {
-        let millis = u64::try_from(limits.after.as_millis()).unwrap_or(u64::MAX);
-        let due = self.wall.as_millis().checked_sub(millis);
-        // Those beyond the limit go when they are an eighth, so that many go at a time.
+        let due = self.wall.as_millis().checked_sub(millis(limits.after));
         let (empty, max) = (self.logs.empty(), limits.empty_logs);
-        let is_crowded = empty > max.saturating_add(max.div_euclid(8));
-        let beyond = if is_crowded {
+        let beyond = if self.has_more_empty_logs_than(max) {
             empty.saturating_sub(max)
         } else {
             0
@@ -86,6 +84,11 @@ impl Map {
         count
     }
 
+    /// Whether there are so many more empty logs than `max` that it is time to prune some.
+    pub(crate) const fn has_more_empty_logs_than(&self, max: usize) -> bool {
+        is_crowded(self.logs.empty(), max)
+    }
+
     /// Whether there are so many more pruned origins than `max` that it is time to forget some.
     #[must_use]
     pub fn has_more_pruned_origins_than(&self, max: usize) -> bool {
@@ -107,7 +110,6 @@ impl Map {
             debug_assert!(false, "there is room for the own log");
             return;
         };
-        self.logs.mark(log, self.apply_order.latest());
         self.raise(log, version);
         self.note_collected(log, version);
         // A pushed run across the marker would claim it without the live set.

@@ -19,8 +19,13 @@ use super::logs::Origin;
 use crate::hlc::Stamp;
 use crate::identity::Generation;
 
+/// Whether a count is more than `max` and an eighth. What is beyond `max` goes only then, so that many go at a time.
+pub(super) const fn is_crowded(count: usize, max: usize) -> bool {
+    count > max.saturating_add(max.div_euclid(8))
+}
+
 /// The pruned origins that are remembered, and the prune stamp.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct PrunedOrigins {
     prune_stamp: Generation,
     /// For each origin, the version up to which nothing lives.
@@ -30,14 +35,6 @@ pub(super) struct PrunedOrigins {
 }
 
 impl PrunedOrigins {
-    pub(super) const fn new() -> Self {
-        Self {
-            prune_stamp: Generation::ZERO,
-            origins: BTreeMap::new(),
-            revision: 0,
-        }
-    }
-
     /// What another life of this replica remembered.
     pub(super) fn of(prune_stamp: Generation, origins: Vec<(Origin, u64)>) -> Self {
         Self {
@@ -110,9 +107,9 @@ impl PrunedOrigins {
         upto.unwrap_or(0)
     }
 
-    /// Whether there are more than `max` and an eighth. So many are forgotten at a time.
+    /// Whether there are so many more than `max` that it is time to forget some.
     pub(super) fn has_more_than(&self, max: usize) -> bool {
-        self.origins.len() > max.saturating_add(max.div_euclid(8))
+        is_crowded(self.origins.len(), max)
     }
 
     /// If there are too many, keeps those of the latest generations, at most `max`. Tells whether the
@@ -157,7 +154,7 @@ mod tests {
 
     #[test]
     fn the_prune_stamp_does_not_rise_into_the_future() {
-        let mut pruned = PrunedOrigins::new();
+        let mut pruned = PrunedOrigins::default();
         (1..=9).for_each(|n| pruned.insert(origin(n), n));
         assert!(pruned.limit(4, Stamp::from_bits(5)));
         assert_eq!(pruned.prune_stamp(), origin(2).generation);
@@ -168,7 +165,7 @@ mod tests {
 
     #[test]
     fn the_earliest_generations_are_forgotten_and_raise_the_prune_stamp() {
-        let mut pruned = PrunedOrigins::new();
+        let mut pruned = PrunedOrigins::default();
         for n in 1..=18 {
             pruned.insert(origin(n), n);
         }
@@ -186,7 +183,7 @@ mod tests {
 
     #[test]
     fn an_origin_with_news_is_not_pruned_any_more() {
-        let mut pruned = PrunedOrigins::new();
+        let mut pruned = PrunedOrigins::default();
         pruned.insert(origin(1), 5);
         pruned.insert(origin(1), 3);
         assert_eq!(pruned.upto(origin(1)), 5);

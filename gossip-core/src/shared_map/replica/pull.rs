@@ -113,12 +113,8 @@ impl Map {
             .saturating_sub(2 * FRONTIER_ITEM)
             .div_euclid(FRONTIER_ITEM)
             .max(1);
-        let mut rest = self.frontiers_after(after).skip(fitting.saturating_sub(1));
-        let last = rest.next().filter(|_| rest.next().is_some());
-        let upto = match last {
-            Some(VectorItem::Frontier(origin, _)) => Some(origin),
-            _ => None,
-        };
+        let mut rest = self.origins_after(after).skip(fitting.saturating_sub(1));
+        let upto = rest.next().filter(|_| rest.next().is_some());
         let mut frontiers = self.frontiers_after(after).take(fitting);
         let is_written = writer.put(&VectorItem::Complete(after, upto))
             && frontiers.all(|item| writer.put(&item));

@@ -254,7 +254,6 @@ impl Map {
         let Some(log) = self.open(run.origin) else {
             return Pushed::Refused;
         };
-        self.logs.mark(log, self.apply_order.latest());
         let (mut applied, mut pushed) = (known, Pushed::Applied);
         for (write, bytes) in writes {
             if let Some((origin, version)) = self.lacks_context_of(run.origin, &write) {

@@ -97,13 +97,12 @@ impl Map {
     #[must_use]
     pub fn weigh(&self, stamp: Stamp, key: &Key, value: Option<&[u8]>) -> (usize, usize) {
         let key = key.as_str().as_bytes();
-        let (siblings, context) = match self.key_index.find(&self.slab, key) {
-            Ok(place) => {
-                let first = self.key_index.first(place);
+        let (siblings, context) = match self.first_of(key) {
+            Some(first) => {
                 let dots = self.context_to_replace(first, stamp);
                 (self.read(first).len(), dots.len())
             }
-            Err(_) => (0, 0),
+            None => (0, 0),
         };
         let size = context
             .saturating_mul(DOT)
@@ -195,7 +194,6 @@ impl Map {
             debug_assert!(false, "there is room for the own log");
             return version;
         };
-        self.logs.mark(log, self.apply_order.latest());
         let slot = self.insert_at(place, log, write.encode(), moved);
         self.raise(log, version);
         debug_assert!(slot.is_some(), "nothing replaces the latest write");

@@ -37,15 +37,20 @@ impl Map {
     /// What is read under a key: the latest value if there are several.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<Reading<'_>> {
+        self.latest_of(self.first_of(key)?)
+    }
+
+    /// The first write of a key, if any is held.
+    pub(super) fn first_of(&self, key: &[u8]) -> Option<WriteSlot> {
         let place = self.key_index.find(&self.slab, key).ok()?;
-        self.latest_of(self.key_index.first(place))
+        Some(self.key_index.first(place))
     }
 
     /// Whether nothing is read under a key, but what took its value is still held.
     #[must_use]
     pub fn is_deleted(&self, key: &[u8]) -> bool {
-        let place = self.key_index.find(&self.slab, key);
-        place.is_ok_and(|place| self.latest_of(self.key_index.first(place)).is_none())
+        let first = self.first_of(key);
+        first.is_some_and(|first| self.latest_of(first).is_none())
     }
 
     /// The first of what [`read`](Self::read) returns. O(siblings), and allocates nothing.
@@ -71,10 +76,8 @@ impl Map {
     /// Every value that is read under a key, the latest first.
     #[must_use]
     pub fn siblings(&self, key: &[u8]) -> SmallVec<[Reading<'_>; 2]> {
-        match self.key_index.find(&self.slab, key) {
-            Ok(place) => self.read(self.key_index.first(place)),
-            Err(_) => SmallVec::new(),
-        }
+        let first = self.first_of(key);
+        first.map(|first| self.read(first)).unwrap_or_default()
     }
 
     /// The sum of what all lives of all nodes have added under a key, at most the greatest number and at least the least.

@@ -119,19 +119,18 @@ impl Slab {
             .filter(|(_, held)| !held.bytes.is_empty())
     }
 
-    /// Holds a write. `None` if there are too many.
+    /// Holds a write, which has no position yet. `None` if there are too many.
     pub(super) fn insert(
         &mut self,
         bytes: Box<[u8]>,
         log: LogSlot,
         version: u64,
-        position: u64,
     ) -> Option<WriteSlot> {
         debug_assert!(!bytes.is_empty(), "a slot without bytes is free");
         let held = Held {
             bytes,
             version,
-            position,
+            position: 0,
             log,
             next: NONE,
         };
@@ -242,7 +241,7 @@ mod tests {
             value: None,
             context: &[],
         };
-        slab.insert(write.encode(), 0, version, version).unwrap()
+        slab.insert(write.encode(), 0, version).unwrap()
     }
 
     #[test]

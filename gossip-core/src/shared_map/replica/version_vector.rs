@@ -157,6 +157,11 @@ impl Map {
             .map(|log| VectorItem::Frontier(log.origin, log.frontier))
     }
 
+    /// The origins after this one that have logs, in order.
+    pub(crate) fn origins_after(&self, after: Option<Origin>) -> impl Iterator<Item = Origin> {
+        self.logs.after(after).map(|log| log.origin)
+    }
+
     /// The frontiers of this replica that differ from a peer's.
     pub(super) fn difference(&self, peer: &VersionVector) -> Vec<VectorItem> {
         let known_here = self

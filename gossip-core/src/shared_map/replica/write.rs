@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use postcard::{take_from_bytes, to_extend};
 use serde::{Deserialize, Serialize};
 
+use super::delta_codec::EncodedItems;
 use super::logs::Origin;
 use crate::command::{MAX_KEY, MAX_VALUE, Policy};
 use crate::hlc::Stamp;
@@ -87,6 +88,12 @@ impl<'a> Write<'a> {
         encoded.unwrap_or_default().into_boxed_slice()
     }
 
+    /// Its bytes once it has lost its value.
+    pub(super) fn encode_expired(self) -> Box<[u8]> {
+        let value = None;
+        Self { value, ..self }.encode()
+    }
+
     /// Whether this write, being of `origin`, replaces the write with the dot (`other`, `version`).
     #[must_use]
     pub fn replaces(&self, origin: Origin, other: Origin, version: u64) -> bool {
@@ -136,14 +143,7 @@ impl CausalContext<'_> {
     }
 
     fn is_valid(self) -> bool {
-        let mut rest = self.0;
-        while !rest.is_empty() {
-            match codec::take::<(Origin, u64)>(rest) {
-                Some(((_, version), after)) if version > 0 => rest = after,
-                _ => return false,
-            }
-        }
-        true
+        EncodedItems::read(self.0, |(_, version): &(Origin, u64)| *version > 0).is_some()
     }
 
     /// The bytes of a context of these dots.
