@@ -4,6 +4,7 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use super::limits::max_map;
 use super::machine::SharedMap;
 use super::replica::{DroppedValue, MapChange, OwnLog, Put};
 use super::upkeep::keep_own_log_open;
@@ -111,7 +112,7 @@ impl SharedMap {
             return Err(CommandError::Unresolved { siblings });
         }
         let size = size.saturating_add(self.live_bytes());
-        let limit = usize::try_from(context.config.max_map).unwrap_or(usize::MAX);
+        let limit = max_map(context);
         if put.value.is_some() && size > limit {
             return Err(CommandError::MapFull { size, limit });
         }

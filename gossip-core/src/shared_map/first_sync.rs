@@ -5,9 +5,8 @@
 //! at its end, and whoever applies it is synced, too. It begins with the oldest member, which has nobody to ask.
 
 use alloc::vec::Vec;
-use core::net::SocketAddr;
 
-use super::replica::{Map, Origin};
+use super::replica::Map;
 use crate::context::Context;
 use crate::identity::NodeId;
 use crate::membership::{Condition, Record, Table};
@@ -53,11 +52,7 @@ impl FirstSync {
     }
 
     /// Whom to ask for a delta in this round. The map is synced if there is nobody who could have more.
-    pub(super) fn next(
-        &mut self,
-        context: &mut Context,
-        map: &mut Map,
-    ) -> Option<(SocketAddr, Origin)> {
+    pub(super) fn next(&mut self, context: &mut Context, map: &mut Map) -> Option<NodeId> {
         let Self::Asking(rounds, asked) = self else {
             return None;
         };
@@ -69,9 +64,7 @@ impl FirstSync {
         let again = asked.take();
         let whom = again.or_else(|| whom_to_ask(context))?;
         *asked = again.is_none().then_some(whom);
-        let record = context.table.get(whom)?;
-        let (id, generation) = (record.id, record.log.generation());
-        Some((record.address()?, Origin { id, generation }))
+        Some(whom)
     }
 }
 
@@ -117,6 +110,7 @@ mod tests {
     use super::*;
     use crate::context::testing::context;
     use crate::identity::Generation;
+    use crate::shared_map::replica::Origin;
 
     #[test]
     fn where_no_older_member_answers_a_node_takes_its_map_for_the_whole_after_thirty_rounds() {
@@ -133,7 +127,7 @@ mod tests {
         first_sync.begin();
         for _ in 0..MOST_ROUNDS {
             let asked = first_sync.next(&mut context, &mut map);
-            assert_eq!(asked.map(|(_, origin)| origin.id), Some(older));
+            assert_eq!(asked, Some(older));
             assert!(!first_sync.ends(&map));
         }
         assert_eq!(first_sync.next(&mut context, &mut map), None);
@@ -148,7 +142,7 @@ mod tests {
         let (id, generation) = (context.own, Generation::ZERO);
         let mut map = Map::new(Origin { id, generation }, "", 0);
         let mut first_sync = FirstSync::Asking(0, None);
-        let mut next = || first_sync.next(&mut context, &mut map).unwrap().1.id;
+        let mut next = || first_sync.next(&mut context, &mut map).unwrap();
         for _ in 0..MOST_ROUNDS / 2 {
             let (first, second) = (next(), next());
             assert_eq!(first, second);

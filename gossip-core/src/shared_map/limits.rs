@@ -8,21 +8,24 @@ use crate::hlc::Stamp;
 use crate::identity::NodeId;
 use crate::state::room::Room;
 
+/// The most bytes that a node may fill the map with.
+pub(super) fn max_map(context: &Context) -> usize {
+    usize::try_from(context.config.max_map).unwrap_or(usize::MAX)
+}
+
 /// What this node accepts in a datagram of so many bytes.
 pub(super) fn limits(context: &Context, bytes: usize) -> ApplyLimits {
-    let max_map = usize::try_from(context.config.max_map).unwrap_or(usize::MAX);
     ApplyLimits {
         stamp: context.clock.limit(context.now),
         // Sides of a split fill their maps apart. Whoever starts anew has to take all that others hold then.
-        bytes: max_map.saturating_mul(4),
+        bytes: max_map(context).saturating_mul(4),
         room: Room::of(bytes).left(),
     }
 }
 
 /// The most bytes that a map may have with the runs of others: as much again as a node may fill it with.
 pub(super) fn most_with_runs(context: &Context) -> usize {
-    let max_map = usize::try_from(context.config.max_map).unwrap_or(usize::MAX);
-    max_map.saturating_mul(2)
+    max_map(context).saturating_mul(2)
 }
 
 /// The share of `max_map` that tombstones may take in a map that is full of values.
@@ -47,7 +50,7 @@ impl Relief {
     /// Keeps the map within `max_map`, and beyond it no more than a sixteenth of tombstones. What can be collected
     /// then is dead everywhere: a peer that has missed a tombstone is told what lives.
     pub(super) fn keep(&mut self, context: &Context, map: &mut Map) {
-        let max = usize::try_from(context.config.max_map).unwrap_or(usize::MAX);
+        let max = max_map(context);
         let (least, margin) = (max.div_euclid(LEAST_DEAD), max.div_euclid(MARGIN));
         let is_over = |map: &Map| map.bytes() > max && map.dead_bytes() > least;
         if !is_over(map) || map.bytes() < self.vain {

@@ -20,13 +20,12 @@ use super::sending::{Peer, Sending, summary_of};
 use super::upkeep::{Upkeep, keep_own_log_open};
 use crate::command::Key;
 use crate::config::{Config, Mode};
-use crate::context::{Context, MapOutgoing, Outgoing, SharedRun, Timer, count};
+use crate::context::{Context, MapOutgoing, Outgoing, Receiver, SharedRun, Timer, count};
 use crate::dissemination::served;
 use crate::event::Event;
 use crate::failure::votes::Votes;
 use crate::hlc::Stamp;
 use crate::identity::{Generation, NodeId};
-use crate::membership::Record;
 use crate::state::room::Room;
 #[cfg(feature = "store")]
 use crate::store::{RestoreError, StoreBatch};
@@ -122,12 +121,19 @@ impl SharedMap {
     fn go_on_syncing(&mut self, context: &mut Context) {
         if !self.map.is_synced()
             && !self.receiving.is_busy()
-            && let Some((to, peer)) = self.first_sync.next(context, &mut self.map)
+            && let Some(member) = self.first_sync.next(context, &mut self.map)
         {
-            let recent = self.sending.recent(&self.map, PULL_FRONTIERS);
-            self.receiving.ask(context, to, peer, recent);
+            self.ask_for_delta(context, member);
         }
         self.tell_synced(context);
+    }
+
+    /// Asks a member for a delta, if its address is known.
+    fn ask_for_delta(&mut self, context: &mut Context, member: NodeId) {
+        if let Some((to, Some(life))) = context.locate(Receiver::Member(member)) {
+            let recent = self.sending.recent(&self.map, PULL_FRONTIERS);
+            self.receiving.ask(context, to, life.into(), recent);
+        }
     }
 
     /// Tells the application once this node is synced.
@@ -315,9 +321,7 @@ impl SharedMap {
 
     /// A peer asks for versions that it lacks.
     pub(crate) fn on_want(&mut self, context: &mut Context, peer: Peer, items: Items<'_>) {
-        // An answer is larger than the request, so it goes only to an address that the table knows.
-        let record = context.table.get(peer.origin.id);
-        if record.and_then(Record::address) != Some(peer.address) {
+        if !peer.may_be_answered(context) {
             return;
         }
         if let Some(wanted) = read_wanted(items.bytes()) {
@@ -327,23 +331,8 @@ impl SharedMap {
 
     /// Something has been missing for a while.
     pub(crate) fn on_repair_due(&mut self, context: &mut Context) {
-        let Some(from) = self.repair.on_due(context, &self.map) else {
-            return;
-        };
-        let record = context.table.get(from);
-        let named = record.and_then(|record| {
-            let generation = record.log.generation();
-            Some((
-                record.address()?,
-                Origin {
-                    id: from,
-                    generation,
-                },
-            ))
-        });
-        if let Some((to, peer)) = named {
-            let recent = self.sending.recent(&self.map, PULL_FRONTIERS);
-            self.receiving.ask(context, to, peer, recent);
+        if let Some(member) = self.repair.on_due(context, &self.map) {
+            self.ask_for_delta(context, member);
         }
     }
 }
@@ -383,10 +372,6 @@ impl SharedMap {
                 _ => None,
             })
             .collect();
-        for told in &frontiers {
-            self.repair
-                .note_told(context, &self.map, *told, peer.origin.id);
-        }
         let (may_give, may_ask) = match mode {
             ModeTag::PushPull => (true, true),
             ModeTag::Push => (false, true),
@@ -399,20 +384,13 @@ impl SharedMap {
 
     /// A request has come in.
     pub(crate) fn on_pull(&mut self, context: &mut Context, peer: Peer, items: Items<'_>) {
-        // An answer is larger than the request, so it goes only to an address that the table knows.
-        let record = context.table.get(peer.origin.id);
-        if record.and_then(Record::address) != Some(peer.address) {
+        if !peer.may_be_answered(context) {
             return;
         }
         let Some((pull, told)) = read_pull(items.bytes()) else {
             return;
         };
         let told: SmallVec<[VectorItem; 64]> = told.collect();
-        // What is missing by little is asked for by name: that is soon repeated where a datagram is lost.
-        for told in &told {
-            self.repair
-                .note_told(context, &self.map, *told, peer.origin.id);
-        }
         let may_ask = context.config.mode == Mode::PushPull || pull.ask == Ask::Nothing;
         self.answer_pull(context, peer, &pull, &told, None, may_ask);
     }
@@ -426,8 +404,14 @@ impl SharedMap {
         window: Option<u32>,
         may_ask: bool,
     ) {
+        // What is missing by little is asked for by name: that is soon repeated where a datagram is lost.
+        for told in told {
+            self.repair
+                .note_told(context, &self.map, *told, peer.origin.id);
+        }
         let may_ask = may_ask && !self.receiving.shuns(context, peer.origin);
-        let reply = self.sending.on_pull(&self.map, peer, pull, told);
+        let sessions = &mut self.sending.sessions;
+        let reply = sessions.on_pull(&self.map, peer.origin, pull, told.iter().copied());
         if let Some(number) = reply.serve {
             let window = window
                 .unwrap_or_else(|| self.sending.window(context.now, peer.origin, reply.goes_on));
@@ -454,7 +438,7 @@ impl SharedMap {
         // Only a delta says that its receiver is synced.
         let is_delta = pull.ask == Ask::Delta && self.map.is_synced();
         let lacking = (pull.session == 0 && !is_delta)
-            .then(|| self.sending.lacking(&self.map, session))
+            .then(|| self.sending.sessions.lacking(&self.map, session))
             .flatten();
         let datagrams = usize::try_from(window).unwrap_or(usize::MAX);
         let bytes = context.entries_limit().saturating_mul(datagrams);
@@ -491,7 +475,7 @@ impl SharedMap {
 
 /// Whether a run is so young that others lack it, too: it was written within an interval, by this node's clock.
 fn is_new_to_all(context: &Context, run: &Run<'_>) -> bool {
-    let latest = latest_stamp(run);
+    let latest = stamps(run).max().unwrap_or_default();
     let written = latest.time().as_millis();
     let now = context.clock.wall(context.now).as_millis();
     latest <= context.clock.limit(context.now)
@@ -500,20 +484,18 @@ fn is_new_to_all(context: &Context, run: &Run<'_>) -> bool {
 
 /// Own writes come after those of a run. If it is from the future, it moves no clock, and the application is told.
 fn observe(context: &mut Context, run: &Run<'_>) {
-    let stamps = run
-        .writes()
-        .filter_map(Write::decode)
-        .map(|write| write.stamp);
-    let stamps = stamps.chain([run.origin.generation.stamp()]);
+    let stamps = stamps(run).chain([run.origin.generation.stamp()]);
     let refused = stamps.filter(|stamp| context.clock.observe(context.now, *stamp).is_err());
     if let Some(latest) = refused.max() {
         refuse_stamp(context, run.origin.id, latest);
     }
 }
 
-fn latest_stamp(run: &Run<'_>) -> Stamp {
-    let stamps = run.writes().filter_map(Write::decode).map(|w| w.stamp);
-    stamps.max().unwrap_or_default()
+/// The stamps of the writes of a run.
+fn stamps(run: &Run<'_>) -> impl Iterator<Item = Stamp> {
+    run.writes()
+        .filter_map(Write::decode)
+        .map(|write| write.stamp)
 }
 
 #[cfg(test)]

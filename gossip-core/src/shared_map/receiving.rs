@@ -39,7 +39,7 @@ const SHUNNED_INTERVALS: u32 = 10;
 const SHUNNED: usize = 16;
 
 /// The receiving side.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Receiving {
     receiver: DeltaReceiver,
     /// When the first chunk of the delta came.
@@ -64,26 +64,6 @@ pub(super) struct Receiving {
     ahead: Vec<(Origin, ChunkHead, Vec<u8>)>,
     /// The peers whose deltas were too large, each with the time until which nothing is fetched of it. The latest last.
     shunned: Vec<(Origin, Instant)>,
-}
-
-impl Default for Receiving {
-    fn default() -> Self {
-        Self {
-            receiver: DeltaReceiver::default(),
-            began: Instant::ORIGIN,
-            progress: Instant::ORIGIN,
-            tries: 0,
-            heard_at: Instant::ORIGIN,
-            asked_again: 0,
-            is_window_over: false,
-            spacing: Duration::ZERO,
-            asked_at: None,
-            trip: Duration::ZERO,
-            asked_back: None,
-            ahead: Vec::new(),
-            shunned: Vec::new(),
-        }
-    }
 }
 
 impl Receiving {

@@ -143,13 +143,10 @@ impl Repair {
         let other = any_other(context);
         let mut given_up = None;
         let mut requests: BTreeMap<NodeId, Vec<Wanted>> = BTreeMap::new();
-        let mut ranges = missing.iter().peekable();
-        while let Some(first) = ranges.next() {
-            let origin = first.origin;
-            let mut wanted = Vec::from([*first]);
-            while let Some(next) = ranges.next_if(|next| next.origin == origin) {
-                wanted.push(*next);
-            }
+        for wanted in missing.chunk_by(|one, other| one.origin == other.origin) {
+            let Some(&Wanted { origin, .. }) = wanted.first() else {
+                continue;
+            };
             let asked = self.asked.entry(origin).or_insert(Asked {
                 shown_by: origin.id,
                 tries: 0,
@@ -169,10 +166,8 @@ impl Repair {
             }
             let Some(to) = to else { continue };
             let request = requests.entry(to).or_default();
-            if request.len() < WANTED {
-                request.extend(wanted);
-                request.truncate(WANTED);
-            }
+            let room = WANTED.saturating_sub(request.len());
+            request.extend(wanted.iter().take(room));
         }
         self.send(context, requests);
         let next = self.asked.values().map(|asked| asked.next).min();

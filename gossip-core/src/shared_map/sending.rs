@@ -4,10 +4,9 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::replica::{
-    ChunkEnd, DeltaSender, Map, Origin, Pull, PullReply, ReplicaSummary, VectorItem, Wanted,
-};
-use crate::context::Receiver;
+use super::replica::{DeltaSender, Map, Origin, ReplicaSummary, VectorItem};
+use crate::context::{Context, Receiver};
+use crate::membership::Record;
 use crate::time::{Instant, part};
 use crate::wire::datagram::Encoder;
 use crate::wire::message::{Item, MapSummary, Sender};
@@ -35,6 +34,12 @@ impl Peer {
     pub(super) fn receiver(&self) -> Receiver {
         Receiver::Peer(self.address, self.origin.into())
     }
+
+    /// Whether its requests are answered. An answer is larger than the request, so it goes only to an address that the
+    /// table knows.
+    pub(super) fn may_be_answered(&self, context: &Context) -> bool {
+        context.table.get(self.origin.id).and_then(Record::address) == Some(self.address)
+    }
 }
 
 impl From<Origin> for Sender {
@@ -58,7 +63,7 @@ impl From<Sender> for Origin {
 /// The sending side.
 #[derive(Debug, Default)]
 pub(super) struct Sending {
-    sender: DeltaSender,
+    pub(super) sessions: DeltaSender,
     /// The latest position in the apply order at each of the last rounds, the latest round first.
     rounds: [u64; RECENT_ROUNDS],
     /// How much each peer is sent at a time, the one that has not asked for the longest time first.
@@ -156,19 +161,7 @@ impl Sending {
         }
     }
 
-    /// Takes in a peer's request.
-    pub(super) fn on_pull(
-        &mut self,
-        map: &Map,
-        peer: Peer,
-        pull: &Pull,
-        told: &[VectorItem],
-    ) -> PullReply {
-        self.sender
-            .on_pull(map, peer.origin, pull, told.iter().copied())
-    }
-
-    /// How many datagrams of a delta a peer is sent now. `goes_on` is as in [`PullReply`].
+    /// How many datagrams of a delta a peer is sent now. `goes_on` is as in [`PullReply`](super::replica::PullReply).
     pub(super) fn window(&mut self, now: Instant, peer: Origin, goes_on: Option<bool>) -> u32 {
         let at = self.windows.iter().position(|(known, _)| *known == peer);
         let before = at.map(|at| self.windows.remove(at).1);
@@ -186,23 +179,6 @@ impl Sending {
         }
         self.windows.push((peer, window));
         window.datagrams
-    }
-
-    /// The versions that a peer lacks. `None` if it needs a delta.
-    pub(super) fn lacking(&self, map: &Map, session: (Origin, u32)) -> Option<Vec<Wanted>> {
-        self.sender.lacking(map, session)
-    }
-
-    /// Writes the next chunk of a session with a peer. After the `last` one the peer has to ask again. Returns the
-    /// length and what follows.
-    pub(super) fn write_chunk(
-        &mut self,
-        map: &Map,
-        session: (Origin, u32),
-        last: bool,
-        buffer: &mut [u8],
-    ) -> Option<(usize, ChunkEnd)> {
-        self.sender.write_chunk(map, session, last, buffer)
     }
 }
 

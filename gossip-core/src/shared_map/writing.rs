@@ -23,7 +23,8 @@ impl SharedMap {
             MapOutgoing::Chunks { to, session, left } => {
                 let (head, room) = Encoder::split(space, sender, Message::MapChunk)?;
                 let last = left <= 1;
-                let (len, end) = self.sending.write_chunk(&self.map, session, last, room)?;
+                let sessions = &mut self.sending.sessions;
+                let (len, end) = sessions.write_chunk(&self.map, session, last, room)?;
                 let left = left.saturating_sub(1);
                 let rest = MapOutgoing::Chunks { to, session, left };
                 let rest = (end == ChunkEnd::More).then_some(rest);

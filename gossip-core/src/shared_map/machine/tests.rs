@@ -555,7 +555,8 @@ fn a_delta_goes_on_at_once_whose_sender_has_forgotten_the_session() {
     b.wait(INTERVAL);
     // Meanwhile the sender begins another session, and the taker has a request that it does not send.
     let summary = b.map.map().pull(true);
-    let reply = a.map.sending.on_pull(&a.map.map, b.peer(), &summary, &[]);
+    let sessions = &mut a.map.sending.sessions;
+    let reply = sessions.on_pull(&a.map.map, b.peer().origin, &summary, core::iter::empty());
     assert!(reply.unexplained);
     let told = Vec::from([VectorItem::Complete(None, None)]);
     b.map.receiving.ask_back(&mut b.context, a.peer(), told);
