@@ -181,23 +181,7 @@ impl Dropped {
     /// The sum over all reasons.
     #[must_use]
     pub fn total(&self) -> u64 {
-        [
-            self.stranger,
-            self.length,
-            self.version,
-            self.flags,
-            self.cluster,
-            self.checksum,
-            self.malformed,
-            self.unknown,
-            self.unrecognised,
-            self.key,
-            self.plaintext,
-            self.replayed,
-            self.misdirected,
-            self.own,
-        ]
-        .into_iter()
-        .fold(0, u64::saturating_add)
+        let counts = self.by_reason().into_iter().map(|(_, count)| count);
+        counts.fold(0, u64::saturating_add)
     }
 }

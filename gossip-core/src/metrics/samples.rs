@@ -231,7 +231,8 @@ impl Metrics {
 }
 
 impl Dropped {
-    fn samples(self) -> impl Iterator<Item = Sample> {
+    /// Each count with the name of its reason.
+    pub(super) const fn by_reason(self) -> [(&'static str, u64); 14] {
         let Self {
             stranger,
             length,
@@ -248,7 +249,7 @@ impl Dropped {
             misdirected,
             own,
         } = self;
-        let reasons = [
+        [
             ("stranger", stranger),
             ("length", length),
             ("version", version),
@@ -263,8 +264,11 @@ impl Dropped {
             ("replayed", replayed),
             ("misdirected", misdirected),
             ("own", own),
-        ];
-        reasons.into_iter().map(|(reason, count)| {
+        ]
+    }
+
+    fn samples(self) -> impl Iterator<Item = Sample> {
+        self.by_reason().into_iter().map(|(reason, count)| {
             let help = "Datagrams dropped on arrival.";
             let sample = Sample::counter("gossip_datagrams_dropped_total", help, count);
             sample.of("reason", reason)

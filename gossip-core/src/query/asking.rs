@@ -210,9 +210,6 @@ impl Asking {
 
     /// Members may have gone: this one, or any. What was asked of them is awaited no longer.
     pub(crate) fn review(&mut self, context: &mut Context, one: Option<NodeId>) {
-        if self.open.is_empty() {
-            return;
-        }
         for query in &mut self.open {
             for target in &mut query.targets {
                 let is_meant = one.is_none_or(|one| one == target.id);
@@ -288,34 +285,29 @@ fn choose(context: &Context, targets: &Targets) -> Vec<Target> {
     let (own, table) = (context.own, &context.table);
     // As the views show it, so that nobody is awaited whose log alone says that it lives.
     let is_up = |record: &Record| {
-        record.condition == Condition::Live
+        record.id != own
+            && record.condition == Condition::Live
             && record.declared() == Declared::Up
             && record.told == Told::Up
     };
-    let others = table
-        .iter()
-        .filter(|record| record.id != own && is_up(record));
-    let ids: Vec<(NodeId, bool)> = match targets {
-        Targets::All => others.map(|record| (record.id, true)).collect(),
+    let others = table.iter().filter(|record| is_up(record));
+    let ids: Vec<NodeId> = match targets {
+        Targets::All => others.map(|record| record.id).collect(),
         Targets::Showing { key, value } => {
             let key = key.as_str().as_bytes();
             let shows = |record: &&Record| record.log.get(key) == Some(value.as_bytes());
-            others
-                .filter(shows)
-                .map(|record| (record.id, true))
-                .collect()
+            others.filter(shows).map(|record| record.id).collect()
         }
         Targets::Members(ids) => {
             let mut ids = ids.clone();
             ids.sort_unstable();
             ids.dedup();
-            let up = |id| (id, id != own && table.get(id).is_some_and(is_up));
-            ids.into_iter().map(up).collect()
+            ids
         }
     };
-    let target = |(place, (id, is_up))| {
+    let target = |(place, id)| {
         // A ticket has no room for further places. A cluster has 10,000 members.
-        let can_be_asked = is_up && u16::try_from(place).is_ok();
+        let can_be_asked = table.get(id).is_some_and(is_up) && u16::try_from(place).is_ok();
         let (times, at) = (0, Instant::ORIGIN);
         let state = if can_be_asked {
             State::Awaited { times, at }
