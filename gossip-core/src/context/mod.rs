@@ -332,7 +332,9 @@ impl Context {
         // Who is gone may have gone with a wrong clock, and cannot tell that it is right.
         let condition = |id| self.table.condition(id);
         let is_gone = |id| condition(id).is_some_and(|condition| condition != Condition::Live);
-        self.peer_clocks.forget(is_gone);
+        if !self.table.are_all_live() {
+            self.peer_clocks.forget(is_gone);
+        }
         self.peer_clocks.note(self.now, peer, wall);
         self.review_own_clock();
         let (own, told) = (self.clock.wall(self.now), wall);

@@ -1,7 +1,7 @@
-//! The deadlines of a node: a table with one slot for each purpose.
+//! The deadlines of a node: at most one for each purpose.
 //!
-//! All timers stand in one order, which is the order in which those due at the same time run. The enum,
-//! [`Timer::ALL`] and the slots of the table are written in it.
+//! All timers stand in one order, which is the order in which those due at the same time run. The enum and
+//! [`Timer::ALL`] are written in it.
 
 use crate::time::Instant;
 
@@ -72,41 +72,37 @@ impl Timer {
     ];
 }
 
-/// The table of deadlines.
+/// The deadlines that are set, in any order. At rest they are three, and share a cache line.
 #[derive(Debug, Default)]
-pub(crate) struct Timers {
-    deadlines: [Option<Instant>; COUNT],
-    /// The earliest of them. It is asked for twice at each input.
-    next: Option<Instant>,
-}
+pub(crate) struct Timers(heapless::Vec<(Timer, Instant), COUNT>);
 
 impl Timers {
-    #[expect(
-        clippy::as_conversions,
-        clippy::indexing_slicing,
-        reason = "the table has a slot for each timer"
-    )]
-    const fn slot(&mut self, timer: Timer) -> &mut Option<Instant> {
-        &mut self.deadlines[timer as usize]
+    fn get(&self, timer: Timer) -> Option<Instant> {
+        let found = self.0.iter().find(|(other, _)| *other == timer);
+        found.map(|(_, at)| *at)
     }
 
     /// Sets or clears a deadline.
     pub(crate) fn set(&mut self, timer: Timer, at: Option<Instant>) {
-        if core::mem::replace(self.slot(timer), at) != at {
-            self.next = self.deadlines.iter().flatten().min().copied();
+        if let Some(position) = self.0.iter().position(|(other, _)| *other == timer) {
+            self.0.swap_remove(position);
+        }
+        if let Some(at) = at {
+            let is_kept = self.0.push((timer, at)).is_ok();
+            debug_assert!(is_kept, "there is room for each timer");
         }
     }
 
     /// Sets a deadline, unless an earlier one is set.
     pub(crate) fn advance(&mut self, timer: Timer, at: Instant) {
-        if self.slot(timer).is_none_or(|set| at < set) {
+        if self.get(timer).is_none_or(|set| at < set) {
             self.set(timer, Some(at));
         }
     }
 
     /// Clears a deadline that has been reached. Tells whether there was one.
     pub(crate) fn take_due(&mut self, timer: Timer, now: Instant) -> bool {
-        let is_due = self.slot(timer).is_some_and(|at| at <= now);
+        let is_due = self.get(timer).is_some_and(|at| at <= now);
         if is_due {
             self.set(timer, None);
         }
@@ -114,20 +110,20 @@ impl Timers {
     }
 
     /// The earliest deadline.
-    pub(crate) const fn next(&self) -> Option<Instant> {
-        self.next
+    pub(crate) fn next(&self) -> Option<Instant> {
+        self.0.iter().map(|(_, at)| *at).min()
     }
 
     /// Moves deadlines that were missed to now.
     pub(crate) fn postpone(&mut self, now: Instant) {
-        for deadline in self.deadlines.iter_mut().chain([&mut self.next]).flatten() {
+        for (_, deadline) in &mut self.0 {
             *deadline = now.max(*deadline);
         }
     }
 
     /// Clears all deadlines.
     pub(crate) fn clear(&mut self) {
-        *self = Self::default();
+        self.0.clear();
     }
 }
 

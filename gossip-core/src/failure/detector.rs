@@ -60,7 +60,7 @@
 //! # Invariants
 //!
 //! - Phi is finite, not negative, and rises with the silence.
-//! - `phi(suspect_after) = suspect` and `phi(convict_after) = convict`, up to rounding, unless the
+//! - Phi is `suspect` and `convict` at the [`Thresholds`] of these names, up to rounding, unless the
 //!   longest silence granted comes first.
 //! - With eight or more samples, phi is a function of the window and the silence alone.
 //!
@@ -127,6 +127,19 @@ struct Belief {
     s: f64,
 }
 
+/// The silences after which an observation of a link takes its steps. None is longer than the longest silence granted.
+#[derive(Clone, Copy, Debug)]
+// See `Observation`.
+#[repr(C)]
+pub(super) struct Thresholds {
+    /// The heartbeat is overdue.
+    pub(super) overdue: Duration,
+    /// Phi reaches the threshold for suspicion.
+    pub(super) suspect: Duration,
+    /// Phi reaches the threshold for conviction.
+    pub(super) convict: Duration,
+}
+
 impl Detector {
     /// A detector for windows of `window` samples, and one heartbeat in each `interval`.
     /// `min_deviation` and `acceptable_pause` are in intervals. The arguments are those of a
@@ -166,7 +179,6 @@ impl Detector {
     /// The mean of the intervals of the link with this window, and what counts as their deviation.
     pub(super) fn regularity(&self, window: &Window) -> (Duration, Duration) {
         let Belief { mean, s, .. } = self.belief(window);
-        let duration = |seconds| Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
         (duration(mean), duration(s))
     }
 
@@ -176,23 +188,21 @@ impl Detector {
         phi(self.model, n, mean, s, elapsed.as_secs_f64() - self.pause)
     }
 
-    /// The silence after which a heartbeat is overdue.
-    pub(super) fn overdue_after(&self, window: &Window) -> Duration {
-        let Belief { mean, s, .. } = self.belief(window);
-        let regular = mean + OVERDUE_DEVIATIONS * s;
-        Duration::try_from_secs_f64(regular).unwrap_or(Duration::MAX)
-    }
-
-    /// The silence after which phi reaches the threshold for suspicion, or the longest silence
-    /// granted.
-    pub(super) fn suspect_after(&self, window: &Window) -> Duration {
-        self.deadline(window, &self.suspect)
-    }
-
-    /// The silence after which phi reaches the threshold for conviction, or the longest silence
-    /// granted.
-    pub(super) fn convict_after(&self, window: &Window) -> Duration {
-        self.deadline(window, &self.convict)
+    /// The thresholds of the link with this window.
+    pub(super) fn thresholds(&self, window: &Window) -> Thresholds {
+        let belief = self.belief(window);
+        let suspect = self.deadline(&belief, &self.suspect);
+        let convict = self.deadline(&belief, &self.convict);
+        // Quantiles are found up to a small error, which shows where the two thresholds are almost equal.
+        debug_assert!(
+            suspect <= convict.saturating_add(Duration::from_micros(1)),
+            "convicted before suspect"
+        );
+        Thresholds {
+            overdue: duration(belief.mean + OVERDUE_DEVIATIONS * belief.s).min(suspect),
+            suspect,
+            convict,
+        }
     }
 
     /// The silence that is forgiven beyond the acceptable pause on a link that loses this share of
@@ -210,16 +220,14 @@ impl Detector {
         Duration::try_from_secs_f64(forgiven).unwrap_or(Duration::ZERO)
     }
 
-    fn deadline(&self, window: &Window, quantiles: &Quantiles) -> Duration {
-        let belief = self.belief(window);
-        let Belief { n, mean, s } = belief;
+    fn deadline(&self, belief: &Belief, quantiles: &Quantiles) -> Duration {
+        let Belief { n, mean, s } = *belief;
         let quantile = quantiles.get(n);
         let regular = match self.model {
             PhiModel::StudentT | PhiModel::Normal => mean + quantile * s,
             PhiModel::Exponential => quantile * mean,
         };
-        let silence = regular.min(self.granted(&belief));
-        Duration::try_from_secs_f64(self.pause + silence).unwrap_or(Duration::MAX)
+        duration(self.pause + regular.min(self.granted(belief)))
     }
 
     /// The longest silence beyond the acceptable pause, in seconds.
@@ -243,6 +251,10 @@ impl Detector {
             s: moments.deviation().max(self.floor),
         }
     }
+}
+
+fn duration(seconds: f64) -> Duration {
+    Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)
 }
 
 #[cfg(test)]

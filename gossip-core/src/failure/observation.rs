@@ -22,7 +22,7 @@
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::detector::{Detector, Window};
+use super::detector::{Detector, Thresholds, Window};
 use super::loss::{ANSWER_TO_BURST, Loss};
 use crate::context::Receiver;
 use crate::identity::{Generation, NodeId};
@@ -68,8 +68,9 @@ pub struct Heartbeats {
 }
 
 /// What this node hears of one member.
-// Each heartbeat reads the id and the deadline of all observations. So the fields up to the address share a cache line.
-// A microcontroller has no such lines, and no memory to spare.
+// Each heartbeat reads the id and the deadline of all observations. So the fields up to the first threshold share a cache
+// line. Then follows what a heartbeat changes of its own observation. A microcontroller has no such lines, and no memory
+// to spare.
 #[derive(Debug)]
 #[cfg_attr(target_pointer_width = "64", repr(C, align(64)))]
 pub(crate) struct Observation {
@@ -79,39 +80,34 @@ pub(crate) struct Observation {
     /// When the current silence began: the latest sign of life, or else the beginning of the
     /// observation.
     silent_from: Instant,
-    /// After this silence the member is overdue.
-    overdue_after: Duration,
-    /// The address that the member's log names. To look it up would cost more than all else that a heartbeat does.
-    address: Option<SocketAddr>,
-    /// How many of the member's heartbeats are lost.
-    loss: Loss,
-    /// The silence that is forgiven because of that loss.
-    forgiven: Duration,
-    /// After this silence the member is suspect.
-    suspect_after: Duration,
-    /// After this silence the member is convicted.
-    convict_after: Duration,
+    /// The latest sign that the member hears this node, or the beginning of the observation.
+    last_hearing: Instant,
+    thresholds: Thresholds,
     /// The counter of the latest heartbeat.
     counter: Option<u64>,
     /// When the latest heartbeat arrived. `None` if the interval up to the next one is no sample.
     last_beat: Option<Instant>,
+    /// The latest sign of life.
+    heard: Option<Instant>,
+    /// How many of the member's heartbeats are lost.
+    loss: Loss,
+    /// The silence that is forgiven because of that loss.
+    forgiven: Duration,
     /// Heartbeats before this moment are no samples: they waited while this node was paused.
     samples_from: Instant,
     /// When the observation of this generation began.
     observed_from: Instant,
-    /// The latest sign of life.
-    heard: Option<Instant>,
-    /// The latest sign that the member hears this node, or the beginning of the observation.
-    last_hearing: Instant,
+    window: Window,
+    /// The address that the member's log names. To look it up would cost more than all else that a heartbeat does.
+    address: Option<SocketAddr>,
     /// Whether the application was told that the member is suspect, and not yet that this is over.
     is_suspected: bool,
     damping: Damping,
-    window: Window,
 }
 
 #[cfg(target_pointer_width = "64")]
 const _: () = assert!(
-    core::mem::offset_of!(Observation, address) <= 64,
+    core::mem::offset_of!(Observation, thresholds.suspect) <= 64,
     "what is read of all observations fits a cache line"
 );
 
@@ -211,9 +207,7 @@ impl Observation {
             id,
             generation,
             address: None,
-            overdue_after: detector.overdue_after(&window),
-            suspect_after: detector.suspect_after(&window),
-            convict_after: detector.convict_after(&window),
+            thresholds: detector.thresholds(&window),
             window,
             loss: Loss::default(),
             forgiven: Duration::ZERO,
@@ -267,25 +261,11 @@ impl Observation {
             // An outage that ended in time moves the statistics, but no further than a suspicion
             // would.
             self.window
-                .push(interval.unwrap_or_default().min(self.suspect_after));
-            self.update_thresholds(detector);
+                .push(interval.unwrap_or_default().min(self.thresholds.suspect));
+            self.thresholds = detector.thresholds(&self.window);
         }
         self.forgiven = detector.forgiven(&self.window, self.loss.share());
         Beat::Counted(expected)
-    }
-
-    /// Derives the thresholds from a window that has changed.
-    fn update_thresholds(&mut self, detector: &Detector) {
-        self.suspect_after = detector.suspect_after(&self.window);
-        self.convict_after = detector.convict_after(&self.window);
-        let overdue = detector.overdue_after(&self.window);
-        self.overdue_after = overdue.min(self.suspect_after);
-        // Quantiles are found up to a small error, which shows where the two thresholds are almost
-        // equal.
-        debug_assert!(
-            self.suspect_after <= self.convict_after.saturating_add(Duration::from_micros(1)),
-            "convicted before suspect"
-        );
     }
 
     /// A message has arrived that shows that the member hears this node.
@@ -332,7 +312,8 @@ impl Observation {
     /// within an interval in any case.
     pub(super) fn begin_silence_anew(&mut self, now: Instant, gap: Duration, interval: Duration) {
         let grace = self
-            .suspect_after
+            .thresholds
+            .suspect
             .saturating_sub(interval.saturating_mul(2));
         self.last_hearing = self.last_hearing.saturating_add(gap).min(now);
         self.silent_from = self
@@ -374,7 +355,7 @@ impl Observation {
         debug_assert!(generation > self.generation, "an older generation");
         self.generation = generation;
         self.window.clear();
-        self.update_thresholds(detector);
+        self.thresholds = detector.thresholds(&self.window);
         self.loss = Loss::default();
         self.forgiven = Duration::ZERO;
         self.counter = None;
@@ -460,7 +441,7 @@ impl Observation {
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self.state {
             State::Alive => Some(self.overdue_at()),
-            State::Overdue => Some(self.crosses(self.suspect_after)),
+            State::Overdue => Some(self.crosses(self.thresholds.suspect)),
             State::Suspect { next, .. } => Some(next),
             State::Silent { .. } => None,
         }
@@ -479,7 +460,7 @@ impl Observation {
                 self.state = State::Overdue;
                 Due::Ping
             }
-            State::Overdue if now >= self.crosses(self.suspect_after) => {
+            State::Overdue if now >= self.crosses(self.thresholds.suspect) => {
                 self.state = State::Suspect {
                     pinged: 1,
                     next: now.saturating_add(spacing),
@@ -498,7 +479,7 @@ impl Observation {
                     };
                     return Due::Ping;
                 }
-                let convict_at = self.crosses(self.convict_after);
+                let convict_at = self.crosses(self.thresholds.convict);
                 if is_down || now >= convict_at {
                     self.state = State::Silent { since: now };
                     return Due::Silent;
@@ -522,15 +503,15 @@ impl Observation {
             deviation,
             samples: self.window.moments().count(),
             silence: now.saturating_since(self.silent_from),
-            suspect_after: after(self.suspect_after),
-            convict_after: after(self.convict_after),
+            suspect_after: after(self.thresholds.suspect),
+            convict_after: after(self.thresholds.convict),
         }
     }
 
     /// When the next heartbeat is overdue. Neither the silence that is forgiven the link nor the
     /// patience with the member puts off this first ping; they put off a suspicion.
     fn overdue_at(&self) -> Instant {
-        self.silent_from.saturating_add(self.overdue_after)
+        self.silent_from.saturating_add(self.thresholds.overdue)
     }
 
     /// When the current silence reaches a threshold, with the silence that is forgiven and the

@@ -12,10 +12,12 @@ pub(super) const MOST_SAMPLES: usize = 64;
 /// Invariant: `moments` are those of exactly the intervals in `samples`. They are integers, so a
 /// window that has slid for years says the same as a fresh one with the same intervals.
 #[derive(Clone, Debug)]
+// A heartbeat reads what comes before the samples, and one of them.
+#[repr(C)]
 pub(super) struct Window {
-    samples: Deque<u32, MOST_SAMPLES>,
     moments: Moments,
     capacity: usize,
+    samples: Deque<u32, MOST_SAMPLES>,
 }
 
 impl Window {

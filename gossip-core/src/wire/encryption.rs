@@ -16,6 +16,7 @@
 //! seen before, and one that is too old to tell. One that is too far ahead has to be confirmed
 //! ([`ReplayWindow`]).
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use chacha20poly1305::aead::{AeadInPlace, KeyInit};
@@ -71,7 +72,7 @@ pub(crate) struct Seal {
 pub(crate) struct Keyring {
     keys: Vec<(SecretKey, XChaCha20Poly1305)>,
     encryption: Encryption,
-    nonces: ChaCha20Rng,
+    nonces: Box<ChaCha20Rng>,
     /// The key of the hash that is mixed into nonces.
     mixing: [u8; 16],
     sequence: u64,
@@ -111,7 +112,7 @@ impl Keyring {
         let mut ring = Self {
             keys: Vec::new(),
             encryption,
-            nonces,
+            nonces: Box::new(nonces),
             mixing,
             sequence: 0,
         };

@@ -40,7 +40,7 @@ fn deadlines(detector: &Detector, intervals: &[u64]) -> Vec<f64> {
         .map(|seen| {
             let seen = intervals[..seen].iter().copied();
             let window = window(seen.map(Duration::from_millis));
-            detector.convict_after(&window).as_secs_f64()
+            detector.thresholds(&window).convict.as_secs_f64()
         })
         .collect()
 }
@@ -66,7 +66,7 @@ fn the_same_silence_is_death_on_a_stable_link_and_nothing_on_a_variable_one() {
         let silence = now - last;
         let phi = phi(window, silence);
         assert!((phi - expected).abs() <= 0.05, "{silence} ms: {phi}");
-        let overdue = detector.convict_after(window) <= Duration::from_millis(silence);
+        let overdue = detector.thresholds(window).convict <= Duration::from_millis(silence);
         assert_eq!(overdue, dead, "{silence} ms: {phi}");
     }
 }
@@ -84,8 +84,8 @@ fn before_the_first_sample_the_prior_decides() {
     {
         let (detector, empty) = (lan(model), Window::new(64));
         let (s, c) = (
-            detector.suspect_after(&empty).as_secs_f64(),
-            detector.convict_after(&empty).as_secs_f64(),
+            detector.thresholds(&empty).suspect.as_secs_f64(),
+            detector.thresholds(&empty).convict.as_secs_f64(),
         );
         assert!((s - suspect).abs() < 0.1, "{model:?}: suspect {s}");
         assert!((c - convict).abs() < 0.1, "{model:?}: convict {c}");
@@ -125,7 +125,7 @@ fn one_lost_heartbeat_is_no_suspicion_on_a_link_that_loses_none() {
             let window = window(core::iter::repeat_n(SECOND, n));
             let silence = Duration::from_millis(2300);
             assert!(detector.phi(&window, silence) < 6.0, "{model:?} {n}");
-            assert!(detector.suspect_after(&window) > silence);
+            assert!(detector.thresholds(&window).suspect > silence);
         }
     }
 }
@@ -146,7 +146,7 @@ fn a_window_shorter_than_the_prior_keeps_a_part_of_it() {
         window.push(SECOND);
     }
     assert_eq!(window.len(), 4);
-    let deadline = detector.convict_after(&window).as_secs_f64();
+    let deadline = detector.thresholds(&window).convict.as_secs_f64();
     assert!((4.39..4.41).contains(&deadline), "{deadline}");
 }
 
@@ -183,8 +183,8 @@ proptest! {
         intervals.into_iter().for_each(|interval| window.push(interval));
         let longest = detector.pause + detector.granted(&detector.belief(&window));
         for (silence, phi_there) in [
-            (detector.suspect_after(&window), suspect),
-            (detector.convict_after(&window), convict),
+            (detector.thresholds(&window).suspect, suspect),
+            (detector.thresholds(&window).convict, convict),
         ] {
             let phi = detector.phi(&window, silence);
             if silence.as_secs_f64() < longest - 1e-9 {
@@ -203,9 +203,9 @@ proptest! {
     ) {
         let detector = lan(model);
         let mut window = window(intervals);
-        let before = detector.convict_after(&window);
+        let before = detector.thresholds(&window).convict;
         window.push(SECOND);
-        let after = detector.convict_after(&window);
+        let after = detector.thresholds(&window).convict;
         prop_assert!(after <= before, "{before:?} {after:?}");
     }
 }

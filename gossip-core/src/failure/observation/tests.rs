@@ -32,7 +32,7 @@ fn beat(observation: &mut Observation, seconds: f64, counter: u64) -> (Relief, B
 
 /// When the member becomes suspect, if nothing is heard of it.
 fn suspicion(observation: &Observation) -> Instant {
-    observation.crosses(observation.suspect_after)
+    observation.crosses(observation.thresholds.suspect)
 }
 
 /// Takes steps until none is due any more. Returns each step and its time.
@@ -157,7 +157,10 @@ fn the_silence_of_a_member_that_comes_back_is_no_sample() {
 #[test]
 fn heartbeats_that_are_missing_in_an_outage_do_not_count_as_lost() {
     let mut observation = after(70);
-    let silence = |o: &Observation| o.crosses(o.convict_after).saturating_since(o.silent_from);
+    let silence = |o: &Observation| {
+        o.crosses(o.thresholds.convict)
+            .saturating_since(o.silent_from)
+    };
     let before = silence(&observation);
     run(&mut observation);
     assert!(observation.is_silent());
@@ -183,7 +186,7 @@ fn heartbeats_that_a_member_has_ceased_to_send_are_not_lost() {
 #[test]
 fn a_pause_of_this_node_is_not_a_silence_of_the_neighbour() {
     let mut observation = after(70);
-    let before = observation.convict_after;
+    let before = observation.thresholds.convict;
     observation.skip_sample(at(100.0), SECOND);
     observation.begin_silence_anew(at(100.0), Duration::from_secs(30), SECOND);
     assert!(
@@ -198,7 +201,7 @@ fn a_pause_of_this_node_is_not_a_silence_of_the_neighbour() {
         );
     }
     assert_eq!(
-        observation.convict_after, before,
+        observation.thresholds.convict, before,
         "heartbeats that had queued up are no samples"
     );
     beat(&mut observation, 101.0, 101);
@@ -230,8 +233,11 @@ fn lost_heartbeats_do_not_count_as_jitter_and_a_run_of_them_is_forgiven() {
     for n in (0..140_u32).filter(|n| n % 3 != 1) {
         beat(&mut lossy, f64::from(n), u64::from(n) + 1);
     }
-    assert_eq!(lossy.convict_after, regular.convict_after);
-    let silence = |o: &Observation| o.crosses(o.convict_after).saturating_since(o.silent_from);
+    assert_eq!(lossy.thresholds.convict, regular.thresholds.convict);
+    let silence = |o: &Observation| {
+        o.crosses(o.thresholds.convict)
+            .saturating_since(o.silent_from)
+    };
     let more = silence(&lossy).saturating_sub(silence(&regular));
     // If one in three is lost, four in a row are lost about once in a hundred: 4.2 s, less the
     // pause.
