@@ -81,8 +81,8 @@ struct Watch {
     waits: usize,
     /// Makes the digests.
     digest: SipHasher24,
-    /// A digest of what each member shows.
-    shown: BTreeMap<NodeId, u64>,
+    /// A digest of what each member shows, by its id. A map of a second type would take kilobytes of flash.
+    shown: BTreeMap<u64, u64>,
     /// How many members show each digest.
     counts: BTreeMap<u64, u64>,
     /// The digest on which all agree, as the application was told last.
@@ -122,8 +122,8 @@ impl Watch {
             value.map_or(0, |value| self.digest.hash(value) | 1)
         });
         let old = match new {
-            Some(new) => self.shown.insert(id, new),
-            None => self.shown.remove(&id),
+            Some(new) => self.shown.insert(id.as_u64(), new),
+            None => self.shown.remove(&id.as_u64()),
         };
         if old == new {
             return;
