@@ -72,12 +72,12 @@ const KEPT_MESSAGES: usize = 24;
 const KEPT_EVENTS: usize = 4;
 
 /// The facts, tools and notes that all machines share. See the [module](self).
-// A process may run thousands of nodes, and a heartbeat should find what it needs in a few cache lines.
-// So whatever is large and rarely touched is boxed.
+// Between two inputs a node leaves the caches, and each further page that it reads costs as much as all that a heartbeat
+// computes. So what is read at rest stands here, and only the rest is boxed.
 #[derive(Debug)]
 pub(crate) struct Context {
     /// The settings, which are valid.
-    pub(crate) config: Box<Config>,
+    pub(crate) config: Config,
     /// This node's id.
     pub(crate) own: NodeId,
     /// The generation of this node's log.
@@ -103,11 +103,11 @@ pub(crate) struct Context {
     /// What is counted.
     pub(crate) metrics: Metrics,
     /// How long datagrams may be.
-    pub(crate) paths: Box<Paths>,
+    pub(crate) paths: Paths,
     /// Whose wrong clocks were reported lately.
     skew: Box<SkewReports>,
     /// What the clocks of peers show.
-    peer_clocks: Box<PeerClocks>,
+    peer_clocks: PeerClocks,
     /// When it was told last that a member finds no place here.
     told_full: Option<Instant>,
     /// When it was told last that this node finds no place at a member.
@@ -177,7 +177,7 @@ impl Context {
             Some(generation)
         );
         Self {
-            config: Box::new(config),
+            config,
             own,
             generation,
             incarnation_start: generation,
@@ -190,9 +190,9 @@ impl Context {
             timers: Timers::default(),
             stale: Stale::default(),
             metrics: Metrics::default(),
-            paths: Box::default(),
+            paths: Paths::default(),
             skew: Box::default(),
-            peer_clocks: Box::default(),
+            peer_clocks: PeerClocks::default(),
             told_full: None,
             told_refused: None,
             told_version: None,
@@ -419,8 +419,8 @@ impl Context {
     fn peers_met(&self) -> usize {
         let datacenters = self.table.datacenters();
         let bridges = datacenters.bridges().live();
-        let home = self.table.home(self.own).live().len().saturating_sub(1);
-        let abroad = if bridges.binary_search(&self.own).is_ok() {
+        let home = self.table.live_at_home(self.own).saturating_sub(1);
+        let abroad = if datacenters.len() > 1 && self.table.is_bridge(self.own) {
             let own = datacenters.bridges_of(self.table.datacenter_of(self.own));
             bridges.len().saturating_sub(own.len())
         } else {

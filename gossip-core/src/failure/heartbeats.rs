@@ -123,6 +123,16 @@ impl Failure {
         found.map(|(id, generation)| Sender { id, generation })
     }
 
+    /// Whether a member takes part in this life. At rest it is a neighbour, whose record need not be read.
+    pub(crate) fn is_live(&self, table: &Table, life: Sender) -> bool {
+        let is_observed = |observed: &Observation| observed.generation == life.generation;
+        if table.are_all_live() && self.observation(life.id).is_some_and(is_observed) {
+            debug_assert!(table.is_live_under(life.id, life.generation));
+            return true;
+        }
+        table.is_live_under(life.id, life.generation)
+    }
+
     /// A heartbeat has arrived. That it is a sign of life has been noted before.
     pub(crate) fn on_heartbeat(&mut self, context: &mut Context, sender: Sender, counter: u64) {
         let Ok(at) = position(&self.observations, sender.id) else {

@@ -66,8 +66,13 @@ pub(crate) fn choose(
     fanout: usize,
     rng: &mut impl Rng,
 ) -> Peers {
-    let home = table.home(own);
-    let live = sample(home.live(), own, fanout, rng);
+    // At rest nobody is drawn, and to find the ring would be the dearest step.
+    let (live, down) = if fanout == 0 && table.down_len() == 0 {
+        (SmallVec::new(), [].as_slice())
+    } else {
+        let home = table.home(own);
+        (sample(home.live(), own, fanout, rng), home.down())
+    };
     let others = table.live_len().saturating_sub(1);
     let known = others.saturating_add(table.down_len());
     let seeds = if others == 0 {
@@ -75,12 +80,12 @@ pub(crate) fn choose(
     } else {
         one_of(seeds, known, rng).map_or(Seeds::None, Seeds::One)
     };
-    let here = home.live().len().saturating_sub(1);
-    let down = one_of(home.down().len(), here.saturating_add(1), rng);
+    let here = table.live_at_home(own).max(1);
+    let down = one_of(down.len(), here, rng).and_then(|at| down.get(at).copied());
     let (live_abroad, down_abroad) = abroad(table, own, rng);
     Peers {
         live,
-        down: down.and_then(|at| home.down().get(at).copied()),
+        down,
         live_abroad,
         down_abroad,
         seeds,
@@ -119,18 +124,13 @@ fn abroad(table: &Table, own: NodeId, rng: &mut impl Rng) -> (Option<NodeId>, Op
     }
 }
 
-/// Draws up to `count` different members other than `own`, each equally likely (Floyd's method). They come
-/// in the order of their ids.
+/// Draws up to `count` different members other than `own`, each equally likely (Floyd's method).
 pub(crate) fn sample(
     members: &[NodeId],
     own: NodeId,
     count: usize,
     rng: &mut impl Rng,
 ) -> SmallVec<[NodeId; 16]> {
-    // So it is in each round at rest, where the search below would be the dearest step.
-    if count == 0 {
-        return SmallVec::new();
-    }
     let own_at = members.binary_search(&own);
     let others = members.len().saturating_sub(usize::from(own_at.is_ok()));
     let mut picked: SmallVec<[usize; 16]> = SmallVec::new();

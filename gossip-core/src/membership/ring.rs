@@ -19,7 +19,7 @@ use crate::identity::NodeId;
 /// A neighbourhood. The configuration allows at most 16 neighbours on one ring.
 pub(crate) type Neighbours = SmallVec<[NodeId; 16]>;
 
-/// Of the members that are down around it, a node observes the nearest, up to so many.
+/// A node ceases to look for members that are down around it once it has found so many.
 pub(crate) const MOST_FALLEN: usize = 16;
 
 /// How a member counts on a ring.
@@ -178,7 +178,8 @@ impl Ring {
     }
 
     /// The members that are down and that `own` would observe if they were not: on either side, those
-    /// before the `k / 2`-th member that takes part. At most the nearest 16. Not sorted.
+    /// before the `k / 2`-th member that takes part. Those ahead come first, the nearest first. With [`MOST_FALLEN`] of them
+    /// the walk ends, but it takes a step to each side in any case.
     ///
     /// Somebody has to go on voting against them when their old observers are gone. Otherwise a newcomer
     /// would take them to be alive.

@@ -265,6 +265,15 @@ impl Table {
         self.datacenters.ring(self.datacenter_of(id))
     }
 
+    /// How many members take part in the datacenter of a known member. At rest in one datacenter, no record is read.
+    pub(crate) fn live_at_home(&self, id: NodeId) -> usize {
+        debug_assert!(self.get(id).is_some());
+        if self.datacenters.len() == 1 && self.are_all_live() {
+            return self.len();
+        }
+        self.home(id).live().len()
+    }
+
     /// The position of an id among all records, or the position that it would take.
     pub(crate) fn position(&self, id: NodeId) -> Result<usize, usize> {
         self.slots

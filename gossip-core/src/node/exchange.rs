@@ -20,7 +20,6 @@ use crate::state::log::say_buried;
 use crate::state::room::Room;
 use crate::state::table_hash::Salt;
 use crate::sync::apply::{Attributes, MemberChange, tell_attributes, tell_settings, tell_status};
-use crate::sync::exchange::agrees;
 use crate::sync::leg::{FIRST_LEG, LAST_LEG, Learned, OVERTAKING, recognise};
 use crate::sync::staging::Sent;
 use crate::sync::{Sync, Taken};
@@ -68,7 +67,7 @@ impl Node {
             }
         }
         self.raise_prune_time(head.prune_time);
-        if !datagram.found.filter && agrees(&self.context, sender, &head) {
+        if !datagram.found.filter && self.agrees(sender, &head) {
             count(&mut self.context.metrics.exchanges_in_agreement);
             // A node that agrees with a member knows the table, whichever of them began.
             self.failure.on_learned(self.context.now);
@@ -143,7 +142,15 @@ impl Node {
         if !self.shared_map.agrees(datagram.found.map) {
             return false;
         }
-        !datagram.found.filter && agrees(&self.context, datagram.sender, head)
+        !datagram.found.filter && self.agrees(datagram.sender, head)
+    }
+
+    /// Whether a leg is the SYN of a member that holds the same table.
+    pub(super) fn agrees(&self, sender: Sender, head: &ExchangeHead) -> bool {
+        let table = &self.context.table;
+        head.leg == FIRST_LEG
+            && head.hash == table.hash().to_le_bytes()
+            && self.failure.is_live(table, sender)
     }
 
     /// Somebody echoes a token. Tells whether it is one of this node's. Then what is sent there reaches the sender, and

@@ -32,13 +32,6 @@ use crate::wire::message::{ExchangeHead, Extent, Item, Sender, Summary};
 /// goes on with the members of which it learns. So seeds do not bear it all when many join at once.
 const ANSWERED: usize = 500_000;
 
-/// Whether a SYN ends an exchange at once: its sender is a member and holds the same table.
-pub(crate) fn agrees(context: &Context, sender: Sender, head: &ExchangeHead) -> bool {
-    head.leg == FIRST_LEG
-        && head.hash == context.table.hash().to_le_bytes()
-        && context.table.is_live_under(sender.id, sender.generation)
-}
-
 impl Sync {
     /// A leg that does not end the exchange has come in. Its items follow, by [`Sync::on_item`], then
     /// [`Sync::conclude`] and [`Sync::answer`].
@@ -304,17 +297,6 @@ mod tests {
         let id = context.learn(1);
         let generation = generation();
         Sender { id, generation }
-    }
-
-    #[test]
-    fn a_syn_of_a_member_with_the_same_table_needs_no_answer() {
-        let mut context = context(|_| ());
-        let sender = member(&mut context);
-        let hash = context.table.hash();
-        assert!(agrees(&context, sender, &head(1, BOTH, hash)));
-        assert!(!agrees(&context, sender, &head(2, BOTH, hash)), "no SYN");
-        assert!(!agrees(&context, sender, &head(1, BOTH, hash + 1)));
-        assert!(!agrees(&context, STRANGER, &head(1, BOTH, hash)));
     }
 
     #[test]

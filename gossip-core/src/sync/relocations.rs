@@ -9,6 +9,7 @@
 //! Invariants: each member stands in the list once, and the list is bounded. While it is full, further members are held
 //! back without a question.
 
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -55,7 +56,7 @@ enum State {
 
 /// The members that seem to have moved. See the [module](self).
 #[derive(Debug, Default)]
-pub(crate) struct Relocations(heapless::Vec<Relocation, MOST>);
+pub(crate) struct Relocations(Vec<Relocation>);
 
 impl Relocations {
     /// Whether a log of a later life has to wait, because it moves a live member.
@@ -75,7 +76,8 @@ impl Relocations {
             state: State::Asked(1),
             until: now.saturating_add(STEP),
         };
-        if self.0.push(asked).is_ok() {
+        if self.0.len() < MOST {
+            self.0.push(asked);
             context.ping(id);
             context.timers.advance(Timer::Relocation, asked.until);
         }

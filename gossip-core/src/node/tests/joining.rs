@@ -3,6 +3,7 @@
 use super::*;
 use crate::event::JoinCause;
 use crate::node::Standing;
+use crate::wire::message::{ExchangeHead, Extent, ModeTag};
 
 #[test]
 fn the_first_node_announces_itself_and_the_next_asks_all_its_seeds() {
@@ -84,4 +85,32 @@ fn a_node_whose_seeds_are_silent_announces_itself_after_three_rounds() {
         cause: JoinCause::NoAnswer,
     };
     assert_eq!(node.poll_event(), Some(joined));
+}
+
+#[test]
+fn a_syn_of_a_member_with_the_same_table_needs_no_answer() {
+    let mut nodes = [node(), node_with_seed("b", 2, 1)];
+    play(&mut nodes, 0, 3_000);
+    let [node, member] = nodes;
+    let agrees = |sender, leg, hash: u128| {
+        let head = ExchangeHead {
+            leg,
+            mode: ModeTag::PushPull,
+            extent: Extent::Whole,
+            hash: hash.to_le_bytes(),
+            prune_time: 0,
+        };
+        node.agrees(sender, &head)
+    };
+    let (sender, hash) = (member.context.sender(), node.context.table.hash());
+    assert!(agrees(sender, 1, hash));
+    assert!(!agrees(sender, 2, hash), "no SYN");
+    assert!(!agrees(sender, 1, hash ^ 1));
+    let (id, generation) = (NodeId::from_u64(9), generation_after(9));
+    assert!(!agrees(Sender { id, ..sender }, 1, hash), "a stranger");
+    let restarted = Sender {
+        generation,
+        ..sender
+    };
+    assert!(!agrees(restarted, 1, hash));
 }
