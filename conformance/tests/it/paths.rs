@@ -123,3 +123,19 @@ fn lossy_paths_are_not_taken_for_narrow_ones() {
         assert_eq!(cluster.count_told(narrowed), 0, "{loss}");
     }
 }
+
+/// The first answer to a newcomer echoes its token. An entry that needs a long datagram has to get past that echo.
+#[test]
+fn a_newcomer_learns_at_once_an_attribute_that_is_longer_than_datagrams_are_filled() {
+    for nodes in [1, 5] {
+        let options = Cluster::of(nodes).config(|config| config.safe_datagram = 512);
+        let mut cluster = options.form();
+        cluster.set(0, "large", [b'v'; 1024]);
+        cluster.pass(20 * SECOND);
+        let newcomer = cluster.add("newcomer");
+        cluster.start(newcomer);
+        cluster.until(SECOND / 10, |cluster| {
+            cluster.attribute(newcomer, 0, "large").is_some()
+        });
+    }
+}

@@ -303,15 +303,10 @@ impl Node {
         )?;
         // In each datagram, since one may overtake another.
         if let Some(token) = answer.echo {
-            encoder.item(&Item::Echo(token));
+            encoder.extend_head(&Item::Echo(token));
         }
-        let begins_at = encoder.len();
         while let Some(planned) = answer.plan.pop() {
-            let cut = if encoder.len() == begins_at {
-                Cut::Allowed
-            } else {
-                Cut::Refused
-            };
+            let cut = Cut::of(&encoder);
             match self.write_planned(&mut encoder, planned, cut) {
                 Progress::All => {}
                 // It will never fit.

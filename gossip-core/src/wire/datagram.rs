@@ -297,6 +297,13 @@ impl<'b> Encoder<'b> {
         self.writer.rewrite(&(sender, message));
     }
 
+    /// Appends an item that counts as a part of the head: the next one may still take the whole buffer.
+    pub(crate) fn extend_head(&mut self, item: &Item<'_>) {
+        debug_assert!(self.is_empty(), "the head comes first");
+        self.item(item);
+        self.head = self.writer.len();
+    }
+
     /// Appends an item if it fits: up to the fill, or behind the head into the whole buffer. Tells whether it does.
     pub(crate) fn item(&mut self, item: &Item<'_>) -> bool {
         debug_assert!(
@@ -327,7 +334,7 @@ impl<'b> Encoder<'b> {
         self.writer.room()
     }
 
-    /// Whether no item has been written yet.
+    /// Whether nothing has been written behind the head yet.
     pub(crate) const fn is_empty(&self) -> bool {
         self.writer.len() == self.head
     }

@@ -93,7 +93,11 @@ impl DeltaSender {
         told: impl Iterator<Item = VectorItem> + Clone,
     ) -> PullReply {
         let goes_on = pull.session != 0 && told.clone().next().is_none();
-        let is_same = |session: &Session| session.peer == peer && session.hash == pull.hash;
+        let is_same = |session: &Session| {
+            session.peer == peer
+                && session.hash == pull.hash
+                && session.vector.prune_stamp == pull.prune_stamp
+        };
         if goes_on
             && let Some(mut session) =
                 self.take_session(|session| session.serves(peer, pull.session))

@@ -484,6 +484,24 @@ fn tombstones_from_the_future_make_room() {
     assert_eq!(a.dead_bytes(), 0);
 }
 
+/// The hash covers the frontiers alone, so it stays where a peer only forgets origins that it had pruned.
+#[test]
+fn a_peer_whose_prune_stamp_has_risen_is_asked_although_it_has_a_session() {
+    let (mut a, mut b) = (map(1), map(2));
+    let mut writer = Map::new(origin(3, 2_000), "", 1000);
+    put(&mut writer, 3_000, "k", "v");
+    learn(&mut a, &writer);
+    let mut sender = DeltaSender::default();
+    let mut reply_to = |b: &Map| {
+        let pull = DeltaReceiver::default().pull(b, a.own());
+        sender.on_pull(&a, b.own(), &pull, core::iter::empty())
+    };
+    let first = reply_to(&b);
+    assert!(first.serve.is_some() && first.ask.is_none());
+    b.pruned_origins.raise(Generation::new(at(1_000)));
+    assert!(reply_to(&b).ask.is_some());
+}
+
 #[test]
 fn a_delta_beyond_the_limits_is_refused_and_changes_nothing() {
     let (mut a, mut b) = (map(1), map(2));
