@@ -72,6 +72,9 @@ impl Histories {
             cluster.world.report(host, violation);
         }
         let times: Vec<f64> = told.iter().map(|(_, time)| time.as_secs_f64()).collect();
+        let wrong = cluster.tally.wrong_downs();
+        let after_mend = wrong.map(|wrong| history.since_mend(wrong.at.since(began)));
+        let after_mend = after_mend.max().map(|time| time.as_secs_f64());
         let report = Report::default()
             .with("acts", history.acts.len())
             .with("history", history.to_string())
@@ -83,7 +86,8 @@ impl Histories {
             .with("told_first_s", times.first().copied())
             .with("told_last_s", last.map(|(_, time)| time.as_secs_f64()))
             .with("never", never)
-            .with("wrong_down", cluster.tally.wrong_downs().count());
+            .with("wrong_down", cluster.tally.wrong_downs().count())
+            .with("wrong_after_mend_s", after_mend);
         let panel = Panel::new("Share of nodes that have told the death", "s", "share")
             .with(format!("seed {}", setup.seed), steps_up(times, watchers));
         Ok(Outcome::new(cluster, report, vec![panel]))

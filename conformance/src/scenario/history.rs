@@ -94,6 +94,14 @@ impl History {
         }
         draft.history
     }
+
+    /// How long before this time of the history the latest split has ended, or else the history has begun.
+    pub(super) fn since_mend(&self, time: Duration) -> Duration {
+        let mends = self.script.iter();
+        let mends = mends.filter(|(_, action)| matches!(action, Action::Mend(_)));
+        let since = mends.filter_map(|(at, _)| time.checked_sub(*at));
+        since.min().unwrap_or(time)
+    }
 }
 
 impl Draft<'_> {

@@ -279,7 +279,10 @@ Figures of a run (--seconds: how long to wait, 60 by default; --warm-up: 20 inte
   told_first_s, told_last_s
                  seconds from the death until the first and the last watcher tell it
   never          watchers that do not tell it in time
-  wrong_down     wrong verdicts on the way
+  wrong_down     verdicts on the way about members that were alive and within reach
+  wrong_after_mend_s
+                 the longest time from the end of a split to such a verdict. Votes that are on their way when a \
+split ends take members down for a moment
 
 A violation is a death that is told after more than 6 intervals; 12 where the member has flapped twice, and 24 \
 where it has flapped more often.
