@@ -94,6 +94,7 @@ fn merged(chunks: &[Vec<u8>]) -> Map {
     let limit = ApplyLimits {
         stamp: Stamp::from_bits(u64::MAX),
         bytes: usize::MAX,
+        logs: 0,
         room: usize::MAX,
     };
     for chunk in chunks {

@@ -66,6 +66,7 @@ struct Stored {
 const LIMIT: ApplyLimits = ApplyLimits {
     stamp: Stamp::from_bits(u64::MAX),
     bytes: 1 << 30,
+    logs: 0,
     room: 1 << 30,
 };
 

@@ -334,3 +334,39 @@ fn the_periodic_exchange_alone_brings_a_write_everywhere() {
         cluster.assert_maps_agree();
     }
 }
+
+/// Each life leaves an empty log, and a delta tells of all of them.
+#[test]
+fn a_small_map_that_hundreds_have_written_reaches_a_newcomer() {
+    let mut cluster = formed(3, |config| config.max_map = 4096);
+    for life in 0..700 {
+        cluster.put(1, "X", life.to_string());
+        cluster.pass(SECOND / 2);
+        cluster.restart(1);
+        cluster.pass(SECOND / 2);
+        cluster.assert_all_read("X", &[&life.to_string()]);
+    }
+}
+
+/// A request names up to 24 frontiers, and a short datagram with a seal has no room for so many.
+#[test]
+fn a_node_that_only_pulls_catches_up_however_many_frontiers_it_has_to_tell() {
+    for writers in 20..=25 {
+        let mut cluster = formed(26, |config| {
+            config.mode = Mode::Pull;
+            config.safe_datagram = 512;
+            config.keys = vec![gossip_core::SecretKey::new([7; 32])];
+        });
+        cluster.put(0, "before", "1");
+        cluster.pass(SECOND);
+        cluster.cut_off([25]);
+        for by in 0..writers {
+            cluster.put(by, &by.to_string(), "1");
+        }
+        cluster.pass(20 * SECOND);
+        cluster.mend();
+        cluster.until(20 * SECOND, |cluster| {
+            (0..writers).all(|by| !cluster.read(25, &by.to_string()).is_empty())
+        });
+    }
+}

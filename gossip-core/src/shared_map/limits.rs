@@ -15,10 +15,14 @@ pub(super) fn max_map(context: &Context) -> usize {
 
 /// What this node accepts in a datagram of so many bytes.
 pub(super) fn limits(context: &Context, bytes: usize) -> ApplyLimits {
+    // Empty logs, and pruned origins.
+    let of_the_gone = context.config.max_tombstones.saturating_mul(2);
+    let of_the_gone = usize::try_from(of_the_gone).unwrap_or(usize::MAX);
     ApplyLimits {
         stamp: context.clock.limit(context.now),
         // Sides of a split fill their maps apart. Whoever starts anew has to take all that others hold then.
         bytes: max_map(context).saturating_mul(4),
+        logs: context.table.len().saturating_add(of_the_gone),
         room: Room::of(bytes).left(),
     }
 }

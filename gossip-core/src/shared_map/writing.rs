@@ -30,11 +30,18 @@ impl SharedMap {
                 let rest = (end == ChunkEnd::More).then_some(rest);
                 Some((head.saturating_add(len), rest))
             }
-            MapOutgoing::Pull { peer, told, .. } => {
+            MapOutgoing::Pull { to, peer, told } => {
                 let pull = self.receiving.pull(&self.map, peer);
                 let (head, room) = Encoder::split(space, sender, Message::MapPull)?;
-                let (len, _) = write_pull(&pull, &told, room)?;
-                Some((head.saturating_add(len), None))
+                let (len, written) = write_pull(&pull, &told, room)?;
+                // A part of the frontiers explains nothing. The whole vector follows, which may take several datagrams.
+                let whole = MapOutgoing::Vector {
+                    to,
+                    after: None,
+                    ask: true,
+                };
+                let rest = (written < told.len()).then_some(whole);
+                Some((head.saturating_add(len), rest))
             }
             MapOutgoing::Vector { to, after, ask } => {
                 let pull = self.map.pull(ask);

@@ -56,6 +56,9 @@ pub struct ApplyLimits {
     /// The most bytes of a delta, and of the map and a delta together. What it takes beyond its bytes to keep a write
     /// while it waits does not count, as in the map itself.
     pub bytes: usize,
+    /// What a delta says of so many logs, beside their writes, does not count as its bytes: a map has logs even if it is
+    /// empty.
+    pub logs: usize,
     /// The most bytes that a chunk may make the replica hold beyond those of the chunk. Senders keep to
     /// it.
     pub room: usize,
@@ -78,6 +81,8 @@ struct StagedDelta {
     /// The latest stamp in it that does not lie in the future.
     latest: Stamp,
     fragments: Option<Fragments>,
+    /// How many more bytes it may say of logs before these count.
+    spare: usize,
     content: ReceivedDelta,
 }
 
@@ -167,7 +172,9 @@ impl DeltaReceiver {
             |delta: &mut StagedDelta| (delta.peer, delta.session) == (peer, head.session);
         let mut delta = match self.delta.take_if(is_meant) {
             Some(delta) => delta,
-            None if may_begin && head.after.is_beginning() => StagedDelta::new(peer, head.session),
+            None if may_begin && head.after.is_beginning() => {
+                StagedDelta::new(peer, head.session, limits)
+            }
             None => return ChunkOutcome::Elsewhere,
         };
         // A chunk from before the last one may claim what the last one has left out as dead.
@@ -192,7 +199,7 @@ impl DeltaReceiver {
 }
 
 impl StagedDelta {
-    fn new(peer: Origin, session: u32) -> Self {
+    fn new(peer: Origin, session: u32, limits: ApplyLimits) -> Self {
         Self {
             peer,
             session,
@@ -200,6 +207,7 @@ impl StagedDelta {
             as_of: 0,
             latest: Stamp::ZERO,
             fragments: None,
+            spare: limits.logs.saturating_mul(overhead::LOG),
             content: ReceivedDelta::default(),
         }
     }
@@ -275,7 +283,7 @@ impl StagedDelta {
             }) => {
                 let claim = Claim { frontier, floor };
                 if self.content.claims.insert(origin, claim).is_none() {
-                    self.count_bytes(size_of::<Frontier>());
+                    self.count_bytes_of_logs(size_of::<Frontier>());
                 }
                 Ok(overhead::LOG)
             }
@@ -296,7 +304,7 @@ impl StagedDelta {
     }
 
     fn add_part(&mut self, part: LiveSetPart) -> usize {
-        self.count_bytes(part.size());
+        self.count_bytes_of_logs(part.size());
         make_room(&mut self.content.live_set, 1);
         self.content.live_set.push(part);
         overhead::LIVE_SET_PART
@@ -322,6 +330,11 @@ impl StagedDelta {
 
     const fn count_bytes(&mut self, bytes: usize) {
         self.content.bytes = self.content.bytes.saturating_add(bytes);
+    }
+
+    const fn count_bytes_of_logs(&mut self, bytes: usize) {
+        self.count_bytes(bytes.saturating_sub(self.spare));
+        self.spare = self.spare.saturating_sub(bytes);
     }
 
     /// Puts the fragments of a large write together.

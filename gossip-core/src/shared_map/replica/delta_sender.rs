@@ -283,7 +283,8 @@ impl Session {
         if let (Some(dots), Basis::LiveSet { died, .. }) = (died_since, &mut self.basis) {
             push_died(&mut self.segments, dots);
             *died = map.died.count();
-        } else if map.is_below_a_floor(&self.vector) {
+        } else if self.cursor.live_set > 0 || map.is_below_a_floor(&self.vector) {
+            // A peer that has a part of an earlier live set would take that for the whole.
             self.make_live_set(map);
         } else {
             self.basis = Basis::Contexts { epoch: map.epoch };

@@ -21,6 +21,7 @@ use std::vec;
 const LIMIT: ApplyLimits = ApplyLimits {
     stamp: Stamp::from_bits(u64::MAX),
     bytes: usize::MAX,
+    logs: 0,
     room: usize::MAX,
 };
 

@@ -328,3 +328,47 @@ fn a_value_that_expires_half_way_does_not_halt_its_delta() {
     assert_eq!(get(&b, "next").as_deref(), Some("v"));
     assert_eq!(get(&b, "long"), None);
 }
+
+/// The taker takes a log for forgotten that the live set does not name, if it is no later than the prune stamp.
+#[test]
+fn a_live_set_that_was_begun_is_told_to_the_end_though_the_taker_needs_it_no_more() {
+    let [mut giver, mut taker, mut third] =
+        [1, 2, 3].map(|id| Map::new(origin(id, 5_000), "", 1000));
+    for id in 10..50 {
+        let mut writer = map(id);
+        put(&mut writer, 100, &format!("k{id}"), "v");
+        learn(&mut giver, &writer);
+    }
+    giver.pruned_origins.raise(Generation::new(at(2)));
+    put(&mut third, 6_000, "deleted", "v");
+    learn(&mut giver, &third);
+    learn(&mut taker, &giver);
+    delete(&mut third, 6_001, "deleted");
+    learn(&mut giver, &third);
+    collect(&mut giver, 7_000);
+
+    let (mut sender, mut receiver) = (DeltaSender::default(), DeltaReceiver::default());
+    let mut ask = |taker: &mut Map, giver: &Map, room: usize| {
+        let (me, it) = (taker.own(), giver.own());
+        let mut told = vec![VectorItem::Complete(None, None)];
+        told.extend(taker.frontiers_after(None));
+        let reply = sender.on_pull(giver, me, &receiver.pull(taker, it), told.into_iter());
+        let (session, mut buffer) = ((me, reply.serve.unwrap()), vec![0; room]);
+        let (len, _) = sender
+            .write_chunk(giver, session, true, &mut buffer)
+            .unwrap();
+        let (head, pieces) = read_chunk(&buffer[..len]).unwrap();
+        receiver.accept(taker, me, it, &head, pieces, LIMIT)
+    };
+    assert_eq!(ask(&mut taker, &giver, 300), ChunkOutcome::Ask);
+    // The taker rises above the floor by another way, and tells that.
+    learn(&mut taker, &third);
+    put(&mut third, 7_001, "new", "v");
+    learn(&mut giver, &third);
+    let mut outcomes = (0..20).map(|_| ask(&mut taker, &giver, 1300));
+    assert!(outcomes.any(|outcome| matches!(outcome, ChunkOutcome::Applied { .. })));
+    assert!(get(&taker, "new").is_some());
+    for id in 10..50 {
+        assert!(get(&taker, &format!("k{id}")).is_some(), "k{id}");
+    }
+}
