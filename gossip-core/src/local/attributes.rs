@@ -22,7 +22,7 @@ pub(crate) fn set_many(
     };
     for (key, value) in changes.clone() {
         check(context, &trial, key, value)?;
-        trial.write(0, key, value);
+        trial.write(context.age(), key, value);
     }
     for (key, value) in changes {
         set(context, key, value)?;
@@ -64,7 +64,8 @@ fn check(
         return Err(CommandError::EntryTooLarge { size, limit });
     }
     // Tombstones make room for what lives, and a deletion takes none.
-    let size = own.size_with(key, value).saturating_sub(own.dead_size());
+    let size = own.size_with(context.age(), key, value);
+    let size = size.saturating_sub(own.dead_size());
     let limit = max_state(context);
     // A write that makes the state smaller is welcome even where the state is over its limit.
     if value.is_some() && size > limit && size > own.size().saturating_sub(own.dead_size()) {

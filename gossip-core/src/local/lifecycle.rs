@@ -83,7 +83,7 @@ impl Local {
     pub(crate) fn on_news(&self, context: &mut Context) {
         if self.standing == Standing::Joining && !self.joining.asks_again {
             let at = context.in_intervals(JOINING_ROUNDS);
-            let at = at.min(self.joining.latest);
+            let at = at.min(self.joining.latest).max(context.now);
             context.timers.set(Timer::Announce, Some(at));
         }
     }

@@ -4,7 +4,7 @@ use core::net::SocketAddr;
 use std::vec::Vec;
 
 use super::*;
-use crate::command::CommandError;
+use crate::command::{CommandError, Key, Value};
 use crate::config::Config;
 use crate::context::testing::{OWN, WALL, address, at, context, generation};
 use crate::context::{Outgoing, Timer};
@@ -457,4 +457,35 @@ fn agreement_is_told_when_it_is_reached_and_when_it_is_lost() {
     assert!(matches!(told[..], [Event::AgreementReached { .. }]));
     local.watches.unwatch(&mut context, &key);
     assert_eq!(local.is_agreed(&key), None);
+}
+
+/// The age of an entry takes more bytes the longer its writer has lived.
+#[test]
+fn an_old_node_sets_all_attributes_or_none_and_stays_within_its_limit() {
+    let key = |name| Key::new(name).unwrap();
+    let value = |len| Some(Value::new(std::vec![0; len]).unwrap());
+    for len in 150..256 {
+        let mut context = context(|config| config.max_state = 256);
+        context.now = at(3_600_000);
+        let changes = [(key("a"), value(1)), (key("b"), value(len))];
+        let is_set = attributes::set_many(&mut context, &changes).is_ok();
+        let own = context.own_log().unwrap();
+        assert_eq!(own.get(b"a").is_some(), is_set, "{len}");
+        // Each write takes one byte more than the one before.
+        for longer in len..300 {
+            let _ = attributes::set(&mut context, b"b", Some(&std::vec![0; longer]));
+        }
+        assert!(context.own_log().unwrap().size() <= 256, "{len}");
+    }
+}
+
+/// A deadline that lies long back would be taken for a pause of this process.
+#[test]
+fn news_sets_no_deadline_in_the_past_for_a_node_that_waits_for_more_members() {
+    let mut context = context(|config| config.expect = 10);
+    let mut local = Local::new();
+    local.begin_joining(&mut context);
+    context.now = at(60_000);
+    local.on_news(&mut context);
+    assert_eq!(context.timers.next(), Some(context.now));
 }

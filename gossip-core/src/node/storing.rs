@@ -11,7 +11,7 @@ use super::Node;
 use crate::command::{Key, Value};
 use crate::config::Config;
 use crate::hlc::Stamp;
-use crate::identity::{Identity, NodeId};
+use crate::identity::{Generation, Identity, NodeId};
 use crate::membership::Condition;
 use crate::rng::below;
 #[cfg(feature = "map")]
@@ -39,7 +39,7 @@ pub(super) struct Stored {
     is_marked: bool,
     stamp: Stamp,
     /// How far the own log was known when the attributes were looked at.
-    frontier: u64,
+    known: Option<(Generation, u64)>,
     attributes: Vec<u8>,
     addresses: BTreeMap<NodeId, SocketAddr>,
     /// When the addresses of all members were looked at, and how many there were.
@@ -157,7 +157,10 @@ impl Node {
         #[cfg(feature = "map")]
         node.shared_map.restore(replica)?;
         let own = node.id();
-        let known = stored.addresses.iter().filter(|(id, _)| **id != own);
+        let admit = &node.context.config.admit;
+        let is_sought =
+            |(id, at): &(&NodeId, &SocketAddr)| **id != own && admit.admits_address(**at);
+        let known = stored.addresses.iter().filter(is_sought);
         let mut known: Vec<(NodeId, SocketAddr)> = known.map(|(id, at)| (*id, *at)).collect();
         // Not all of them are remembered. So each node begins with others.
         for at in 0..known.len() {
@@ -205,10 +208,9 @@ impl Node {
         let Some(log) = self.context.own_log() else {
             return;
         };
-        if log.frontier() == stored.frontier {
+        if stored.known.replace(log.known()) == Some(log.known()) {
             return;
         }
-        stored.frontier = log.frontier();
         let mut attributes = Vec::new();
         for entry in log.entries() {
             if let Some(key) = user_key(entry.key)

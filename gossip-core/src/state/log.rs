@@ -80,12 +80,12 @@ impl Log {
     }
 
     /// The size that the log would have after this write.
-    pub(crate) fn size_with(&self, key: &[u8], value: Option<&[u8]>) -> usize {
+    pub(crate) fn size_with(&self, age: u64, key: &[u8], value: Option<&[u8]>) -> usize {
         let mut entry = Vec::new();
         let version = self.frontier.saturating_add(1);
         Entry {
             version,
-            age: 0,
+            age,
             key,
             value,
         }

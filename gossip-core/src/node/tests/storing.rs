@@ -196,3 +196,34 @@ fn a_clock_that_has_gone_back_makes_no_earlier_life() {
     put(&mut node, "kept", "2");
     assert_eq!(read(&node, "kept"), Some(b"2".to_vec()));
 }
+
+/// A later generation numbers its entries anew, so a frontier may come a second time.
+#[test]
+fn an_attribute_is_stored_that_is_set_after_the_generation_was_raised() {
+    for writes in 1..4 {
+        let (mut records, mut node) = stored();
+        node.raise_generation();
+        for n in 0..writes {
+            set(&mut node, "role", &[n]).unwrap();
+        }
+        keep(&mut records, node.poll_store());
+        let node = restore("a", 1, WALL, &records, |_| ()).unwrap();
+        let role = own(&node).attribute(&Key::new("role").unwrap());
+        assert_eq!(role, Some(&[writes - 1][..]));
+    }
+}
+
+#[test]
+fn a_stored_address_is_not_asked_once_it_is_admitted_no_more() {
+    let mut records = Records::new();
+    let first = restore("a", 1, WALL, &records, |_| ()).unwrap();
+    let mut nodes = [first, node_with_seed("b", 2, 1)];
+    play(&mut nodes, 0, 3_000);
+    keep(&mut records, nodes[0].poll_store());
+    for (range, asked) in [("127.0.0.0/8", 1), ("10.0.0.0/8", 0)] {
+        let admit = |config: &mut Config| config.admit.allow_range(range.parse().unwrap());
+        let mut node = restore("a", 1, WALL, &records, admit).unwrap();
+        node.handle_timeout(at(1_200));
+        assert_eq!(receivers(&mut node, at(1_200)).len(), asked, "{range}");
+    }
+}
