@@ -14,6 +14,7 @@ use crate::command::CommandError;
 use crate::config::secret::{Encryption, MAX_KEYS, SecretKey};
 use crate::context::{Outgoing, Receiver, count};
 use crate::event::Event;
+use crate::membership::Record;
 use crate::state::room::Room;
 use crate::time::Instant;
 use crate::wire::datagram::Datagram;
@@ -111,7 +112,7 @@ impl Node {
                 let counts = has_echoed || !self.may_be_forgotten(sender);
                 self.take(from, datagram, room, weight);
                 if counts {
-                    self.note_stranger(sender, sequence);
+                    self.count_from(sender, sequence);
                 }
             }
             Some(Arrival::New) => self.take(from, datagram, room, Weight::Full),
@@ -184,8 +185,8 @@ impl Node {
         began.div_euclid(1000) <= self.removal.prune_time()
     }
 
-    /// A stranger has been heard, and may be a member now: its numbers count from this one on.
-    fn note_stranger(&mut self, sender: Sender, sequence: u64) {
+    /// The numbers of a sender count from this one on, if it is a member by now.
+    fn count_from(&mut self, sender: Sender, sequence: u64) {
         if let Some(arrived) = self.context.table.arrived(sender.id, sender.generation) {
             arrived.confirm(sequence);
         }
@@ -201,7 +202,6 @@ impl Node {
         datagram: &Datagram<'_>,
         sequence: u64,
     ) -> Option<Arrival> {
-        let has_echoed = self.echoes(from, datagram);
         let may_be_forgotten = self.may_be_forgotten(datagram.sender);
         let (context, sender) = (&mut self.context, datagram.sender);
         let arrived = context.table.arrived(sender.id, sender.generation)?;
@@ -212,15 +212,16 @@ impl Node {
         if arrival != Arrival::Leap {
             return Some(arrival);
         }
-        if has_echoed {
-            arrived.confirm(sequence);
+        // The ping goes to where the member is. Its datagrams may seem to come from elsewhere, and so may its answer.
+        let home = context.table.get(sender.id).and_then(Record::address);
+        if self.echoes(from, datagram) || home.is_some_and(|home| self.echoes(home, datagram)) {
+            self.count_from(sender, sequence);
             return Some(Arrival::New);
         }
-        // The ping goes to where the member is, and not to where the datagram seems to come from.
-        if let Some((address, _)) = context.locate(Receiver::Member(sender.id)) {
-            let token = self.addresses.challenge(context.now, address);
-            let to = Receiver::Peer(address, sender);
-            context.send(Outgoing::Challenge { to, token });
+        if let Some(home) = home {
+            let token = self.addresses.challenge(self.context.now, home);
+            let to = Receiver::Peer(home, sender);
+            self.context.send(Outgoing::Challenge { to, token });
         }
         Some(Arrival::Leap)
     }

@@ -313,3 +313,33 @@ fn a_syn_that_echoes_a_token_is_an_answer() {
         assert_eq!(sign_of(&Datagram::decode(&body[..len]).unwrap()), sign);
     }
 }
+
+/// A host with several addresses may send from another one than the one at which it is reached.
+#[cfg(feature = "encryption")]
+#[test]
+fn a_leap_of_numbers_is_confirmed_by_an_answer_from_another_address() {
+    let with_key = |name, port, seeds: &[SocketAddr]| {
+        node_with(name, port, |config| {
+            config.keys = [crate::SecretKey::new([7; 32])].into();
+            config.seeds = seeds.into();
+        })
+    };
+    let mut nodes = [with_key("a", 1, &[]), with_key("b", 2, &[address(1)])];
+    play(&mut nodes, 0, 3_000);
+    let ([mut a, mut b], now) = (nodes, at(3_000));
+    for _ in 0..70_000 {
+        b.framing.seal(&mut [0; 128], 1, None, true).unwrap();
+    }
+    b.context.confirm(a.id());
+    b.carry_out();
+    let mut turns = 0;
+    while let Some((_, datagram)) = next(&mut b, now) {
+        a.handle_datagram(now, address(7), &datagram);
+        for (_, datagram) in sent(&mut a, now) {
+            b.handle_datagram(now, address(1), &datagram);
+        }
+        turns += 1;
+        assert!(turns <= 2, "the two ask and answer without end");
+    }
+    assert_eq!(turns, 2, "the leap, and the answer that confirms it");
+}
