@@ -28,6 +28,9 @@ pub use setting::Setting;
 /// Members that observe a node, by default.
 pub(crate) const DEFAULT_NEIGHBOURS: u8 = 8;
 
+/// The default of [`Config::safe_datagram`].
+const DEFAULT_SAFE_DATAGRAM: u16 = 1200;
+
 /// Who gives news to whom in an exchange. All members need the same mode: a node that only asks learns
 /// nothing from a node that only gives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -82,8 +85,8 @@ pub enum PhiModel {
 /// # Settings that all members need the same
 ///
 /// A cluster in which these differ works worse: `cluster`, `bridges`, `interval`, `mode`, `neighbours`,
-/// `remove_after`, `max_map`, `max_datagram`, `max_state`, and with encryption the keys. Each node shows a
-/// [digest](SettingsDigest) of them, and tells its application of members that show another one
+/// `remove_after`, `max_map`, `max_datagram`, `max_state`, a `safe_datagram` below its default, and with encryption
+/// the keys. Each node shows a [digest](SettingsDigest) of them, and tells its application of members that show another one
 /// ([`Event::SettingsDiffer`](crate::Event::SettingsDiffer)). While `neighbours` or `interval` is changed node by node,
 /// deaths are still told.
 #[derive(Clone, Debug, PartialEq)]
@@ -226,7 +229,8 @@ pub struct Config {
     /// The length up to which datagrams are filled, in bytes of UDP payload. Only an attribute or a value that needs more
     /// is sent in a longer datagram, up to `max_datagram`, which also holds if it is smaller. So a path that drops
     /// long datagrams carries everything else. Works from 512 to 8192. Default 1200: with its headers it fits 1280 bytes,
-    /// the smallest packet that IPv6 guarantees, and fits most tunnels.
+    /// the smallest packet that IPv6 guarantees, and fits most tunnels. If it is lowered, all members need the same: it
+    /// bounds the list of votes, and a node judges by its own bound whether the list of another one is full.
     pub safe_datagram: u16,
     /// The most members in the table that live or are down. Members that left or were removed take no place
     /// of theirs. They have as many places of their own, and are forgotten early, all nodes together, where
@@ -296,7 +300,7 @@ impl Config {
             max_map: 64 << 20,
             broadcast_ttl: Duration::from_secs(60),
             max_datagram: 1400,
-            safe_datagram: 1200,
+            safe_datagram: DEFAULT_SAFE_DATAGRAM,
             max_members: 20_000,
             max_state: 10 * 1024,
             event_queue: 4096,

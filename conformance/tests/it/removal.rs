@@ -257,3 +257,20 @@ fn a_node_that_leaves_as_it_returns_is_told_to_have_left() {
     let downs = cluster.downs();
     assert!(downs.iter().all(|(_, gone)| *gone != 5), "{downs:?}");
 }
+
+/// A vote that stands has all nodes meet random peers, and takes a place in its list.
+#[test]
+fn the_votes_against_a_removed_member_end_though_nothing_else_happens() {
+    let mut cluster = formed(12, 8, Mode::PushPull);
+    let datagrams_in_a_minute = |cluster: &mut Cluster| {
+        cluster.pass(3 * MINUTE);
+        let before = cluster.traffic().datagrams_out;
+        cluster.pass(MINUTE);
+        cluster.traffic().datagrams_out - before
+    };
+    let of_twelve = datagrams_in_a_minute(&mut cluster);
+    cluster.crash(5);
+    let of_eleven = datagrams_in_a_minute(&mut cluster);
+    // Beside the heartbeats, one SYN an interval looks for the member that was removed.
+    assert!(of_eleven < of_twelve, "{of_eleven} against {of_twelve}");
+}

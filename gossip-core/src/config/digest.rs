@@ -4,7 +4,7 @@ use core::fmt;
 
 use siphasher::sip::SipHasher24;
 
-use super::{Config, Mode};
+use super::{Config, DEFAULT_SAFE_DATAGRAM, Mode};
 use crate::time::nanos;
 
 /// A digest of the settings that all members need the same: see [`Config`]. Two members that show different digests are
@@ -27,6 +27,12 @@ impl SettingsDigest {
             Mode::Pull => 1,
             Mode::PushPull => 2,
         };
+        // A shorter fill holds fewer votes, and a node judges by its own list whether another one is full.
+        let fill = config.safe_datagram.min(DEFAULT_SAFE_DATAGRAM);
+        let shortfall = config
+            .max_datagram
+            .min(DEFAULT_SAFE_DATAGRAM)
+            .saturating_sub(fill);
         let numbers = [
             u64::from(config.bridges),
             nanos(config.interval),
@@ -34,7 +40,7 @@ impl SettingsDigest {
             u64::from(config.neighbours),
             nanos(config.remove_after),
             u64::from(config.max_map),
-            u64::from(config.max_datagram),
+            u64::from(config.max_datagram) | u64::from(shortfall) << 16,
             u64::from(config.max_state),
         ];
         let mut bytes = [0; 64];
@@ -73,7 +79,7 @@ mod tests {
             SettingsDigest::of(&config)
         };
         let same = digest(|_| ());
-        let changes: [fn(&mut Config); 8] = [
+        let changes: [fn(&mut Config); 9] = [
             |config| config.bridges = 2,
             |config| config.interval = Duration::from_secs(2),
             |config| config.mode = Mode::Pull,
@@ -82,6 +88,7 @@ mod tests {
             |config| config.max_map = 5000,
             |config| config.max_datagram = 600,
             |config| config.max_state = 300,
+            |config| config.safe_datagram = 512,
         ];
         for change in changes {
             assert_ne!(digest(change), same);

@@ -124,9 +124,11 @@ impl Failure {
     }
 
     /// Whether a member takes part in this life. At rest it is a neighbour, whose record need not be read.
-    pub(crate) fn is_live(&self, table: &Table, life: Sender) -> bool {
+    pub(crate) fn is_live(&self, context: &Context, life: Sender) -> bool {
+        let table = &context.table;
         let is_observed = |observed: &Observation| observed.generation == life.generation;
-        if table.are_all_live() && self.observation(life.id).is_some_and(is_observed) {
+        let is_at_rest = table.are_all_live() && !context.stale.neighbours;
+        if is_at_rest && self.observation(life.id).is_some_and(is_observed) {
             debug_assert!(table.is_live_under(life.id, life.generation));
             return true;
         }

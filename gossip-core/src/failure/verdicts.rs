@@ -90,11 +90,11 @@ impl Failure {
         Some(by_heartbeats.max(self.answers.pings()?))
     }
 
-    /// Has void votes withdrawn, and forgets old silences.
+    /// Has votes withdrawn that are void or lapse, and forgets old silences.
     fn tend_probes(&mut self, context: &mut Context) {
         context.stale.own_votes |= self.votes.own.iter().any(|vote| {
             let observation = self.observation(vote.subject);
-            observation.is_some_and(|o| o.generation > vote.generation)
+            observation.is_none_or(|o| o.generation > vote.generation)
         });
         let lasting = context.intervals(SETTLING_INTERVALS);
         let enough = self.enough_pings(context);

@@ -121,7 +121,7 @@ impl Votes {
         new: impl Iterator<Item = PublishedVote>,
         counts_from: impl Fn(&PublishedVote) -> Instant,
     ) -> SmallVec<[NodeId; 8]> {
-        let mut new: SmallVec<[PublishedVote; 8]> = new.collect();
+        let mut new = distinct(new);
         debug_assert!(new.len() <= MAX_VOTES, "longer lists are cut off");
         list_if(new.len() >= most, &mut self.full, observer);
         list_if(
@@ -130,7 +130,7 @@ impl Votes {
             observer,
         );
         let mut withdrawn = SmallVec::new();
-        for vote in old {
+        for vote in distinct(old) {
             let same = new.iter().position(|other| other.subject == vote.subject);
             match same {
                 // Most lists repeat most votes, and in a split there are thousands of lists.
@@ -283,6 +283,17 @@ impl Votes {
     }
 }
 
+/// The first vote of a list against each member. Only a forged list has a second one.
+fn distinct(list: impl Iterator<Item = PublishedVote>) -> SmallVec<[PublishedVote; 8]> {
+    let mut votes: SmallVec<[PublishedVote; 8]> = SmallVec::new();
+    for vote in list {
+        if votes.iter().all(|other| other.subject != vote.subject) {
+            votes.push(vote);
+        }
+    }
+    votes
+}
+
 /// Puts an author into a sorted list, or takes it out.
 fn list_if(belongs: bool, list: &mut Vec<NodeId>, author: NodeId) {
     match list.binary_search(&author) {
@@ -414,5 +425,15 @@ mod tests {
         assert_eq!(votes.pass_counting(at(2)), Some(at(3)));
         assert_eq!(votes.pass_counting(at(3)), Some(at(5)));
         assert_eq!(votes.pass_counting(at(5)), None);
+    }
+
+    #[test]
+    fn of_two_votes_of_one_list_against_one_member_the_first_counts() {
+        let mut votes = Votes::default();
+        let (twice, once) = ([vote(1, 5), vote(1, 5)], [vote(1, 5)]);
+        publish(&mut votes, &[], &twice);
+        assert!(publish(&mut votes, &twice, &once).is_empty());
+        publish(&mut votes, &once, &[vote(1, 5), vote(2, 5)]);
+        assert!(votes.subjects().eq([id(1), id(2)]));
     }
 }

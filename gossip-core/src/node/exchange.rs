@@ -147,10 +147,9 @@ impl Node {
 
     /// Whether a leg is the SYN of a member that holds the same table.
     pub(super) fn agrees(&self, sender: Sender, head: &ExchangeHead) -> bool {
-        let table = &self.context.table;
         head.leg == FIRST_LEG
-            && head.hash == table.hash().to_le_bytes()
-            && self.failure.is_live(table, sender)
+            && head.hash == self.context.table.hash().to_le_bytes()
+            && self.failure.is_live(&self.context, sender)
     }
 
     /// Somebody echoes a token. Tells whether it is one of this node's. Then what is sent there reaches the sender, and

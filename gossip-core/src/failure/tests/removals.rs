@@ -77,3 +77,16 @@ fn a_crowded_list_of_votes_removes_nobody_who_has_refuted_the_vote() {
     assert_eq!(patience(1), context.config.remove_after, "it lives");
     assert_eq!(patience(2), context.intervals(STEADY_INTERVALS));
 }
+
+/// The observations follow the table only at the end of an input.
+#[test]
+fn a_neighbour_that_has_just_been_pruned_is_not_live() {
+    let (mut failure, mut context) = machine(|_| {});
+    let (id, generation) = (context.learn(1), generation());
+    let life = Sender { id, generation };
+    failure.refresh_neighbours(&mut context);
+    assert!(failure.is_live(&context, life));
+    crate::membership::removal::Removal::default().remove(&mut context, id);
+    context.table.prune(|_| true);
+    assert!(!failure.is_live(&context, life));
+}
