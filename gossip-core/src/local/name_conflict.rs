@@ -31,8 +31,8 @@ const PATIENCE: u32 = 2;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NameConflict {
     address: SocketAddr,
-    /// The greatest generation that it is remembered under.
-    generation: Generation,
+    /// The greatest generation under which peers remember more than this node had written.
+    remembered: Option<Generation>,
     /// Whether it has answered, and the application has been told.
     told: bool,
     /// Whether it has claimed to be the elder, and has yet to echo a token.
@@ -67,7 +67,8 @@ impl Local {
                     id: context.own,
                     generation: delta.generation,
                 };
-                self.contest(context, address, rival, delta.generation);
+                let other = self.contest(context, address, rival);
+                other.remembered = other.remembered.max(says_more.then_some(delta.generation));
             }
             Some(_) => {}
         }
@@ -80,7 +81,7 @@ impl Local {
 
     /// A datagram came from another node of this name.
     pub(crate) fn claim_name(&mut self, context: &mut Context, from: SocketAddr, rival: Sender) {
-        self.contest(context, from, rival, context.generation);
+        self.contest(context, from, rival);
     }
 
     /// Notes another node of this name. Sends it a claim, unless the conflict with it is open. A conflict
@@ -90,7 +91,6 @@ impl Local {
         context: &mut Context,
         address: SocketAddr,
         rival: Sender,
-        generation: Generation,
     ) -> &mut NameConflict {
         debug_assert_ne!(address, context.address, "a node is not its own rival");
         if !self.contests_with(address) {
@@ -100,14 +100,12 @@ impl Local {
             let at = context.in_intervals(PATIENCE);
             context.timers.set(Timer::NameConflict, Some(at));
         }
-        let other = self.conflict.get_or_insert(NameConflict {
+        self.conflict.get_or_insert(NameConflict {
             address,
-            generation,
+            remembered: None,
             told: false,
             is_unproven: false,
-        });
-        other.generation = other.generation.max(generation);
-        other
+        })
     }
 
     /// Another node of this name tells since when it holds it. The elder keeps the name. If both started
@@ -121,12 +119,12 @@ impl Local {
     ) -> NameClaim {
         let [theirs, ours] = [from, context.address].map(encode_address);
         if (since, theirs) < (context.incarnation_start, ours) {
-            let other = self.contest(context, from, rival, context.generation);
+            let other = self.contest(context, from, rival);
             other.is_unproven = true;
             return NameClaim::Unproven;
         }
         let was_open = self.contests_with(from);
-        let other = self.contest(context, from, rival, context.generation);
+        let other = self.contest(context, from, rival);
         if !core::mem::replace(&mut other.told, true) {
             context.tell(Event::NameContested { address: from });
         }
@@ -158,10 +156,10 @@ impl Local {
     /// remember of it is outlived.
     pub(crate) fn on_name_conflict_due(&mut self, context: &mut Context) {
         debug_assert!(self.conflict.is_some(), "the timer runs with a conflict");
-        if let Some(other) = self.conflict.take()
-            && other.generation > context.generation
+        let remembered = self.conflict.take().and_then(|other| other.remembered);
+        if let Some(generation) = remembered.filter(|generation| *generation >= context.generation)
         {
-            request_new_generation(context, other.generation);
+            request_new_generation(context, generation);
         }
     }
 }

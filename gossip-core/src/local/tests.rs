@@ -295,6 +295,31 @@ fn a_log_from_elsewhere_is_outlived_if_nobody_answers_there() {
     assert_eq!(noted(&mut context).0, [address(3)], "now the other");
 }
 
+/// The own address from before a move is no reason: that log says no more than this node has written.
+#[test]
+fn a_log_from_elsewhere_under_the_own_generation_is_outlived_if_it_says_more() {
+    for more in [0, 1] {
+        let (mut local, mut context) = up();
+        let mut log = Log::new(context.generation);
+        for _ in 0..frontier(&context) + more {
+            log.write(0, ADDRESS, Some(&encode_address(address(2))));
+        }
+        let delta = Delta {
+            origin: OWN,
+            generation: log.generation(),
+            after: 0,
+            upto: log.frontier(),
+            frontier: log.frontier(),
+            floor: 0,
+            entries: log.after(0).rest(),
+        };
+        local.on_own_delta(&mut context, &delta);
+        context.write(b"meanwhile", Some(b"1"));
+        local.on_name_conflict_due(&mut context);
+        assert_eq!(context.stale.generation, more > 0);
+    }
+}
+
 #[test]
 fn the_elder_answers_each_claim_and_tells_of_it_once() {
     let (mut local, mut context) = up();

@@ -158,8 +158,9 @@ impl Node {
         node.shared_map.restore(replica)?;
         let own = node.id();
         let admit = &node.context.config.admit;
-        let is_sought =
-            |(id, at): &(&NodeId, &SocketAddr)| **id != own && admit.admits_address(**at);
+        let is_sought = |(id, at): &(&NodeId, &SocketAddr)| {
+            **id != own && admit.admits_id(**id) && admit.admits_address(**at)
+        };
         let known = stored.addresses.iter().filter(is_sought);
         let mut known: Vec<(NodeId, SocketAddr)> = known.map(|(id, at)| (*id, *at)).collect();
         // Not all of them are remembered. So each node begins with others.

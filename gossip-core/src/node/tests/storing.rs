@@ -226,4 +226,9 @@ fn a_stored_address_is_not_asked_once_it_is_admitted_no_more() {
         node.handle_timeout(at(1_200));
         assert_eq!(receivers(&mut node, at(1_200)).len(), asked, "{range}");
     }
+    let another = crate::Name::new("c").unwrap();
+    let admit = |config: &mut Config| config.admit.allow_name(&another);
+    let mut node = restore("a", 1, WALL, &records, admit).unwrap();
+    node.handle_timeout(at(1_200));
+    assert_eq!(receivers(&mut node, at(1_200)), []);
 }
