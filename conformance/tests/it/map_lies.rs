@@ -187,3 +187,18 @@ fn a_stranger_gives_no_delta_of_the_map() {
     cluster.forge(&liar().map_delta(taker).frontier(log));
     assert_eq!(cluster.node(0).map().logs(), 1);
 }
+
+/// The delta was made for a node that had the beginning of that log, and the node has given the log up since.
+#[test]
+fn a_delta_that_has_contested_the_own_log_is_not_taken_a_second_time() {
+    let mut cluster = Loopback::formed(3, |_| {});
+    let contested = cluster.node(0).map().own();
+    let taker = Known::of(cluster.node(0), 0);
+    let delta = liar()
+        .map_delta(taker)
+        .frontier(Known::of(cluster.node(0), 8));
+    cluster.forge(&delta);
+    assert_eq!(cluster.node(0).metrics().outlived, 1);
+    cluster.forge(&delta);
+    assert_eq!(cluster.node(0).map().frontier(contested), 0);
+}

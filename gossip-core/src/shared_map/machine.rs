@@ -100,8 +100,10 @@ impl SharedMap {
 
 /// Time, and this node's own log.
 impl SharedMap {
-    /// This node has raised its generation, so it writes a new log from now on.
+    /// This node has raised its generation, so it writes a new log from now on. A delta that is on its way was made for
+    /// the earlier life.
     pub(crate) fn reopen(&mut self, generation: Generation) {
+        self.receiving.discard();
         self.map.reopen(generation, OwnLog::Sound);
     }
 

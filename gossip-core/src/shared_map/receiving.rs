@@ -72,6 +72,11 @@ impl Receiving {
         self.receiver.peer().is_some()
     }
 
+    /// Drops the delta that is on its way.
+    pub(super) fn discard(&mut self) {
+        self.receiver.discard();
+    }
+
     /// The request with which a peer's delta goes on, or begins.
     pub(super) fn pull(&self, map: &Map, peer: Origin) -> Pull {
         self.receiver.pull(map, peer)

@@ -361,7 +361,10 @@ fn a_run_under_the_own_origin_opens_a_new_own_log() {
     let from = b.peer();
     datagrams.iter().for_each(|(_, body)| a.take(from, body));
     assert!(a.map.map().own().generation > before.generation);
-    assert_eq!(a.context.metrics.outlived, 1);
+    assert!(
+        a.context.stale.generation,
+        "the node goes on in another life"
+    );
     a.put("k", "of a");
     a.flush();
     deliver(&mut a, &mut b);

@@ -81,8 +81,8 @@ struct StagedDelta {
     /// The latest stamp in it that does not lie in the future.
     latest: Stamp,
     fragments: Option<Fragments>,
-    /// How many more bytes it may say of logs before these count.
-    spare: usize,
+    /// The bytes of its live set. Until it is applied, `content` counts those of its writes alone.
+    of_live_set: usize,
     content: ReceivedDelta,
 }
 
@@ -133,7 +133,7 @@ impl DeltaReceiver {
     /// How many bytes wait.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.delta.as_ref().map_or(0, |delta| delta.content.bytes)
+        self.delta.as_ref().map_or(0, |delta| delta.bytes(0))
     }
 
     /// Drops the delta that waits.
@@ -172,9 +172,7 @@ impl DeltaReceiver {
             |delta: &mut StagedDelta| (delta.peer, delta.session) == (peer, head.session);
         let mut delta = match self.delta.take_if(is_meant) {
             Some(delta) => delta,
-            None if may_begin && head.after.is_beginning() => {
-                StagedDelta::new(peer, head.session, limits)
-            }
+            None if may_begin && head.after.is_beginning() => StagedDelta::new(peer, head.session),
             None => return ChunkOutcome::Elsewhere,
         };
         // A chunk from before the last one may claim what the last one has left out as dead.
@@ -199,7 +197,7 @@ impl DeltaReceiver {
 }
 
 impl StagedDelta {
-    fn new(peer: Origin, session: u32, limits: ApplyLimits) -> Self {
+    fn new(peer: Origin, session: u32) -> Self {
         Self {
             peer,
             session,
@@ -207,7 +205,7 @@ impl StagedDelta {
             as_of: 0,
             latest: Stamp::ZERO,
             fragments: None,
-            spare: limits.logs.saturating_mul(overhead::LOG),
+            of_live_set: 0,
             content: ReceivedDelta::default(),
         }
     }
@@ -228,6 +226,7 @@ impl StagedDelta {
     /// Drops the live set, which the sender has made anew.
     fn drop_live_set(&mut self) {
         self.content.live_set.clear();
+        self.of_live_set = 0;
         self.claim_floors();
     }
 
@@ -257,7 +256,7 @@ impl StagedDelta {
         for piece in pieces {
             let overhead = self.add_piece(piece, limits.stamp)?;
             room = room.checked_sub(overhead).ok_or(ChunkOutcome::TooLarge)?;
-            if self.content.bytes > limits.bytes {
+            if self.bytes(limits.logs) > limits.bytes {
                 return Err(ChunkOutcome::TooLarge);
             }
         }
@@ -282,9 +281,7 @@ impl StagedDelta {
                 floor,
             }) => {
                 let claim = Claim { frontier, floor };
-                if self.content.claims.insert(origin, claim).is_none() {
-                    self.count_bytes_of_logs(size_of::<Frontier>());
-                }
+                self.content.claims.insert(origin, claim);
                 Ok(overhead::LOG)
             }
             DeltaPiece::Write {
@@ -293,7 +290,7 @@ impl StagedDelta {
                 offset,
                 bytes,
             } => {
-                self.count_bytes(bytes.len());
+                self.content.bytes = self.content.bytes.saturating_add(bytes.len());
                 match self.assemble(origin, total, offset, bytes) {
                     Assembled::Whole(whole) => self.add_write(origin, whole, limit),
                     Assembled::Part => Ok(overhead::of_write(None)),
@@ -304,7 +301,7 @@ impl StagedDelta {
     }
 
     fn add_part(&mut self, part: LiveSetPart) -> usize {
-        self.count_bytes_of_logs(part.size());
+        self.of_live_set = self.of_live_set.saturating_add(part.size());
         make_room(&mut self.content.live_set, 1);
         self.content.live_set.push(part);
         overhead::LIVE_SET_PART
@@ -328,13 +325,12 @@ impl StagedDelta {
         Ok(overhead)
     }
 
-    const fn count_bytes(&mut self, bytes: usize) {
-        self.content.bytes = self.content.bytes.saturating_add(bytes);
-    }
-
-    const fn count_bytes_of_logs(&mut self, bytes: usize) {
-        self.count_bytes(bytes.saturating_sub(self.spare));
-        self.spare = self.spare.saturating_sub(bytes);
+    /// How many bytes it has, without what it says of so many logs beside their writes.
+    fn bytes(&self, free_logs: usize) -> usize {
+        let of_claims = size_of::<Frontier>().saturating_mul(self.content.claims.len());
+        let of_logs = of_claims.saturating_add(self.of_live_set);
+        let free = free_logs.saturating_mul(overhead::LOG);
+        (self.content.bytes).saturating_add(of_logs.saturating_sub(free))
     }
 
     /// Puts the fragments of a large write together.
@@ -368,6 +364,7 @@ impl StagedDelta {
     /// Applies the delta: all of it has arrived.
     fn apply(mut self, map: &mut Map, end: ChunkEnd, limits: ApplyLimits) -> ChunkOutcome {
         let latest = self.latest.max(self.content.prune_stamp.stamp());
+        self.content.bytes = self.bytes(limits.logs);
         self.content.has_live_set = self.cursor.live_set > 0;
         match map.apply_delta(self.content, limits.bytes) {
             Ok(own) => {

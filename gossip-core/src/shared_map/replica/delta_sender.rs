@@ -8,6 +8,7 @@
 //! - Each peer has three sessions at most. A peer that goes on with one of them also tells summaries, which may lead
 //!   to others.
 //! - The number of a session's live set is that in its cursor. The peer cannot choose it once the session exists.
+//! - No two live sets have the same number, though two sessions may. A peer would put their parts together.
 
 use alloc::vec::Vec;
 
@@ -47,6 +48,8 @@ pub struct DeltaSender {
     sessions: Vec<Session>,
     /// The number of the latest session.
     latest: u32,
+    /// The number of the latest live set.
+    live_sets: u32,
 }
 
 #[derive(Clone, Debug)]
@@ -238,6 +241,7 @@ impl DeltaSender {
     ) -> Option<(usize, ChunkEnd)> {
         let is_it = |session: &&mut Session| session.serves(peer, number);
         let session = self.sessions.iter_mut().rfind(is_it)?;
+        session.update_live_set(map, &mut self.live_sets);
         session.write_chunk(map, last, buffer)
     }
 }
@@ -264,8 +268,8 @@ impl Session {
     }
 
     /// Makes the live set if the peer needs it and has none, or one that does not tell all that is dead.
-    /// Otherwise adds what has died since the last time.
-    fn update_live_set(&mut self, map: &Map) {
+    /// Otherwise adds what has died since the last time. `latest` is the number of the sender's latest live set.
+    fn update_live_set(&mut self, map: &Map, latest: &mut u32) {
         debug_assert!(self.is_known(), "the vector is the peer's");
         let died_since = match &self.basis {
             Basis::Contexts { epoch } if *epoch == map.epoch => return,
@@ -285,21 +289,22 @@ impl Session {
             *died = map.died.count();
         } else if self.cursor.live_set > 0 || map.is_below_a_floor(&self.vector) {
             // A peer that has a part of an earlier live set would take that for the whole.
-            self.make_live_set(map);
+            *latest = latest.wrapping_add(1).max(1);
+            self.make_live_set(map, *latest);
         } else {
             self.basis = Basis::Contexts { epoch: map.epoch };
         }
     }
 
     /// Makes the live set. What was told of an earlier one does not count any more.
-    fn make_live_set(&mut self, map: &Map) {
+    fn make_live_set(&mut self, map: &Map, number: u32) {
         self.segments = map.live_set();
         self.basis = Basis::LiveSet {
             parts: self.segments.len(),
             unnoted: map.unnoted,
             died: map.died.count(),
         };
-        self.cursor.live_set = self.cursor.live_set.saturating_add(1);
+        self.cursor.live_set = number;
         self.cursor.segments = 0;
     }
 
@@ -319,7 +324,6 @@ impl Session {
         last: bool,
         buffer: &mut [u8],
     ) -> Option<(usize, ChunkEnd)> {
-        self.update_live_set(map);
         let after = self.cursor;
         let mut writer = DeltaWriter::new(buffer);
         let head = |upto, end| ChunkHead {

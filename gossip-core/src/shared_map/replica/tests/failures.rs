@@ -347,28 +347,106 @@ fn a_live_set_that_was_begun_is_told_to_the_end_though_the_taker_needs_it_no_mor
     learn(&mut giver, &third);
     collect(&mut giver, 7_000);
 
-    let (mut sender, mut receiver) = (DeltaSender::default(), DeltaReceiver::default());
-    let mut ask = |taker: &mut Map, giver: &Map, room: usize| {
-        let (me, it) = (taker.own(), giver.own());
-        let mut told = vec![VectorItem::Complete(None, None)];
-        told.extend(taker.frontiers_after(None));
-        let reply = sender.on_pull(giver, me, &receiver.pull(taker, it), told.into_iter());
-        let (session, mut buffer) = ((me, reply.serve.unwrap()), vec![0; room]);
-        let (len, _) = sender
-            .write_chunk(giver, session, true, &mut buffer)
-            .unwrap();
-        let (head, pieces) = read_chunk(&buffer[..len]).unwrap();
-        receiver.accept(taker, me, it, &head, pieces, LIMIT)
-    };
-    assert_eq!(ask(&mut taker, &giver, 300), ChunkOutcome::Ask);
+    let mut stream = Stream::default();
+    let chunk = stream.ask(&taker, &giver, table(&taker));
+    assert_eq!(stream.take(&mut taker, &giver, &chunk), ChunkOutcome::Ask);
     // The taker rises above the floor by another way, and tells that.
     learn(&mut taker, &third);
     put(&mut third, 7_001, "new", "v");
     learn(&mut giver, &third);
-    let mut outcomes = (0..20).map(|_| ask(&mut taker, &giver, 1300));
-    assert!(outcomes.any(|outcome| matches!(outcome, ChunkOutcome::Applied { .. })));
+    let chunk = stream.ask(&taker, &giver, table(&taker));
+    stream.finish(&mut taker, &giver, chunk);
     assert!(get(&taker, "new").is_some());
     for id in 10..50 {
         assert!(get(&taker, &format!("k{id}")).is_some(), "k{id}");
+    }
+}
+
+/// Each request that tells frontiers begins a session, and each session makes a live set of its own.
+#[test]
+fn two_live_sets_for_one_request_are_not_taken_for_one() {
+    let (mut giver, mut taker) = (map(1), map(2));
+    for n in 0..300 {
+        put(&mut giver, 2 * n, &format!("k{n}"), "v");
+        put(&mut giver, 2 * n + 1, "hot", "v");
+    }
+    learn(&mut taker, &giver);
+    put(&mut giver, 1_000, "deleted", "v");
+    delete(&mut giver, 1_001, "deleted");
+    collect(&mut giver, 2_000);
+
+    let mut stream = Stream::default();
+    let chunk = stream.ask(&taker, &giver, table(&taker));
+    assert_eq!(stream.take(&mut taker, &giver, &chunk), ChunkOutcome::Ask);
+    // The next request comes twice, and only the first answer arrives.
+    let chunk = stream.ask(&taker, &giver, table(&taker));
+    put(&mut giver, 2_001, "k0", "again");
+    stream.ask(&taker, &giver, table(&taker));
+    stream.finish(&mut taker, &giver, chunk);
+    for n in 0..300 {
+        assert!(get(&taker, &format!("k{n}")).is_some(), "k{n}");
+    }
+}
+
+#[test]
+fn a_live_set_that_is_made_anew_takes_the_room_of_the_one_before() {
+    let (mut giver, mut taker) = (map(1), map(2));
+    for id in 10..50 {
+        let mut writer = map(id);
+        put(&mut writer, 100, &format!("k{id}"), "v");
+        learn(&mut giver, &writer);
+    }
+    put(&mut giver, 1_000, "deleted", "v");
+    learn(&mut taker, &giver);
+    delete(&mut giver, 1_001, "deleted");
+    collect(&mut giver, 2_000);
+    let mut stream = Stream::default();
+    let waiting = [(); 5].map(|()| {
+        let chunk = stream.ask(&taker, &giver, table(&taker));
+        assert_eq!(stream.take(&mut taker, &giver, &chunk), ChunkOutcome::Ask);
+        stream.receiver.bytes()
+    });
+    assert_eq!(waiting, [waiting[0]; 5]);
+}
+
+/// All frontiers of a replica, as a request tells them.
+fn table(map: &Map) -> Vec<VectorItem> {
+    let complete = [VectorItem::Complete(None, None)].into_iter();
+    complete.chain(map.frontiers_after(None)).collect()
+}
+
+/// Both ends of a delta that comes in short chunks, one for each request.
+#[derive(Default)]
+struct Stream {
+    sender: DeltaSender,
+    receiver: DeltaReceiver,
+}
+
+impl Stream {
+    fn ask(&mut self, taker: &Map, giver: &Map, told: Vec<VectorItem>) -> Vec<u8> {
+        let pull = self.receiver.pull(taker, giver.own());
+        let reply = (self.sender).on_pull(giver, taker.own(), &pull, told.into_iter());
+        let (session, mut chunk) = ((taker.own(), reply.serve.unwrap()), vec![0; 300]);
+        let written = self.sender.write_chunk(giver, session, true, &mut chunk);
+        chunk.truncate(written.unwrap().0);
+        chunk
+    }
+
+    fn take(&mut self, taker: &mut Map, giver: &Map, chunk: &[u8]) -> ChunkOutcome {
+        let (head, pieces) = read_chunk(chunk).unwrap();
+        let (me, it) = (taker.own(), giver.own());
+        self.receiver.accept(taker, me, it, &head, pieces, LIMIT)
+    }
+
+    /// Takes this chunk, and asks for all that follow.
+    fn finish(&mut self, taker: &mut Map, giver: &Map, mut chunk: Vec<u8>) {
+        for _ in 0..100 {
+            match self.take(taker, giver, &chunk) {
+                ChunkOutcome::Applied { .. } => return,
+                outcome => assert_eq!(outcome, ChunkOutcome::Ask),
+            }
+            chunk = self.ask(taker, giver, Vec::new());
+        }
+        panic!("the delta does not end");
     }
 }
