@@ -6,6 +6,7 @@ mod failures;
 mod laws;
 mod memory;
 mod recent_runs;
+mod streams;
 
 use super::*;
 use crate::command::{Key, Policy, Value};

@@ -410,7 +410,7 @@ fn a_live_set_that_is_made_anew_takes_the_room_of_the_one_before() {
 }
 
 /// All frontiers of a replica, as a request tells them.
-fn table(map: &Map) -> Vec<VectorItem> {
+pub(super) fn table(map: &Map) -> Vec<VectorItem> {
     let complete = [VectorItem::Complete(None, None)].into_iter();
     complete.chain(map.frontiers_after(None)).collect()
 }

@@ -1,0 +1,262 @@
+//! Deltas whose live sets take many chunks, with random acts in their midst. Nothing is lost and nothing comes back.
+
+use alloc::collections::BTreeMap;
+
+use rand_chacha::ChaCha8Rng;
+use rand_core::SeedableRng;
+
+use super::failures::table;
+use super::*;
+use crate::rng::{below, chance};
+
+const SEEDS: u64 = 500;
+
+const GIVER: usize = 0;
+const TAKER: usize = 1;
+const THIRD: usize = 2;
+
+/// Each key below `DEPARTED` was first written by a node that has left, and each other one by the giver.
+const DEPARTED: usize = 30;
+const KEYS: usize = 230;
+
+/// What may happen in the midst of a delta.
+const ACTS: [fn(&mut World); 14] = [
+    // The taker asks without frontiers and with them, and tells a summary, which begins another session.
+    |world| world.requests.push(world.request(false)),
+    |world| world.requests.push(world.request(true)),
+    |world| {
+        let (taker, asks) = (&world.maps[TAKER], chance(&mut world.rng, 1, 2));
+        (world.requests).push((taker.summary().to_pull(asks), table(taker)));
+    },
+    // A request or a chunk arrives.
+    |world| {
+        if let Some(request) = arrive(&mut world.rng, &mut world.requests) {
+            let window = 1 + below(&mut world.rng, 2);
+            let chunks = world.serve(&request, window);
+            world.chunks.extend(chunks);
+        }
+    },
+    |world| {
+        if let Some(chunk) = arrive(&mut world.rng, &mut world.chunks) {
+            world.take(&chunk);
+        }
+    },
+    // A request is answered at once, and the answer arrives.
+    |world| _ = world.round_trip(false),
+    |world| _ = world.round_trip(true),
+    // A request comes twice while the giver writes. The first answer arrives, and the second is late.
+    |world| {
+        let request = world.request(true);
+        let first = world.serve(&request, 1);
+        world.write_any(GIVER);
+        let second = world.serve(&request, 1);
+        world.chunks.extend(second);
+        for chunk in first {
+            world.take(&chunk);
+        }
+    },
+    // Newcomers ask the giver, which drops sessions to make room for theirs.
+    |world| {
+        for id in (100..).take(5 + below(&mut world.rng, 4)) {
+            let (giver, pull) = (&world.maps[GIVER], map(id).pull(true));
+            (world.sender).on_pull(giver, origin(id, 5_000), &pull, core::iter::empty());
+        }
+    },
+    |world| world.write_any(GIVER),
+    |world| world.write_any(THIRD),
+    |world| tidy(&mut world.maps[below(&mut world.rng, 3)], world.time),
+    // Whole deltas go by other ways.
+    |world| world.learn(TAKER, THIRD),
+    |world| {
+        let ways = [(GIVER, THIRD), (THIRD, GIVER), (GIVER, TAKER)];
+        let (to, from) = ways[below(&mut world.rng, ways.len())];
+        world.learn(to, from);
+    },
+];
+
+type Request = (Pull, Vec<VectorItem>);
+
+#[derive(Clone)]
+struct World {
+    rng: ChaCha8Rng,
+    time: u64,
+    maps: [Map; 3],
+    /// The last write of each key. `None` stands for a delete.
+    model: BTreeMap<String, Option<String>>,
+    /// The two ends of the giver's deltas for the taker, and what is on its way between them.
+    sender: DeltaSender,
+    receiver: DeltaReceiver,
+    requests: Vec<Request>,
+    chunks: Vec<Vec<u8>>,
+}
+
+/// One of the datagrams on their way, most often the latest. It may come again later. What is never picked is lost.
+fn arrive<T: Clone>(rng: &mut ChaCha8Rng, on_the_way: &mut Vec<T>) -> Option<T> {
+    let age = below(rng, 3) * below(rng, 5);
+    let at = on_the_way.len().saturating_sub(1 + age);
+    let datagram = on_the_way.get(at)?.clone();
+    if chance(rng, 2, 3) {
+        on_the_way.remove(at);
+    }
+    Some(datagram)
+}
+
+/// Collects all tombstones, prunes the empty logs of the departed, and forgets all but two of those.
+fn tidy(map: &mut Map, time: u64) {
+    collect(map, time);
+    for id in (10..).take(DEPARTED) {
+        map.close(origin(id, id));
+    }
+    let mut limits = PRUNE;
+    limits.pruned_origins = 2;
+    map.prune(limits);
+}
+
+impl World {
+    /// Three replicas that agree. Logs with live values lie below their prune stamp.
+    fn new() -> Self {
+        let mut world = Self {
+            rng: ChaCha8Rng::seed_from_u64(0),
+            time: 10_000,
+            maps: [1, 2, 3].map(|id| Map::new(origin(id, 5_000), "", 0)),
+            model: BTreeMap::new(),
+            sender: DeltaSender::default(),
+            receiver: DeltaReceiver::default(),
+            requests: Vec::new(),
+            chunks: Vec::new(),
+        };
+        for (id, n) in (10..).zip(0..DEPARTED) {
+            let mut writer = Map::new(origin(id, id), "", 0);
+            put(&mut writer, 100, &format!("k{n}"), "old");
+            world.model.insert(format!("k{n}"), Some("old".into()));
+            learn(&mut world.maps[GIVER], &writer);
+        }
+        // Every other version of the giver's log is dead, so its live set takes three segments.
+        for n in (DEPARTED..KEYS)
+            .flat_map(|n| [n, KEYS])
+            .chain([9, 12, 15, 18])
+        {
+            world.write(GIVER, n, true);
+        }
+        tidy(&mut world.maps[GIVER], world.time);
+        world.learn(THIRD, GIVER);
+        world.learn(TAKER, GIVER);
+        assert!(world.maps[TAKER].summary().prune_stamp > Generation::ZERO);
+        world
+    }
+
+    fn write(&mut self, who: usize, n: usize, has_value: bool) {
+        self.time += 1;
+        let (text, value) = (format!("k{n}"), has_value.then(|| self.time.to_string()));
+        match &value {
+            Some(value) => put(&mut self.maps[who], self.time, &text, value),
+            None => delete(&mut self.maps[who], self.time, &text),
+        }
+        self.model.insert(text, value);
+    }
+
+    /// The giver has the even keys and the third replica the odd ones. So each write has seen the one before it.
+    fn write_any(&mut self, who: usize) {
+        let keys = [DEPARTED, KEYS, KEYS][below(&mut self.rng, 3)];
+        let n = 2 * below(&mut self.rng, keys.div_euclid(2)) + usize::from(who == THIRD);
+        let has_value = chance(&mut self.rng, 1, 2);
+        self.write(who, n, has_value);
+    }
+
+    fn learn(&mut self, to: usize, from: usize) {
+        let [to, from] = self.maps.get_disjoint_mut([to, from]).unwrap();
+        learn(to, from);
+    }
+
+    fn request(&self, tells: bool) -> Request {
+        let taker = &self.maps[TAKER];
+        let told = if tells { table(taker) } else { Vec::new() };
+        (self.receiver.pull(taker, self.maps[GIVER].own()), told)
+    }
+
+    /// The giver answers with so many chunks at most.
+    fn serve(&mut self, (pull, told): &Request, window: usize) -> Vec<Vec<u8>> {
+        let (giver, taker) = (&self.maps[GIVER], self.maps[TAKER].own());
+        let reply = self
+            .sender
+            .on_pull(giver, taker, pull, told.iter().copied());
+        let (mut chunks, mut serve) = (Vec::new(), reply.serve);
+        while let Some(number) = serve {
+            let (mut chunk, last) = ([0; 300], chunks.len() + 1 == window);
+            let written = self
+                .sender
+                .write_chunk(giver, (taker, number), last, &mut chunk);
+            let (len, end) = written.unwrap();
+            chunks.push(chunk[..len].to_vec());
+            serve = serve.filter(|_| end == ChunkEnd::More);
+        }
+        chunks
+    }
+
+    /// Tells whether the chunk was of use.
+    fn take(&mut self, chunk: &[u8]) -> bool {
+        let (head, pieces) = read_chunk(chunk).unwrap();
+        let [giver, taker, _] = &mut self.maps;
+        let (me, it) = (taker.own(), giver.own());
+        match self.receiver.accept(taker, me, it, &head, pieces, LIMIT) {
+            ChunkOutcome::Applied { own, .. } => assert_eq!(own, OwnLog::Sound),
+            ChunkOutcome::Kept | ChunkOutcome::Ask => {}
+            ChunkOutcome::Elsewhere | ChunkOutcome::Outdated => return false,
+            outcome => panic!("{outcome:?}"),
+        }
+        true
+    }
+
+    fn round_trip(&mut self, tells: bool) -> bool {
+        let chunks = self.serve(&self.request(tells), 1);
+        chunks.iter().any(|chunk| self.take(chunk))
+    }
+
+    fn play(&mut self, seed: u64) {
+        self.rng = ChaCha8Rng::seed_from_u64(seed);
+        // The taker misses some writes of the third replica, which the giver learns of and tidies up after.
+        for _ in 0..4 {
+            self.write_any(THIRD);
+        }
+        self.learn(GIVER, THIRD);
+        tidy(&mut self.maps[GIVER], self.time);
+        if chance(&mut self.rng, 1, 8) {
+            // Or it is a newcomer, and misses everything.
+            self.maps[TAKER] = Map::new(origin(4, 5_000), "", 0);
+        }
+        self.round_trip(true);
+        // Each seed has its own mix of acts: what one act breaks, another may mend before it shows.
+        let weights = ACTS.map(|act| vec![act; [0, 0, 1, 3][below(&mut self.rng, 4)]]);
+        let mut acts = weights.concat();
+        acts.push(|world| _ = world.round_trip(false));
+        for _ in 0..below(&mut self.rng, 60) {
+            acts[below(&mut self.rng, acts.len())](self);
+        }
+        // The delta that waits goes on undisturbed, as long as the giver has anything to tell.
+        let ends = |_| {
+            self.receiver.peer().is_none() || !(self.round_trip(false) || self.round_trip(true))
+        };
+        assert!((0..500).any(ends), "the delta ends");
+        for _ in 0..3 {
+            for other in [TAKER, THIRD] {
+                self.learn(GIVER, other);
+                self.learn(other, GIVER);
+            }
+        }
+        for (who, map) in self.maps.iter().enumerate() {
+            for (text, value) in &self.model {
+                assert_eq!(&get(map, text), value, "{text} at replica {who}");
+            }
+            assert_eq!(map.summary(), self.maps[GIVER].summary());
+        }
+    }
+}
+
+#[test]
+fn whatever_happens_in_the_midst_of_a_long_live_set_all_read_the_last_writes() {
+    let world = World::new();
+    for seed in 0..SEEDS {
+        let play = std::panic::AssertUnwindSafe(|| world.clone().play(seed));
+        assert!(std::panic::catch_unwind(play).is_ok(), "seed {seed}");
+    }
+}
