@@ -188,7 +188,7 @@ fn a_stranger_gives_no_delta_of_the_map() {
     assert_eq!(cluster.node(0).map().logs(), 1);
 }
 
-/// The delta was made for a node that had the beginning of that log, and the node has given the log up since.
+/// A delta leaves out what its taker had of a log, and the node has given its log up since.
 #[test]
 fn a_delta_that_has_contested_the_own_log_is_not_taken_a_second_time() {
     let mut cluster = Loopback::formed(3, |_| {});

@@ -77,10 +77,12 @@ fn prune(context: &mut Context, map: &mut Map) {
 /// Opens a new own log if other nodes would refuse the one at hand, or if another process writes it, too.
 pub(super) fn keep_own_log_open(context: &mut Context, map: &mut Map, standing: OwnLog) {
     if standing != OwnLog::Sound || map.is_outdated() {
-        match standing {
-            // The log leaves the vector, so deltas that were made for this life would leave a gap in it.
-            OwnLog::Contested => context.stale.generation = true,
-            OwnLog::Sound | OwnLog::Pruned => count(&mut context.metrics.outlived),
+        // A contested log leaves the vector, so deltas that were made for this life would leave a gap in it. One that this
+        // node has forgotten itself only seems contested, and is refused from now on.
+        if standing == OwnLog::Contested && !map.is_outdated() {
+            context.stale.generation = true;
+        } else {
+            count(&mut context.metrics.outlived);
         }
         let generation = Generation::new(context.clock.tick(context.now));
         map.reopen(generation, standing);
