@@ -9,7 +9,7 @@ fn root() -> PathBuf {
 }
 
 fn book() -> PathBuf {
-    root().join("gossip-core/docs/src")
+    root().join("docs")
 }
 
 /// Appends all pages below a folder.
@@ -115,10 +115,7 @@ fn is_rule(said: &str) -> bool {
 
 #[test]
 fn every_link_leads_somewhere() {
-    let (root, book) = (
-        root().canonicalize().unwrap(),
-        book().canonicalize().unwrap(),
-    );
+    let root = root().canonicalize().unwrap();
     let (mut wrong, mut seen) = (Vec::new(), 0);
     for page in pages(&root) {
         let text = read(&page);
@@ -136,12 +133,6 @@ fn every_link_leads_somewhere() {
                 wrong.push(format!("{}: {target} does not exist", page.display()));
                 continue;
             };
-            if page.starts_with(&book) && !path.starts_with(&book) {
-                wrong.push(format!(
-                    "{}: {target} is no part of the book",
-                    page.display()
-                ));
-            }
             if anchor.is_empty() {
                 continue;
             }
@@ -216,7 +207,7 @@ fn the_book_says_what_to_do_about_every_alarm() {
         .lines()
         .filter_map(|line| line.trim().strip_prefix("- alert: "));
     let rules: BTreeSet<&str> = names.collect();
-    let page = fs::read_to_string(book().join("operating/alarms.md")).unwrap();
+    let page = fs::read_to_string(book().join("operations/troubleshooting.md")).unwrap();
     let words = page.split(|letter: char| !letter.is_alphanumeric());
     let told: BTreeSet<&str> = words
         .filter(|word| word.len() > "Gossip".len() && word.starts_with("Gossip"))

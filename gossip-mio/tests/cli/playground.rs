@@ -8,10 +8,10 @@ use crate::browser::Browser;
 
 /// The page, opened from its file as a reader may do.
 fn open() -> Option<Browser> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../gossip-core/docs/src/playground");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/playground");
     let folder = folder.canonicalize().unwrap();
     if !folder.join("module.js").exists() {
-        println!("skipped: gossip-core/docs/playground/build has not built the playground");
+        println!("skipped: conformance/playground/build has not built the playground");
         return None;
     }
     let browser = Browser::open(&format!("file://{}/index.html", folder.display()));

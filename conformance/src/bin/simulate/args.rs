@@ -240,7 +240,7 @@ pub(crate) enum Command {
     /// Writes the curves and tables of the book into the folder in which they stand.
     #[command(after_help = help::BOOK)]
     Book {
-        #[arg(default_value = "gossip-core/docs/src/figures")]
+        #[arg(default_value = "docs/figures")]
         folder: PathBuf,
     },
 }

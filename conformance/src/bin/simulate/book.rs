@@ -1,4 +1,4 @@
-//! The figures of the book in `gossip-core/docs`: curves and tables.
+//! The figures of the book in `docs`: curves and tables.
 
 use std::error::Error;
 use std::fmt::Write;

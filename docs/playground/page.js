@@ -209,5 +209,5 @@ async function begin() {
 }
 
 const complain = text => { at("trouble").textContent = text; };
-if (typeof MODULE === "undefined") complain("module.js is missing: run gossip-core/docs/playground/build, then build the book.");
+if (typeof MODULE === "undefined") complain("module.js is missing: run conformance/playground/build, then build the book.");
 else begin().catch(error => complain(`The playground does not start: ${error.message}`));
