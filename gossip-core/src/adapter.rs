@@ -155,18 +155,18 @@ pub enum SpawnError {
         source: io::Error,
     },
     /// The system refuses a resource that every node needs: a thread, a poll, random numbers.
-    #[error("the system refuses a resource that a node needs: {0}; look at its limits")]
+    #[error("cannot allocate a system resource for the node: {0}; check the process limits")]
     System(#[source] io::Error),
 }
 
 fn refusal(address: &SocketAddr, source: &io::Error) -> String {
     match source.kind() {
         ErrorKind::AddrInUse => format!(
-            "address {address} is in use: stop the program that holds it, or bind another port (0 lets the system choose)"
+            "address {address} is in use: stop the program that uses it, or bind another port (0 picks a free one)"
         ),
-        ErrorKind::AddrNotAvailable => format!(
-            "{address} is not an address of this machine: bind one of its own, and advertise {address}"
-        ),
+        ErrorKind::AddrNotAvailable => {
+            format!("{address} is not a local address: bind a local one, and advertise {address}")
+        }
         ErrorKind::PermissionDenied => {
             format!("no permission to bind {address}: choose a port above 1023")
         }
@@ -179,7 +179,7 @@ fn refusal(address: &SocketAddr, source: &io::Error) -> String {
 #[non_exhaustive]
 pub enum NoAgreement {
     /// Time ran out.
-    #[error("no agreement yet: {} live members show another value than this node", .0.differing().count())]
+    #[error("no agreement yet: {} live members have a different value than this node", .0.differing().count())]
     Yet(Agreement),
     /// The node refuses to watch the attribute, or has stopped.
     #[error(transparent)]
@@ -268,7 +268,7 @@ mod tests {
             ),
             (
                 ErrorKind::AddrNotAvailable,
-                "127.0.0.1:7946 is not an address of",
+                "127.0.0.1:7946 is not a local address",
             ),
             (
                 ErrorKind::PermissionDenied,

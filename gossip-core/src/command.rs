@@ -1,7 +1,7 @@
-//! What the application asks of its node, as plain data.
+//! Commands from the application to its node.
 //!
-//! The same values cross the channels of adapters, script the simulator and feed the fuzzer. Keys and values
-//! are checked when they are made ([`Key::new`], [`Value::new`]), so every command has a legal size.
+//! Commands are plain data, shared by the adapters, the simulator and the fuzzer. Keys and values
+//! are validated on construction ([`Key::new`], [`Value::new`]), so every command has a valid size.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -16,22 +16,21 @@ use crate::query::MAX_QUERIES;
 use crate::query::{AnswerToken, QueryId, Targets};
 use crate::time::UnixTime;
 
-/// The longest [`Key`] in bytes.
+/// The maximum length of a [`Key`] in bytes.
 pub const MAX_KEY: usize = 64;
 
-/// The longest [`Value`] in bytes. With its key and the frame it fits a datagram of 1400 bytes, so IP never
-/// fragments an entry.
+/// The maximum length of a [`Value`] in bytes. With its key and framing, a value fits a 1400-byte
+/// datagram, which avoids IP fragmentation.
 pub const MAX_VALUE: usize = 1024;
 
-/// The most attributes whose agreement a node watches at a time, and the most prefixes of
+/// The maximum number of attributes watched with [`Command::Watch`], and of prefixes in
 /// [`Command::WatchMap`].
 pub const MAX_WATCHED: usize = 16;
 
-/// The most broadcasts of one node that have not expired at a time.
+/// The maximum number of unexpired broadcasts per node.
 pub const MAX_BROADCASTS: usize = 1024;
 
-/// The key of an attribute, of the shared map, or the topic of a broadcast: one to [`MAX_KEY`] bytes of UTF-8
-/// without control characters.
+/// An attribute key, map key or topic: 1 to [`MAX_KEY`] bytes of UTF-8 without control characters.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(heapless::String<MAX_KEY>);
 
@@ -76,26 +75,25 @@ impl fmt::Debug for Key {
 #[non_exhaustive]
 pub enum KeyError {
     /// The text is empty.
-    #[error("the key is empty: give one to {MAX_KEY} bytes")]
+    #[error("the key is empty: use 1 to {MAX_KEY} bytes")]
     Empty,
     /// The text is too long.
-    #[error("the key has {0} bytes: shorten it to at most {MAX_KEY}")]
+    #[error("the key is {0} bytes long: shorten it to at most {MAX_KEY}")]
     TooLong(usize),
     /// The text holds a control character.
-    #[error("the key holds a control character: use printable text")]
+    #[error("the key contains a control character: use printable text")]
     Control,
 }
 
-/// The value of an attribute or of a key of the shared map, or the payload of a broadcast: up to
-/// [`MAX_VALUE`] bytes in the application's own format.
+/// An attribute value, map value or payload: up to [`MAX_VALUE`] opaque bytes.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Value(Vec<u8>);
 
 impl Value {
-    /// Takes the bytes.
+    /// Creates a value from bytes.
     ///
     /// # Errors
-    /// [`ValueError`] if there are more than [`MAX_VALUE`].
+    /// [`ValueError`] if there are more than [`MAX_VALUE`] bytes.
     pub fn new(bytes: impl Into<Vec<u8>>) -> Result<Self, ValueError> {
         let bytes = bytes.into();
         if bytes.len() > MAX_VALUE {
@@ -121,12 +119,12 @@ impl fmt::Debug for Value {
 /// A value has more than [`MAX_VALUE`] bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the value has {0} bytes: keep it to at most {MAX_VALUE}, or store a reference to the data"
+    "the value is {0} bytes long: shorten it to at most {MAX_VALUE}, or store a reference to the data"
 )]
 pub struct ValueError(pub usize);
 
-/// What becomes of concurrent writes of one key of the shared map: writes whose writers did not know of each
-/// other. The writer chooses it, and the write carries it.
+/// How concurrent writes to one map key are resolved. Writes are concurrent if neither writer had
+/// seen the other's write. Each write carries its own policy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(
     feature = "serde",
@@ -135,20 +133,21 @@ pub struct ValueError(pub usize);
 )]
 #[non_exhaustive]
 pub enum Policy {
-    /// The write with the latest stamp is read. Between equal stamps, the writer's id decides.
+    /// The write with the latest timestamp wins. The writer's id breaks ties.
     #[default]
     LastWriteWins,
-    /// All of them are read, until [`Command::Resolve`] replaces them. If writers chose different policies,
-    /// all writes with this policy are read, and the latest of the others beside them.
+    /// All concurrent writes are kept as siblings until [`Command::Resolve`] replaces them. If the
+    /// policies differ, the siblings are all writes with this policy plus the latest of the others.
     KeepSiblings,
-    /// All of them are kept, and they are no conflict: nobody is told of one, and the next write needs no
-    /// [`Command::Resolve`]. A delete removes what its writer knew, and what is written concurrently stays. So keys with
-    /// a common prefix are a set in which adding wins over removing. Counters consist of such writes:
-    /// see [`Command::Add`].
+    /// All concurrent writes are kept without a conflict: no event reports one, and the next write
+    /// needs no [`Command::Resolve`]. A delete removes only the writes that its node has seen, so
+    /// keys with a common prefix form an add-wins set. Counters use this policy; see
+    /// [`Command::Add`].
     Merge,
 }
 
-/// What an application can ask of its node. [`Node::handle_command`](crate::Node::handle_command) takes it.
+/// A request from the application to its node, passed to
+/// [`Node::handle_command`](crate::Node::handle_command).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(
     feature = "serde",
@@ -159,198 +158,208 @@ pub enum Policy {
 pub enum Command {
     /// Sets an attribute of this node.
     Set {
-        /// Its name.
+        /// The attribute key.
         key: Key,
-        /// Its new value.
+        /// The new value.
         value: Value,
     },
-    /// Deletes an attribute of this node. Deleting what is not there does nothing.
+    /// Deletes an attribute of this node. Does nothing if the attribute is not set.
     Unset {
-        /// Its name.
+        /// The attribute key.
         key: Key,
     },
-    /// Changes several attributes of this node at once: others see all of these changes or none.
+    /// Changes several attributes of this node atomically: other nodes see all of the changes or
+    /// none.
     SetMany {
-        /// The names, each with its new value or `None` to delete it. Of two changes of one attribute the later one
-        /// counts.
+        /// The keys, each with its new value or `None` to delete it. If a key is repeated, the last
+        /// change wins.
         changes: Vec<(Key, Option<Value>)>,
     },
-    /// Tells every other node an event of the application, as
-    /// [`Event::Broadcast`](crate::Event::Broadcast). For `broadcast_ttl` it counts towards this node's
-    /// state and towards [`MAX_BROADCASTS`]. That time is the same for all broadcasts of a node: what is to be remembered
-    /// for longer belongs into the shared map, with a lifetime.
+    /// Sends an application event to every other node, which emits
+    /// [`Event::Broadcast`](crate::Event::Broadcast).
+    ///
+    /// Until `broadcast_ttl` expires, it counts towards `max_state` and [`MAX_BROADCASTS`]. All
+    /// broadcasts of a node share that TTL; for longer retention, write a map key with a TTL.
     Broadcast {
-        /// What it is about.
+        /// The topic.
         #[cfg_attr(feature = "serde", serde(rename = "topic"))]
         name: Key,
-        /// What it says.
+        /// The payload.
         payload: Value,
     },
-    /// Asks other members something. Each is told [`Event::Query`](crate::Event::Query), and what it answers is told here
-    /// as [`Event::Answer`](crate::Event::Answer). [`Event::QueryDone`](crate::Event::QueryDone) ends the query: as soon as
-    /// all have answered that are still up, and after `timeout` at the latest.
+    /// Sends a request to other members. Each target emits [`Event::Query`](crate::Event::Query),
+    /// and this node emits [`Event::Answer`](crate::Event::Answer) for each response.
+    /// [`Event::QueryDone`](crate::Event::QueryDone) follows when every target that is still up has
+    /// answered, or after `timeout`.
     ///
-    /// A member that does not answer is asked again. Of a thousand members that answer at once all have done so within a
-    /// round trip and 50 ms, or within a second where one datagram in ten is lost.
+    /// The request is retransmitted to members that do not answer. If 1000 members answer
+    /// immediately, the query completes in one RTT plus 50 ms, or within a second at 10% packet
+    /// loss.
     ///
-    /// Ask once this node has joined: others answer members alone. At most [`MAX_QUERIES`](crate::MAX_QUERIES) queries are open at a time.
+    /// Send queries only after this node has joined, because nodes answer only members. At most
+    /// [`MAX_QUERIES`](crate::MAX_QUERIES) queries can be open at a time.
     Query {
-        /// What the application knows the answers by. No other open query of this node has it.
+        /// Identifies the query in its events. Must be unique among this node's open queries.
         id: QueryId,
-        /// Whom to ask.
+        /// The members to query.
         targets: Targets,
-        /// What it is about.
+        /// The topic.
         #[cfg_attr(feature = "serde", serde(rename = "topic"))]
         name: Key,
-        /// What is asked.
+        /// The request payload.
         payload: Value,
-        /// How long to wait for answers, a minute at most. Two seconds are enough for applications that answer at once.
+        /// How long to wait for answers, at most one minute. Two seconds are enough if the targets
+        /// answer immediately.
         #[cfg_attr(feature = "serde", serde(rename = "timeout_s", with = "seconds"))]
         timeout: Duration,
     },
-    /// Answers a question that this node was asked. An answer without a payload is the cheapest, with 16 bytes for the
-    /// asker.
+    /// Answers a query from another member. An empty answer is the cheapest: the requester receives
+    /// 16 bytes.
     Answer {
-        /// What [`Event::Query`](crate::Event::Query) has named it.
+        /// The token from [`Event::Query`](crate::Event::Query).
         token: AnswerToken,
         /// The answer.
         payload: Value,
     },
-    /// Begins to watch an attribute. From now on the node tells
+    /// Watches an attribute for cluster-wide agreement. The node then emits:
     ///
-    /// - [`Event::AgreementReached`](crate::Event::AgreementReached) when all live members show the same
-    ///   value of it, at once if they do so already;
+    /// - [`Event::AgreementReached`](crate::Event::AgreementReached) when all live members have the
+    ///   same value, immediately if they already do;
     /// - [`Event::AgreementLost`](crate::Event::AgreementLost) when they no longer do.
     ///
-    /// At most [`MAX_WATCHED`] attributes are watched at a time.
+    /// At most [`MAX_WATCHED`] attributes can be watched at a time.
     Watch {
-        /// Its name.
+        /// The attribute key.
         key: Key,
     },
-    /// Ceases to watch an attribute.
+    /// Stops watching an attribute.
     Unwatch {
-        /// Its name.
+        /// The attribute key.
         key: Key,
     },
-    /// Writes a key of the shared map. The write replaces every value of the key that this node knows.
+    /// Writes a key of the shared map, replacing every value of the key that this node has seen.
     Put {
         /// The key.
         key: Key,
         /// Its new value.
         value: Value,
-        /// What becomes of it if another node writes the key concurrently.
+        /// How to resolve a concurrent write by another node.
         #[cfg_attr(feature = "serde", serde(default))]
         policy: Policy,
-        /// How long it lives. Each node drops it this long after it was written, by the node's own clock
-        /// and to within an interval. `None`: for ever.
+        /// The TTL, or `None` for no expiry. Each node drops the value this long after it was
+        /// written, by its own clock and to within one interval.
         #[cfg_attr(
             feature = "serde",
             serde(rename = "lifetime_s", default, with = "optional_seconds")
         )]
         lifetime: Option<Duration>,
     },
-    /// Adds to a counter in the shared map, or takes from it. No addition is lost, whoever adds at the same time on
-    /// either side of a split. `Node::count` reads the sum.
+    /// Increments or decrements a counter in the shared map. Concurrent increments are never lost,
+    /// even across a partition. `Node::count` reads the total.
     ///
-    /// Each life of each node that adds keeps a number of its own under the key, which takes some fifty bytes.
-    /// [`Command::Delete`] begins anew. But who adds without having heard of the delete brings all back that its node has
-    /// added.
+    /// Each incarnation of each contributing node keeps its own subtotal under the key, about 50
+    /// bytes. [`Command::Delete`] resets the counter, but an increment concurrent with the delete
+    /// restores that node's whole subtotal.
     Add {
         /// The key.
         key: Key,
-        /// How much is added.
+        /// The amount to add; negative to subtract.
         by: i64,
     },
-    /// Deletes a key of the shared map. It deletes what this node knows of the key. If that is nothing, it does nothing,
-    /// although others may have the key: the `delete` of an adapter's handle tells.
+    /// Deletes a key of the shared map. Only the values that this node has seen are deleted. If it
+    /// has seen none, nothing happens, even if other nodes have the key; `delete` on an adapter's
+    /// handle reports that case.
     Delete {
         /// The key.
         key: Key,
     },
-    /// Limits the events about the shared map to keys that begin with one of these prefixes. Without
-    /// prefixes, the node tells of all keys, as it does at the beginning.
+    /// Limits map events to keys that start with one of these prefixes. An empty list restores the
+    /// default of events for all keys.
     WatchMap {
         /// The prefixes, at most [`MAX_WATCHED`].
         prefixes: Vec<Key>,
     },
-    /// Replaces all siblings of a key of the shared map by one value.
+    /// Replaces all siblings of a map key with one value.
     Resolve {
         /// The key.
         key: Key,
         /// Its new value, or `None` to delete it.
         value: Option<Value>,
     },
-    /// Leaves the cluster: the node announces its departure.
-    /// [`Event::LeaveCompleted`](crate::Event::LeaveCompleted) tells when it may be stopped. From then on it
-    /// is silent.
+    /// Leaves the cluster gracefully. The node announces its departure and emits
+    /// [`Event::LeaveCompleted`](crate::Event::LeaveCompleted) when it is safe to stop. It sends
+    /// nothing after that.
     Leave,
-    /// Removes a member that is down or has left at once, instead of after `remove_after`. Within seconds all nodes that hold
-    /// it down, or know that it has left, remove it, too. If it lives all the same, it comes back by itself.
+    /// Removes a member that is down or has left, without waiting for `remove_after`. Every node
+    /// that also sees it as down or left removes it within seconds. If the member is in fact alive,
+    /// it rejoins automatically.
     ///
-    /// A member that is up is refused. To expel one, have its application leave first: ask for that by a
-    /// [`Query`](Self::Query), as `gossip forget` does with agents.
+    /// Fails for a member that is up. To evict one, first ask its application to leave, for example
+    /// with a [`Query`](Self::Query), as `gossip forget` does.
     Forget {
         /// The member.
         id: NodeId,
     },
-    /// Tells the others that this node is now reached at another address: its machine was given a new one, or it moved
-    /// behind another gateway. It stays up meanwhile, and is neither new nor restarted.
+    /// Advertises a new address for this node, for example after its IP address or NAT gateway
+    /// changed. The node stays up and does not appear to restart.
     ///
-    /// A node whose old address was told to it by [`Identity`](crate::Identity) does not notice by itself that it has
-    /// changed. Others hold it down after a while, unless they are told.
+    /// A node does not detect that the address in its [`Identity`](crate::Identity) has changed.
+    /// Without this command, its peers eventually mark it down.
     SetAddress {
-        /// Where it is reached from now on.
+        /// The new advertised address.
         address: SocketAddr,
     },
-    /// Replaces the seeds, for example after names were looked up again. The same seeds in another order
-    /// change nothing.
+    /// Replaces the seeds, for example after a new DNS lookup. Reordering the same seeds has no
+    /// effect.
     SetSeeds {
         /// The new seeds.
         seeds: Vec<SocketAddr>,
     },
-    /// Accepts one more encryption key. A key that the node holds already changes nothing.
+    /// Adds an encryption key for decryption. Does nothing if the key is already installed.
     ///
-    /// To rotate keys: add the new key on all nodes, use it on all nodes, remove the old key on all nodes.
+    /// To rotate keys, add the new key on all nodes, then use it on all nodes, then remove the old
+    /// key on all nodes.
     #[cfg(feature = "encryption")]
     #[cfg_attr(feature = "serde", serde(skip))]
     AddKey {
         /// The key.
         key: crate::SecretKey,
     },
-    /// Encrypts with another key from now on.
+    /// Switches the key used for encryption.
     #[cfg(feature = "encryption")]
     #[cfg_attr(feature = "serde", serde(skip))]
     UseKey {
-        /// A key that the node holds.
+        /// An installed key.
         key: crate::SecretKey,
     },
-    /// Accepts an encryption key no longer.
+    /// Removes an encryption key.
     #[cfg(feature = "encryption")]
     #[cfg_attr(feature = "serde", serde(skip))]
     RemoveKey {
         /// A key other than the one in use.
         key: crate::SecretKey,
     },
-    /// Changes how strictly keys are used. A cluster moves from plaintext to encryption in these steps.
+    /// Changes how strictly encryption is enforced. Use it to migrate a running cluster from
+    /// plaintext in stages.
     #[cfg(feature = "encryption")]
     SetEncryption {
-        /// How strictly they are used from now on.
+        /// The new mode.
         encryption: crate::Encryption,
     },
-    /// Tells the node what the wall clock shows, since it may have been set. An adapter best sends it about
-    /// once a second: it costs next to nothing.
+    /// Updates the node's wall clock, which may have been stepped. It is cheap; adapters should
+    /// send it about once a second.
     ///
-    /// If the wall clock has gone on by `remove_after` or more, the machine has slept. The node then asks the
-    /// other members whether they still live.
+    /// A forward jump of `remove_after` or more is treated as a system suspend, and the node probes
+    /// the other members.
     SetWallClock {
-        /// What the wall clock shows now.
+        /// The current wall-clock time.
         #[cfg_attr(feature = "serde", serde(rename = "wall_ms"))]
         wall: UnixTime,
     },
 }
 
 impl Command {
-    /// [`Command::Put`] with the usual choices: the last write wins, and it lives for ever.
+    /// A [`Command::Put`] with last-write-wins and no TTL.
     #[must_use]
     pub const fn put(key: Key, value: Value) -> Self {
         Self::Put {
@@ -362,11 +371,12 @@ impl Command {
     }
 }
 
-/// Why a command was refused. A refused command changes nothing.
+/// Why a command was rejected. A rejected command has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CommandError {
-    /// The attributes and unexpired broadcasts of this node would exceed `max_state`. Deleted attributes take no room.
+    /// This node's attributes and unexpired broadcasts would exceed `max_state`. Tombstones do not
+    /// count.
     #[error(
         "this node's attributes and broadcasts would grow to {size} bytes, over the limit of {limit}: delete attributes, lower broadcast_ttl, or raise max_state on every node"
     )]
@@ -376,16 +386,17 @@ pub enum CommandError {
         /// The limit, in bytes.
         limit: usize,
     },
-    /// This node's wall clock is further ahead of its peers' than `max_clock_skew`, so the write would win over later ones.
+    /// This node's wall clock is more than `max_clock_skew` ahead of its peers, so the write would
+    /// win over later ones.
     #[error(
-        "this node's clock is {} s ahead of its peers': the write would win over later ones; set the clock right, a restart is not needed",
+        "this node's clock is {} s ahead of its peers, so the write would win over later ones: correct the clock (no restart is needed)",
         ahead.as_secs()
     )]
     ClockAhead {
-        /// How far the write's stamp would be ahead.
+        /// How far ahead the write's timestamp would be.
         ahead: Duration,
     },
-    /// The values of the shared map, with their keys, would exceed `max_map`. Deleted ones take no room.
+    /// The live keys and values of the shared map would exceed `max_map`. Tombstones do not count.
     #[error(
         "the shared map would grow to {size} bytes, over the limit of {limit}: delete keys, or raise max_map on every node"
     )]
@@ -396,18 +407,20 @@ pub enum CommandError {
         limit: usize,
     },
     /// This node was built without the shared map.
-    #[error("this node keeps no shared map: build gossip-core with the feature `map`")]
+    #[error("the shared map is disabled: build gossip-core with the `map` feature")]
     NoMap,
-    /// This key of the shared map has several values.
-    #[error("this key has {siblings} values: look at siblings(), and send Resolve")]
+    /// The map key has unresolved siblings.
+    #[error(
+        "this key has {siblings} concurrent values: read them with siblings(), then send Resolve"
+    )]
     Unresolved {
-        /// How many.
+        /// The number of siblings.
         siblings: usize,
     },
-    /// This key of the shared map holds something else than a counter.
-    #[error("this key holds no counter: delete it first, or count under another key")]
+    /// The map key holds a value that is not a counter.
+    #[error("this key is not a counter: delete it first, or use another key")]
     NoCounter,
-    /// This node leaves, has left, or has lost its name to another node.
+    /// This node is leaving, has left, or has lost its name to another node.
     #[error("this node has left the cluster: start a new one")]
     Left,
     /// The adapter that ran this node has stopped: the node left, was shut down, or lost its socket. Only
@@ -415,9 +428,7 @@ pub enum CommandError {
     #[error("this node has stopped: start a new one")]
     Stopped,
     /// This node has [`MAX_BROADCASTS`] broadcasts that have not expired.
-    #[error(
-        "this node has {MAX_BROADCASTS} broadcasts that have not expired: wait, or lower broadcast_ttl"
-    )]
+    #[error("this node has {MAX_BROADCASTS} unexpired broadcasts: wait, or lower broadcast_ttl")]
     TooManyBroadcasts,
     /// This node has [`MAX_QUERIES`] queries that are open.
     #[cfg(feature = "queries")]
@@ -425,50 +436,50 @@ pub enum CommandError {
     TooManyQueries,
     /// An open query of this node has this id.
     #[cfg(feature = "queries")]
-    #[error("the query {} is open: give the next one another id", .0.0)]
+    #[error("query {} is still open: use another id", .0.0)]
     QueryOpen(QueryId),
-    /// The time of the question is over, or the question has been answered.
+    /// The query has timed out or was already answered.
     #[cfg(feature = "queries")]
-    #[error("this question is over or answered: answer once, and within the asker's timeout")]
+    #[error("this query has timed out or was already answered: answer once, within its timeout")]
     QuestionOver,
     /// This node was built without queries.
-    #[error("no queries here: build gossip-core with the feature `queries`")]
+    #[error("queries are disabled: build gossip-core with the `queries` feature")]
     NoQueries,
     /// The node would watch more than [`MAX_WATCHED`] attributes or prefixes.
-    #[error("more than {MAX_WATCHED} attributes or prefixes of keys: watch fewer")]
+    #[error("cannot watch more than {MAX_WATCHED} attributes or key prefixes: watch fewer")]
     TooManyWatched,
     /// No member has this id.
     #[error("no member has the id {0}: look it up with members()")]
     UnknownMember(NodeId),
     /// The member is alive.
-    #[error("member {0} is alive: only one that is down or has left can be forgotten")]
+    #[error("member {0} is alive: only a member that is down or has left can be forgotten")]
     MemberAlive(NodeId),
-    /// The node does not hold this encryption key.
+    /// The encryption key is not installed.
     #[cfg(feature = "encryption")]
-    #[error("this node does not hold this key: add it first")]
+    #[error("this key is not installed: add it first")]
     UnknownKey,
     /// The node encrypts with this key.
     #[cfg(feature = "encryption")]
-    #[error("this key is in use: use another one before you remove it")]
+    #[error("this key is in use: switch to another key before removing it")]
     KeyInUse,
-    /// The node holds as many keys as it can.
+    /// The keyring is full.
     #[cfg(feature = "encryption")]
     #[error("a node holds at most {limit} keys: remove an old one first")]
     TooManyKeys {
-        /// The most keys.
+        /// The maximum number of keys.
         limit: usize,
     },
     /// Peers cannot send to this address.
-    #[error("peers cannot send to {0}: give an address with a real IP and a port other than 0")]
+    #[error("peers cannot send to {0}: use a specific IP address and a nonzero port")]
     Unreachable(SocketAddr),
-    /// The value does not fit a datagram of this node's configuration.
+    /// The key and value do not fit in `max_datagram`.
     #[error(
-        "key and value have {size} bytes, but max_datagram leaves room for {limit}: shorten the value, or raise max_datagram on every node"
+        "key and value total {size} bytes, but max_datagram allows {limit}: shorten the value, or raise max_datagram on every node"
     )]
     EntryTooLarge {
         /// Bytes of key and value.
         size: usize,
-        /// The most that fits.
+        /// The maximum size, in bytes.
         limit: usize,
     },
 }

@@ -1,10 +1,10 @@
-//! Settings, parsed once.
+//! Node configuration.
 //!
-//! [`Config`] is what a user writes down. [`Node::new`](crate::Node::new) checks all of it and keeps a
-//! private copy that is known to be valid. Each number has two ranges:
+//! [`Node::new`](crate::Node::new) validates a [`Config`] and keeps a private copy. Numeric
+//! settings have two ranges:
 //!
-//! - a value outside the range that *works* is refused with a [`ConfigError`];
-//! - a value outside the range that is *recommended* is accepted, and [`Config::warnings`] lists it.
+//! - a value outside the *valid* range is rejected with a [`ConfigError`];
+//! - a value outside the *recommended* range is accepted and listed by [`Config::warnings`].
 
 mod admission;
 mod check;
@@ -31,45 +31,45 @@ pub(crate) const DEFAULT_NEIGHBOURS: u8 = 8;
 /// The default of [`Config::safe_datagram`].
 const DEFAULT_SAFE_DATAGRAM: u16 = 1200;
 
-/// Who gives news to whom in an exchange. All members need the same mode: a node that only asks learns
-/// nothing from a node that only gives.
+/// The direction in which anti-entropy exchanges carry updates. Must match on all nodes: a
+/// pull-only node learns nothing from a push-only node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Mode {
-    /// The node that begins an exchange gives what it knows.
+    /// The initiator sends its updates to the peer.
     Push,
-    /// The node that begins an exchange takes what its peer knows.
+    /// The initiator fetches the peer's updates.
     Pull,
-    /// Both: one exchange brings each side what is new on the other.
+    /// One exchange updates both sides.
     #[default]
     PushPull,
 }
 
-/// Whether changes are sent on at once.
+/// How updates spread through the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Dissemination {
-    /// A node pushes each change at once down trees over the id ring. The periodic rounds repair what
-    /// the push missed.
+    /// Updates are pushed immediately along trees over the id ring. Periodic anti-entropy repairs
+    /// what the push missed.
     #[default]
     Eager,
-    /// Changes travel in the periodic rounds only.
+    /// Updates spread by periodic anti-entropy only.
     Periodic,
 }
 
-/// The distribution from which phi is computed. Phi is minus the decimal logarithm of the probability
-/// that a live neighbour stays silent for so long, given the intervals between its past heartbeats.
+/// The distribution used to compute phi. Phi is `-log10` of the probability that a live neighbour
+/// stays silent for the observed time, given its past heartbeat intervals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum PhiModel {
-    /// The predictive Student t distribution. It grows more patient the fewer intervals were observed.
+    /// The predictive Student t distribution, which is more tolerant while there are few samples.
     #[default]
     StudentT,
-    /// The normal distribution, with the observed mean and deviation taken for the true ones
-    /// (Hayashibara et al., *The φ Accrual Failure Detector*, 2004; Akka).
+    /// The normal distribution with the sample mean and standard deviation (Hayashibara et al.,
+    /// *The φ Accrual Failure Detector*, 2004; Akka).
     Normal,
-    /// The exponential distribution, which needs the mean alone (Cassandra).
+    /// The exponential distribution, which uses only the mean (Cassandra).
     Exponential,
 }
 
-/// The settings of a node. Start from a preset and change what differs:
+/// The configuration of a node. Start from a preset and override what you need:
 ///
 /// ```
 /// # use core::time::Duration;
@@ -79,181 +79,185 @@ pub enum PhiModel {
 /// config.interval = Duration::from_secs(2);
 /// ```
 ///
-/// [`Node::new`](crate::Node::new) refuses a value outside its range. [`Config::warnings`] lists values
-/// that work but are not recommended.
+/// [`Node::new`](crate::Node::new) rejects values outside their valid range. [`Config::warnings`]
+/// lists values that are valid but not recommended.
 ///
-/// # Settings that all members need the same
+/// # Settings that must match on all nodes
 ///
-/// A cluster in which these differ works worse: `cluster`, `bridges`, `interval`, `mode`, `neighbours`,
-/// `remove_after`, `max_map`, `max_datagram`, `max_state`, a `safe_datagram` below its default, and with encryption
-/// the keys. Each node shows a [digest](SettingsDigest) of them, and tells its application of members that show another one
-/// ([`Event::SettingsDiffer`](crate::Event::SettingsDiffer)). While `neighbours` or `interval` is changed node by node,
-/// deaths are still told.
+/// - `bridges`, `interval`, `mode`, `neighbours`, `remove_after`, `max_map`, `max_datagram`,
+///   `max_state`, and `safe_datagram` if it is below its default. Each node advertises a
+///   [digest](SettingsDigest) of these and emits
+///   [`Event::SettingsDiffer`](crate::Event::SettingsDiffer) for members with a different digest.
+///   Failure detection keeps working during a rolling change of `neighbours` or `interval`.
+/// - `max_members` and `admit`. They are not in the digest, so a mismatch is not reported.
+/// - `cluster` and the encryption keys. Nodes that differ in these drop each other's datagrams.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Config {
-    /// The cluster's name, at most 255 bytes. Nodes of clusters of different names ignore one another.
-    /// Default empty.
+    /// The cluster name, at most 255 bytes. Nodes ignore datagrams from other clusters. Default
+    /// empty.
     pub cluster: String,
-    /// This node's datacenter. Gossip stays inside it, with thin traffic to the others. Default `None`:
-    /// all nodes that name no datacenter form one.
+    /// This node's datacenter. Most gossip stays within a datacenter. Default `None`: all nodes
+    /// without a datacenter share an unnamed one.
     pub datacenter: Option<Name>,
-    /// How many members of each datacenter also talk to other datacenters. All members need the same.
-    /// Works from 2 to 8. Default 3: whichever of them fails, the other two vouch for each other. Traffic
-    /// between datacenters grows with it.
+    /// The number of members per datacenter that gossip with other datacenters. Cross-datacenter
+    /// traffic grows with it. Must match on all nodes. Range 2 to 8. Default 3, so that two bridges
+    /// can still vouch for each other when one fails.
     pub bridges: u8,
-    /// Whether this node says that it is a bridge of its datacenter. Default `false`. While a member of a
-    /// datacenter says so, no other member there is a bridge, and none but these talks to other datacenters.
-    /// Set it where only some nodes can: on the gateways. At most `bridges` of them are bridges at a time.
+    /// Whether this node is a designated bridge. If a datacenter has designated bridges, only they
+    /// contact other datacenters, at most `bridges` of them at a time. Set it on the gateways when
+    /// only some nodes can reach other datacenters. Default `false`.
     pub bridge: bool,
-    /// The attributes with which this node starts, so that no member ever sees it without them. Of two values of one
-    /// attribute the later one counts. Default empty. [`Command::Set`](crate::Command::Set) changes them later.
+    /// The node's initial attributes. No member ever sees the node without them. If a key is
+    /// repeated, the last value wins. Use [`Command::Set`](crate::Command::Set) to change them
+    /// later. Default empty.
     pub attributes: Vec<(Key, Value)>,
-    /// Addresses at which to find the cluster: three to five nodes that are usually up. The node skips
-    /// its own address among them, so all nodes may share one list. Default empty, which suits the first
-    /// node of a cluster.
+    /// Addresses to contact when joining: three to five nodes that are usually up. The node skips
+    /// its own address, so all nodes can share one list. Default empty, which suits the first node
+    /// of a cluster.
     pub seeds: Vec<SocketAddr>,
-    /// Whether more seeds follow by [`Command::SetSeeds`](crate::Command::SetSeeds), for example since
-    /// their names have yet to be looked up. Default `false`. A node without seeds takes itself at once
-    /// for the first node of its cluster. A node that still waits for seeds does so only after three
-    /// intervals without an answer.
+    /// Whether more seeds will arrive through [`Command::SetSeeds`](crate::Command::SetSeeds), for
+    /// example after a DNS lookup. A node without seeds starts a new cluster immediately; with this
+    /// set, it first waits three intervals for an answer. Default `false`.
     pub seeds_to_come: bool,
-    /// How many members the node has to know before it announces itself: live ones, those that are joining as well, those
-    /// that are down, and itself.
-    /// Default 0: it waits for nobody, and may be the first of its cluster. Set it where a cluster has a known size, so
-    /// that nodes that start together, or apart from the others, do not each begin one. A node that never finds so
-    /// many goes on joining.
+    /// The number of members that the node must know before it completes its join, counting itself
+    /// and members that are live, joining or down. Set it when the cluster size is known, so that
+    /// nodes that start together or during a partition do not each form a cluster. A node that
+    /// never reaches the count stays in the joining state. Default 0: do not wait.
     pub expect: u16,
-    /// Whom the node hears, and whom it takes for a member: nodes of some names, or in some ranges of addresses, or
-    /// both. Default [`Admission::everybody`].
+    /// An allowlist of node names, address ranges, or both. Default [`Admission::everybody`].
     ///
-    /// - What comes from others is dropped before anything is made of it, and counted
-    ///   ([`Dropped::stranger`](crate::Dropped::stranger)).
-    /// - What members tell of others is refused
-    ///   ([`Metrics::refused_members`](crate::Metrics::refused_members)). So the node sends nothing outside of the
-    ///   ranges, except to `seeds`.
+    /// - Datagrams from other senders are dropped and counted in
+    ///   [`Dropped::stranger`](crate::Dropped::stranger).
+    /// - Gossip about other nodes is rejected and counted in
+    ///   [`Metrics::refused_members`](crate::Metrics::refused_members), so the node sends nothing
+    ///   outside the ranges, except to `seeds`.
     ///
-    /// All members need the same list. A node that leaves out a member of the others is told of it again in each
-    /// round, and each of the two holds the other down or does not know it. Writes of the shared map are taken from
-    /// admitted members, whoever wrote them.
+    /// Must match on all nodes. If a node excludes a member that its peers admit, they offer that
+    /// member again in every round, and the two nodes see each other as down or unknown. Map writes
+    /// relayed by an admitted member are accepted regardless of their origin.
     ///
-    /// Without keys, names and source addresses can be forged. So a list keeps out mistakes, and hosts that cannot
-    /// forge the address of a member.
+    /// Without encryption, names and source addresses can be spoofed. The list then stops only
+    /// misconfigured nodes and hosts that cannot spoof a member's address.
     pub admit: Admission,
-    /// Time between two rounds of exchanges, and between two heartbeats. Works from 10 ms to 1 min;
-    /// recommended 1 s to 3 s. Default 1 s: a crash is detected within about three intervals, at
-    /// negligible traffic.
+    /// The time between gossip rounds, and between heartbeats. A crash is detected in about three
+    /// intervals. Must match on all nodes. Range 10 ms to 1 min, recommended 1 s to 3 s. Default 1
+    /// s.
     pub interval: Duration,
-    /// Random peers that a node meets in each round while it has news or loses datagrams; at rest it meets one.
-    /// Works from 1 to 16; recommended 3 to 5. Default 3: at 50 % loss a round still reaches more than one of them
-    /// on average.
+    /// The number of random peers contacted per round while there are updates or packet loss. An
+    /// idle node contacts one. Range 1 to 16, recommended 3 to 5. Default 3, which reaches more
+    /// than one peer on average at 50% loss.
     pub fanout: u8,
-    /// Who gives news to whom in an exchange. All members need the same. Default [`Mode::PushPull`],
-    /// which needs the fewest rounds.
+    /// The direction of anti-entropy exchanges. Must match on all nodes. Default
+    /// [`Mode::PushPull`], which converges in the fewest rounds.
     pub mode: Mode,
-    /// Whether changes are sent on at once. Default [`Dissemination::Eager`]: a change takes three hops
-    /// instead of about log N rounds.
+    /// Whether updates are pushed immediately. Default [`Dissemination::Eager`]: an update takes a
+    /// few network hops instead of about log N rounds.
     pub dissemination: Dissemination,
-    /// Children of a node in an eager push tree. Works from 2 to 32. Default 10: a change reaches 1000
-    /// nodes in three hops.
+    /// The number of children per node in an eager push tree. Range 2 to 32. Default 10, which
+    /// reaches 1000 nodes in three hops.
     pub push_fanout: u8,
-    /// Independent eager push trees for each change of an attribute. Works from 1 to 4. Default 2: the second
-    /// tree costs one more payload for each node, and a branch misses a change only if both trees lose it. Writes
-    /// of the shared map go down one tree while none are lost.
+    /// The number of independent push trees per attribute update. Each tree costs one payload per
+    /// node, and a node misses the push only if every tree loses it. Map writes use one tree while
+    /// there is no loss. Range 1 to 4. Default 2.
     pub push_trees: u8,
-    /// Members that observe a node on the id ring, and that it observes. All members need the same,
-    /// because a verdict counts the votes of those who should observe. Works from 2 to 16, even. Default
-    /// 8: a majority of observers survives the loss of several at once.
+    /// The number of ring neighbours that monitor each node. Must match on all nodes, because a
+    /// verdict counts the votes of the expected observers. An even number from 2 to 16. Default 8,
+    /// so that a majority survives several simultaneous failures.
     pub neighbours: u8,
-    /// The distribution from which phi is computed. Default [`PhiModel::StudentT`].
+    /// The distribution used to compute phi. Default [`PhiModel::StudentT`].
     pub phi_model: PhiModel,
-    /// The phi at which a node reports a silent neighbour as suspected and probes it. Works from 1 to 16,
-    /// at most `phi_convict`. Default 6: one false suspicion in a million intervals.
+    /// The phi at which a node suspects a silent neighbour and probes it. Range 1 to 16, at most
+    /// `phi_convict`. Default 6: one false suspicion per million intervals under the model.
     pub phi_suspect: f64,
-    /// The phi at which a node votes against a neighbour that does not answer its probes. Works from 1 to
-    /// 16; recommended 6 to 12. Default 8: one false vote in a hundred million intervals. Whatever phi
-    /// says, a silence of `acceptable_pause`, 2.5 intervals and five deviations together counts as one that
-    /// reaches the threshold, before what loss and patience with the member add. The node never votes before
-    /// its probes have gone unanswered.
+    /// The phi at which a node votes a neighbour down, once its probes have gone unanswered. Range
+    /// 1 to 16, recommended 6 to 12. Default 8: one false vote per hundred million intervals under
+    /// the model.
+    ///
+    /// Regardless of phi, the threshold counts as reached after a silence of `acceptable_pause`
+    /// plus 2.5 intervals plus five standard deviations, extended for packet loss and flapping.
     pub phi_convict: f64,
-    /// Intervals between heartbeats that a node remembers of each neighbour. Works from 4 to 64. Default
-    /// 64, about a minute: long enough for a stable variance, short enough to follow the link.
+    /// The number of heartbeat intervals sampled per neighbour. Range 4 to 64. Default 64: long
+    /// enough for a stable variance, short enough to track changes of the link.
     pub window: u8,
-    /// The smallest standard deviation that phi is computed with, in intervals. Works from 0.01 to 1.
-    /// Default 0.1: on a perfectly regular link, a delay of a millisecond must not look like a death.
+    /// The lower bound on the standard deviation used for phi, in intervals. It keeps a tiny delay
+    /// on a very regular link from looking like a failure. Range 0.01 to 1. Default 0.1.
     pub min_deviation: f64,
-    /// Silence that is forgiven beyond what past heartbeats predict, in intervals. Works from 0 to 60.
-    /// Default 1.4: one lost heartbeat with jitter never makes a suspicion, two barely do.
+    /// The silence tolerated beyond what past heartbeats predict, in intervals. Range 0 to 60.
+    /// Default 1.4: one lost heartbeat never causes a suspicion, and two barely do.
     pub acceptable_pause: f64,
-    /// How far ahead of the local wall clock the stamp of another node may lie before this node ceases to follow it,
-    /// and refuses a member that began then. Works
-    /// from 1 s to 1 day. Default 1 min: far beyond the errors of NTP, far below a clock that is set an
-    /// hour wrong.
+    /// How far another node's timestamp may be ahead of the local wall clock. Beyond it, the
+    /// timestamp does not advance the local clock, and a member that started at that time is
+    /// rejected. Range 1 s to 1 day. Default 1 min, well above NTP error and well below a wrong
+    /// time zone.
     pub max_clock_skew: Duration,
-    /// How long a member that is down or has left stays in the table. All members need the same. Works
-    /// from 10 intervals to 1 year. Default 24 h: longer than an outage that people are working on. A
-    /// member that is down goes after 300 intervals already if a node observes so many members that are
-    /// down that its list of votes is nearly full (24 of 32).
+    /// How long a member that is down or has left stays in the member table. Must match on all
+    /// nodes. Range 10 intervals to 1 year. Default 24 h.
+    ///
+    /// A down member is removed after only 300 intervals if an observer's vote list is nearly full
+    /// (24 of 32 entries).
     pub remove_after: Duration,
-    /// How long the tombstone of a deleted attribute, or of a deleted key of the shared map, is kept.
-    /// Where tombstones take the room of what lives, the eldest go earlier (`max_state`, `max_map`).
-    /// Works from 1 min to 1 year. Default 10 days, as Cassandra's.
+    /// How long the tombstone of a deleted attribute or map key is kept. The oldest tombstones are
+    /// collected earlier when live data needs the space (`max_state`, `max_map`). Range 1 min to 1
+    /// year. Default 10 days, as in Cassandra.
     pub gc_grace: Duration,
-    /// How long the tombstone of a removed member is kept in the table, and how long a departed writer of
-    /// the shared map stays in the version vector once nothing that it wrote lives. Works from `gc_grace`
-    /// to 10 years. Default 30 days: a member that was away for less need not be sent the list of all that
-    /// lives when it returns.
+    /// How long a removed member's tombstone is kept, and how long a departed map writer with no
+    /// live writes stays in the version vector. A member that returns sooner does not need the full
+    /// list of live writes. Range `gc_grace` to 10 years. Default 30 days.
     pub forget_after: Duration,
-    /// The most tombstones of each of three kinds. Beyond it, the oldest go first:
+    /// The maximum number of tombstones of each of three kinds. The oldest are dropped first.
     ///
-    /// 1. tombstones of removed members in the table, not counting those of the last 64 intervals. See also
-    ///    `max_members`;
-    /// 2. departed writers of the shared map of which nothing lives, which stay in the version vector;
-    /// 3. departed writers that have left the version vector, of which a node remembers up to which version
-    ///    they are dead.
+    /// 1. Removed members, not counting those removed in the last 64 intervals. See also
+    ///    `max_members`.
+    /// 2. Departed map writers with no live writes that are still in the version vector.
+    /// 3. Departed map writers pruned from the version vector, whose last version is remembered.
     ///
-    /// Works from 8 to 1,000,000. Default 1024: all three together take less memory than the members of a
-    /// large cluster.
+    /// Range 8 to 1,000,000. Default 1024.
     pub max_tombstones: u32,
-    /// The most bytes of the shared map: keys, values, and 20 to 60 bytes for each write. Tombstones take
-    /// what values leave, and a sixteenth at least; the eldest make room. All members need the same. Works from 4 KiB to 4 GiB. Default 64 MiB: a hundred thousand keys of half a kilobyte.
+    /// The maximum size of the shared map in bytes: keys, values, and 20 to 60 bytes per write.
+    /// Tombstones use the remaining space, at least a sixteenth of the limit, and the oldest are
+    /// collected first. Must match on all nodes. Range 4 KiB to 4 GiB. Default 64 MiB, about
+    /// 100,000 keys of 500 bytes.
     pub max_map: u32,
-    /// How long a broadcast of this node is kept for nodes that have not received it yet. Works from 1 s
-    /// to 1 h. Default 1 min: longer than most partitions last, short enough that news is news. For hundreds of
-    /// broadcasts a second, as when caches are to forget something, take 1 s and 64 KiB of `max_state`: with the defaults
-    /// some two hundred small ones a minute fit the state. Who hears nothing for longer than this misses broadcasts.
+    /// How long this node keeps a broadcast for members that have not received it. A member that is
+    /// unreachable for longer misses it. Range 1 s to 1 h. Default 1 min.
+    ///
+    /// Unexpired broadcasts count towards `max_state`, so the defaults allow about 200 small
+    /// broadcasts a minute. For hundreds a second, as in cache invalidation, use 1 s and a
+    /// `max_state` of 64 KiB.
     pub broadcast_ttl: Duration,
-    /// The largest datagram, in bytes of UDP payload. All members need the same. Works from 512 to 8192.
-    /// Default 1400: it fits an Ethernet frame and leaves room for tunnels, and values of a kilobyte fit it.
+    /// The maximum UDP payload in bytes. Must match on all nodes. Range 512 to 8192. Default 1400,
+    /// which fits the Ethernet MTU with tunnel overhead and holds a 1 KiB value.
     pub max_datagram: u16,
-    /// The length up to which datagrams are filled, in bytes of UDP payload. Only an attribute or a value that needs more
-    /// is sent in a longer datagram, up to `max_datagram`, which also holds if it is smaller. So a path that drops
-    /// long datagrams carries everything else. Works from 512 to 8192. Default 1200: with its headers it fits 1280 bytes,
-    /// the smallest packet that IPv6 guarantees, and fits most tunnels. If it is lowered, all members need the same: it
-    /// bounds the list of votes, and a node judges by its own bound whether the list of another one is full.
+    /// The UDP payload size up to which datagrams are filled, in bytes, capped by `max_datagram`.
+    /// Only an entry that does not fit is sent in a larger datagram, so a path with a low MTU still
+    /// carries everything else. Range 512 to 8192. Default 1200, which fits the IPv6 minimum MTU of
+    /// 1280 bytes and most tunnels.
+    ///
+    /// If lowered, it must match on all nodes: it bounds the vote list, and each node uses its own
+    /// bound to decide whether a peer's list is full.
     pub safe_datagram: u16,
-    /// The most members in the table that live or are down. Members that left or were removed take no place
-    /// of theirs. They have as many places of their own, and are forgotten early, all nodes together, where
-    /// half of these are taken. All members need the same. Works from 2 to 1,000,000. Default 20,000: twice
-    /// the size that this library is made for.
+    /// The maximum number of live and down members in the member table. Members that left or were
+    /// removed have a separate budget of the same size; when half of it is used, all nodes forget
+    /// them early. Must match on all nodes. Range 2 to 1,000,000. Default 20,000.
     pub max_members: u32,
-    /// The most bytes of state of one node: its attributes with their keys and versions. Tombstones of deleted
-    /// attributes take what these leave, and a sixteenth at least; the eldest make room. All members need the
-    /// same. Works from 256 bytes to 1 MiB. Default 10 KiB: at 10,000 nodes the table takes 100 MB at
-    /// most.
+    /// The maximum size of one node's state in bytes: its attributes and unexpired broadcasts, with
+    /// their keys and versions. Tombstones use the remaining space, at least a sixteenth of the
+    /// limit, and the oldest are collected first. Must match on all nodes. Range 256 bytes to 1
+    /// MiB. Default 10 KiB, or at most 10 MiB per 1024 members.
     pub max_state: u32,
-    /// Events that the node holds for the application before [`Event::Lagged`](crate::Event::Lagged)
-    /// replaces them. Works from 16 to 65,535. Default 4096: the join of 1000 nodes fits.
+    /// The capacity of the event queue. On overflow, one [`Event::Lagged`](crate::Event::Lagged)
+    /// replaces the queued events. Range 16 to 65,535. Default 4096, enough for 1000 nodes joining.
     pub event_queue: u16,
-    /// Messages that the node holds for the network before it drops repair messages. Most take one
-    /// datagram, an answer up to 12, a push of many changes up to 128. Works from 64 to 65,535. Default
-    /// 1024: several times what a push tree asks of a node in a large cluster.
+    /// The capacity of the send queue, in messages. When it is full, repair messages are dropped.
+    /// Most messages are one datagram; a response is up to 12 and a large push up to 128. Range 64
+    /// to 65,535. Default 1024.
     pub outbox: u16,
-    /// Keys that the members share. The node encrypts with the first and accepts all of them. At most
-    /// [`MAX_KEYS`](crate::MAX_KEYS). Default empty: plaintext.
+    /// The shared encryption keys, at most [`MAX_KEYS`](crate::MAX_KEYS). The node encrypts with
+    /// the first and accepts all of them. Default empty: plaintext.
     #[cfg(feature = "encryption")]
     pub keys: Vec<crate::SecretKey>,
-    /// How strictly the keys are used, if there are any. Default
+    /// How strictly encryption is enforced when there are keys. Default
     /// [`Encryption::Require`](crate::Encryption::Require).
     #[cfg(feature = "encryption")]
     pub encryption: crate::Encryption,
@@ -266,7 +270,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// The defaults, for nodes of one datacenter or region.
+    /// The defaults, for nodes in one datacenter or region.
     #[must_use]
     pub const fn lan() -> Self {
         Self {
@@ -312,11 +316,11 @@ impl Config {
         }
     }
 
-    /// For nodes spread over the internet. It differs from [`Config::lan`] in:
+    /// The preset for nodes spread over the internet. It differs from [`Config::lan`] in:
     ///
-    /// - `interval` 3 s and `phi_convict` 10: more patient with slow links;
-    /// - `fanout` 4: more peers in each of the rarer rounds;
-    /// - `max_datagram` 1200: fits the smallest packet that IPv6 guarantees, 1280 bytes.
+    /// - `interval` 3 s and `phi_convict` 10, to tolerate slow links;
+    /// - `fanout` 4, to make up for the less frequent rounds;
+    /// - `max_datagram` 1200, to fit the IPv6 minimum MTU of 1280 bytes.
     #[must_use]
     pub const fn wan() -> Self {
         let mut config = Self::lan();
@@ -327,10 +331,11 @@ impl Config {
         config
     }
 
-    /// For tests on one machine. It differs from [`Config::lan`] in:
+    /// The preset for tests on one machine. It differs from [`Config::lan`] in:
     ///
-    /// - `interval` 100 ms: ten times as fast as recommended;
-    /// - `acceptable_pause` 5 intervals: a busy machine pauses a process for hundreds of milliseconds.
+    /// - `interval` 100 ms, ten times faster than recommended;
+    /// - `acceptable_pause` 5 intervals, because a busy machine can pause a process for hundreds of
+    ///   milliseconds.
     #[must_use]
     pub const fn local() -> Self {
         let mut config = Self::lan();

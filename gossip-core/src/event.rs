@@ -1,4 +1,4 @@
-//! What a node tells its application, as plain data.
+//! Events from a node to its application.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -12,11 +12,11 @@ use crate::identity::{Generation, Name, NodeId};
 use crate::query::{AnswerToken, QueryId};
 use crate::shared_map::replica::Version;
 
-/// What a node tells its application. [`Node::poll_event`](crate::Node::poll_event) returns it.
+/// An event for the application, returned by [`Node::poll_event`](crate::Node::poll_event).
 ///
-/// The queue is bounded. When it overflows, one [`Event::Lagged`] replaces all that it held. Events of the shared map
-/// take half of it at most: beyond that one [`Event::MapLagged`] replaces these alone. The views of the node still tell
-/// the truth.
+/// The queue is bounded. On overflow, one [`Event::Lagged`] replaces the queued events. Map events
+/// may fill half of the queue; beyond that, one [`Event::MapLagged`] replaces the queued map
+/// events. The node's views stay accurate either way.
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(
     feature = "serde",
@@ -25,84 +25,85 @@ use crate::shared_map::replica::Version;
 )]
 #[non_exhaustive]
 pub enum Event {
-    /// This node has announced itself. Only [`JoinCause::Learned`] says that it knows its cluster.
+    /// This node has finished joining and announced itself. This also happens when no seed answers:
+    /// only [`JoinCause::Learned`] means that it knows the cluster.
     ///
-    /// The members that it counts are told as [`Event::MemberUp`] just before, and those of which it hears later once they
-    /// are up. It is never told as up itself: this event says that.
+    /// [`Event::MemberUp`] precedes this event for each member counted in it. A node never emits
+    /// `MemberUp` for itself.
     Joined {
-        /// How many other live members it knows.
+        /// The number of other live members known.
         members: usize,
-        /// Why it has announced itself now.
+        /// Why the join completed.
         cause: JoinCause,
     },
-    /// A member is up: it can be counted on.
+    /// A member is up.
     MemberUp {
         /// The member.
         id: NodeId,
         /// Its name.
         name: Name,
-        /// The address at which it is reached.
+        /// Its advertised address.
         address: SocketAddr,
         /// Its generation.
         generation: Generation,
-        /// What brought it up.
+        /// Whether it joined, recovered or restarted.
         cause: UpCause,
-        /// Its phi at this moment, if this node observes it.
+        /// Its current phi, if this node observes it.
         phi: Option<f64>,
-        /// How many valid votes still stand against it. They are too few for a majority.
+        /// The number of valid votes against it, fewer than a majority.
         votes: usize,
     },
-    /// This node has heard nothing from a neighbour for suspiciously long, and probes it.
+    /// A neighbour has missed heartbeats, and this node is probing it.
     MemberSuspected {
         /// The neighbour.
         id: NodeId,
         /// Its name.
         name: Name,
-        /// Its phi at this moment.
+        /// Its current phi.
         phi: f64,
-        /// How many valid votes of others stand against it already.
+        /// The number of valid votes against it from other members.
         votes: usize,
-        /// Why it is suspected now.
+        /// What triggered the suspicion.
         reason: SuspicionReason,
     },
-    /// The suspicion of a neighbour is over, because it has shown life, is no neighbour any more, or was suspected
-    /// while this process stood still. Each suspicion ends with this event, or with another one about the member.
+    /// A neighbour is no longer suspected: it responded, it is no longer a neighbour, or this
+    /// process was paused. Every suspicion ends with this event or another event about the member.
     SuspicionCleared {
         /// The neighbour.
         id: NodeId,
         /// Its name.
         name: Name,
     },
-    /// A member is down in this node's view. [`Node::votes`](crate::Node::votes) tells which members vote
+    /// This node has marked a member down. [`Node::votes`](crate::Node::votes) lists the votes
     /// against it.
     ///
-    /// Of a member that comes and goes all the time this is told a few times a minute at most: after two such events its
-    /// observers wait up to four times as long. No rate limit is needed.
+    /// A flapping member causes at most a few of these events a minute, because after two of them
+    /// its observers wait up to four times as long. The application needs no rate limit.
     MemberDown {
         /// The member.
         id: NodeId,
         /// Its name.
         name: Name,
-        /// The generation under which it was told up last.
+        /// Its generation when it was last reported up.
         generation: Generation,
         /// Its phi, if this node observes it.
         phi: Option<f64>,
-        /// How many valid votes stand against it, this node's own included.
+        /// The number of valid votes against it, including this node's.
         votes: usize,
-        /// On whose word this node finds it down.
+        /// The evidence for the verdict.
         reason: DownReason,
     },
-    /// A member has announced its departure.
+    /// A member has left gracefully.
     MemberLeft {
         /// The member.
         id: NodeId,
         /// Its name.
         name: Name,
-        /// The generation under which it was told up last.
+        /// Its generation when it was last reported up.
         generation: Generation,
     },
-    /// A member that was down or had left was removed, by this node or by a peer that told it so. If the
-    /// member lives after all, it comes back by itself, as [`MemberUp`](Self::MemberUp).
+    /// A member that was down or had left was removed from the member table, by this node or a
+    /// peer. If it is in fact alive, it rejoins and [`MemberUp`](Self::MemberUp) is emitted.
     MemberRemoved {
         /// The member.
         id: NodeId,
@@ -113,238 +114,242 @@ pub enum Event {
     AttributeChanged {
         /// Whose attribute.
         id: NodeId,
-        /// Its name.
+        /// The attribute key.
         key: Key,
         /// Its new value, or `None` if it was deleted.
         value: Option<Value>,
     },
-    /// Another node's [`Command::Broadcast`](crate::Command::Broadcast).
+    /// Another node sent a [`Command::Broadcast`](crate::Command::Broadcast).
     ///
-    /// A node tells each broadcast once while its process runs, and those of one writer in the writer's
-    /// order. It leaves out a broadcast that it did not receive within `broadcast_ttl`, for example since it was cut off,
-    /// and nothing tells of that but a gap in `number`. An application that must not miss one, such as a cache that is to
-    /// forget something, forgets everything at a gap, and limits the age of what it keeps: a last broadcast that is missed
-    /// leaves no gap.
+    /// Each broadcast is delivered at most once per process, in order per sender. A broadcast that
+    /// does not arrive within `broadcast_ttl`, for example during a partition, is skipped, and the
+    /// only sign is a gap in `number`. A cache that relies on broadcasts for invalidation should
+    /// clear itself on a gap. It should also limit the age of its entries, because missing the
+    /// latest broadcast leaves no gap.
     Broadcast {
-        /// The writer.
+        /// The sender.
         from: NodeId,
-        /// The generation in which the writer's process began, whatever the process has raised its
-        /// generation to since. Together with `from` and `number` it names this broadcast for ever. So
-        /// an application that remembers the three can tell a broadcast that it handled before its own
-        /// restart.
+        /// The generation at which the sender's process started, even if it has been raised since.
+        /// With `from` and `number` it identifies the broadcast permanently, so an application can
+        /// deduplicate across its own restarts.
         incarnation_start: Generation,
-        /// Its number among the broadcasts of that process: 1, 2, 3, …
+        /// The sequence number within the sender's process, starting at 1.
         number: u64,
-        /// What it is about.
+        /// The topic.
         #[cfg_attr(feature = "serde", serde(rename = "topic"))]
         name: Key,
-        /// What it says.
+        /// The payload.
         payload: Value,
     },
-    /// Another member asks something ([`Command::Query`](crate::Command::Query)). Answer it with
-    /// [`Command::Answer`](crate::Command::Answer), or leave it: then the asker finds this node missing.
+    /// Another member sent a [`Command::Query`](crate::Command::Query). Respond with
+    /// [`Command::Answer`](crate::Command::Answer); otherwise the requester lists this node as
+    /// missing.
     ///
-    /// A node tells each question once while its process runs.
+    /// Each query is delivered at most once per process.
     #[cfg(feature = "queries")]
     Query {
-        /// Who asks.
+        /// The requester.
         from: NodeId,
-        /// What to answer by.
+        /// The token to pass with the answer.
         token: AnswerToken,
-        /// What it is about.
+        /// The topic.
         #[cfg_attr(feature = "serde", serde(rename = "topic"))]
         name: Key,
-        /// What is asked.
+        /// The request payload.
         payload: Value,
     },
-    /// A member answers a query of this node. It does so once.
+    /// A member answered one of this node's queries. Emitted at most once per member and query.
     #[cfg(feature = "queries")]
     Answer {
         /// The query.
         query: QueryId,
-        /// Who answers.
+        /// The responder.
         from: NodeId,
-        /// What it says.
+        /// The response payload.
         payload: Value,
     },
-    /// A query of this node is over. Each ends with this event, once.
+    /// One of this node's queries has finished. Emitted exactly once per query.
     #[cfg(feature = "queries")]
     QueryDone {
         /// The query.
         query: QueryId,
-        /// How many members have answered.
+        /// The number of members that answered.
         answered: usize,
-        /// Those that have not: they went down or left, were not up to begin with, or had no answer in time.
+        /// The targets that did not answer: they were not up, went down, left or timed out.
         missing: Vec<NodeId>,
     },
-    /// All live members show the same value of a watched attribute
-    /// ([`Command::Watch`](crate::Command::Watch)), and did not before, or showed another one.
+    /// All live members now agree on a new value of an attribute watched with
+    /// [`Command::Watch`](crate::Command::Watch).
     AgreementReached {
-        /// Its name.
+        /// The attribute key.
         key: Key,
         /// The value, or `None` if no member has the attribute.
         value: Option<Value>,
     },
-    /// Live members show different values of a watched attribute again.
+    /// Live members no longer agree on a watched attribute.
     AgreementLost {
-        /// Its name.
+        /// The attribute key.
         key: Key,
     },
-    /// A key of the shared map reads differently than before.
+    /// The value of a map key changed.
     MapChanged {
         /// The key.
         key: Key,
-        /// What was read before.
+        /// The previous value.
         old: Option<Value>,
-        /// What is read now.
+        /// The current value.
         new: Option<Value>,
-        /// The writer of the write that changed it.
+        /// The node whose write caused the change.
         writer: NodeId,
-        /// When that was written, by the writer's clock.
+        /// The hybrid logical clock timestamp of the write.
         stamp: Stamp,
     },
-    /// A key of the shared map was written concurrently: the writers did not know of each other's writes.
+    /// A map key was written concurrently: neither writer had seen the other's write.
     #[cfg_attr(feature = "serde", serde(rename = "map_conflict"))]
     Conflict {
         /// The key.
         key: Key,
-        /// The values that stand now, the latest first: the latest write, if it wins, and all siblings that
-        /// are kept. At most [`MAX_CONFLICT_VERSIONS`](crate::map::MAX_CONFLICT_VERSIONS) of them.
+        /// The surviving values, newest first: the winning write and any siblings. At most
+        /// [`MAX_CONFLICT_VERSIONS`](crate::map::MAX_CONFLICT_VERSIONS).
         standing: Vec<Version>,
-        /// The values that have lost against a later one, the latest first, at most as many.
+        /// The values that lost to a later write, newest first, with the same limit.
         lost: Vec<Version>,
     },
-    /// A value of the shared map was dropped although no write had replaced it: this node and others were
-    /// apart for longer than `forget_after`, and the others have forgotten the log of its writer.
+    /// A map value was dropped without being overwritten: this node was partitioned for longer than
+    /// `forget_after`, and its peers have pruned the writer's log.
     ///
-    /// A writer that lives writes the value anew. If the writer is gone, this event is the last trace of it.
+    /// A live writer writes the value again. If the writer is gone, this event holds the last copy.
     MapDropped {
         /// The key.
         key: Key,
         /// The value that was dropped.
         dropped: Version,
     },
-    /// This node finds every other member down. Most likely it is cut off itself.
+    /// Every other member is down in this node's view. Most likely this node is partitioned.
     Isolated,
-    /// This node hears from another member again after [`Event::Isolated`].
+    /// This node has reached another member again after [`Event::Isolated`].
     Rejoined,
-    /// A live node that started earlier has this node's name. This node falls silent. It announces nothing,
-    /// because the other members would take the announcement to be the other node's.
+    /// An older live node has this node's name, so this node stops sending. It does not announce a
+    /// departure, which peers would attribute to the older node.
     IdentityConflict {
         /// The address of the other node.
         address: SocketAddr,
     },
-    /// A live node that started later claims this node's name. This node keeps it.
+    /// A newer live node claims this node's name. This node keeps the name.
     NameContested {
         /// The address of the other node.
         address: SocketAddr,
     },
-    /// The wall clock of a member differs from this node's by more than `max_clock_skew`. If the member is ahead, this
-    /// node does not follow its stamps, and refuses it if it has started so, until one of the two clocks is set right. If it is
-    /// behind, it does the same with this node.
+    /// A member's wall clock differs from this node's by more than `max_clock_skew`. Until one
+    /// clock is corrected, the node that is behind does not advance its clock to the other's
+    /// timestamps, and rejects the other if it started with the skewed clock.
     ///
-    /// If the member is this node itself: other nodes remember a process of this name whose clock was so far
-    /// ahead. They do not accept this process until its clock has caught up, or until they have forgotten the
-    /// earlier process.
+    /// If `id` is this node, peers remember an earlier process with this name whose clock was
+    /// ahead. They reject this process until its clock catches up or they forget the earlier one.
     ///
-    /// It is told once in sixty intervals for each member, and of 32 members at most. What is refused meanwhile is
-    /// counted in [`Metrics::refused_skew`](crate::Metrics::refused_skew).
+    /// Emitted at most once per member in 60 intervals, for up to 32 members.
+    /// [`Metrics::refused_skew`](crate::Metrics::refused_skew) counts the rejections.
     ClockSkew {
         /// The member.
         id: NodeId,
-        /// Where the member is reached, as far as that is known.
+        /// Its address, if known.
         address: Option<SocketAddr>,
-        /// By how much, by a stamp of the member or by what it has told of its clock.
+        /// The skew, measured from one of its timestamps or its reported clock.
         #[cfg_attr(feature = "serde", serde(rename = "ahead_s"))]
         by: ClockDeviation,
     },
-    /// This node's own wall clock differs from those of its peers by more than half of `max_clock_skew`. By the
-    /// middle one of nine peers, so a few wrong clocks of others do not cause it.
+    /// This node's wall clock differs from its peers' by more than half of `max_clock_skew`. The
+    /// median of nine peers is used, so a few skewed peers do not trigger it.
     ///
-    /// A node that is further ahead than `max_clock_skew` is refused by the others when it starts, and cannot write to the
-    /// shared map. One that is so far behind refuses others. Set the clock right: a restart is not needed.
+    /// A node more than `max_clock_skew` ahead is rejected when it starts and cannot write to the
+    /// map. A node that far behind rejects other nodes. Correct the clock; no restart is needed.
     OwnClockDeviates {
-        /// By how much.
+        /// The skew.
         #[cfg_attr(feature = "serde", serde(rename = "ahead_s"))]
         by: ClockDeviation,
     },
     /// This node's own wall clock agrees with those of its peers again after [`Event::OwnClockDeviates`].
     OwnClockAgrees,
-    /// A member was configured otherwise than this node, in a [setting that all members need the
-    /// same](crate::Config#settings-that-all-members-need-the-same). The cluster works worse until all are alike. It is
-    /// told once for each life of the member.
+    /// A member differs from this node in a [setting that must
+    /// match](crate::Config#settings-that-must-match-on-all-nodes). The cluster is degraded until
+    /// they match. Emitted once per incarnation of the member.
     SettingsDiffer {
         /// The member.
         id: NodeId,
         /// The digest of its settings.
         theirs: SettingsDigest,
-        /// The digest of this node's.
+        /// The digest of this node's settings.
         ours: SettingsDigest,
     },
-    /// This node has no place for a member that lives: `max_members` others live or are down. It knows nothing of
-    /// the member until one of them goes.
+    /// This node rejected a live member because its member table holds `max_members` live or down
+    /// members. The member stays unknown until there is capacity.
     ///
-    /// Told at most once in 60 intervals. [`Metrics::refused_members`](crate::Metrics::refused_members) counts
-    /// each refusal.
+    /// Emitted at most once in 60 intervals.
+    /// [`Metrics::refused_members`](crate::Metrics::refused_members) counts every rejection.
     TableFull {
-        /// A member that found no place.
+        /// The rejected member.
         id: NodeId,
         /// Its name.
         name: Name,
     },
-    /// A member has no place for this node: its table holds `max_members` others that live or are down. To that
-    /// member, and to those of its view, this node does not exist until one of them goes.
+    /// A member rejected this node because its member table holds `max_members` live or down
+    /// members. This node is unknown to it, and to peers with the same view, until there is
+    /// capacity.
     ///
-    /// Told at most once in 60 intervals.
+    /// Emitted at most once in 60 intervals.
     Refused {
         /// The member.
         id: NodeId,
         /// Its address.
         address: SocketAddr,
     },
-    /// A node of this cluster speaks another version of the protocol. Neither of the two hears the other: upgrade all
-    /// nodes of a cluster, or let the new ones form another cluster until the last old one is gone.
+    /// A node of this cluster uses another protocol version, so the two cannot communicate. Upgrade
+    /// all nodes, or run the new nodes as a separate cluster until the old ones are gone.
     ///
-    /// Told at most once in 60 intervals. [`Dropped::version`](crate::Dropped::version) counts such datagrams.
+    /// Emitted at most once in 60 intervals. [`Dropped::version`](crate::Dropped::version) counts
+    /// the datagrams.
     VersionMismatch {
-        /// The address that a datagram came from.
+        /// The source address of the datagram.
         address: SocketAddr,
-        /// The version that it has.
+        /// Its protocol version.
         version: u8,
     },
-    /// Datagrams longer than this do not arrive at an address: something on the way drops them. From now on this node sends
-    /// it shorter ones. An attribute that needs a longer one does not get there from this node.
+    /// The path to an address has a low MTU, so this node now sends it smaller datagrams. This node
+    /// cannot deliver an attribute that needs a larger datagram to that address.
     PathNarrowed {
         /// The address.
         address: SocketAddr,
-        /// The longest datagram that arrives, in bytes of UDP payload.
+        /// The largest UDP payload that gets through, in bytes.
         longest: usize,
     },
-    /// Datagrams of every length arrive at an address again after [`Event::PathNarrowed`].
+    /// The path to an address carries full-size datagrams again after [`Event::PathNarrowed`].
     PathWidened {
         /// The address.
         address: SocketAddr,
     },
-    /// A datagram of this cluster was encrypted under a key that this node does not hold, or it was plaintext
-    /// and this node requires encryption.
+    /// A datagram of this cluster was encrypted with an unknown key, or was plaintext although this
+    /// node requires encryption.
     ///
-    /// The node tells it of the first one, and then of another host once in 60 intervals. It begins anew after its
-    /// keys or their use have changed. [`Dropped`](crate::Dropped) counts all such datagrams.
+    /// Emitted for the first such datagram, then at most once in 60 intervals for a different host.
+    /// Changing the keys or the encryption mode resets this limit. [`Dropped`](crate::Dropped)
+    /// counts all such datagrams.
     #[cfg(feature = "encryption")]
     EncryptionMismatch {
         /// The address that the datagram came from.
         address: SocketAddr,
     },
-    /// The node has announced its departure, as [`Command::Leave`](crate::Command::Leave) asked. It is silent
-    /// and may be dropped.
+    /// The departure requested by [`Command::Leave`](crate::Command::Leave) is complete. The node
+    /// sends nothing more and can be dropped.
     LeaveCompleted,
-    /// This node has joined, and has the whole shared map for the first time: all that another member had which knew the
-    /// same of itself. The oldest member begins with what it has. [`Node::is_map_synced`](crate::Node::is_map_synced)
-    /// tells the same at any time.
+    /// This node has joined and received its first full copy of the shared map from a synced peer.
+    /// The oldest member counts as synced with its own copy.
+    /// [`Node::is_map_synced`](crate::Node::is_map_synced) returns the same status at any time.
     MapSynced,
-    /// Events of the shared map were lost, because the application did not take them in time. Read the map instead.
+    /// Map events were dropped because the application did not poll them in time. Read the map to
+    /// catch up.
     MapLagged,
-    /// Events of all kinds were lost, because the application did not take them in time. Look at the views instead.
+    /// Events of any kind were dropped because the application did not poll them in time. Read the
+    /// node's views to catch up.
     Lagged,
 }
 
@@ -361,7 +366,7 @@ impl Event {
     }
 }
 
-/// Why a node has announced itself.
+/// Why a node completed its join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(
     feature = "serde",
@@ -370,18 +375,19 @@ impl Event {
 )]
 #[non_exhaustive]
 pub enum JoinCause {
-    /// It knows the members: one of them has the same table, or an answer has left it nothing to ask for.
+    /// It knows the membership: a peer has the same member table, or an exchange left nothing to
+    /// request.
     Learned,
-    /// Members have answered, but what they brought leaves something open. The node goes on asking.
+    /// Peers answered, but the member table may be incomplete. The node keeps syncing.
     Incomplete,
-    /// It has no seeds, so it is the first of a cluster.
+    /// It has no seeds, so it starts a new cluster.
     NoSeeds,
-    /// Nobody has answered. It may be the first of its cluster, or it does not reach its seeds. The node
-    /// goes on asking them.
+    /// No seed answered: the node is the first of its cluster, or cannot reach its seeds. It keeps
+    /// retrying.
     NoAnswer,
 }
 
-/// Why a neighbour is suspected now and not earlier.
+/// What triggered a suspicion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(
     feature = "serde",
@@ -390,15 +396,15 @@ pub enum JoinCause {
 )]
 #[non_exhaustive]
 pub enum SuspicionReason {
-    /// Its phi has reached `phi_suspect`: given its past heartbeats, so long a silence is improbable.
+    /// The neighbour's phi reached `phi_suspect`.
     Phi,
-    /// The silence exceeds `acceptable_pause`, 2.5 intervals and five deviations together, and what loss and
-    /// patience with the neighbour add. Phi alone would tolerate it, because there are few samples yet, or
-    /// samples that vary wildly.
+    /// The silence exceeded the upper bound: `acceptable_pause` plus 2.5 intervals plus five
+    /// standard deviations, extended for packet loss and flapping. Phi is still below the threshold
+    /// because the samples are few or vary widely.
     LongestSilence,
 }
 
-/// By how much a wall clock differs from those of peers.
+/// The offset of a wall clock from its peers' clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClockDeviation {
     /// It shows a later time.
@@ -408,7 +414,7 @@ pub enum ClockDeviation {
 }
 
 impl ClockDeviation {
-    /// The deviation of a clock that is so many milliseconds ahead. A negative number means that it is behind.
+    /// Converts an offset in milliseconds. Positive is ahead, negative is behind.
     #[must_use]
     pub const fn of(ahead_ms: i64) -> Self {
         let by = Duration::from_millis(ahead_ms.unsigned_abs());
@@ -420,7 +426,7 @@ impl ClockDeviation {
     }
 }
 
-/// On whose word a member is down.
+/// The evidence on which a member was marked down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(
     feature = "serde",
@@ -429,14 +435,14 @@ impl ClockDeviation {
 )]
 #[non_exhaustive]
 pub enum DownReason {
-    /// Its observers have voted: a majority of those that can be relied on find it silent.
+    /// A majority of its reliable observers voted it down.
     Votes,
-    /// It does not answer this node, and no member that this node hears can speak for it: its observers are
-    /// down or silent, as in a partition, or there are none.
+    /// It does not answer this node, and no reachable member can vouch for it: it has no observers,
+    /// or they are down or silent, as in a partition.
     Silence,
 }
 
-/// What brought a member up.
+/// Why a member is up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(
     feature = "serde",
@@ -447,8 +453,8 @@ pub enum DownReason {
 pub enum UpCause {
     /// This node did not know it before.
     Joined,
-    /// It was down, and it shows life again.
+    /// It was down and is responding again.
     Recovered,
-    /// It runs under a greater generation.
+    /// It has a higher generation.
     Restarted,
 }

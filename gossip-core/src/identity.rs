@@ -64,13 +64,13 @@ impl fmt::Debug for Name {
 #[non_exhaustive]
 pub enum NameError {
     /// The text is empty.
-    #[error("the name is empty: give one to {MAX_NAME} bytes")]
+    #[error("the name is empty: use 1 to {MAX_NAME} bytes")]
     Empty,
     /// The text is too long.
-    #[error("the name has {0} bytes: shorten it to at most {MAX_NAME}")]
+    #[error("the name is {0} bytes long: shorten it to at most {MAX_NAME}")]
     TooLong(usize),
     /// The text holds a control character.
-    #[error("the name holds a control character: use printable text")]
+    #[error("the name contains a control character: use printable text")]
     Control,
 }
 
@@ -232,9 +232,7 @@ pub enum IdentityError {
     #[error(transparent)]
     Name(#[from] NameError),
     /// Peers cannot send to this address.
-    #[error(
-        "peers cannot send to {0}: advertise an address with a real IP and a port other than 0"
-    )]
+    #[error("peers cannot send to {0}: advertise a specific IP address and a nonzero port")]
     Unreachable(SocketAddr),
 }
 

@@ -4,7 +4,7 @@ mod samples;
 
 pub use samples::{Sample, SampleKind};
 
-/// What a node has counted since it was made. Counters only rise. Gauges are marked as such.
+/// A node's counters and gauges. Fields are monotonic counters unless marked as gauges.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(
     feature = "serde",
@@ -21,68 +21,66 @@ pub struct Metrics {
     pub bytes_in: u64,
     /// Payload bytes sent.
     pub bytes_out: u64,
-    /// Payload bytes of heartbeats, pings and their answers. All other bytes sent carry state: exchanges and
-    /// pushes, which bring votes, too.
+    /// Payload bytes sent in heartbeats, pings and pongs. The remaining bytes are exchanges and
+    /// pushes, which carry state and votes.
     pub liveness_bytes_out: u64,
     /// Datagrams dropped on arrival, by reason.
     pub dropped: Dropped,
-    /// Items in datagrams of a kind that this version does not know. The node skipped them and used the rest
-    /// of the datagram.
+    /// Items of an unknown type that were skipped. The rest of the datagram was processed.
     pub items_skipped: u64,
-    /// Exchanges begun: SYNs sent.
+    /// Anti-entropy exchanges initiated (SYNs sent).
     pub exchanges: u64,
-    /// SYNs received whose table hash equals this node's own, so nothing was sent in return. The share of exchanges that
-    /// agree is the sum of this over all nodes, divided by the sum of `exchanges`.
+    /// SYNs received whose table hash matched this node's, so no response was needed. The
+    /// cluster-wide sum divided by the sum of `exchanges` is the share of exchanges that found no
+    /// difference.
     pub exchanges_in_agreement: u64,
     /// Entries of other members that were applied.
     pub entries_applied: u64,
-    /// State that was refused because
+    /// State rejected because:
     ///
     /// - a member's log would exceed `max_state`;
-    /// - the shared map would exceed `max_map`;
-    /// - one datagram brought more writes of the shared map than its length allows.
+    /// - the shared map would exceed `max_map`; or
+    /// - a datagram carried more map writes than its length allows.
     pub refused_state: u64,
-    /// Deltas that were refused because
+    /// Deltas rejected because:
     ///
-    /// - the table has no place for a member: `max_members` others live or are down, or as many are gone;
-    /// - one datagram brought more unknown members or votes than its length allows. The node asks for
-    ///   these again;
-    /// - `admit` leaves out the member or its address.
+    /// - the member table holds `max_members` live or down members, or as many departed ones;
+    /// - a datagram carried more unknown members or votes than its length allows (the node requests
+    ///   them again); or
+    /// - `admit` excludes the member or its address.
     pub refused_members: u64,
-    /// Generations and stamps that were refused because they lie too far in the future. A write of the shared map is taken
-    /// all the same, and moves no clock. It counts here if it was pushed.
+    /// Generations and timestamps rejected for being too far in the future. A map write with such a
+    /// timestamp is still applied but does not advance the clock; it is counted if it was pushed.
     pub refused_skew: u64,
-    /// Members that were configured otherwise than this node, in a setting that all members need the same.
+    /// Members whose settings digest differed from this node's.
     pub settings_differed: u64,
-    /// Senders that were asked to prove their address before this node answered them.
+    /// Address validation challenges sent.
     pub challenges: u64,
-    /// Times this node raised its generation, or opened a new log of the shared map, because others knew
-    /// something under its name that it did not write. They remember an earlier process, they have forgotten
-    /// its log while it was away, or somebody forged it.
+    /// Times this node raised its generation or opened a new map log because peers held state under
+    /// its name that it did not write. The cause is an earlier process, a log pruned while this
+    /// node was away, or forgery.
     pub outlived: u64,
-    /// Regions of the id space that an exchange split where their ids differ instead of in equal parts,
-    /// because all of the ids begin alike. Ids that are hashes of names hardly ever do.
+    /// Regions of the id space that an exchange split unevenly because all their ids share a
+    /// prefix. Rare with ids that are hashes of names.
     pub regions_crowded: u64,
-    /// Ids that a new member's id was compared with in vain, because they collide in the hash index. One in ten
-    /// new members meets such an id. If there are many, somebody knows the secret key of the index.
+    /// Collisions in the member index, expected for one new member in ten. A much higher rate means
+    /// that the index's secret key is known to an attacker.
     pub index_collisions: u64,
-    /// Runs of writes of the shared map that came before something that they build on, and were held back
-    /// until it came.
+    /// Map write batches that were buffered until their causal dependencies arrived.
     pub map_runs_held_back: u64,
-    /// Deltas of the shared map that were applied. A node that is up and connected gets its writes by runs, so
-    /// many of them mean that it was away, or that more is written than it can follow.
+    /// Map deltas applied. A connected node receives writes by push, so a high rate means that it
+    /// was away or cannot keep up.
     pub map_deltas_applied: u64,
-    /// Own writes to the shared map that were not pushed, because 4096 waited already or because one is larger
-    /// than a datagram. Exchanges bring them to others, some rounds later.
+    /// Local map writes that were not pushed because 4096 were already queued or the write exceeded
+    /// a datagram. Anti-entropy delivers them a few rounds later.
     pub map_pushes_skipped: u64,
-    /// Ranges of missing writes of the shared map that this node has asked others for.
+    /// Ranges of missing map writes requested from peers.
     pub map_repairs_asked: u64,
     /// Requests for missing writes of the shared map that this node has answered.
     pub map_repairs_answered: u64,
-    /// Logs of departed writers of the shared map in which nothing lives, and which this node took out of the
-    /// version vector.
+    /// Logs of departed map writers with no live writes that were pruned from the version vector.
     pub map_logs_forgotten: u64,
-    /// Gauge: bytes of the shared map that live: keys and values. Writes are refused beyond `max_map`.
+    /// Gauge: bytes of live map keys and values. Writes are rejected above `max_map`.
     #[cfg(feature = "map")]
     pub map_bytes: u64,
     /// Gauge: keys of the shared map. A deleted one counts until its tombstone is collected.
@@ -94,13 +92,13 @@ pub struct Metrics {
     /// Tombstones of the shared map that were collected.
     #[cfg(feature = "map")]
     pub map_tombstones_collected: u64,
-    /// Writes of the shared map that did not know of each other, as the application was told.
+    /// Concurrent map writes reported to the application.
     #[cfg(feature = "map")]
     pub map_conflicts: u64,
-    /// Questions of other members that the application was not told, because this node remembers 1024 already.
+    /// Incoming queries dropped because the node already tracks 1024.
     #[cfg(feature = "queries")]
     pub questions_refused: u64,
-    /// Deltas that were received in part, and dropped because there were too many others.
+    /// Partially received deltas dropped because too many were pending.
     pub staging_dropped: u64,
     /// Messages that were dropped because the outbox was full.
     pub outbox_dropped: u64,
@@ -108,8 +106,7 @@ pub struct Metrics {
     pub events_lost: u64,
     /// Times this node began to suspect a neighbour.
     pub suspicions: u64,
-    /// Heartbeats whose counter differs by more than 64 from the one before: an outage has ended, or the
-    /// heartbeat was forged.
+    /// Heartbeats whose counter jumped by more than 64, after an outage or through forgery.
     pub heartbeats_leapt: u64,
     /// Votes that this node cast.
     pub votes_cast: u64,
@@ -120,20 +117,20 @@ pub struct Metrics {
     /// Times a member that was down came up again under the same generation. Either the verdict was wrong, or
     /// the member was cut off or paused.
     pub flaps: u64,
-    /// Times a deadline was missed by more than an interval, so this node must have been paused.
+    /// Process pauses, detected as a deadline missed by more than one interval.
     pub pauses: u64,
     /// Gauge: members in the table in any state, this node and tombstones included.
     pub members: u64,
-    /// Gauge: members that take part, this node included. They are joining, up, suspected or leaving.
+    /// Gauge: members that are joining, up, suspected or leaving, including this node.
     pub live: u64,
     /// Gauge: members that are down.
     pub down: u64,
     /// Gauge: bytes of the state of all members.
     pub state_bytes: u64,
-    /// Gauge: by how many milliseconds this node's wall clock is ahead of those of its peers; negative if it is behind.
-    /// Delays of the network make it up to two seconds too great. 0 while no peer has told its clock.
+    /// Gauge: milliseconds by which this node's wall clock is ahead of its peers; negative if
+    /// behind. Network delay can add up to two seconds. 0 until a peer has reported its clock.
     pub clock_ahead_ms: i64,
-    /// Addresses that long datagrams do not reach, as far as this node knows now.
+    /// Gauge: addresses with a low path MTU.
     pub narrow_paths: u64,
 }
 
@@ -146,7 +143,7 @@ pub struct Metrics {
 )]
 #[non_exhaustive]
 pub struct Dropped {
-    /// It comes from an address, or from a node, that [`Config::admit`](crate::Config::admit) leaves out.
+    /// [`Config::admit`](crate::Config::admit) excludes the source address or node.
     pub stranger: u64,
     /// The datagram is shorter than the smallest frame, or longer than `max_datagram`.
     pub length: u64,
@@ -162,16 +159,15 @@ pub struct Dropped {
     pub malformed: u64,
     /// It is a message of a kind that this version does not know.
     pub unknown: u64,
-    /// It is a heartbeat of a node that this one does not know, or knows in another life. Or it answers a query that is
-    /// over.
+    /// It is a heartbeat from an unknown node or incarnation, or an answer to a finished query.
     pub unrecognised: u64,
-    /// It is encrypted, and no key of this node opens it: it is under another key, or forged.
+    /// No installed key decrypts it: it uses another key or is forged.
     pub key: u64,
     /// It is not encrypted, and this node requires encryption.
     pub plaintext: u64,
     /// It is encrypted, and it was received before or is very old.
     pub replayed: u64,
-    /// It is encrypted, and was meant for another node, or for an earlier life of this one.
+    /// It is encrypted for another node, or for an earlier incarnation of this one.
     pub misdirected: u64,
     /// It was sent under this node's own name: by this node, or by another one that claims the name.
     pub own: u64,

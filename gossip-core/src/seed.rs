@@ -55,7 +55,7 @@ impl FromStr for Seed {
 /// This text is not a [`Seed`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "seed {0:?} is not host:port: write it like 10.0.0.1:7946, [2001:db8::1]:7946 or gossip.example:7946"
+    "seed {0:?} is not host:port: use a form like 10.0.0.1:7946, [2001:db8::1]:7946 or gossip.example:7946"
 )]
 pub struct SeedError(pub String);
 

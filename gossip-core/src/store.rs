@@ -142,12 +142,12 @@ pub enum RestoreError {
     Config(#[from] ConfigError),
     /// A later version of this library has written the store.
     #[error(
-        "the store has format {0}, and this version reads up to {FORMAT}: run the later version, or begin with an empty store"
+        "the store has format {0}, but this version reads only up to {FORMAT}: run a newer version, or start with an empty store"
     )]
     Later(u8),
     /// The store belongs to another node, or to another cluster.
     #[error(
-        "the store belongs to node {name:?} of cluster {cluster:?}: give this node a store of its own"
+        "the store belongs to node {name:?} of cluster {cluster:?}: give this node its own store"
     )]
     Foreign {
         /// The node that wrote it.
@@ -158,7 +158,7 @@ pub enum RestoreError {
     /// A record cannot be read, or contradicts another one. The node has not lost more than this store: the others still
     /// know the map, unless all of them have stopped.
     #[error(
-        "the store is damaged: restore a copy of it, or begin with an empty store and let the others tell the rest"
+        "the store is damaged: restore it from a backup, or start with an empty store and resync from the cluster"
     )]
     Damaged,
 }

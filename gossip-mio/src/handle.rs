@@ -391,10 +391,10 @@ impl Iterator for Events {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoEvent {
     /// None has come yet.
-    #[error("no event has come yet")]
+    #[error("no event is available yet")]
     Yet,
     /// The node has stopped, and all its events have been taken.
-    #[error("the node has stopped and will raise no more events")]
+    #[error("the node has stopped and will emit no more events")]
     Ended,
 }
 

@@ -170,18 +170,16 @@ impl fmt::Display for AddressRange {
 #[non_exhaustive]
 pub enum AddressRangeError {
     /// The text is neither an address nor a range.
-    #[error("{0:?} is no range of addresses: write it like 10.0.0.0/8, 2001:db8::/32 or 10.0.0.1")]
+    #[error("{0:?} is not an address range: use a form like 10.0.0.0/8, 2001:db8::/32 or 10.0.0.1")]
     NoRange(String),
-    /// The address has fewer bits.
-    #[error("the number after the slash is too great: write at most {most}")]
+    /// The prefix is longer than the address.
+    #[error("the prefix length is too large: use at most {most}")]
     Prefix {
-        /// So many has it.
+        /// The length of the address in bits.
         most: u8,
     },
     /// The address is not the first of its range.
-    #[error(
-        "the address has bits beyond those that its range shares: write {0}, or a greater number after the slash"
-    )]
+    #[error("the address has host bits set: use {0}, or a longer prefix")]
     NotFirst(AddressRange),
 }
 
@@ -236,7 +234,7 @@ mod tests {
         }
         assert!(refused("10.0.0.0/33").contains("at most 32"));
         assert!(refused("::/129").contains("at most 128"));
-        assert!(refused("10.1.0.0/8").contains("write 10.0.0.0/8"));
+        assert!(refused("10.1.0.0/8").contains("use 10.0.0.0/8"));
     }
 
     #[test]

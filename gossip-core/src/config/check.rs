@@ -8,26 +8,26 @@ use super::{Config, Setting};
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// A setting has a value that cannot work.
+/// A setting is outside its valid range.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
-#[error("{field} is {value}, which cannot work: set it to {allowed}")]
+#[error("{field} is {value}, which is out of range: use {allowed}")]
 pub struct ConfigError {
     /// The field of [`Config`].
     pub field: &'static str,
-    /// The value that it has.
+    /// The configured value.
     pub value: Setting,
-    /// The values that work.
+    /// The valid range.
     pub allowed: &'static str,
 }
 
-/// A setting has a value that works but is not recommended. `Display` says so in one sentence.
+/// A setting is valid but outside its recommended range.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfigWarning {
     /// The field of [`Config`].
     pub field: &'static str,
-    /// The value that it has.
+    /// The configured value.
     pub value: Setting,
-    /// The values that are recommended.
+    /// The recommended range.
     pub recommended: &'static str,
 }
 
@@ -35,14 +35,14 @@ impl Display for ConfigWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} is {}; recommended is {}",
+            "{} is {}; the recommended range is {}",
             self.field, self.value, self.recommended
         )
     }
 }
 
 impl Config {
-    /// The settings that work but lie outside what is recommended.
+    /// Lists the settings that are valid but outside their recommended range.
     #[must_use]
     pub fn warnings(&self) -> Vec<ConfigWarning> {
         let mut warnings = Vec::new();
@@ -83,7 +83,7 @@ impl Config {
                 whole(number(self.seeds.len())),
                 whole(3),
                 whole(5),
-                "3 to 5 for each datacenter",
+                "3 to 5 per datacenter",
             );
         }
         warnings
@@ -335,7 +335,7 @@ mod tests {
         let error = config.check().unwrap_err();
         assert_eq!(
             error.to_string(),
-            "interval is 0 s, which cannot work: set it to 10 ms to 60 s"
+            "interval is 0 s, which is out of range: use 10 ms to 60 s"
         );
         let mut config = Config::lan();
         config.fanout = 0;

@@ -7,9 +7,9 @@ use siphasher::sip::SipHasher24;
 use super::{Config, DEFAULT_SAFE_DATAGRAM, Mode};
 use crate::time::nanos;
 
-/// A digest of the settings that all members need the same: see [`Config`]. Two members that show different digests are
-/// configured differently. The cluster's name and the keys are not part of it: nodes that differ in those do not hear
-/// each other.
+/// A digest of settings that must match on all nodes; [`Config`] lists them. Members with different
+/// digests are configured differently. The cluster name and the keys are not included, because
+/// nodes that differ in those cannot communicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SettingsDigest(u32);
 

@@ -43,7 +43,7 @@ impl Display for Decimal {
         let sign = if self.0 < 0.0 { "-" } else { "" };
         // A duration serves as a fixed-point number.
         let Ok(magnitude) = Duration::try_from_secs_f64(libm::fabs(self.0)) else {
-            return f.write_str("not a number of a sensible size");
+            return f.write_str("not a representable number");
         };
         write!(f, "{sign}{}", magnitude.as_secs())?;
         let (mut fraction, mut width) = (magnitude.subsec_micros(), WIDTH);
@@ -72,8 +72,8 @@ mod tests {
             (-1.05, "-1.05"),
             (17.0, "17"),
             (0.000_001, "0.000001"),
-            (f64::NAN, "not a number of a sensible size"),
-            (f64::INFINITY, "not a number of a sensible size"),
+            (f64::NAN, "not a representable number"),
+            (f64::INFINITY, "not a representable number"),
         ] {
             assert_eq!(Decimal(number).to_string(), shown);
         }

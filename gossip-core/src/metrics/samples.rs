@@ -8,17 +8,17 @@ use super::{Dropped, Metrics};
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Sample {
-    /// The name of its metric, after the customs of Prometheus: in snake case, with the unit, and with `_total` at the end
-    /// of a counter.
+    /// The metric name, following Prometheus conventions: snake case, a unit suffix, and `_total`
+    /// for counters.
     pub name: &'static str,
-    /// What the metric says, in a sentence.
+    /// The help text, one sentence.
     pub help: &'static str,
-    /// How it behaves.
+    /// Counter or gauge.
     pub kind: SampleKind,
-    /// What tells the samples of one metric apart: the name of a label, and its value. The samples of one metric follow one
-    /// another, and each counts what the others do not: their sum says something.
+    /// The label name and value. Samples of one metric are adjacent and disjoint, so they can be
+    /// summed.
     pub label: Option<(&'static str, &'static str)>,
-    /// The number, in the unit that the name tells.
+    /// The value, in the unit of the metric name.
     pub value: f64,
 }
 
@@ -77,7 +77,7 @@ const fn float(number: u64) -> f64 {
 }
 
 impl Metrics {
-    /// All counters and gauges, each with its name and what it says. For Prometheus:
+    /// All counters and gauges with their names and help texts. To render them for Prometheus:
     ///
     /// ```
     /// # use gossip_core::Metrics;
@@ -158,73 +158,73 @@ impl Metrics {
         let counter = Sample::counter;
         let gauge = |name, help, value| Sample::gauge(name, help, float(value));
         let sent = |plane, value| {
-            let help = "Payload bytes sent: for liveness (heartbeats, pings) or state.";
+            let help = "Payload bytes sent, by plane: liveness (heartbeats, pings) or state.";
             counter("gossip_sent_bytes_total", help, value).of("plane", plane)
         };
         let refused = |reason, value| {
-            let help =
-                "State over a limit, members without a place, and stamps from the future (skew).";
+            let help = "Updates rejected, by reason: a size limit (state), member capacity or admission (members), or a future timestamp (skew).";
             counter("gossip_refused_total", help, value).of("reason", reason)
         };
         let held = |status, value| {
-            let help = "Members in the table, this node included. Those that are gone have left or were removed.";
+            let help =
+                "Members by status, including this node. Gone members have left or were removed.";
             gauge("gossip_members", help, value).of("status", status)
         };
         let ahead = float(clock_ahead_ms.unsigned_abs()) / 1000.0;
         let ahead = if clock_ahead_ms < 0 { -ahead } else { ahead };
         #[rustfmt::skip]
         let samples = [
-            counter("gossip_datagrams_received_total", "Datagrams received, the dropped ones included.", datagrams_in),
+            counter("gossip_datagrams_received_total", "Datagrams received, including dropped ones.", datagrams_in),
             counter("gossip_datagrams_sent_total", "Datagrams sent.", datagrams_out),
             counter("gossip_received_bytes_total", "Payload bytes received.", bytes_in),
             sent("liveness", liveness_bytes_out),
             sent("state", bytes_out.saturating_sub(liveness_bytes_out)),
-            counter("gossip_items_skipped_total", "Items of a kind that this version does not know.", items_skipped),
-            counter("gossip_exchanges_total", "Exchanges begun.", exchanges),
-            counter("gossip_exchanges_agreed_total", "Exchanges of others that found both tables equal.", exchanges_in_agreement),
-            counter("gossip_entries_applied_total", "Entries of other members that were applied.", entries_applied),
+            counter("gossip_items_skipped_total", "Items of an unknown type that were skipped.", items_skipped),
+            counter("gossip_exchanges_total", "Anti-entropy exchanges initiated.", exchanges),
+            counter("gossip_exchanges_agreed_total", "Incoming exchanges that found both member tables equal.", exchanges_in_agreement),
+            counter("gossip_entries_applied_total", "State entries applied from other members.", entries_applied),
             refused("state", refused_state),
             refused("members", refused_members),
             refused("skew", refused_skew),
-            counter("gossip_settings_differed_total", "Members configured otherwise than this node.", settings_differed),
-            counter("gossip_challenges_total", "Senders asked to prove their address.", challenges),
-            counter("gossip_outlived_total", "Times others knew what this node had not written under its name.", outlived),
-            counter("gossip_regions_crowded_total", "Regions of ids that begin alike, split unevenly.", regions_crowded),
-            counter("gossip_index_collisions_total", "Ids that collide in the hash index.", index_collisions),
-            counter("gossip_map_runs_held_back_total", "Runs of map writes that waited for others.", map_runs_held_back),
-            counter("gossip_map_deltas_applied_total", "Deltas of the map that were applied.", map_deltas_applied),
-            counter("gossip_map_pushes_skipped_total", "Own map writes that were not pushed.", map_pushes_skipped),
-            counter("gossip_map_repairs_asked_total", "Ranges of missing map writes asked for.", map_repairs_asked),
-            counter("gossip_map_repairs_answered_total", "Requests for map writes answered.", map_repairs_answered),
-            counter("gossip_map_logs_forgotten_total", "Empty logs of departed writers forgotten.", map_logs_forgotten),
+            counter("gossip_settings_differed_total", "Members seen with a different settings digest.", settings_differed),
+            counter("gossip_challenges_total", "Address validation challenges sent.", challenges),
+            counter("gossip_outlived_total", "Times this node superseded state under its name that it did not write.", outlived),
+            counter("gossip_regions_crowded_total", "Id ranges split unevenly because their ids share a prefix.", regions_crowded),
+            counter("gossip_index_collisions_total", "Hash collisions in the member index.", index_collisions),
+            counter("gossip_map_runs_held_back_total", "Map write batches buffered until their dependencies arrived.", map_runs_held_back),
+            counter("gossip_map_deltas_applied_total", "Map deltas applied.", map_deltas_applied),
+            counter("gossip_map_pushes_skipped_total", "Local map writes left to anti-entropy instead of being pushed.", map_pushes_skipped),
+            counter("gossip_map_repairs_asked_total", "Ranges of missing map writes requested from peers.", map_repairs_asked),
+            counter("gossip_map_repairs_answered_total", "Requests for missing map writes that this node answered.", map_repairs_answered),
+            counter("gossip_map_logs_forgotten_total", "Empty logs of departed map writers that were pruned.", map_logs_forgotten),
             #[cfg(feature = "map")]
-            gauge("gossip_map_bytes", "Bytes of the keys and values of the shared map.", map_bytes),
+            gauge("gossip_map_bytes", "Bytes of live keys and values in the shared map.", map_bytes),
             #[cfg(feature = "map")]
-            gauge("gossip_map_keys", "Keys of the shared map, deleted ones included while their tombstones are kept.", map_keys),
+            gauge("gossip_map_keys", "Keys in the shared map, including deleted keys that still have a tombstone.", map_keys),
             #[cfg(feature = "map")]
-            gauge("gossip_map_dead_bytes", "Bytes of the tombstones of the shared map, and of what has expired.", map_dead_bytes),
+            gauge("gossip_map_dead_bytes", "Bytes of tombstones and expired values in the shared map.", map_dead_bytes),
             #[cfg(feature = "map")]
-            counter("gossip_map_tombstones_collected_total", "Tombstones of the shared map that were collected.", map_tombstones_collected),
+            counter("gossip_map_tombstones_collected_total", "Map tombstones garbage collected.", map_tombstones_collected),
             #[cfg(feature = "map")]
-            counter("gossip_map_conflicts_total", "Writes of the map that did not know of each other.", map_conflicts),
+            counter("gossip_map_conflicts_total", "Concurrent map writes detected.", map_conflicts),
             #[cfg(feature = "queries")]
-            counter("gossip_questions_refused_total", "Questions that the application was not told.", questions_refused),
-            counter("gossip_staging_dropped_total", "Deltas received in part and dropped.", staging_dropped),
+            counter("gossip_questions_refused_total", "Incoming queries dropped because too many were being tracked.", questions_refused),
+            counter("gossip_staging_dropped_total", "Partially received deltas that were dropped.", staging_dropped),
             counter("gossip_outbox_dropped_total", "Messages dropped because the outbox was full.", outbox_dropped),
-            counter("gossip_events_lost_total", "Events that the application took too late.", events_lost),
+            counter("gossip_events_lost_total", "Events dropped because the event queue overflowed.", events_lost),
             counter("gossip_suspicions_total", "Times this node began to suspect a neighbour.", suspicions),
-            counter("gossip_heartbeats_leapt_total", "Heartbeats whose counter leapt.", heartbeats_leapt),
+            counter("gossip_heartbeats_leapt_total", "Heartbeats whose counter jumped by more than 64.", heartbeats_leapt),
             counter("gossip_votes_cast_total", "Votes that this node cast.", votes_cast),
             counter("gossip_refutations_total", "Votes against this node that it refuted.", refutations),
-            counter("gossip_verdicts_total", "Times a member went down in this node's view.", verdicts),
-            counter("gossip_flaps_total", "Times a member that was down came up without a restart.", flaps),
+            counter("gossip_verdicts_total", "Times this node marked a member down.", verdicts),
+            counter("gossip_flaps_total", "Times a down member recovered without a restart.", flaps),
             counter("gossip_pauses_total", "Times this node was paused for more than an interval.", pauses),
             held("live", live),
             held("down", down),
             held("gone", members.saturating_sub(live).saturating_sub(down)),
-            gauge("gossip_state_bytes", "Bytes of the state of all members.", state_bytes),
-            Sample::gauge("gossip_clock_ahead_seconds", "How far this node's clock is ahead of its peers'.", ahead),
-            gauge("gossip_narrow_paths", "Addresses that long datagrams do not reach.", narrow_paths),
+            gauge("gossip_state_bytes", "Bytes of state held for all members.", state_bytes),
+            Sample::gauge("gossip_clock_ahead_seconds", "Offset of this node's wall clock from its peers; positive if ahead.", ahead),
+            gauge("gossip_narrow_paths", "Peer addresses with a low path MTU.", narrow_paths),
         ];
         samples.into_iter().chain(dropped.samples())
     }
@@ -269,7 +269,7 @@ impl Dropped {
 
     fn samples(self) -> impl Iterator<Item = Sample> {
         self.by_reason().into_iter().map(|(reason, count)| {
-            let help = "Datagrams dropped on arrival.";
+            let help = "Datagrams dropped on arrival, by reason.";
             let sample = Sample::counter("gossip_datagrams_dropped_total", help, count);
             sample.of("reason", reason)
         })

@@ -386,14 +386,14 @@ fn set_first_attributes(context: &mut Context) -> Result<(), ConfigError> {
         CommandError::EntryTooLarge { size, .. } => refuse(
             "size of an attribute",
             size,
-            "at most what max_datagram leaves room for",
+            "a smaller attribute, or raise max_datagram on every node",
         ),
         CommandError::StateFull { size, .. } => refuse(
             "size of all attributes",
             size,
-            "at most max_state: delete attributes, or raise max_state on every node",
+            "fewer or smaller attributes, or raise max_state on every node",
         ),
-        _ => refuse("number of attributes", changes.len(), "fewer"),
+        _ => refuse("number of attributes", changes.len(), "fewer attributes"),
     })
 }
 

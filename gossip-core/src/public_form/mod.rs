@@ -71,7 +71,7 @@ impl<'de> Deserialize<'de> for NodeId {
         let text = String::deserialize(deserializer)?;
         let bytes = from_hex(&text).and_then(|bytes| bytes.try_into().ok());
         let id = bytes.map(|bytes| Self::from_u64(u64::from_be_bytes(bytes)));
-        id.ok_or_else(|| D::Error::custom("a node's id has 16 hexadecimal digits"))
+        id.ok_or_else(|| D::Error::custom("a node id must be 16 hexadecimal digits"))
     }
 }
 
@@ -90,7 +90,7 @@ impl<'de> Deserialize<'de> for AnswerToken {
             Some((asker, from_hex(ticket)?.try_into().ok()?))
         });
         let (asker, ticket) =
-            parts.ok_or_else(|| D::Error::custom("a token is what the query's event has shown"))?;
+            parts.ok_or_else(|| D::Error::custom("a token must be copied from the query event"))?;
         Ok(Self {
             asker: NodeId::from_u64(u64::from_be_bytes(asker)),
             ticket: Ticket(ticket),
@@ -109,7 +109,7 @@ impl<'de> Deserialize<'de> for SettingsDigest {
         let text = String::deserialize(deserializer)?;
         let bytes = from_hex(&text).and_then(|bytes| <[u8; 4]>::try_from(bytes).ok());
         let digest = bytes.map(|[a, b, c, d]| Self::from_bytes([d, c, b, a]));
-        digest.ok_or_else(|| D::Error::custom("a digest of settings has 8 hexadecimal digits"))
+        digest.ok_or_else(|| D::Error::custom("a settings digest must be 8 hexadecimal digits"))
     }
 }
 
@@ -123,7 +123,9 @@ impl<'de> Deserialize<'de> for Stamp {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
         read_stamp(&text).ok_or_else(|| {
-            D::Error::custom("a stamp is milliseconds and a counter, as 1767225600000.0")
+            D::Error::custom(
+                "a timestamp must be milliseconds and a counter, such as 1767225600000.0",
+            )
         })
     }
 }
@@ -235,8 +237,9 @@ impl<'de> Deserialize<'de> for Value {
         }
         let bytes = match Form::deserialize(deserializer)? {
             Form::Text(text) => text.into_bytes(),
-            Form::Binary { hex } => from_hex(&hex)
-                .ok_or_else(|| D::Error::custom("a value under `hex` has pairs of digits"))?,
+            Form::Binary { hex } => from_hex(&hex).ok_or_else(|| {
+                D::Error::custom("a `hex` value must be pairs of hexadecimal digits")
+            })?,
         };
         Self::new(bytes).map_err(D::Error::custom)
     }

@@ -18,8 +18,8 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
 /// A number of 64 bits has no more than microseconds to give, once it is some weeks long.
 pub(super) fn read(seconds: f64) -> Result<Duration, &'static str> {
     let time = Duration::try_from_secs_f64(seconds);
-    let time = time.map_err(|_| "a time in seconds is no less than 0, and finite")?;
+    let time = time.map_err(|_| "a duration in seconds must be finite and not negative")?;
     let micros = time.as_nanos().saturating_add(500).div_euclid(1000);
-    let micros = u64::try_from(micros).map_err(|_| "a time is longer than 584,000 years")?;
+    let micros = u64::try_from(micros).map_err(|_| "a duration must be at most 584,000 years")?;
     Ok(Duration::from_micros(micros))
 }

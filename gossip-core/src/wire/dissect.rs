@@ -51,27 +51,25 @@ pub struct Dissection<'a> {
 #[non_exhaustive]
 pub enum Unreadable {
     /// It is too short to be a datagram of this protocol.
-    #[error("it is shorter than any datagram: give the whole UDP payload")]
+    #[error("too short for a datagram: pass the whole UDP payload")]
     Short,
     /// It is of another version of the protocol, or of another protocol.
-    #[error(
-        "it is of version {0} of the protocol, or of another protocol: use a program that speaks it"
-    )]
+    #[error("protocol version {0}, or another protocol: use a release that supports it")]
     Version(u8),
     /// It has flags that this version does not know.
-    #[error("it has flags that this version does not know: use a later version")]
+    #[error("unknown flags: use a newer release")]
     Flags,
     /// Its checksum does not match.
-    #[error("the checksum does not match: bytes are damaged or missing")]
+    #[error("checksum mismatch: the datagram is corrupt or truncated")]
     Damaged,
     /// It is encrypted.
-    #[error("it is encrypted: only a node that has the key can read it")]
+    #[error("encrypted: only a node with the key can read it")]
     Encrypted,
     /// It is a message of a kind that this version does not know.
-    #[error("it is a message of a kind that this version does not know: use a later version")]
+    #[error("unknown message type: use a newer release")]
     Unknown,
     /// It is undamaged, but no node sends such a message.
-    #[error("it is undamaged, but not a message: another program has made it")]
+    #[error("valid checksum but malformed message: another program sent it")]
     Malformed,
 }
 
@@ -330,11 +328,11 @@ mod tests {
         let tell = |body: &[u8]| Dissection::of(&framed(body)).unwrap().to_string();
         let [exchange, push, request, delta] = bodies().map(|body| tell(&body));
         for (text, says) in [
-            (&exchange, "exchange, leg 2 (ACK)"),
+            (&exchange, "exchange, step 2 (ACK)"),
             (&exchange, "\n     300 \"key\" = \"value\""),
             (&push, "\n  writes of"),
             (&push, "\n       3 \"a\" = \"value\""),
-            (&request, "request of the map"),
+            (&request, "map pull"),
             (&delta, "\n  write of"),
             (&delta, "\n       2 \"b\" = \"value\""),
         ] {

@@ -138,7 +138,7 @@ fn wrong_settings_are_refused_with_their_place_and_a_remedy() {
         ("name = 'a'\n[protocol]\nfanout = 0", "set it to 1 to 16"),
         ("name = ", "line 1 of"),
         ("bind = '127.0.0.1:0'", "give it one with --name"),
-        ("name = 'a'\nseeds = ['b']", "write it like 10.0.0.1:7946"),
+        ("name = 'a'\nseeds = ['b']", "use a form like 10.0.0.1:7946"),
         (
             "name = 'a'\n[encryption]\nkey_file = '/nowhere'",
             "cannot read the key file",
@@ -158,7 +158,7 @@ fn wrong_settings_are_refused_with_their_place_and_a_remedy() {
     assert_eq!(right.status.code(), Some(0));
     let warning = String::from_utf8(right.stderr).unwrap();
     assert!(
-        warning.contains("seeds is 1; recommended is 3 to 5"),
+        warning.contains("seeds is 1; the recommended range is 3 to 5"),
         "{warning}"
     );
 }

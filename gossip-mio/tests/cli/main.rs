@@ -60,7 +60,7 @@ fn a_wrong_command_line_gets_one_sentence_and_exit_code_2() {
         (&["--fanout", "0"], "fanout is 0"),
         (&["--bind", "localhost"], "write it like 127.0.0.1:7946"),
         (&["--bind", "0.0.0.0:0"], "advertise"),
-        (&["--seed", "10.0.0.1"], "write it like 10.0.0.1:7946"),
+        (&["--seed", "10.0.0.1"], "use a form like 10.0.0.1:7946"),
         (&["--set", "schema"], "write key=value"),
         (&["--set", &long_key], "shorten it to at most 64"),
         (&["--set", &long_value], "keep it to at most 1024"),
@@ -114,7 +114,7 @@ fn what_an_agent_sends_is_told() {
     let told = output(&["dissect", &digits.concat()]);
     assert_eq!(told.status.code(), Some(0));
     let told = String::from_utf8(told.stdout).unwrap();
-    assert!(told.starts_with("exchange, leg 1 (SYN)"), "{told}");
+    assert!(told.starts_with("exchange, step 1 (SYN)"), "{told}");
     #[cfg(unix)]
     {
         let named = agent.asked(&["dissect", "--names", &digits.concat()]);
@@ -141,7 +141,7 @@ fn what_an_agent_sends_is_told() {
     assert_eq!(piped.status.code(), Some(1));
     assert_eq!(String::from_utf8(piped.stdout).unwrap(), told.repeat(2));
     let stderr = String::from_utf8(piped.stderr).unwrap();
-    assert!(stderr.contains("line 3: it is of version 0"), "{stderr}");
+    assert!(stderr.contains("line 3: protocol version 0"), "{stderr}");
     assert!(stderr.contains("line 4: it is not hexadecimal"), "{stderr}");
     assert!(stderr.contains("line 5: it is no text"), "{stderr}");
 

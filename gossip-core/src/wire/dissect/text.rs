@@ -32,15 +32,12 @@ impl fmt::Display for Dissection<'_> {
             Message::Pong { token } => write!(f, "pong {token:08x} {from}"),
             Message::PathProbe { token } => write!(
                 f,
-                "probe {token:08x} of the path, {} bytes more, {from}",
+                "path MTU probe {token:08x}, {} bytes of padding, {from}",
                 items.len()
             ),
             #[cfg(feature = "queries")]
             Message::Ask { ticket, left } => {
-                write!(
-                    f,
-                    "question {ticket} {from}, to be answered within {left} ms"
-                )?;
+                write!(f, "query {ticket} {from}, timeout {left} ms")?;
                 let Some((name, payload)) = read_question(items) else {
                     return Ok(());
                 };
@@ -51,7 +48,7 @@ impl fmt::Display for Dissection<'_> {
             #[cfg(feature = "queries")]
             Message::Answer { ticket } => write!(f, "answer to {ticket} {from}\n  {}", Text(items)),
             Message::NameClaim { since } => {
-                write!(f, "claim of the name {from}: held since {since}")
+                write!(f, "name claim {from}: held since {since}")
             }
             Message::Exchange(head) => {
                 let leg = head.leg;
@@ -61,23 +58,23 @@ impl fmt::Display for Dissection<'_> {
                     ModeTag::PushPull => "push-pull",
                 };
                 let extent = match head.extent {
-                    Extent::Whole => "whole",
-                    Extent::Part => "in part",
-                    Extent::Last => "the last part",
-                    Extent::Truncated => "cut short",
+                    Extent::Whole => "complete",
+                    Extent::Part => "partial",
+                    Extent::Last => "final part",
+                    Extent::Truncated => "truncated",
                 };
                 let name = match leg {
                     1 => "SYN",
                     2 => "ACK",
                     3 => "ACK2",
-                    _ => "narrowing down",
+                    _ => "range refinement",
                 };
-                write!(f, "exchange, leg {leg} ({name}), {mode}, {extent}, {from}")?;
+                write!(f, "exchange, step {leg} ({name}), {mode}, {extent}, {from}")?;
                 write!(f, "\n  table {:032x}", u128::from_le_bytes(head.hash))?;
                 if head.prune_time > 0 {
                     write!(
                         f,
-                        "\n  removed members forgotten up to second {}",
+                        "\n  member tombstones pruned up to second {}",
                         head.prune_time
                     )?;
                 }
@@ -86,33 +83,29 @@ impl fmt::Display for Dissection<'_> {
             Message::Push(head) => {
                 write!(
                     f,
-                    "push down tree {}, to {}, {from}",
+                    "push on tree {}, range {}, {from}",
                     head.tree, head.segment
                 )?;
                 AllItems(items).try_for_each(|item| fmt::Display::fmt(&item, f))
             }
             Message::MapPull => {
-                write!(f, "request of the map {from}")?;
+                write!(f, "map pull {from}")?;
                 let Some((pull, told)) = read_pull(items) else {
                     return Ok(());
                 };
                 let hash = u128::from_le_bytes(pull.hash);
-                write!(
-                    f,
-                    "\n  map {hash:032x}, forgotten up to {}",
-                    pull.prune_stamp
-                )?;
+                write!(f, "\n  map {hash:032x}, pruned up to {}", pull.prune_stamp)?;
                 if pull.ask != replica::Ask::Nothing {
                     write!(
                         f,
-                        "\n  asks for stream {} at {:?}",
+                        "\n  requests stream {} at {:?}",
                         pull.session, pull.cursor
                     )?;
                 }
                 told.clone().try_for_each(|told| fmt_told(&told, f))
             }
             Message::MapWant => {
-                write!(f, "request of missing writes of the map {from}")?;
+                write!(f, "map repair request {from}")?;
                 let mut wanted = read_wanted(items).into_iter().flatten();
                 wanted.try_for_each(|wanted| {
                     let (origin, first) = (Whose(&wanted.origin), wanted.after.saturating_add(1));
@@ -120,20 +113,20 @@ impl fmt::Display for Dissection<'_> {
                 })
             }
             Message::MapRuns => {
-                write!(f, "missing writes of the map {from}")?;
+                write!(f, "map repair response {from}")?;
                 AllItems(items).try_for_each(|item| fmt::Display::fmt(&item, f))
             }
             Message::MapChunk => {
-                write!(f, "delta of the map {from}")?;
+                write!(f, "map delta {from}")?;
                 let Some((head, pieces)) = read_chunk(items) else {
                     return Ok(());
                 };
                 let (session, receiver) = (head.session, Whose(&head.receiver));
                 let end = match head.end {
                     replica::ChunkEnd::More => "more follows",
-                    replica::ChunkEnd::Pause => "more follows when it is asked for",
-                    replica::ChunkEnd::Complete => "this is all",
-                    replica::ChunkEnd::Synced => "this is all, of a synced node",
+                    replica::ChunkEnd::Pause => "more follows on request",
+                    replica::ChunkEnd::Complete => "complete",
+                    replica::ChunkEnd::Synced => "complete, from a synced node",
                 };
                 write!(f, "\n  stream {session} for {receiver}; {end}")?;
                 write!(f, "\n  from {} to {}", At(head.after), At(head.upto))?;
@@ -147,11 +140,7 @@ impl fmt::Display for AnyItem<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unknown((kind, bytes)) => {
-                write!(
-                    f,
-                    "\n  item of the later kind {kind}: {} bytes",
-                    bytes.len()
-                )
+                write!(f, "\n  unknown item type {kind}: {} bytes", bytes.len())
             }
             Self::Known(Item::Delta(delta)) => {
                 let Delta {
@@ -168,18 +157,18 @@ impl fmt::Display for AnyItem<'_> {
                     "\n  delta of {origin} ({generation}): versions {after} to {upto} of {frontier}"
                 )?;
                 if *floor > 0 {
-                    write!(f, ", collected up to {floor}")?;
+                    write!(f, ", GC watermark {floor}")?;
                 }
                 Entries::new(delta.entries).try_for_each(|entry| fmt_entry(&entry, f))
             }
             Self::Known(Item::Summary(summary)) => {
-                write!(f, "\n  knows {}", Hint(summary))
+                write!(f, "\n  digest {}", Hint(summary))
             }
             Self::Known(Item::Want(summary)) => {
-                write!(f, "\n  asks for {}", Hint(summary))
+                write!(f, "\n  requests {}", Hint(summary))
             }
             Self::Known(Item::Resume(resume)) => {
-                write!(f, "\n  goes on with {}", Hint(&resume.told))
+                write!(f, "\n  resumes {}", Hint(&resume.told))
             }
             Self::Known(Item::MapRun(run)) => {
                 write!(
@@ -196,7 +185,7 @@ impl fmt::Display for AnyItem<'_> {
                 let hash = u128::from_le_bytes(summary.hash);
                 write!(
                     f,
-                    "\n  map {hash:032x}, forgotten up to {}",
+                    "\n  map {hash:032x}, pruned up to {}",
                     summary.prune_stamp
                 )
             }
@@ -204,21 +193,27 @@ impl fmt::Display for AnyItem<'_> {
                 let parts = split.digests.len().div_euclid(4);
                 write!(f, "\n  {parts} hashes over {}", split.region)
             }
-            Self::Known(Item::Filter(_)) => f.write_str("\n  wants all that is not in its filter"),
-            Self::Known(Item::Complete(region)) => write!(f, "\n  has named all of {region}"),
+            Self::Known(Item::Filter(_)) => {
+                f.write_str("\n  requests everything not in its filter")
+            }
+            Self::Known(Item::Complete(region)) => write!(f, "\n  digest of {region} is complete"),
             Self::Known(Item::Removed(generation)) => {
-                write!(f, "\n  has removed you, known under {generation}")
+                write!(f, "\n  has removed the receiver at generation {generation}")
             }
             Self::Known(Item::Echo(token)) => write!(f, "\n  echoes {token:08x}"),
             Self::Known(Item::Beat(bytes)) => {
-                write!(f, "\n  is heartbeat {}, too", read_beat(bytes).unwrap_or(0))
+                write!(
+                    f,
+                    "\n  piggybacked heartbeat {}",
+                    read_beat(bytes).unwrap_or(0)
+                )
             }
-            Self::Known(Item::Prove(_)) => f.write_str("\n  wants to have a token echoed"),
+            Self::Known(Item::Prove(_)) => f.write_str("\n  requests address validation"),
             Self::Known(Item::Clock(bytes)) => {
                 let wall = read_clock(bytes).unwrap_or_default();
-                write!(f, "\n  its clock shows {} ms", wall.as_millis())
+                write!(f, "\n  wall clock {} ms", wall.as_millis())
             }
-            Self::Known(Item::Full(_)) => f.write_str("\n  has no place for you"),
+            Self::Known(Item::Full(_)) => f.write_str("\n  member table full, receiver rejected"),
         }
     }
 }
@@ -320,7 +315,7 @@ fn fmt_entry(entry: &Entry<'_>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             votes.try_for_each(|vote| write!(f, " {}", vote.subject))
         }
         attribute::BURIED => write!(f, "removed"),
-        broadcast::OVER => write!(f, "broadcasts that are over"),
+        broadcast::OVER => write!(f, "expired broadcasts"),
         _ => match (broadcast::number(key), broadcast::Body::decode(value)) {
             (Some(number), Some(body)) => {
                 let (name, payload) = (Text(body.name.as_bytes()), Text(body.payload));
@@ -333,7 +328,7 @@ fn fmt_entry(entry: &Entry<'_>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 
 fn fmt_write(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let Some(write) = Write::decode(bytes) else {
-        return write!(f, "\n    part of a write");
+        return write!(f, "\n    write fragment");
     };
     write!(f, "\n    {:>4} {}", write.version, Text(write.key))?;
     match write.value {
@@ -345,8 +340,8 @@ fn fmt_write(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
 fn fmt_told(told: &VectorItem, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     match told {
         VectorItem::Frontier(origin, upto) => write!(f, "\n  knows {} up to {upto}", Whose(origin)),
-        VectorItem::Complete(None, None) => write!(f, "\n  and nobody else"),
-        VectorItem::Complete(..) => write!(f, "\n  and nobody else in its part of the writers"),
+        VectorItem::Complete(None, None) => write!(f, "\n  end of version vector"),
+        VectorItem::Complete(..) => write!(f, "\n  end of version vector range"),
     }
 }
 
@@ -354,14 +349,14 @@ fn fmt_piece(piece: &DeltaPiece<'_>, f: &mut fmt::Formatter<'_>) -> fmt::Result 
     match piece {
         DeltaPiece::Live(segment) => write!(
             f,
-            "\n  lists what lives of {} from {} to {}",
+            "\n  live writes of {} from {} to {}",
             Whose(&segment.origin),
             segment.after,
             segment.upto
         ),
         DeltaPiece::Died(segment) => write!(
             f,
-            "\n  lists what has died of {} from {} to {}",
+            "\n  superseded writes of {} from {} to {}",
             Whose(&segment.origin),
             segment.after,
             segment.upto
@@ -386,13 +381,13 @@ fn fmt_piece(piece: &DeltaPiece<'_>, f: &mut fmt::Formatter<'_>) -> fmt::Result 
             floor,
         }) => write!(
             f,
-            "\n  knows {} up to {frontier}, collected up to {floor}",
+            "\n  knows {} up to {frontier}, GC watermark {floor}",
             Whose(origin)
         ),
         DeltaPiece::Pruned { origin, upto } => {
             write!(
                 f,
-                "\n  has forgotten {}, of which nothing lives up to {upto}",
+                "\n  pruned {}, no live writes up to {upto}",
                 Whose(origin)
             )
         }

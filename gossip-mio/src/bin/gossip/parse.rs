@@ -342,7 +342,7 @@ mod tests {
             ),
             (
                 "gossip agent --name a --admit 10.1.0.0/8",
-                "--admit \"10.1.0.0/8\": the address has bits beyond those that its range shares: write 10.0.0.0/8, or a greater number after the slash",
+                "--admit \"10.1.0.0/8\": the address has host bits set: use 10.0.0.0/8, or a longer prefix",
             ),
             (
                 "gossip agent --fanuot 3",
