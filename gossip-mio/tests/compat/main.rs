@@ -1,0 +1,19 @@
+//! Compatibility of the current agent with earlier releases.
+//!
+//! `releases/VERSION` holds what a release produced: its state directories and a listing of its
+//! interface. The tests that check the current code against those recordings always run. The tests
+//! that need the release's own agent are ignored; `.ci/compat` builds that agent and runs them.
+#![cfg(unix)]
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test may panic"
+)]
+
+mod agent;
+mod api;
+mod cluster;
+mod options;
+mod release;
+mod schema;
+mod state;

@@ -1,0 +1,70 @@
+//! Locates the agents under test and the recordings of each release.
+
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+/// The agent built from the working tree.
+pub(crate) fn current_agent() -> PathBuf {
+    env!("CARGO_BIN_EXE_gossip").into()
+}
+
+/// The agent of an earlier release, which `.ci/compat` builds.
+pub(crate) fn released_agent() -> PathBuf {
+    required("COMPAT_AGENT").into()
+}
+
+/// The directory to save new recordings in, if `.ci/compat record` asks for them.
+pub(crate) fn record_into() -> Option<PathBuf> {
+    env::var_os("COMPAT_RECORD").map(|_| releases().join(required("COMPAT_VERSION")))
+}
+
+fn required(variable: &str) -> String {
+    env::var(variable)
+        .unwrap_or_else(|_| panic!("{variable} is not set: run this test through .ci/compat"))
+}
+
+fn releases() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat/releases")
+}
+
+/// An agent, and the releases whose recordings it has to satisfy.
+pub(crate) struct Subject {
+    pub(crate) program: PathBuf,
+    releases: Vec<PathBuf>,
+}
+
+impl Subject {
+    /// The current agent, with all releases.
+    pub(crate) fn current() -> Self {
+        let entries = fs::read_dir(releases()).unwrap();
+        let mut releases: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+        assert!(!releases.is_empty(), "no release is recorded");
+        releases.sort();
+        let program = current_agent();
+        Self { program, releases }
+    }
+
+    /// The agent of a release, with its own recordings.
+    pub(crate) fn released() -> Self {
+        Self {
+            program: released_agent(),
+            releases: vec![releases().join(required("COMPAT_VERSION"))],
+        }
+    }
+
+    /// The recording with this file name, for each release.
+    pub(crate) fn recordings(&self, file: &str) -> Vec<PathBuf> {
+        self.releases.iter().map(|dir| dir.join(file)).collect()
+    }
+}
+
+/// The lines of a listing, without comments and blank lines.
+pub(crate) fn lines(file: &Path) -> Vec<String> {
+    let text = fs::read_to_string(file).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
+    let lines = text
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let lines: Vec<_> = lines.map(str::to_owned).collect();
+    assert!(!lines.is_empty(), "{} is empty", file.display());
+    lines
+}
