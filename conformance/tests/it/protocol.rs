@@ -1,11 +1,13 @@
-//! `PROTOCOL.md` names the files that implement each rule, and the tests that fail without it. Each of
-//! these files and tests exists. So do the tests that `SECURITY.md` names.
+//! Checks the rules in `docs/protocol/` against `docs/internals/traceability.md`, and that page
+//! against the source tree.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The head of the table that names the tests of each law of the shared map.
-const LAWS: &str = "| it holds that | shown by |";
+const TRACEABILITY: &str = "docs/internals/traceability.md";
+
+const CLASSES: [&str; 3] = ["(wire contract)", "(safety invariant)", "(local policy)"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -15,70 +17,137 @@ fn page(name: &str) -> String {
     fs::read_to_string(root().join(name)).unwrap()
 }
 
-/// What a line says in code font.
-fn in_code_font(line: &str) -> impl Iterator<Item = &str> {
-    line.split('`').skip(1).step_by(2)
-}
-
-/// The parts of the page that name tests: the lines that begin with an arrow, and the last column of
-/// the table of laws.
-fn citations(page: &str) -> Vec<&str> {
-    let mut found = Vec::new();
-    let mut is_table_of_laws = false;
-    for line in page.lines() {
-        is_table_of_laws = line == LAWS || is_table_of_laws && line.starts_with('|');
-        if line.starts_with('→') {
-            found.push(line);
-        } else if is_table_of_laws {
-            found.extend(line.split('|').nth(2));
-        }
-    }
-    found
-}
-
-/// Appends the text of all Rust files below a folder.
-fn append_sources(folder: &Path, text: &mut String) {
+/// The concatenated text of all files with this extension below a folder.
+fn read_all(folder: &Path, extension: &str) -> String {
+    let mut text = String::new();
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() && !path.ends_with("target") {
-            append_sources(&path, text);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            text.push_str(&fs::read_to_string(&path).unwrap());
+            text += &read_all(&path, extension);
+        } else if path.extension().is_some_and(|found| found == extension) {
+            text += &fs::read_to_string(&path).unwrap();
         }
     }
+    text
+}
+
+fn protocol() -> String {
+    read_all(&root().join("docs/protocol"), "md")
+}
+
+fn code_spans(line: &str) -> impl Iterator<Item = &str> {
+    line.split('`').skip(1).step_by(2)
+}
+
+/// Whether a word has the form of a rule number, such as `E3` or `M14a`.
+fn is_rule(word: &str) -> bool {
+    let number = word.strip_prefix(|letter: char| letter.is_ascii_uppercase());
+    number.is_some_and(|number| {
+        let digits = number.strip_suffix(|letter: char| letter.is_ascii_lowercase());
+        digits.unwrap_or(number).parse::<u8>().is_ok()
+    })
+}
+
+/// Each rule's number, with the rest of the line that defines it.
+fn rules(text: &str) -> Vec<(&str, &str)> {
+    text.lines()
+        .filter_map(|line| line.strip_prefix("**")?.split_once("**"))
+        .filter(|(number, _)| is_rule(number))
+        .collect()
+}
+
+/// The cells of each table row.
+fn rows(text: &str) -> impl Iterator<Item = Vec<&str>> {
+    text.lines()
+        .filter_map(|line| line.strip_prefix('|')?.strip_suffix('|'))
+        .map(|row| row.split('|').map(str::trim).collect())
+}
+
+fn unique<'a>(numbers: impl Iterator<Item = &'a str>, place: &str) -> BTreeSet<&'a str> {
+    let mut seen = BTreeSet::new();
+    for number in numbers {
+        assert!(seen.insert(number), "{number} appears twice in {place}");
+    }
+    seen
 }
 
 #[test]
-fn every_file_that_the_protocol_names_exists() {
-    let page = page("PROTOCOL.md");
+fn every_rule_has_a_class() {
+    let protocol = protocol();
+    let rules = rules(&protocol);
+    assert!(rules.len() > 200, "only {} rules were found", rules.len());
+    for (number, text) in rules {
+        let text = text.trim_start();
+        assert!(
+            CLASSES.iter().any(|class| text.starts_with(class)),
+            "**{number}** must be followed by one of {CLASSES:?}"
+        );
+    }
+}
+
+#[test]
+fn rules_and_traceability_rows_match() {
+    let (protocol, traceability) = (protocol(), page(TRACEABILITY));
+    let defined = rules(&protocol).into_iter().map(|(number, _)| number);
+    let defined = unique(defined, "docs/protocol");
+    let traced = rows(&traceability).map(|cells| cells[0]);
+    let traced = unique(traced.filter(|cell| is_rule(cell)), TRACEABILITY);
+    let unmatched: Vec<_> = defined.symmetric_difference(&traced).collect();
+    assert!(
+        unmatched.is_empty(),
+        "{unmatched:?} must be both in docs/protocol and in {TRACEABILITY}"
+    );
+}
+
+#[test]
+fn every_rule_that_the_protocol_cites_exists() {
+    // The encoding specification defines the X and H rules.
+    let pages = protocol() + &page("gossip-core/docs/ENCODING.md");
+    let protocol = protocol();
+    let words = protocol.split(|letter: char| !letter.is_alphanumeric());
+    for number in words.filter(|word| is_rule(word)) {
+        assert!(
+            pages.contains(&format!("**{number}**")),
+            "docs/protocol cites {number}, which does not exist"
+        );
+    }
+}
+
+#[test]
+fn every_traced_file_exists() {
+    let traceability = page(TRACEABILITY);
     let folders = [root(), root().join("gossip-core/src")];
-    let files: Vec<&str> = page
+    let files: Vec<&str> = traceability
         .lines()
-        .flat_map(in_code_font)
+        .flat_map(code_spans)
         .filter(|name| name.ends_with(".rs"))
         .collect();
-    assert!(files.len() > 100, "the page names only {files:?}");
+    assert!(files.len() > 100, "{TRACEABILITY} names only {files:?}");
     for file in files {
         let exists = folders.iter().any(|folder| folder.join(file).exists());
-        assert!(exists, "PROTOCOL.md names {file}, which does not exist");
+        assert!(exists, "{TRACEABILITY} names {file}, which does not exist");
     }
 }
 
 #[test]
-fn every_test_that_the_pages_name_exists() {
-    let page = ["PROTOCOL.md", "SECURITY.md"].map(page).concat();
-    let mut sources = String::new();
-    for package in ["gossip-core", "conformance"] {
-        append_sources(&root().join(package), &mut sources);
-    }
-    let tests: Vec<&str> = citations(&page)
-        .into_iter()
-        .flat_map(in_code_font)
+fn every_cited_test_exists() {
+    let traceability = page(TRACEABILITY);
+    let traced = rows(&traceability).filter_map(|mut cells| cells.pop());
+    // Other pages cite tests in lines that begin with an arrow.
+    let others = page("SECURITY.md") + &read_all(&root().join("docs"), "md");
+    let cited = others.lines().filter(|line| line.starts_with('→'));
+    let tests: Vec<&str> = traced
+        .chain(cited)
+        .flat_map(code_spans)
         .filter(|name| name.contains('_') && !name.ends_with(".rs"))
         .collect();
     assert!(tests.len() > 200, "the pages name only {tests:?}");
+
+    let sources = ["gossip-core", "gossip-mio", "conformance"]
+        .map(|package| read_all(&root().join(package), "rs"))
+        .concat();
     for test in tests {
-        // A test without the usual harness has its name in quotes.
+        // A test with a custom harness has its name in a string literal.
         let exists = [format!("fn {test}("), format!("\"{test}\"")]
             .iter()
             .any(|form| sources.contains(form));
