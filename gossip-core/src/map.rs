@@ -12,6 +12,6 @@
 //! - What is deleted stays deleted, also where a node was away for long.
 //! - A value with a lifetime is dropped by each node when its time is over.
 //!
-//! `PROTOCOL.md` has the rules, with the papers that they come from.
+//! `docs/protocol/map.md` in the repository specifies the rules.
 
 pub use crate::shared_map::replica::{MAX_CONFLICT_VERSIONS, Origin, Reading, Version};

@@ -263,8 +263,9 @@ fn the_recorded_conversation_is_what_nodes_say() {
     }
     steps.sort_by_key(|(at, _)| *at);
     let steps: Vec<Value> = steps.into_iter().map(|(_, step)| step).collect();
-    let about = "What nodes a, b and c of the cluster test say to each other, at 127.0.0.1:1, :2 and :3. \
-        Times are milliseconds since 1767225600000. Each is in the order in which it happened. See docs/MINIMAL.md.";
+    let about = "A session between the nodes a, b and c of the cluster test, at 127.0.0.1:1, :2 \
+        and :3. Times are milliseconds since 1767225600000. Steps are in chronological \
+        order. See docs/MINIMAL.md.";
     assert_holds(
         "vectors/conversation.json",
         &lines(about, &[("steps", steps)]),

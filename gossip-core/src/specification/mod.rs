@@ -96,8 +96,8 @@ fn limits_and_defaults_are_those_of_the_code() {
         ("bytes of a key", &MAX_KEY),
         ("bytes of a value", &MAX_VALUE),
         ("votes in a list", &MAX_VOTES),
-        ("legs of an exchange", &LAST_LEG),
-        ("datagrams of a leg", &BUDGET),
+        ("steps of an exchange", &LAST_LEG),
+        ("datagrams of a step", &BUDGET),
         ("parts of a region", &PARTS),
     ]);
     assert_eq!(said("Limits"), limits, "{ENCODING} says something else");

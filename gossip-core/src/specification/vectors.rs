@@ -85,8 +85,9 @@ fn datagrams_are_read_as_the_vectors_say() {
         assert_eq!(count, 1, "{why}");
         dropped.push(json!({ "why": why, "bytes": hex(&bytes) }));
     }
-    let about = "Datagrams of the cluster test, and what they say. A node drops those in the second list. The last of them \
-        is right in itself: it is a heartbeat, and is dropped where its sender is not known.";
+    let about = "Datagrams of the cluster test, with their decoded forms. A node drops those in \
+        the second list. The last of these is a well-formed heartbeat, which is \
+        dropped because its sender is unknown.";
     let lists = [("datagrams", known), ("dropped", dropped)];
     assert_holds("vectors/datagrams.json", &lines(about, &lists));
 }
@@ -154,7 +155,8 @@ fn hashes_are_those_of_the_vectors() {
             "own": own.to_string(), "parts": parts, "own_part": division.own.map(|part| trace(&part).value),
         })
     });
-    let about = "Everything that is hashed. See docs/ENCODING.md, rules H1 to H7, H9, H10 and X7.";
+    let about = "Inputs and results of the hashes. See docs/ENCODING.md, rules H1 to H7, H9, \
+        H10 and X7.";
     let lists = [
         ("ids", ids.to_vec()),
         ("clusters", clusters.to_vec()),
@@ -208,27 +210,27 @@ fn logs_are_merged_as_the_vectors_say() {
             [whole(&first, 0), whole(&second, 3)].to_vec(),
         ),
         (
-            "what is known already changes nothing",
+            "a duplicate delta has no effect",
             [whole(&second, 0), whole(&first, 0)].to_vec(),
         ),
         (
-            "a gap is not bridged: ask for the rest",
+            "a delta after a gap is not applied and causes a request",
             [whole(&first, 0), whole(&collected, 5)].to_vec(),
         ),
         (
-            "what a whole log does not have is gone",
+            "a whole log removes the entries that it omits",
             [whole(&first, 0), whole(&collected, 0)].to_vec(),
         ),
         (
-            "a greater generation replaces all",
+            "a greater generation replaces the whole log",
             [whole(&second, 0), whole(&later, 0), whole(&second, 0)].to_vec(),
         ),
         (
-            "a beginning counts once the rest is there",
+            "a partial delta takes effect once it is complete",
             [part(node, &second, 0, 3), whole(&second, 3)].to_vec(),
         ),
         (
-            "parts come in any order",
+            "parts may arrive in any order",
             [whole(&second, 3), part(node, &second, 0, 3)].to_vec(),
         ),
     ];
@@ -254,8 +256,8 @@ fn logs_are_merged_as_the_vectors_say() {
         let steps: Vec<Value> = steps.collect();
         json!({ "what": what, "steps": steps })
     });
-    let about = "Deltas that come one after the other, and what a node then knows of their origin. asks: \
-        whether something is missing, so that it has to ask for it.";
+    let about = "Sequences of deltas, with the log that a node holds after each. asks: whether \
+        there is a gap that the node must request.";
     assert_holds(
         "vectors/logs.json",
         &lines(about, &[("cases", cases.collect())]),
@@ -276,19 +278,19 @@ fn maps_are_merged_as_the_vectors_say() {
             &[(0, Some("1"), LAST, false), (0, Some("2"), LAST, false)],
         ),
         (
-            "a write replaces what its writer knew",
+            "a write replaces the writes in its context",
             &[(0, Some("1"), LAST, true), (1, Some("2"), LAST, true)],
         ),
         (
-            "of writes that do not know each other the latest is read",
+            "the latest of concurrent writes wins",
             &[(0, Some("1"), LAST, false), (1, Some("2"), LAST, false)],
         ),
         (
-            "or both",
+            "KeepSiblings keeps concurrent writes",
             &[(0, Some("1"), KEEP, false), (1, Some("2"), KEEP, false)],
         ),
         (
-            "until a write has seen both",
+            "a write that has seen both siblings replaces them",
             &[
                 (0, Some("1"), KEEP, true),
                 (1, Some("2"), KEEP, true),
@@ -296,11 +298,11 @@ fn maps_are_merged_as_the_vectors_say() {
             ],
         ),
         (
-            "a delete is a write",
+            "a delete replaces an earlier write",
             &[(0, Some("1"), LAST, true), (1, None, LAST, true)],
         ),
         (
-            "a delete that has not seen a later write loses to it",
+            "a delete loses to a later concurrent write",
             &[
                 (0, Some("1"), LAST, true),
                 (1, None, LAST, false),
@@ -345,8 +347,9 @@ fn maps_are_merged_as_the_vectors_say() {
             .collect();
         json!({ "what": what, "runs": runs, "read": read, "hash": number(reader.summary().hash) })
     });
-    let about = "Runs of the shared map, and what a node that takes them reads under the key color: the first is what counts. \
-        hash: the sum over all frontiers, in the cluster test.";
+    let about = "Write batches of the shared map, and the values of the key color after \
+        applying them; a read returns the first. hash: the version vector hash in the \
+        cluster test.";
     assert_holds(
         "vectors/maps.json",
         &lines(about, &[("cases", cases.collect())]),
@@ -374,7 +377,8 @@ fn keys_are_placed_as_the_vectors_say() {
         json!({ "key": key, "owners": owners })
     });
     let members = weights.map(|(name, weight)| json!({ "name": name, "weight": weight }));
-    let about = "Which three members own a key, best first. The rule is in the documentation of gossip_core::placement.";
+    let about = "The three owners of each key, in order of preference. The documentation of \
+        gossip_core::placement defines the rule.";
     let lists = [("members", members.to_vec()), ("keys", placed.to_vec())];
     assert_holds("vectors/placement.json", &lines(about, &lists));
 }

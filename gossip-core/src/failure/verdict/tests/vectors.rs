@@ -52,9 +52,12 @@ fn verdicts_are_those_of_the_vectors() {
         let verdicts: Value = verdicts.collect();
         json!({ "members": members, "votes": votes, "silent": silent, "heard": heard, "verdicts": verdicts })
     });
-    let about = "What node 0 concludes. The ids of the members are 0, 1, 2, …, and each has 8 neighbours. votes: pairs of \
-        an observer and the member against which it votes. silent: whom node 0 itself has asked in vain. heard: whom it hears. \
-        down: by a majority of witnesses. doubtful: node 0 should ask the member. See F22 to F30 in PROTOCOL.md.";
+    let about = "The verdicts of node 0. Member ids are 0, 1, 2, …, and each member has 8 \
+        neighbours. votes: pairs of an observer and the member that it votes against. \
+        silent: members that did not answer the probes of node 0. heard: members that \
+        node 0 hears. down: members that are down by a majority of witnesses. \
+        doubtful: members that node 0 should probe. See rules F22 to F30 in \
+        docs/protocol/failure-detection.md in the repository.";
     assert_holds(
         "vectors/verdicts.json",
         &lines(about, &[("cases", told.collect())]),
