@@ -89,7 +89,8 @@ pub enum PhiModel {
 ///   [digest](SettingsDigest) of these and emits
 ///   [`Event::SettingsDiffer`](crate::Event::SettingsDiffer) for members with a different digest.
 ///   Failure detection keeps working during a rolling change of `neighbours` or `interval`.
-/// - `max_members` and `admit`. They are not in the digest, so a mismatch is not reported.
+/// - `max_members` and `admit`. They have a second digest and are reported by the same event,
+///   except between this version and 0.2.0.
 /// - `cluster` and the encryption keys. Nodes that differ in these drop each other's datagrams.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]

@@ -1,5 +1,6 @@
 //! Events from a node to its application.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -273,6 +274,9 @@ pub enum Event {
     /// A member differs from this node in a [setting that must
     /// match](crate::Config#settings-that-must-match-on-all-nodes). The cluster is degraded until
     /// they match. Emitted once per incarnation of the member.
+    ///
+    /// The digests are those of [`Member::settings`](crate::Member::settings). If only
+    /// `max_members` or `admit` differ, they are the digests of these two settings.
     SettingsDiffer {
         /// The member.
         id: NodeId,
@@ -351,6 +355,14 @@ pub enum Event {
     /// Events of any kind were dropped because the application did not poll them in time. Read the
     /// node's views to catch up.
     Lagged,
+    /// Stored attributes did not fit when the node was restored: the configured attributes take
+    /// their space, or `max_state` or `max_datagram` was lowered. The node runs without them and
+    /// removes them from its store. Emitted at most once, at the start.
+    #[non_exhaustive]
+    AttributesNotRestored {
+        /// The attributes with their stored values.
+        attributes: BTreeMap<Key, Value>,
+    },
 }
 
 impl Event {

@@ -4,6 +4,7 @@ use alloc::borrow::ToOwned;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
+use core::hash::Hasher;
 use core::net::{IpAddr, Ipv6Addr, SocketAddr};
 use core::str::FromStr;
 
@@ -29,6 +30,7 @@ const MAPPED: u8 = 96;
 pub struct Admission {
     /// The ids of the names, in order.
     names: Vec<NodeId>,
+    /// The ranges, ordered by first address and prefix length.
     ranges: Vec<AddressRange>,
 }
 
@@ -52,8 +54,9 @@ impl Admission {
 
     /// Admits nodes at these addresses. With the first range, those elsewhere are out.
     pub fn allow_range(&mut self, range: AddressRange) {
-        if !self.ranges.contains(&range) {
-            self.ranges.push(range);
+        let order = |range: &AddressRange| (range.first, range.prefix);
+        if let Err(at) = self.ranges.binary_search_by_key(&order(&range), order) {
+            self.ranges.insert(at, range);
         }
     }
 
@@ -68,6 +71,19 @@ impl Admission {
     pub fn admits_address(&self, address: SocketAddr) -> bool {
         let mut ranges = self.ranges.iter();
         self.ranges.is_empty() || ranges.any(|range| range.contains(address.ip()))
+    }
+
+    /// Hashes the lists in a form that depends on neither insertion order nor platform.
+    pub(super) fn write_canonical(&self, hasher: &mut impl Hasher) {
+        let names = u64::try_from(self.names.len()).unwrap_or(u64::MAX);
+        hasher.write(&names.to_le_bytes());
+        for id in &self.names {
+            hasher.write(&id.as_u64().to_le_bytes());
+        }
+        for range in &self.ranges {
+            hasher.write(&range.first.to_be_bytes());
+            hasher.write(&[range.prefix]);
+        }
     }
 
     /// Whether it matters where a node is.

@@ -1,6 +1,7 @@
 //! A digest of the settings that all members need the same.
 
 use core::fmt;
+use core::hash::Hasher;
 
 use siphasher::sip::SipHasher24;
 
@@ -48,6 +49,16 @@ impl SettingsDigest {
             *chunk = number.to_le_bytes();
         }
         let [a, b, c, d, ..] = SipHasher24::new().hash(&bytes).to_le_bytes();
+        Self(u32::from_le_bytes([a, b, c, d]))
+    }
+
+    /// The digest of `max_members` and `admit`. They are not part of [`Self::of`], whose value has
+    /// to stay the one that version 0.2.0 computes.
+    pub(crate) fn of_membership(config: &Config) -> Self {
+        let mut hasher = SipHasher24::new();
+        hasher.write(&u64::from(config.max_members).to_le_bytes());
+        config.admit.write_canonical(&mut hasher);
+        let [a, b, c, d, ..] = hasher.finish().to_le_bytes();
         Self(u32::from_le_bytes([a, b, c, d]))
     }
 

@@ -1,8 +1,12 @@
 //! What the application says of its node: attributes in the own log.
 
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
 use crate::command::{CommandError, Key, Value};
 use crate::context::Context;
-use crate::state::attribute::LEAST_DEAD;
+use crate::event::Event;
+use crate::state::attribute::{LEAST_DEAD, MEMBERSHIP_SETTINGS};
 use crate::state::log::Log;
 
 /// Writes some attributes at once, or deletes them: others see all of that or nothing.
@@ -28,6 +32,19 @@ pub(crate) fn set_many(
         set(context, key, value)?;
     }
     Ok(())
+}
+
+/// Writes the stored attributes that fit, in their order, and reports the others.
+pub(crate) fn restore(context: &mut Context, stored: Vec<(Key, Value)>) {
+    let mut attributes = BTreeMap::new();
+    for (key, value) in stored {
+        if set(context, key.as_str().as_bytes(), Some(value.as_bytes())).is_err() {
+            attributes.insert(key, value);
+        }
+    }
+    if !attributes.is_empty() {
+        context.tell(Event::AttributesNotRestored { attributes });
+    }
 }
 
 /// Writes an attribute, or deletes it. Writing the value that stands there already changes nothing, and neither does
@@ -64,11 +81,15 @@ fn check(
         return Err(CommandError::EntryTooLarge { size, limit });
     }
     // Tombstones make room for what lives, and a deletion takes none.
+    // The membership digest is in the protocol's reserve, so that what fit in 0.2.0 still fits.
+    let exempt = own
+        .dead_size()
+        .saturating_add(own.size_of(MEMBERSHIP_SETTINGS));
     let size = own.size_with(context.age(), key, value);
-    let size = size.saturating_sub(own.dead_size());
+    let size = size.saturating_sub(exempt);
     let limit = max_state(context);
     // A write that makes the state smaller is welcome even where the state is over its limit.
-    if value.is_some() && size > limit && size > own.size().saturating_sub(own.dead_size()) {
+    if value.is_some() && size > limit && size > own.size().saturating_sub(exempt) {
         return Err(CommandError::StateFull { size, limit });
     }
     Ok(())

@@ -12,6 +12,7 @@
 //! | [`attributes`] | writes what the application sets |
 //! | [`broadcast`] | writes events of the application, and tells those of others |
 //! | [`agreement`] | compares what the members show of an attribute |
+//! | [`settings`] | publishes and compares the digests of the settings |
 //!
 //! # Invariants
 //!
@@ -24,6 +25,7 @@ pub(crate) mod attributes;
 pub(crate) mod broadcast;
 mod lifecycle;
 mod name_conflict;
+pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
 

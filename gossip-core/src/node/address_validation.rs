@@ -162,7 +162,8 @@ impl AddressValidation {
             && bytes.extend_from_slice(&period.to_le_bytes()).is_ok();
         debug_assert!(fits, "18 and 8 bytes at most");
         let [a, b, c, d, ..] = self.secret.hash(&bytes).to_le_bytes();
-        u32::from_le_bytes([a, b, c, d])
+        // An odd token marks a ping in turn (F4a), and a pong with the token 0 echoes nothing.
+        (u32::from_le_bytes([a, b, c, d]) & !1).max(2)
     }
 }
 
@@ -201,6 +202,15 @@ mod tests {
         assert_ne!(validation.token(address(1), 6), token);
         let other = AddressValidation::new(SipHasher13::new_with_keys(1, 3), 32);
         assert_ne!(other.token(address(1), 5), token);
+    }
+
+    #[test]
+    fn a_challenge_is_never_mistaken_for_a_ping_in_turn() {
+        let validation = validation();
+        for port in 1..200 {
+            let token = validation.challenge(Instant::ORIGIN, address(port));
+            assert!(token.is_multiple_of(2) && token != 0, "{token:08x}");
+        }
     }
 
     #[test]

@@ -19,7 +19,7 @@ use crate::state::entry::Entries;
 use crate::state::log::say_buried;
 use crate::state::room::Room;
 use crate::state::table_hash::Salt;
-use crate::sync::apply::{Attributes, MemberChange, tell_attributes, tell_settings, tell_status};
+use crate::sync::apply::{Attributes, MemberChange, tell_attributes, tell_status};
 use crate::sync::leg::{FIRST_LEG, LAST_LEG, Learned, OVERTAKING, recognise};
 use crate::sync::staging::Sent;
 use crate::sync::{Sync, Taken};
@@ -390,7 +390,10 @@ impl Node {
         if attributes == Attributes::Told {
             tell_attributes(&mut self.context, id, &change.old);
         }
-        tell_settings(&mut self.context, change);
+        if !change.is_removed {
+            self.local
+                .compare_settings(&mut self.context, id, &change.old);
+        }
         self.local
             .broadcasts
             .tell(&mut self.context, id, &change.old);

@@ -61,7 +61,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use siphasher::sip::SipHasher13;
 
-use crate::command::CommandError;
+use crate::command::{CommandError, Key, Value};
 use crate::config::{Config, ConfigError, Setting, SettingsDigest};
 use crate::context::{Context, Parts, Timer, add, count};
 use crate::dissemination::Push;
@@ -69,7 +69,7 @@ use crate::event::Event;
 use crate::failure::Failure;
 use crate::hlc::Clock;
 use crate::identity::{Generation, Identity};
-use crate::local::{Farewell, Local, attributes};
+use crate::local::{Farewell, Local, attributes, settings};
 use crate::membership::Table;
 use crate::membership::removal::Removal;
 #[cfg(feature = "queries")]
@@ -78,7 +78,8 @@ use crate::rng::duration_below;
 #[cfg(feature = "map")]
 use crate::shared_map::SharedMap;
 use crate::state::attribute::{
-    ADDRESS, BRIDGE, DATACENTER, Declared, NAME, SETTINGS, STATUS, encode_address, encode_settings,
+    ADDRESS, BRIDGE, DATACENTER, Declared, MEMBERSHIP_SETTINGS, NAME, SETTINGS, STATUS,
+    encode_address, encode_settings,
 };
 use crate::state::log::Log;
 use crate::state::table_hash::HashKey;
@@ -150,6 +151,18 @@ impl Node {
         now: Instant,
         wall: UnixTime,
     ) -> Result<Self, ConfigError> {
+        Self::with_stored_attributes(config, identity, seed, now, wall, Vec::new())
+    }
+
+    /// As [`Node::new`], with the stored attributes that fit beside the configured ones.
+    fn with_stored_attributes(
+        config: Config,
+        identity: Identity,
+        seed: [u8; 32],
+        now: Instant,
+        wall: UnixTime,
+        stored: Vec<(Key, Value)>,
+    ) -> Result<Self, ConfigError> {
         config.check()?;
         let mut rng = ChaCha8Rng::from_seed(seed);
         // Secrets come from a stream of their own, so that no random number tells of them.
@@ -199,6 +212,7 @@ impl Node {
         };
         let context = &mut node.context;
         set_first_attributes(context)?;
+        attributes::restore(context, stored);
         let phase = duration_below(&mut context.rng, context.config.interval);
         let first = now.saturating_add(phase);
         context.timers.set(Timer::Heartbeat, Some(first));
@@ -409,6 +423,9 @@ fn first_log(config: &Config, identity: &Identity, generation: Generation) -> Lo
     if digest != SettingsDigest::default() {
         let settings = encode_settings(config.neighbours, digest);
         log.write(0, SETTINGS, Some(&settings));
+    }
+    if let Some(digest) = settings::first_membership_entry(config) {
+        log.write(0, MEMBERSHIP_SETTINGS, Some(&digest));
     }
     if config.bridge {
         log.write(0, BRIDGE, Some(&[1]));

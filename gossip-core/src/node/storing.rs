@@ -115,6 +115,8 @@ impl Node {
     ///
     /// - It has the map that was stored. No event tells of it.
     /// - It has the attributes that the application had set. Those that the configuration names begin with the values there.
+    ///   [`Event::AttributesNotRestored`](crate::Event::AttributesNotRestored) lists those that no
+    ///   longer fit.
     /// - It looks for the cluster at the addresses of all members that it knew, too, and not only at the seeds.
     ///
     /// O(n log n) in the number of records.
@@ -139,30 +141,27 @@ impl Node {
             .iter()
             .map(|(key, _)| key.clone())
             .collect();
-        let attributes = read_attributes(&stored.attributes)?;
-        let named = |key: &Key| stored.configured.contains(key);
-        config
-            .attributes
-            .extend(attributes.into_iter().filter(|(key, _)| !named(key)));
+        let mut attributes = read_attributes(&stored.attributes)?;
+        attributes.retain(|(key, _)| !stored.configured.contains(key));
+        let is_sought = |(id, at): &(NodeId, SocketAddr)| {
+            let is_own = *id == identity.id() || *at == identity.address();
+            !is_own && config.admit.admits_id(*id) && config.admit.admits_address(*at)
+        };
+        let known = stored.addresses.iter().map(|(id, at)| (*id, *at));
+        let mut known: Vec<(NodeId, SocketAddr)> = known.filter(is_sought).collect();
         // While others may answer, this node does not take itself for the first.
-        config.seeds_to_come |= !stored.addresses.is_empty();
+        config.seeds_to_come |= !known.is_empty();
         // The clock may have gone back since. If it was wrong before, this life does not begin at what it said then. Its stamps
         // are put right as if the process had gone on.
         let next = stored.stamp.time().saturating_add(Duration::from_millis(1));
         let is_credible = next <= wall.saturating_add(config.max_clock_skew);
         let begins = if is_credible { wall.max(next) } else { wall };
-        let mut node = Self::new(config, identity, seed, now, begins)?;
+        let mut node =
+            Self::with_stored_attributes(config, identity, seed, now, begins, attributes)?;
         node.context.clock.set(now, wall);
         node.context.clock.resume(stored.stamp);
         #[cfg(feature = "map")]
         node.shared_map.restore(replica)?;
-        let own = node.id();
-        let admit = &node.context.config.admit;
-        let is_sought = |(id, at): &(&NodeId, &SocketAddr)| {
-            **id != own && admit.admits_id(**id) && admit.admits_address(**at)
-        };
-        let known = stored.addresses.iter().filter(is_sought);
-        let mut known: Vec<(NodeId, SocketAddr)> = known.map(|(id, at)| (*id, *at)).collect();
         // Not all of them are remembered. So each node begins with others.
         for at in 0..known.len() {
             let other = below(&mut node.context.rng, known.len());

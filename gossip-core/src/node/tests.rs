@@ -10,6 +10,7 @@ mod joining;
 mod leaving;
 mod limits;
 mod queries;
+mod settings;
 #[cfg(feature = "store")]
 mod storing;
 

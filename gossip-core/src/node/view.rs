@@ -208,6 +208,14 @@ impl<'a> Member<'a> {
         settings.map(|(_, digest)| digest).unwrap_or_default()
     }
 
+    /// Whether the member is known to differ from this node in a [setting that must
+    /// match](crate::Config#settings-that-must-match-on-all-nodes). Unlike
+    /// [`settings`](Self::settings), this covers `max_members` and `admit`.
+    #[must_use]
+    pub fn settings_differ(&self) -> bool {
+        crate::local::settings::mismatch(&self.node.context, &self.record.log).is_some()
+    }
+
     /// Its attributes, in the order in which they were written. O(size of its state).
     pub fn attributes(&self) -> impl Iterator<Item = (&'a str, &'a [u8])> + use<'a> {
         self.record

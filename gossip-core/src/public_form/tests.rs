@@ -193,6 +193,9 @@ fn events() -> Vec<Event> {
         Event::MapSynced,
         Event::MapLagged,
         Event::Lagged,
+        Event::AttributesNotRestored {
+            attributes: [(Key::new("role").unwrap(), text("db"))].into(),
+        },
     ]
 }
 

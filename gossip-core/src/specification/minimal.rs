@@ -224,7 +224,7 @@ impl Minimal {
         if head.hash == self.hash() && self.logs.get(&id).is_some_and(is_known) {
             return;
         }
-        let token = u32::from(from.port()) * 1_000_003; // Others cannot guess a real one.
+        let token = u32::from(from.port()) * 1_000_002; // Others cannot guess a real one.
         if read.found.echo == Some(token) {
             self.proven.push(from);
         }

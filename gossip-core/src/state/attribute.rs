@@ -36,6 +36,9 @@ pub(crate) const BRIDGE: &[u8] = &[8];
 /// default settings does not show it.
 pub(crate) const SETTINGS: &[u8] = &[9];
 
+/// The digest of `max_members` and `admit`, in four bytes. Without this entry they are unknown.
+pub(crate) const MEMBERSHIP_SETTINGS: &[u8] = &[10];
+
 /// The key as text, or `None` if it is not one of the application's.
 pub(crate) fn user_key(key: &[u8]) -> Option<&str> {
     core::str::from_utf8(key)

@@ -79,6 +79,11 @@ impl Log {
         self.entries().find(|entry| entry.key == key)?.value
     }
 
+    /// The encoded size of the entry with this key, or 0.
+    pub(crate) fn size_of(&self, key: &[u8]) -> usize {
+        self.position(key).map_or(0, |range| range.len())
+    }
+
     /// The size that the log would have after this write.
     pub(crate) fn size_with(&self, age: u64, key: &[u8], value: Option<&[u8]>) -> usize {
         let mut entry = Vec::new();
@@ -90,7 +95,7 @@ impl Log {
             value,
         }
         .append_to(&mut entry);
-        let old = self.position(key).map_or(0, |range| range.len());
+        let old = self.size_of(key);
         debug_assert!(old <= self.size(), "an entry is part of the run");
         self.size().saturating_sub(old).saturating_add(entry.len())
     }

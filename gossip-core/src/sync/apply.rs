@@ -9,7 +9,7 @@ use core::net::SocketAddr;
 use smallvec::SmallVec;
 
 use crate::command::{Key, Value};
-use crate::context::{Context, add, count};
+use crate::context::{Context, add};
 use crate::event::Event;
 use crate::identity::{Generation, Name, NodeId};
 use crate::membership::observers::is_near;
@@ -165,28 +165,6 @@ pub(crate) fn tell_status(
         context.tell(event);
     }
     Attributes::Told
-}
-
-/// Tells the application if a member was configured otherwise than this node. A log holds the settings, if it has any,
-/// before the status: what came in parts is complete in this with the status.
-pub(crate) fn tell_settings(context: &mut Context, change: &MemberChange) {
-    let Some(record) = context.table.get(change.id) else {
-        debug_assert!(false, "a member that has changed is in the table");
-        return;
-    };
-    let knew = change.old.get(STATUS).is_some() && !change.restarted;
-    let knows = record.log.get(STATUS).is_some() && !change.is_removed;
-    let ours = context.table.get(context.own).and_then(Record::settings);
-    let theirs = record.settings();
-    if knows && !knew && theirs != ours {
-        let [theirs, ours] = [theirs, ours].map(|shown| {
-            let digest = shown.map(|(_, digest)| digest);
-            digest.unwrap_or_default()
-        });
-        count(&mut context.metrics.settings_differed);
-        let id = change.id;
-        context.tell(Event::SettingsDiffer { id, theirs, ours });
-    }
 }
 
 /// Tells the application which attributes of a member differ from an earlier state of its log.

@@ -376,3 +376,25 @@ fn an_agent_whose_seeds_are_silent_is_not_simply_well() {
         "{told}"
     );
 }
+
+#[test]
+fn both_agents_report_a_different_admission_list() {
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--seed", &a.address, "--admit", "127.0.0.0/8"]);
+    for (agent, other) in [(&a, "b"), (&b, "a")] {
+        agent.wait_for("settings_differ", |line| line["name"] == other);
+        let deadline = Instant::now() + LIMIT;
+        let warns =
+            |one: &serde_json::Value| one["check"] == "settings" && one["verdict"] == "warn";
+        // The doctor compares members that are up, and the event can precede that.
+        while !agent
+            .json(&["doctor"])
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(warns)
+        {
+            assert!(Instant::now() < deadline, "no warning about {other}");
+        }
+    }
+}

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::command::Policy;
+use crate::event::JoinCause;
 use crate::node::Standing;
 use crate::{RestoreError, StoreBatch};
 
@@ -231,4 +232,67 @@ fn a_stored_address_is_not_asked_once_it_is_admitted_no_more() {
     let mut node = restore("a", 1, WALL, &records, admit).unwrap();
     node.handle_timeout(at(1_200));
     assert_eq!(receivers(&mut node, at(1_200)), []);
+}
+
+#[test]
+fn a_node_without_stored_peers_to_contact_joins_at_once() {
+    let joined = Event::Joined {
+        members: 0,
+        cause: JoinCause::NoSeeds,
+    };
+    let (mut records, _) = stored();
+    let mut lone = restore("a", 1, WALL, &records, |_| ()).unwrap();
+    assert!(events(&mut lone).contains(&joined));
+
+    let mut nodes = [lone, node_with_seed("b", 2, 1)];
+    play(&mut nodes, 0, 3_000);
+    keep(&mut records, nodes[0].poll_store());
+    let admit = |config: &mut Config| config.admit.allow_range("10.0.0.0/8".parse().unwrap());
+    let mut peer_not_admitted = restore("a", 1, WALL, &records, admit).unwrap();
+    assert!(events(&mut peer_not_admitted).contains(&joined));
+    let mut at_address_of_peer = restore("a", 2, WALL, &records, |_| ()).unwrap();
+    assert!(events(&mut at_address_of_peer).contains(&joined));
+}
+
+#[test]
+fn stored_attributes_that_no_longer_fit_are_reported_and_do_not_block_the_start() {
+    let mut records = Records::new();
+    let mut node = restore("a", 1, WALL, &records, |_| ()).unwrap();
+    let mut written = BTreeMap::new();
+    for n in 0..12 {
+        let name = std::format!("k{n}");
+        if set(&mut node, &name, &[n; 900]).is_ok() {
+            written.insert(Key::new(&name).unwrap(), Value::new([n; 900]).unwrap());
+        }
+    }
+    set(&mut node, "small", b"1").unwrap();
+    keep(&mut records, node.poll_store());
+
+    let cases: [(fn(&mut Config), usize); 4] = [
+        (|_| (), 0),
+        (
+            |c| c.attributes = [(Key::new("c").unwrap(), Value::new([0; 1000]).unwrap())].into(),
+            1,
+        ),
+        (|c| c.max_state = 2048, 9),
+        (|c| c.max_datagram = 512, 11),
+    ];
+    for (change, expected) in cases {
+        let mut node = restore("a", 1, WALL, &records, change).unwrap();
+        let reported = events(&mut node).into_iter().find_map(|event| match event {
+            Event::AttributesNotRestored { attributes } => Some(attributes),
+            _ => None,
+        });
+        assert_eq!(reported.is_some(), expected > 0);
+        let reported = reported.unwrap_or_default();
+        assert_eq!(reported.len(), expected);
+        for (key, value) in &written {
+            let restored = own(&node).attribute(key) == Some(value.as_bytes());
+            assert_ne!(restored, reported.get(key) == Some(value), "{key:?}");
+        }
+        assert!(own(&node).attribute(&Key::new("small").unwrap()).is_some());
+        for (key, value) in config(change).attributes {
+            assert_eq!(own(&node).attribute(&key), Some(value.as_bytes()));
+        }
+    }
 }

@@ -456,6 +456,14 @@ impl Line {
                 .saying("this node has all of the shared map"),
             Event::MapLagged => line("map_lagged", "lagged", Tone::Doubt)
                 .saying("some changes of the map were lost: this output was read too slowly"),
+            Event::AttributesNotRestored { attributes, .. } => {
+                let keys: Vec<&str> = attributes.keys().map(|key| key.as_str()).collect();
+                line("attributes_not_restored", "not restored", Tone::Bad).saying(format!(
+                    "stored attributes exceed max_state or max_datagram and were dropped: {}; \
+                     unset others or raise the limit, then set them again",
+                    keys.join(", ")
+                ))
+            }
             other => line("unknown", "unknown", Tone::Plain).saying(format!("{other:?}")),
         }
     }

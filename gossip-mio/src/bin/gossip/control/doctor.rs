@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use gossip_mio::gossip_core::{
-    Config, Encryption, MemberSnapshot, Metrics, NodeId, Status, Targets,
+    Config, Encryption, MemberSnapshot, Metrics, Node, NodeId, Status, Targets,
 };
 use serde_json::{Value, json};
 
@@ -87,7 +87,7 @@ impl Control {
             alive(&members, settings.expect),
             answering(&members, own, &replies),
             seeding(&members, &addresses),
-            alike(&members, own),
+            self.handle.read(alike),
             versions(&replies),
             converging(settled),
             flapping(&metrics),
@@ -275,19 +275,18 @@ fn seeding(members: &[MemberSnapshot], seeds: &[SocketAddr]) -> Finding {
     )
 }
 
-fn alike(members: &[MemberSnapshot], own: NodeId) -> Finding {
-    let settings = members.iter().find(|one| one.id == own);
-    let settings = settings.map(|one| one.settings);
-    let live = members.iter().filter(|one| one.status == Status::Up);
-    let others = live.filter(|one| Some(one.settings) != settings);
-    let others: Vec<_> = others.map(|one| one.name.as_str()).collect();
+fn alike(node: &Node) -> Finding {
+    let live = node.members().filter(|one| one.status() == Status::Up);
+    let others = live.filter(|one| one.settings_differ());
+    let others: Vec<_> = others.map(|one| one.name()).collect();
+    let others: Vec<_> = others.iter().map(|name| name.as_str()).collect();
     let value = match others.is_empty() {
         true => "no differences".to_owned(),
         false => format!("others at {}", names(&others)),
     };
     Finding::new("settings", others.is_empty(), value).advised(
         "the same on all",
-        "start all agents with the same --interval; programs with a node of their own need the same Config",
+        "start all agents with the same --interval, --admit and [protocol] settings; programs with a node of their own need the same Config",
     )
 }
 
