@@ -13,25 +13,26 @@ use clap::Parser;
 use conformance::attack::reflection::{Liar, Victim};
 use conformance::attack::{figures, reflection, replay, sockets};
 
-/// Replays recorded datagrams to clusters that encrypt, and forges the addresses of victims where there are no keys.
+/// Tests replay protection in encrypted clusters and reflection limits in plaintext ones.
 #[derive(Debug, Parser)]
 struct Cli {
-    /// How many plans of each kind.
+    /// The number of plans of each kind.
     #[arg(long, default_value_t = 1000)]
     plans: u64,
-    /// The seed of the first; the others follow.
+    /// The seed of the first plan; later plans count up from it.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// For how many hours nodes are watched that have been told of a member at a victim's address.
+    /// Simulated hours to observe nodes after a member is forged at a victim's address.
     #[arg(long, default_value_t = 24)]
     hours: u64,
-    /// Measures the figures of `SECURITY.md` instead, and writes them into this page.
+    /// Measure the amplification figures instead, and write them into this page
+    /// (docs/operations/security.md).
     #[arg(long, value_name = "PAGE")]
     write: Option<PathBuf>,
-    /// Attacks real nodes on loopback instead, for `--minutes`.
+    /// Replay datagrams to real nodes on loopback instead, for `--minutes`.
     #[arg(long)]
     sockets: bool,
-    /// How long real nodes are attacked.
+    /// The duration of the `--sockets` run.
     #[arg(long, default_value_t = 5)]
     minutes: u64,
 }
@@ -49,7 +50,7 @@ fn attack_sockets(cli: &Cli) -> ExitCode {
     match sockets::replay(cli.seed, time) {
         Ok(tally) => {
             println!(
-                "real nodes, {} min: {} datagrams recorded, {} replayed, {} things done; nodes show what was done",
+                "real nodes, {} min: {} datagrams recorded, {} replayed, {} operations; all nodes have the expected state",
                 cli.minutes, tally.recorded, tally.replayed, tally.acts
             );
             ExitCode::SUCCESS
@@ -91,13 +92,13 @@ fn main() -> ExitCode {
         }
     }
     println!(
-        "replays: {} plans, {recorded} datagrams recorded, {replayed} replayed; in {failed} plans nodes show something else; answers exceed what came by {beyond} bytes at most",
+        "replays: {} plans, {recorded} datagrams recorded, {replayed} replayed; {failed} plans diverged; responses exceed requests by at most {beyond} bytes",
         cli.plans
     );
     let beyond = [Victim::Stranger, Victim::Member].map(|victim| {
         let worst = seeds().map(|seed| (reflection::answered(victim, seed), seed));
         let (worst, seed) = worst.max().unwrap_or_default();
-        println!("answers: at most {worst} bytes more than may be in the name of a {victim:?} (seed {seed})");
+        println!("reflection: at most {worst} bytes over the limit when spoofing a {victim:?} (seed {seed})");
         worst
     });
     for (by, nodes) in [Liar::Blind, Liar::Posing, Liar::Proven]
@@ -110,7 +111,7 @@ fn main() -> ExitCode {
             Duration::from_secs(cli.hours.saturating_mul(3600)),
         );
         println!(
-            "{by:?}: a member forged at the victim's address, {nodes} nodes, {} h: {} bytes for {}, x{:.0}, in {} datagrams",
+            "{by:?}: forged member at the victim's address, {nodes} nodes, {} h: {} bytes reflected for {} sent, x{:.0}, in {} datagrams",
             cli.hours,
             tally.reflected,
             tally.forged,

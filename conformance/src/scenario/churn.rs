@@ -96,9 +96,9 @@ impl Churn {
             .with("all_up_after_s", well.map(|well| well.as_secs_f64()))
             .with("differences", cluster.world.check_quiescence().len());
         let panel = Panel::new(
-            "Live members seen by the running",
+            "Live members seen by running nodes",
             "s",
-            "share of the running",
+            "share of running nodes",
         )
         .with(
             format!("seed {}", setup.seed),

@@ -209,7 +209,7 @@ impl fmt::Display for Unplayable {
             Self::Setup(error) => error.fmt(f),
             Self::NeverFormed { after, share } => write!(
                 f,
-                "the cluster did not form within {} virtual seconds: {:.2} % of all pairs know one another",
+                "the cluster did not form within {} virtual seconds: {:.2} % of all pairs know each other",
                 after.as_secs(),
                 100.0 * share
             ),

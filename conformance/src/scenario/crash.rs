@@ -63,10 +63,10 @@ impl Crash {
         let expected = usize::try_from(survivors).unwrap_or(usize::MAX);
         let expected = expected.saturating_mul(victims.len());
         let panels = vec![
-            Panel::new("Share of verdicts", "s after the crash", "share")
+            Panel::new("Share of crashes detected", "s after the crash", "share")
                 .with(&name, steps_up(times, expected)),
             Panel::new(
-                "Phi of one of the dead at its observers",
+                "Phi of one crashed node at its observers",
                 "s after the crash",
                 "phi",
             )

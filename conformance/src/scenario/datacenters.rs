@@ -118,8 +118,8 @@ impl Datacenters {
         let report = report.with("wrong_down_before_cut", cluster.tally.wrong_downs().count());
         let report = report.and(self.cut(&mut cluster, setup));
         let panel = Panel::new(
-            "Share of all pairs that hold each other to be alive",
-            "s after a datacenter is cut off",
+            "Share of pairs that see each other live",
+            "s after a datacenter is partitioned",
             "share",
         )
         .with(

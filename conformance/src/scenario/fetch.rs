@@ -119,7 +119,7 @@ impl Fetch {
             .with("wrong_down", cluster.tally.wrong_downs().count())
             .with("refused", refused)
             .with("others_have", u64::from(others_have));
-        let panel = Panel::new("Keys that the newcomer has", "s", "share")
+        let panel = Panel::new("Keys on the new node", "s", "share")
             .with(format!("seed {}", setup.seed), progress);
         Ok(Outcome::new(cluster, report, vec![panel]))
     }

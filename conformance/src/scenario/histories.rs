@@ -88,7 +88,7 @@ impl Histories {
             .with("never", never)
             .with("wrong_down", cluster.tally.wrong_downs().count())
             .with("wrong_after_mend_s", after_mend);
-        let panel = Panel::new("Share of nodes that have told the death", "s", "share")
+        let panel = Panel::new("Share of nodes that have detected the crash", "s", "share")
             .with(format!("seed {}", setup.seed), steps_up(times, watchers));
         Ok(Outcome::new(cluster, report, vec![panel]))
     }

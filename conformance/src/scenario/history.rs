@@ -237,17 +237,21 @@ impl fmt::Display for History {
 impl fmt::Display for Act {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Mass(victims) => write!(f, "{victims} die"),
+            Self::Mass(victims) => write!(f, "{victims} crash"),
             Self::Waves(waves) => {
                 let waves: Vec<String> = waves.iter().map(ToString::to_string).collect();
-                write!(f, "{} die in waves", waves.join(" + "))
+                write!(f, "{} crash in waves", waves.join(" + "))
             }
-            Self::Revival(number) => write!(f, "{number} dead start again"),
+            Self::Revival(number) => write!(f, "{number} crashed nodes restart"),
             Self::Restart(number, away) => {
                 write!(f, "{number} restart within {:.1} s", away.as_secs_f64())
             }
             Self::Split(number, lasts) => {
-                write!(f, "{number} are apart for {:.1} s", lasts.as_secs_f64())
+                write!(
+                    f,
+                    "{number} are partitioned for {:.1} s",
+                    lasts.as_secs_f64()
+                )
             }
         }
     }

@@ -53,8 +53,7 @@ impl Join {
         let panels = vec![
             Panel::new("Share of all pairs that know each other", "s", "share")
                 .with(&name, cluster.sampler.live_shares()),
-            Panel::new("Bytes sent for each node", "s", "bytes")
-                .with(&name, cluster.sampler.bytes()),
+            Panel::new("Bytes sent per node", "s", "bytes").with(&name, cluster.sampler.bytes()),
         ];
         Ok(Outcome::new(cluster, report, panels))
     }

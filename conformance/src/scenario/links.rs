@@ -77,7 +77,7 @@ impl MissingLinks {
             .with("live_share_at_end", cluster.live_share());
         let times: Vec<f64> = sightings.iter().map(|s| after(s.at)).collect();
         let all = times.len();
-        let panel = Panel::new("Changes of views", "s", "share of all")
+        let panel = Panel::new("View changes", "s", "share of all")
             .with(format!("seed {}", setup.seed), steps_up(times, all));
         Ok(Outcome::new(cluster, report, vec![panel]))
     }

@@ -146,8 +146,8 @@ impl Load {
             .with("wrong_down", cluster.tally.wrong_downs().count());
         let panel = Panel::new(
             "Lateness",
-            "s at which it was written",
-            "s until all read it",
+            "time of the write, s",
+            "s until all nodes have it",
         )
         .with(format!("seed {}", setup.seed), log.lateness);
         Ok(Outcome::new(cluster, report, vec![panel]))

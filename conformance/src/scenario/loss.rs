@@ -82,7 +82,7 @@ impl Loss {
             .with("live_share_at_end", worst)
             .with("all_up_after_s", up.map(|up| up.as_secs_f64()));
         let total = times.len();
-        let panel = Panel::new("Wrong verdicts", "s after the loss began", "share of all")
+        let panel = Panel::new("False positives", "s after the loss began", "share of all")
             .with(format!("seed {}", setup.seed), steps_up(times, total));
         Ok(Outcome::new(cluster, report, vec![panel]))
     }

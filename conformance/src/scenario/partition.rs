@@ -106,8 +106,8 @@ impl Partition {
             .with("live_share_before_heal", apart)
             .with("live_share_at_end", cluster.live_share());
         let panel = Panel::new(
-            "Share of all pairs that hold each other to be alive",
-            "s after the cut",
+            "Share of pairs that see each other live",
+            "s after the partition",
             "share",
         )
         .with(

@@ -87,7 +87,7 @@ impl Restart {
             .with("sees_all_s", sees_all)
             .with("old_after_new", old_again)
             .with("wrong_down", cluster.tally.wrong_downs().count());
-        let panel = Panel::new("Share of nodes that see the new life", "s", "share")
+        let panel = Panel::new("Share of nodes that see the new incarnation", "s", "share")
             .with(format!("seed {}", setup.seed), steps_up(seen, others));
         Ok(Outcome::new(cluster, report, vec![panel]))
     }

@@ -65,7 +65,7 @@ impl Soak {
         let node_hours = real(drawn) * self.lasts.as_secs_f64() / 3600.0;
         let first = wrong.first().map(|s| {
             let at = s.at.since(began).as_secs_f64();
-            format!("{at:.1} s: {} holds {} down", s.observer, s.subject)
+            format!("{at:.1} s: {} marks {} down", s.observer, s.subject)
         });
         let subjects: HostSet = wrong.iter().map(|s| s.subject).collect();
         let times: Vec<f64> = wrong
@@ -80,7 +80,7 @@ impl Soak {
             .with("wrong_down_about", subjects.iter().count())
             .with("first_wrong", first.unwrap_or_default());
         let total = times.len();
-        let panel = Panel::new("Wrong verdicts", "s", "share of all")
+        let panel = Panel::new("False positives", "s", "share of all")
             .with(format!("seed {}", setup.seed), steps_up(times, total));
         Ok(Outcome::new(cluster, report, vec![panel]))
     }

@@ -100,8 +100,12 @@ impl Spread {
             .with("wrong_down", cluster.tally.wrong_downs().count());
         let expected = position(setup.nodes.saturating_sub(1)).saturating_mul(travels.len());
         let times = travels.iter().flat_map(Travel::times).collect();
-        let panel = Panel::new("Share of nodes that know", "s after the write", "share")
-            .with(format!("seed {}", setup.seed), steps_up(times, expected));
+        let panel = Panel::new(
+            "Share of nodes that have the write",
+            "s after the write",
+            "share",
+        )
+        .with(format!("seed {}", setup.seed), steps_up(times, expected));
         Ok(Outcome::new(cluster, report, vec![panel]))
     }
 

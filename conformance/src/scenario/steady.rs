@@ -81,7 +81,7 @@ impl Steady {
             .with("formed_s", formed.as_secs_f64())
             .with("join_bytes_per_node", real(joining.bytes_out) / nodes)
             .with("wrong_down", cluster.tally.wrong_downs().count());
-        let panel = Panel::new("Bytes sent by each node", "s", "bytes per second")
+        let panel = Panel::new("Bytes sent per node", "s", "bytes per second")
             .with(format!("seed {}", setup.seed), cluster.sampler.byte_rates());
         Ok(Outcome::new(cluster, report, vec![panel]))
     }

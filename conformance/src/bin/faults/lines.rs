@@ -34,22 +34,22 @@ pub(crate) fn check(
         for trouble in troubles(fault, &code) {
             let told = match trouble {
                 Trouble::Gone => format!(
-                    "the lines are in no file; they were in {}\n     {}",
+                    "the lines were not found; they were in {}\n     {}",
                     fault.file,
                     nearest(fault, &code).unwrap_or_default()
                 ),
                 Trouble::Moved(to) if mend => {
                     moved.push((fault.number, to.clone()));
                     troubled = troubled.saturating_sub(1);
-                    format!("mended: {to}, not {}", fault.file)
+                    format!("updated: {to}, was {}", fault.file)
                 }
                 Trouble::Moved(to) => format!("the lines are in {to}, not in {}", fault.file),
                 Trouble::Ambiguous(files) => format!(
-                    "the lines are not in {}, but in all of {}",
+                    "the lines are not in {}, and match several files: {}",
                     fault.file,
                     files.join(", ")
                 ),
-                Trouble::NoTest => format!("there is no test {}", fault.test),
+                Trouble::NoTest => format!("test {} does not exist", fault.test),
             };
             troubled = troubled.saturating_add(1);
             println!("{:>3}  {:<width$}  {told}", fault.number, fault.name);
@@ -59,7 +59,7 @@ pub(crate) fn check(
         list.mend(tree, &moved)?;
     }
     if troubled == 0 {
-        println!("all {} faults can be put in", faults.len());
+        println!("all {} faults apply", faults.len());
     }
     Ok(troubled == 0)
 }
@@ -99,7 +99,7 @@ fn nearest(fault: &Fault, code: &[(&str, String)]) -> Option<String> {
         (common, Reverse(words.len()))
     };
     let (file, number, line) = lines.max_by_key(|(_, _, line)| common(line))?;
-    Some(format!("perhaps {file}:{number}: {}", line.trim()))
+    Some(format!("closest match {file}:{number}: {}", line.trim()))
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {

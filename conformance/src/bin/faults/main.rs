@@ -1,11 +1,11 @@
-//! Faults on purpose: puts one fault after the other into a copy of the code, and asks the test named for
-//! it to catch it. The list is `conformance/mutations/faults.toml`.
+//! Mutation tests: applies each fault in `conformance/mutations/faults.toml` to a copy of the code
+//! and checks that its test fails.
 //!
 //! ```sh
-//! cargo run -p gossip-conformance --bin faults                     # all of them
-//! cargo run -p gossip-conformance --bin faults -- vote             # those with this word in their name
-//! cargo run -p gossip-conformance --bin faults -- --lines          # only whether all can be put in
-//! cargo run -p gossip-conformance --bin faults -- --lines --mend   # and follow code that has moved
+//! cargo run -p gossip-conformance --bin faults                     # all faults
+//! cargo run -p gossip-conformance --bin faults -- vote             # those with "vote" in the name
+//! cargo run -p gossip-conformance --bin faults -- --lines          # only check that all apply
+//! cargo run -p gossip-conformance --bin faults -- --lines --mend   # and follow moved code
 //! ```
 
 mod lines;
@@ -21,27 +21,27 @@ use clap::Parser;
 use list::List;
 use tree::Tree;
 
-/// Puts faults into a copy of the code, one after the other, and asks the test named for each to catch it.
+/// Runs mutation tests: applies each fault to a copy of the code and checks that its test fails.
 #[derive(Debug, Parser)]
 struct Cli {
-    /// Take only the faults whose name contains this word.
+    /// Run only the faults whose name contains this word.
     word: Option<String>,
-    /// Begin with the fault of this number, as `--list` numbers them.
+    /// Start at this fault number, as shown by `--list`.
     #[arg(long, value_name = "N", default_value_t = 1)]
     from: usize,
-    /// Show the faults with their numbers, and do nothing else.
+    /// List the faults with their numbers.
     #[arg(long, conflicts_with = "lines")]
     list: bool,
-    /// Look whether each fault can be put in and whether its test exists, and do nothing else.
+    /// Only check that each fault still applies and that its test exists.
     #[arg(long)]
     lines: bool,
-    /// Where the lines of a fault have moved to exactly one other file, name that file in the list.
+    /// Update the file of each fault whose lines have moved to exactly one other file.
     #[arg(long, requires = "lines")]
     mend: bool,
-    /// How many copies of the code work at the same time. Each compiles everything once.
+    /// The number of parallel workers. Each compiles its own copy of the workspace.
     #[arg(long, value_name = "N", default_value_t = workers::usual())]
     workers: usize,
-    /// A test that takes longer than this many seconds, compilation included, has not caught its fault.
+    /// The timeout per test, including compilation. A timeout counts as a missed fault.
     #[arg(long, value_name = "SECONDS", default_value_t = 900)]
     limit: u64,
 }
@@ -63,7 +63,7 @@ fn run(cli: &Cli) -> Result<bool, String> {
     let list = List::read(&tree)?;
     let faults = list.pick(cli.word.as_deref().unwrap_or_default(), cli.from);
     if faults.is_empty() {
-        return Err("there is no such fault: see --list".to_owned());
+        return Err("no fault matches: see --list".to_owned());
     }
     if cli.list {
         let width = list::width(&faults);

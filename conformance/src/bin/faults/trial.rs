@@ -33,10 +33,10 @@ impl Outcome {
         match self {
             Self::Caught => "caught",
             Self::Missed => "NOT CAUGHT",
-            Self::Endless => "DOES NOT END",
+            Self::Endless => "TIMED OUT",
             Self::Elsewhere => "FAILS ELSEWHERE",
             Self::NoTest => "NO SUCH TEST",
-            Self::Gone => "LINES ARE GONE",
+            Self::Gone => "LINES NOT FOUND",
             Self::Broken(_) => "DOES NOT COMPILE",
         }
     }

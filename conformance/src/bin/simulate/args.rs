@@ -18,9 +18,9 @@ use super::help;
 use super::links::LinksArg;
 use super::parse;
 
-/// Puts a question to a simulated cluster of real nodes, in virtual time.
+/// Runs scenarios on a simulated cluster of real nodes, in virtual time.
 ///
-/// The seed decides everything: the same command gives the same figures, and the same `trace`.
+/// Runs are deterministic: the same command and seed give the same results and the same `trace`.
 #[derive(Debug, Parser)]
 #[command(name = "simulate", after_long_help = help::COMMON)]
 pub(crate) struct Cli {
@@ -30,214 +30,214 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// All nodes start within a second and know only the seeds.
+    /// Cluster formation when all nodes start within a second
     #[command(after_help = help::JOIN)]
     Join(Common),
-    /// How soon one more node knows the attributes of all, and what that costs each peer.
+    /// Catch-up time and cost for a node that joins a cluster with large state
     #[command(after_help = help::NEWCOMER)]
     Newcomer {
         #[command(flatten)]
         common: Common,
-        /// Bytes of the attributes of each node
+        /// Bytes of attributes per node
         #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=60_000))]
         state: u32,
     },
-    /// What a cluster costs when nothing changes.
+    /// Traffic, CPU time and memory of an idle cluster
     #[command(after_help = help::STEADY)]
     Steady(Common),
-    /// How fast, and at what cost, one write reaches everybody.
+    /// Propagation latency and cost of single writes
     #[command(after_help = help::SPREAD)]
     Spread {
         #[command(flatten)]
         common: Common,
-        /// Writes in each run, one after the other, each by another node
+        /// Sequential writes per run, each from a random node
         #[arg(long, default_value_t = 100)]
         writes: u32,
-        /// What nodes write to
+        /// Where to write
         #[arg(long, value_enum, default_value_t = PlaceArg::Attribute)]
         to: PlaceArg,
     },
-    /// How fast, and at what cost, a query is answered by all.
+    /// Latency and cost of a query to all members
     #[command(after_help = help::QUERY)]
     Query {
         #[command(flatten)]
         common: Common,
-        /// Queries in each run, one after the other, each by another node
+        /// Sequential queries per run, each from a random node
         #[arg(long, default_value_t = 20)]
         queries: u32,
-        /// Bytes of each answer
+        /// Bytes per answer
         #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u16).range(0..=1024))]
         answer: u16,
     },
-    /// How late writes are read while many are written.
+    /// Propagation latency under sustained writes
     #[command(after_help = help::LOAD)]
     Load {
         #[command(flatten)]
         common: Common,
-        /// Writes of all nodes together, in a second
+        /// Writes per second across the cluster
         #[arg(long, default_value_t = 100.0, value_parser = parse::rate)]
         rate: f64,
-        /// Bytes of each value
+        /// Bytes per value
         #[arg(long, default_value_t = 100)]
         value: u16,
-        /// How many keys are written
+        /// Number of distinct keys
         #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u32).range(1..))]
         keys: u32,
-        /// No key is written while a write of it is on its way
+        /// Never write a key while an earlier write to it is still propagating
         #[arg(long)]
         one_at_a_time: bool,
-        /// Attributes are written, in place of the map
+        /// Write attributes instead of map keys
         #[arg(long, conflicts_with = "policy")]
         attributes: bool,
-        /// What happens to concurrent writes of a key
+        /// Conflict policy for concurrent writes
         #[arg(long, value_enum, default_value_t = PolicyArg::Latest)]
         policy: PolicyArg,
     },
-    /// How fast a newcomer fetches a large shared map.
+    /// Time for a new node to fetch a large shared map
     #[command(after_help = help::FETCH)]
     Fetch {
         #[command(flatten)]
         common: Common,
-        /// How many keys the map has
+        /// Number of keys in the map
         #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1..))]
         keys: u32,
-        /// Bytes of each value
+        /// Bytes per value
         #[arg(long, default_value_t = 1000)]
         value: u16,
-        /// Bytes in a second that each node gets through to the newcomer, and it to them [default: no limit]
+        /// Bandwidth between the new node and each peer, in bytes per second [default: no limit]
         #[arg(long, value_parser = clap::value_parser!(u64).range(1000..))]
         link: Option<u64>,
-        /// How long a datagram may wait for its turn on that link
+        /// Maximum queueing delay on that link
         #[arg(long, default_value = "500ms", value_parser = parse::duration)]
         buffer: Duration,
-        /// Writes of all nodes together, in a second, meanwhile [default: none]
+        /// Background writes per second across the cluster [default: none]
         #[arg(long, value_parser = parse::rate)]
         rate: Option<f64>,
     },
-    /// How fast crashes are seen by all.
+    /// Crash detection time
     #[command(after_help = help::CRASH)]
     Crash {
         #[command(flatten)]
         common: Common,
-        /// How many nodes crash in the same moment
+        /// Number of nodes that crash at once
         #[arg(long, default_value_t = 1)]
         kill: u32,
-        /// Which share of the nodes crashes, in place of --kill
+        /// Fraction of nodes that crash, instead of --kill
         #[arg(long, value_parser = parse::share, conflicts_with = "kill")]
         kill_fraction: Option<f64>,
     },
-    /// Whether members are held down because datagrams are lost.
+    /// False positives under packet loss
     #[command(after_help = help::LOSS)]
     Loss {
         #[command(flatten)]
         common: Common,
-        /// Only what this many nodes send and are sent is lost
+        /// Apply the loss only to the traffic of this many nodes
         #[arg(long)]
         sick: Option<u32>,
     },
-    /// How a cluster that was cut in two grows together again.
+    /// Detection and healing of a network partition
     #[command(after_help = help::PARTITION)]
     Partition {
         #[command(flatten)]
         common: Common,
-        /// Nodes on one side of the cut [default: half of them]
+        /// Nodes on one side of the partition [default: half]
         #[arg(long)]
         split: Option<u32>,
     },
-    /// How fast a restarted node is recognised.
+    /// Time until a restarted node is recognised
     #[command(after_help = help::RESTART)]
     Restart {
         #[command(flatten)]
         common: Common,
-        /// How long the process is away
+        /// Downtime before the restart
         #[arg(long, default_value = "10ms", value_parser = parse::duration)]
         away: Duration,
     },
-    /// Whether paused processes take others down with them.
+    /// False positives caused by paused processes
     #[command(after_help = help::PAUSE)]
     Pause {
         #[command(flatten)]
         common: Common,
-        /// How many nodes are paused again and again
+        /// Number of nodes that pause repeatedly
         #[arg(long, default_value_t = 10)]
         count: u32,
-        /// How long each time
+        /// Length of each pause
         #[arg(long, default_value = "2s", value_parser = parse::duration)]
         pause: Duration,
-        /// From the beginning of one pause to that of the next
+        /// Time from the start of one pause to the start of the next
         #[arg(long, default_value = "10s", value_parser = parse::duration)]
         every: Duration,
     },
-    /// Whether slow processes take others down with them.
+    /// False positives caused by slow processes
     #[command(after_help = help::SLOW)]
     Slow {
         #[command(flatten)]
         common: Common,
-        /// How many nodes are slow
+        /// Number of slow nodes
         #[arg(long, default_value_t = 1)]
         count: u32,
-        /// How late they handle everything
+        /// Processing delay of each slow node
         #[arg(long, default_value = "3s", value_parser = parse::duration)]
         lag: Duration,
     },
-    /// Whether anybody is ever wrongly held down while the weather changes.
+    /// False positives over a long run with changing network conditions
     #[command(after_help = help::SOAK)]
     Soak {
         #[command(flatten)]
         common: Common,
-        /// The longest that a datagram is delayed beyond --delay
+        /// Maximum extra delay on top of --delay
         #[arg(long, default_value = "100ms", value_parser = parse::duration)]
         late: Duration,
-        /// The longest pause of a process
+        /// Maximum process pause
         #[arg(long, default_value = "2s", value_parser = parse::duration)]
         pause: Duration,
     },
-    /// A cluster in which nodes come and go all the time.
+    /// Stability while nodes continually leave, crash and return
     #[command(after_help = help::CHURN)]
     Churn {
         #[command(flatten)]
         common: Common,
-        /// Mean time from one departure to the next
+        /// Mean time between departures
         #[arg(long, default_value = "2s", value_parser = parse::duration)]
         every: Duration,
-        /// How long a node is away at most
+        /// Maximum downtime
         #[arg(long, default_value = "20s", value_parser = parse::duration)]
         away: Duration,
     },
-    /// What crosses between datacenters, and what becomes of them when it does not.
+    /// Cross-datacenter traffic, latency and failure detection
     #[command(after_help = help::DATACENTERS)]
     Datacenters {
         #[command(flatten)]
         common: Common,
-        /// Writes, one after the other
+        /// Number of sequential writes
         #[arg(long, default_value_t = 20)]
         writes: u32,
     },
-    /// Whether all come to a steady view where links are missing for good.
+    /// View stability when some links are permanently down
     #[command(after_help = help::LINKS)]
     Links {
         #[command(flatten)]
         common: Common,
-        /// Which links are missing
+        /// Which links are down
         #[arg(long, value_enum, default_value_t = LinksArg::Random)]
         pattern: LinksArg,
-        /// The share of all links, for `random`
+        /// Fraction of links that are down, for `random`
         #[arg(long, default_value_t = 0.2, value_parser = parse::share)]
         share: f64,
-        /// How many nodes of each datacenter reach the other one, for `gateways`
+        /// Nodes per datacenter that can reach the other one, for `gateways`
         #[arg(long, default_value_t = 2)]
         gateways: usize,
-        /// They say that they are bridges
+        /// Configure the gateways as designated bridges
         #[arg(long)]
         named: bool,
     },
-    /// Whether a death is told in time after random deaths, waves, restarts and splits.
+    /// Crash detection after random crashes, restarts and partitions
     #[command(after_help = help::HISTORIES)]
     Histories(Common),
-    /// Random clusters under random faults, checked against every invariant.
+    /// Random clusters under random faults, checked against every invariant
     #[command(after_help = help::SWARM)]
     Swarm(Swarm),
-    /// Writes the curves and tables of the book into the folder in which they stand.
+    /// Regenerates the figures of the manual
     #[command(after_help = help::BOOK)]
     Book {
         #[arg(default_value = "docs/figures")]
@@ -261,59 +261,60 @@ pub(crate) struct Common {
     /// Nodes in the cluster
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub(crate) nodes: u32,
-    /// Datacenters of about the same size [default: 1; 2 in `datacenters`]
+    /// Number of datacenters of about equal size [default: 1; 2 in `datacenters`]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) datacenters: Option<u32>,
-    /// Peers met in a round
+    /// Peers contacted per round
     #[arg(long, default_value_t = 3)]
     pub(crate) fanout: u8,
-    /// Members that observe each node
+    /// Observers per node
     #[arg(long, default_value_t = Setup::default().neighbours)]
     pub(crate) neighbours: u8,
-    /// Time between rounds and between heartbeats
+    /// Time between gossip rounds and between heartbeats
     #[arg(long, default_value = "1s", value_parser = parse::duration)]
     pub(crate) interval: Duration,
-    /// Who sends news to whom in an exchange
+    /// Direction of anti-entropy exchanges
     #[arg(long, value_enum, default_value_t = ModeArg::PushPull)]
     pub(crate) mode: ModeArg,
-    /// Whether news is pushed at once
+    /// Whether updates are pushed immediately
     #[arg(long, value_enum, default_value_t = Switch::On)]
     pub(crate) eager: Switch,
-    /// The longest datagram that nodes send
+    /// Maximum UDP payload, in bytes
     #[arg(long, default_value_t = 1400)]
     pub(crate) max_datagram: u16,
-    /// Nodes share a key and encrypt
+    /// Encrypt with a shared key
     #[cfg(feature = "encryption")]
     #[arg(long)]
     pub(crate) encrypt: bool,
-    /// Share of datagrams lost, each on its own [default: 0; 0.3 in `loss`]
+    /// Independent loss probability per datagram [default: 0; 0.3 in `loss`]
     #[arg(long, value_parser = parse::share)]
     pub(crate) loss: Option<f64>,
-    /// One-way delay, uniform between two values
+    /// One-way delay, uniformly distributed over this range
     #[arg(long, default_value = "1ms..10ms", value_parser = parse::delay)]
     pub(crate) delay: Delay,
-    /// Seed of the first run; the next run has the next number
+    /// Seed of the first run; later runs count up from it
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
-    /// Runs, each with its own seed
+    /// Number of runs
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) runs: u32,
-    /// Virtual seconds: how long the scenario lasts or may take [default: depends on it]
+    /// Duration or time limit, in virtual seconds [default: depends on the scenario]
     #[arg(long, value_parser = parse::seconds)]
     pub(crate) seconds: Option<Duration>,
-    /// Virtual seconds between the forming of the cluster and what is done to it [default: depends]
+    /// Virtual seconds between cluster formation and the scenario [default: depends on the
+    /// scenario]
     #[arg(long, value_parser = parse::seconds)]
     pub(crate) warm_up: Option<Duration>,
-    /// How closely nodes are watched: `views` compares all that a node shows after each of its steps
+    /// Depth of invariant checking; `views` compares a node's whole view after every step
     #[arg(long, value_enum, default_value_t = CheckArg::Steps)]
     pub(crate) check: CheckArg,
-    /// Threads, one run each; figures of memory and time are only good with one
+    /// Parallel runs; memory and CPU figures are valid only with 1
     #[arg(long, default_value_t = 1)]
     pub(crate) jobs: usize,
-    /// One JSON object for each run, on a line of its own
+    /// Print one JSON line per run
     #[arg(long)]
     pub(crate) json: bool,
-    /// Writes curves to this file, as SVG
+    /// Write plots to this SVG file
     #[arg(long, value_name = "FILE.svg")]
     pub(crate) plot: Option<PathBuf>,
 }
@@ -321,26 +322,26 @@ pub(crate) struct Common {
 /// The flags of `swarm`.
 #[derive(Debug, Args)]
 pub(crate) struct Swarm {
-    /// How many seeds
+    /// Number of seeds
     #[arg(long, default_value_t = 100)]
     pub(crate) seeds: u64,
-    /// The first of them
+    /// First seed
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
-    /// Only these episodes of the plan, as numbers with commas: how a shrunk failure is replayed
+    /// Run only these comma-separated episodes of the plan, to replay a shrunk failure
     #[arg(long, value_delimiter = ',')]
     pub(crate) only: Option<Vec<usize>>,
-    /// Nodes share a key and encrypt
+    /// Encrypt with a shared key
     #[cfg(feature = "encryption")]
     #[arg(long)]
     pub(crate) encrypt: bool,
-    /// Prints the plan and what happens
+    /// Print the plan and a trace of the run
     #[arg(long)]
     pub(crate) trace: bool,
-    /// Threads
+    /// Number of threads
     #[arg(long, default_value_t = 1)]
     pub(crate) jobs: usize,
-    /// One JSON object for each seed, on a line of its own
+    /// Print one JSON line per seed
     #[arg(long)]
     pub(crate) json: bool,
 }

@@ -23,9 +23,9 @@ pub(crate) enum PlaceArg {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum PolicyArg {
-    /// The latest wins
+    /// The last write wins
     Latest,
-    /// All are kept, until a writer that reads them resolves them
+    /// Siblings are kept until a writer resolves them
     Siblings,
 }
 

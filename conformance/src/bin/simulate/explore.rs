@@ -110,8 +110,8 @@ impl Told {
             let show =
                 |figure: Option<f64>| figure.map_or_else(|| "-".to_owned(), |f| format!("{f:.1}"));
             println!(
-                "{} seeds from {}: {} failed; {:.0} virtual seconds, {} inputs; all well again after \
-                 {} s (mean), {} s (p99), {} s (longest)",
+                "{} seeds from {}: {} failed; {:.0} virtual seconds, {} inputs; recovery time \
+                 {} s (mean), {} s (p99), {} s (max)",
                 self.seeds,
                 swarm.seed,
                 self.failed.len(),

@@ -1,315 +1,313 @@
-//! What `--help` says about figures.
+//! The `--help` texts that describe each scenario and its results.
 
 pub(crate) const COMMON: &str = "\
 Every run reports scenario, nodes, seed, runs, loss, interval_s, fanout, mode and eager, then the \
-figures of its scenario, then:
-  violations   invariants found broken on the way; any makes the exit code 1
-  trace        a hash over every datagram, and one over every event: equal for equal runs
+results of its scenario, then:
+  violations  invariant violations; any makes the exit code 1
+  trace       hashes of all datagrams and of all events; equal for identical runs
 
-Times are virtual seconds. Bytes are UDP payload, counted where they are sent, lost or not. null \
-means that it did not come to it. `wrong_down` counts MemberDown events about members that run and \
-that each can reach the other directly at that moment.
+Times are virtual seconds. Bytes are UDP payload, counted at the sender even if lost. null means \
+that the condition was never reached. wrong_down counts false positives: MemberDown events about a \
+member that is running and can exchange datagrams directly with the reporting node.
 
-The exit code is 0, or 1 where an invariant broke or a cluster did not form, or 2 for a wrong \
-command line.";
+Exit codes: 0 success, 1 an invariant was violated or a cluster did not form, 2 usage error.";
 
 pub(crate) const JOIN: &str = "\
-Figures (--seconds: the time they may take, 300 by default):
-  converged_s            when every node counts every node as live; time counts from the first start
-  bytes_per_node         sent by each node until then
-  datagrams_per_node     likewise
-  datagrams_of_a_seed    the most that one of the seeds has sent until then
-  max_datagram           the longest one, in bytes
-  known_share            share of all pairs that know each other in the end
-  wrong_down             wrong verdicts on the way
-  heap_bytes_per_member  memory in the end, divided by nodes squared
-  heap_peak_bytes        the most memory this process ever used";
+All nodes know only the seeds. --seconds (default 300) is the time limit.
+
+Results:
+  converged_s            time from the first start until every node sees every node live
+  bytes_per_node         bytes sent per node until then
+  datagrams_per_node     datagrams sent per node until then
+  datagrams_of_a_seed    datagrams sent by the busiest seed until then
+  max_datagram           largest datagram, in bytes
+  known_share            fraction of pairs that know each other at the end
+  wrong_down             false positives
+  heap_bytes_per_member  final heap size divided by nodes squared
+  heap_peak_bytes        peak heap size of this process";
 
 pub(crate) const NEWCOMER: &str = "\
-The nodes write --state bytes of attributes each, in values of 1000 bytes. When all is at rest (--warm-up: \
-20 intervals), one more node joins.
+Each node writes --state bytes of attributes in 1000-byte values. After --warm-up (default 20 \
+intervals), one more node joins. --seconds (default 120) is the time limit.
 
-Figures (--seconds: the time that it may take, 120 by default):
-  joined_s               seconds from its start until it takes part
-  complete_s             until it also holds all that the others hold
-  state_kb               kilobytes of that
-  taken_kb, sent_kb      kilobytes that it was sent, and that it sent
-  max_kb_per_peer        the most that one peer sent meanwhile, what it sends at rest included
-  max_kb_per_peer_and_s  likewise within any second
-  wrong_down             wrong verdicts";
+Results:
+  joined_s               time until the new node has joined
+  complete_s             time until it has the state of all members
+  state_kb               size of that state
+  taken_kb, sent_kb      kilobytes that it received and sent
+  max_kb_per_peer        most sent by one peer meanwhile, including idle traffic
+  max_kb_per_peer_and_s  most sent by one peer in any second
+  wrong_down             false positives";
 
 pub(crate) const STEADY: &str = "\
-Figures (--seconds: how long it is measured, 60 by default; --warm-up: 20 intervals):
-  bytes_per_node_per_s        sent by each node while nothing changes
-  liveness_bytes_per_node_per_s  heartbeats, pings and their answers among them
-  datagrams_per_node_per_s    likewise
-  max_datagram                the longest one since the first start, joining included
-  cpu_us_per_node_per_s       CPU time of the nodes alone: all CPU time, times the share that nodes \
-take in 10 more seconds that are measured step by step
-  cpu_us_with_simulator       CPU time of nodes, queue and network together
-  realtime_factor             virtual seconds for each second of CPU time
-  heap_bytes_per_member       memory at rest, divided by nodes squared
-  allocated_bytes_per_node_per_s  allocated while nothing changes, freed or not
-  inputs_per_node_per_s       datagrams, timeouts and commands that each node handles
-  formed_s                    when the cluster had formed
-  join_bytes_per_node         sent by each node until it was at rest
-  wrong_down                  wrong verdicts since it formed";
+Measures for --seconds (default 60) after --warm-up (default 20 intervals).
+
+Results:
+  bytes_per_node_per_s            idle traffic
+  liveness_bytes_per_node_per_s   the part that is heartbeats, pings and pongs
+  datagrams_per_node_per_s        idle datagram rate
+  max_datagram                    largest datagram, including the join
+  cpu_us_per_node_per_s           CPU time of the nodes alone: total CPU time scaled by
+                                  their share in 10 extra seconds, timed step by step
+  cpu_us_with_simulator           CPU time including the event queue and the network
+  realtime_factor                 virtual seconds per second of CPU time
+  heap_bytes_per_member           idle heap size divided by nodes squared
+  allocated_bytes_per_node_per_s  idle allocation rate
+  inputs_per_node_per_s           datagrams, timeouts and commands handled
+  formed_s                        time until the cluster formed
+  join_bytes_per_node             bytes sent per node until it was idle
+  wrong_down                      false positives since the cluster formed";
 
 pub(crate) const SPREAD: &str = "\
-A node drawn at random writes at a random moment; when all know (or after --seconds, 120 by \
-default) and one interval more, the next one does.
+A random node writes at a random time. The next write follows one interval after all nodes have \
+received it, or after --seconds (default 120).
 
-A round is an interval: within any interval each node begins exactly one round, so the time until \
-the last node knows, divided by the interval, counts rounds as the limits of synchronous rounds do.
+Each node starts one round per interval, so rounds are the elapsed time divided by the interval. \
+They are comparable with the bounds for synchronous gossip.
 
-Figures:
+Results:
   rounds_mean, rounds_p50, rounds_p99, rounds_max
-                     rounds until the last node knows, over the writes
-  p50_s, p99_s       seconds until a node knows, over all writes and nodes
-  max_s              the longest of them
-  within_60ms        share of nodes that know after 60 ms
-  payloads_per_node  datagrams sent that carry the value, for each node and write
-  bytes_per_node     bytes sent beyond those at rest before the first write, for each node and \
-write; off where there is no rest, as under heavy loss
-  writes             how many
-  unfinished         writes that did not reach everybody in time";
+                       rounds until the last node has a write
+  p50_s, p99_s, max_s  propagation latency over all writes and nodes
+  within_60ms          fraction of nodes that have a write after 60 ms
+  payloads_per_node    datagrams that carry the value, per node and write
+  bytes_per_node       bytes above idle traffic, per node and write; inaccurate if the
+                       cluster is never idle, as under heavy loss
+  writes               number of writes
+  unfinished           writes that did not reach every node in time";
 
 pub(crate) const QUERY: &str = "\
-A node drawn at random asks all others something at a random moment, and has --seconds (2) for it. Applications \
-answer at once. When the query is done, the next node asks.
+A random node queries all others at a random time, with a timeout of --seconds (default 2). Targets \
+answer immediately. The next query starts when the previous one is done.
 
-Figures:
-  answered             share of the others that have answered
-  p50_s, p99_s, max_s  seconds until an answer is told
-  within_60ms, within_1s
-                       share of the others that have answered by then
-  done_mean_s, done_max_s
-                       seconds until a query is done
+Results:
+  answered                 fraction of targets that answered
+  p50_s, p99_s, max_s      answer latency
+  within_60ms, within_1s   fraction of targets that had answered by then
+  done_mean_s, done_max_s  time until a query is done
   received_per_answer, sent_per_answer
-                       bytes that the asker receives and sends meanwhile, whatever they are about, for each answer
-  queries              how many";
+                           all bytes that the requester received and sent, per answer
+  queries                  number of queries";
 
 pub(crate) const LOAD: &str = "\
-For --seconds (30), nodes drawn at random write at random moments, --rate times a second in all, to one of \
---keys keys. Then all get 30 s to read what was written.
+For --seconds (default 30), random nodes write to one of --keys keys at a total of --rate writes per \
+second. The cluster then has 30 s to converge.
 
-Figures:
-  late_p50_s, late_p99_s, late_max_s
-                   seconds from a write until every node reads it or a later one
-  never            writes that not all had read 30 s after the last
-  writes, refused  how many, and how many the writer refused
-  bytes_per_written_byte_and_node
-                   bytes sent beyond those at rest, for each byte of a value and each node
-  datagrams_per_node_per_s
-                   datagrams that each node sends in a second while nodes write
-  cpu_us_per_node_and_write
-                   time that each node spends on each write, those at rest included
-  max_queue_bytes  the most that a node sends because of one input
-  max_siblings     the most values of a key in the end
-  wrong_down       wrong verdicts";
+Results:
+  late_p50_s, late_p99_s, late_max_s  time until every node has a write or a later one
+  never                               writes still missing 30 s after the last write
+  writes, refused                     writes attempted, and rejected by their node
+  bytes_per_written_byte_and_node     bytes above idle traffic, per value byte and node
+  datagrams_per_node_per_s            datagram rate during the writes
+  cpu_us_per_node_and_write           CPU time, including idle work
+  max_queue_bytes                     most bytes that a node sent for one input
+  max_siblings                        most values of one key at the end
+  wrong_down                          false positives";
 
 pub(crate) const FETCH: &str = "\
-All nodes but one have a map of --keys keys. Then the last one starts, behind a link that lets through --link \
-bytes a second from each node if that is given. --seconds (600) is how long it may take.
+All nodes but one hold a map of --keys keys. The last node then starts, limited to --link bytes per \
+second from each peer if given. --seconds (default 600) is the time limit.
 
-Figures:
-  fetch_s            seconds until the newcomer has all keys
-  link_share         bytes of values in a second, as a share of what the link lets through
-  lost_share         which share of all bytes sent is lost
-  sent_per_map_byte  bytes that all nodes send meanwhile, for each byte of values
-  suspicions         members that any node suspects meanwhile
-  wrong_down         wrong verdicts
-  refused            writes that their node refused
-  others_have        1 if all others had the map before";
+Results:
+  fetch_s            time until the new node has all keys
+  link_share         value throughput as a fraction of the link bandwidth
+  lost_share         fraction of sent bytes that were lost
+  sent_per_map_byte  bytes sent by all nodes per byte of values
+  suspicions         suspicions raised by any node meanwhile
+  wrong_down         false positives
+  refused            writes rejected by their node
+  others_have        1 if all other nodes had the map beforehand";
 
 pub(crate) const CRASH: &str = "\
-Figures (--seconds: how long to wait, 120 by default; --warm-up: 70 intervals):
-  killed             how many crashed
-  detect_first_s     seconds from the crash to the first verdict
-  detect_p50_s, detect_p99_s
-                     over all pairs of a survivor and a dead one
-  detect_last_s      until the last survivor holds the last of the dead down
-  detected_share     share of the pairs that came to it
-  wrong_down         verdicts about survivors";
+Nodes crash after --warm-up (default 70 intervals). --seconds (default 120) is the time limit.
+
+Results:
+  killed                      number of crashed nodes
+  detect_first_s              time until the first survivor marks one down
+  detect_p50_s, detect_p99_s  detection time over all pairs of survivor and crashed node
+  detect_last_s               time until every survivor has marked all of them down
+  detected_share              fraction of those pairs that were detected
+  wrong_down                  false positives";
 
 pub(crate) const LOSS: &str = "\
-The cluster forms without loss; then --loss (0.3 by default) for --seconds (120); then none again.
+The cluster forms without loss, suffers --loss (default 0.3) for --seconds (default 120), and \
+recovers.
 
-Figures:
-  wrong_down                wrong verdicts, those after the loss included
-  wrong_down_per_node_hour  those during the loss, for each node and hour
-  wrong_down_about_others   those about members that are not sick
-  live_share_at_end         share of pairs that hold each other live when the loss ends
-  all_up_after_s            seconds after the loss until every node holds every node live, and goes \
-on to for 15 intervals";
+Results:
+  wrong_down                false positives, including those after the loss
+  wrong_down_per_node_hour  false positive rate during the loss
+  wrong_down_about_others   false positives about nodes outside --sick
+  live_share_at_end         fraction of pairs that see each other live when the loss ends
+  all_up_after_s            time after the loss until all nodes stay live for 15 intervals";
 
 pub(crate) const PARTITION: &str = "\
-The cluster is cut in two for --seconds (60 by default); a node on either side writes meanwhile.
+The cluster is partitioned for --seconds (default 60). One node on each side writes meanwhile.
 
-Figures:
-  smaller_side           nodes on the drawn side
-  settled_s              seconds after the cut until each side holds all of the other side down, and \
-none of its own
-  heal_s                 seconds after healing until every node holds every node live
-  bytes_per_node         sent by each node from the healing until then
-  datagrams_per_node     likewise
-  bytes_per_node_in_10s  sent by each node in the ten seconds after the healing
-  keys_everywhere_s      seconds after healing until both writes are known to all
-  wrong_down_during      verdicts about members of the own side during the cut
-  wrong_down_after_heal  verdicts after healing
-  live_share_before_heal share of pairs that hold each other live when the cut ends
-  live_share_at_end      and in the end
+Results:
+  smaller_side            nodes on the randomly chosen side
+  settled_s               time until each side marks exactly the other side down
+  heal_s                  time after healing until every node sees every node live
+  bytes_per_node          bytes sent per node during heal_s
+  datagrams_per_node      datagrams sent per node during heal_s
+  bytes_per_node_in_10s   bytes sent per node in the 10 s after healing
+  keys_everywhere_s       time after healing until all nodes have both writes
+  wrong_down_during       false positives within a side during the partition
+  wrong_down_after_heal   false positives after healing
+  live_share_before_heal  fraction of pairs that see each other live before healing
+  live_share_at_end       the same fraction at the end
 
-settled_s and heal_s count from when it begins to hold without a break for 15 intervals.";
+settled_s and heal_s end when their condition starts to hold for 15 consecutive intervals.";
 
 pub(crate) const RESTART: &str = "\
-Figures (--seconds: how long to wait, 120 by default):
-  away_s         how long the process was away
-  seen_first_s, seen_p50_s, seen_p99_s
-                 seconds from the start until a node reports the new life
-  seen_last_s    until the last one does
-  sees_all_s     until the restarted node holds every node live
-  old_after_new  reports of the old life by nodes that had seen the new one
-  wrong_down     verdicts about the new life, or about others";
+--seconds (default 120) is the time limit.
+
+Results:
+  away_s         downtime of the process
+  seen_first_s, seen_p50_s, seen_p99_s, seen_last_s
+                 time from the restart until a node reports the new incarnation
+  sees_all_s     time until the restarted node sees every node live
+  old_after_new  reports of the old incarnation by nodes that had seen the new one
+  wrong_down     false positives about the new incarnation or other nodes";
 
 pub(crate) const PAUSE: &str = "\
-Each of --count nodes stops for --pause, every --every, at times of its own, for --seconds (120).
+For --seconds (default 120), each of --count nodes independently pauses for --pause every --every.
 
-Figures:
-  disturbed              how many are paused
-  down_about_disturbed   verdicts about them
-  down_about_others      verdicts about others
-  down_about_others_by_disturbed  those of them that paused nodes came to
-  wrong_down             verdicts about members that ran at that moment
-  all_up_after_s         seconds after the last pause until every node holds every node live";
+Results:
+  disturbed                       number of paused nodes
+  down_about_disturbed            times they were marked down
+  down_about_others               times other nodes were marked down
+  down_about_others_by_disturbed  the part reported by paused nodes
+  wrong_down                      false positives about nodes that were running
+  all_up_after_s                  time after the last pause until all nodes are live";
 
 pub(crate) const SLOW: &str = "\
---count nodes handle everything --lag late, datagrams and timers alike, for --seconds (120).
+For --seconds (default 120), --count nodes handle every datagram and timer --lag late.
 
-Figures:
-  disturbed              how many are slow
-  down_about_disturbed   verdicts about them
-  down_about_others      verdicts about others
-  down_about_others_by_disturbed  those of them that slow nodes came to
-  wrong_down             all verdicts about members that run, the slow ones included
-  all_up_after_s         seconds after the end until every node holds every node live";
+Results:
+  disturbed                       number of slow nodes
+  down_about_disturbed            times they were marked down
+  down_about_others               times other nodes were marked down
+  down_about_others_by_disturbed  the part reported by slow nodes
+  wrong_down                      false positives, including those about slow nodes
+  all_up_after_s                  time after the slowdown until all nodes are live";
 
 pub(crate) const SOAK: &str = "\
-Each seed draws a cluster of 5 to --nodes, which lives through spells of 10 to 120 s for --seconds (3600). \
-In each spell a share of the datagrams is lost, up to --loss (0.3), and they are delayed by up to --late; \
-everywhere, or around, to or from some of the nodes; and up to half of the processes stand still once, \
-for up to --pause. Nobody crashes and nobody is cut off: every verdict is wrong.
+Each seed picks a cluster of 5 to --nodes nodes and runs it for --seconds (default 3600) in phases \
+of 10 to 120 s. Each phase has up to --loss (default 0.3) packet loss and up to --late extra delay, \
+on all links or those of some nodes. Up to half of the processes pause once per phase, for up to \
+--pause. No node crashes or is partitioned, so every down verdict is a false positive.
 
-Figures:
-  drawn_nodes       how many nodes
-  spells            how many
+Results:
+  drawn_nodes       cluster size
+  spells            number of phases
   node_hours        nodes times hours
-  wrong_down        wrong verdicts
-  wrong_down_about  about how many different nodes
-  first_wrong       the first of them: when, whose, about whom";
+  wrong_down        false positives
+  wrong_down_about  number of distinct nodes wrongly marked down
+  first_wrong       time, reporter and subject of the first false positive";
 
 pub(crate) const CHURN: &str = "\
-For --seconds (300), a node departs every --every on average; one half crash, the other half leave; \
-each starts anew after up to --away.
+For --seconds (default 300), a node departs every --every on average. Half of them crash and half \
+leave gracefully. Each restarts after up to --away.
 
-Figures:
-  crashes, leaves           how many
-  wrong_down                wrong verdicts
-  wrong_down_per_node_hour  those while nodes came and went
-  bytes_per_node_per_s      sent meanwhile
-  max_datagram              the longest one
-  all_up_after_s            seconds after the last return until every node holds every node live
-  differences               differences between views and from the truth in the end";
+Results:
+  crashes, leaves           number of departures of each kind
+  wrong_down                false positives
+  wrong_down_per_node_hour  false positive rate during the churn
+  bytes_per_node_per_s      traffic during the churn
+  max_datagram              largest datagram, in bytes
+  all_up_after_s            time after the last restart until all nodes are live
+  differences               final differences between views, and from the true state";
 
 pub(crate) const DATACENTERS: &str = "\
-A cluster over --datacenters (2 by default; node n is in number n modulo that) is measured for --seconds \
-(60) at rest, then with --writes; then an ordinary node of the second datacenter crashes, then all its \
-bridges at once; then the first datacenter is cut off for --seconds. What crosses is compared with what \
-crosses between the same nodes where all are in one datacenter.
+Nodes are assigned round-robin to --datacenters (default 2). The cluster is measured idle for \
+--seconds (default 60), then with --writes. Next, an ordinary node of the second datacenter crashes, \
+then all of its bridges at once. Finally the first datacenter is partitioned for --seconds. \
+Cross-datacenter traffic is compared with a baseline: the traffic between the same nodes when all \
+are configured as one datacenter.
 
-Figures:
-  formed_s                   when the cluster had formed
-  crossing_bytes_per_s       sent from one datacenter to another, by all nodes together, at rest
-  crossing_bytes_per_s_in_one  the same where all nodes are in one
-  rest_ratio                 how many times less that is
-  crossing_bytes_per_write, crossing_bytes_per_write_in_one, write_ratio
-                             likewise for each write, beyond what crosses at rest
-  here_p99_s, here_max_s     seconds until a node of the writer's datacenter knows
+Results:
+  formed_s                         time until the cluster formed
+  crossing_bytes_per_s             total idle cross-datacenter traffic
+  crossing_bytes_per_s_in_one      its baseline
+  rest_ratio                       baseline divided by idle traffic
+  crossing_bytes_per_write         cross-datacenter bytes per write, above idle traffic
+  crossing_bytes_per_write_in_one  its baseline
+  write_ratio                      baseline divided by bytes per write
+  here_p99_s, here_max_s           propagation latency in the writer's datacenter
   abroad_p50_s, abroad_p99_s, abroad_max_s
-                             until one of another datacenter does
-  unfinished                 writes that did not reach everybody in time
+                                   propagation latency to other datacenters
+  unfinished                       writes that did not reach every node in time
   crash_seen_here_s, crash_seen_abroad_s
-                             seconds until the last of its own datacenter, or of another, holds the \
-crashed node down
+                                   time until all local or remote nodes detect the crash
   bridges_seen_here_s, bridges_seen_abroad_s
-                             likewise for all bridges of a datacenter
-  wrong_down_before_cut      wrong verdicts until then
-  cut_settled_s              seconds after the cut until all hold the other side down, and none of their \
-own, for 15 intervals
-  live_share_while_cut       share of pairs that hold each other live then
-  wrong_down_while_cut       verdicts about members of the own side
-  heal_s                     seconds after healing until every node holds every node live, for 15 intervals
-  wrong_down_after_heal      wrong verdicts after that
-  live_share_at_end          share of pairs that hold each other live in the end";
+                                   the same for the crash of all bridges
+  wrong_down_before_cut            false positives before the partition
+  cut_settled_s                    time until each side marks exactly the other side down
+  live_share_while_cut             fraction of pairs that see each other live then
+  wrong_down_while_cut             false positives within a side
+  heal_s                           time after healing until all nodes are live
+  wrong_down_after_heal            false positives after that
+  live_share_at_end                fraction of pairs that see each other live at the end
+
+cut_settled_s and heal_s end when their condition starts to hold for 15 consecutive intervals.";
 
 pub(crate) const LINKS: &str = "\
-Links of a cluster at rest go missing, and stay so. After 300 intervals all views are watched for \
---seconds (300). Which node, pair or links follows from the seed.
+Some links of an idle cluster, chosen by the seed, go down permanently. After 300 intervals, all \
+views are observed for --seconds (default 300).
 
-Figures:
-  changes_before     changes of views within the 300 intervals
-  changes            changes after them: there should be none
-  views_that_change  how many nodes' views of how many members changed then
-  about              about how many members
-  last_change_s      seconds after the links went missing until the last change
-  live_share_at_end  share of pairs that hold each other live in the end";
+Results:
+  changes_before     view changes in the first 300 intervals
+  changes            view changes after that; should be 0
+  views_that_change  pairs of observer and member with such a change
+  about              distinct members that those changes concern
+  last_change_s      time from the link failure to the last change
+  live_share_at_end  fraction of pairs that see each other live at the end";
 
 pub(crate) const HISTORIES: &str = "\
-Each run draws a history of 1 to 6 acts, which follow one another after up to 30 s: many die at one moment, or in \
-waves; dead or living nodes are started again; some are apart from the others for 5 to 60 s. Then comes a quiet of \
-5 to 130 s. Then one more node dies. At least two others are left, or one of three.
+After --warm-up (default 20 intervals), each run plays 1 to 6 random actions up to 30 s apart: mass \
+crashes, waves of crashes, restarts, and partitions of 5 to 60 s. After a quiet period of 5 to \
+130 s, one more node crashes, leaving at least two others (one in a cluster of three). --seconds \
+(default 60) is the time limit for detecting it.
 
-Figures of a run (--seconds: how long to wait, 60 by default; --warm-up: 20 intervals):
-  acts, history  how many acts, and what they are
-  quiet_s        how long the quiet lasts
-  living         nodes that run before the last death
-  victim         which of them dies
-  watchers       nodes that hold it up then, and were started at least 5 intervals ago
-  flaps          how often it has gone down and come up again, in the view of a watcher
-  told_first_s, told_last_s
-                 seconds from the death until the first and the last watcher tell it
-  never          watchers that do not tell it in time
-  wrong_down     verdicts on the way about members that were alive and within reach
-  wrong_after_mend_s
-                 the longest time from the end of a split to such a verdict. Votes that are on their way when a \
-split ends take members down for a moment
+Results per run:
+  acts, history              number and description of the actions
+  quiet_s                    length of the quiet period
+  living                     nodes running before the last crash
+  victim                     the node that crashes
+  watchers                   nodes that see it up and have run for at least 5 intervals
+  flaps                      times it had flapped in a watcher's view
+  told_first_s, told_last_s  time until the first and the last watcher mark it down
+  never                      watchers that did not mark it down in time
+  wrong_down                 false positives
+  wrong_after_mend_s         longest time from healing to a false positive, caused by
+                             votes that were in flight when a partition healed
 
-A violation is a death that is told after more than 6 intervals; 12 where the member has flapped twice, and 24 \
-where it has flapped more often.
+Detection after more than 6 intervals is a violation. The limit is 12 intervals for a member that \
+has flapped twice, and 24 for one that has flapped more often.
 
-Figures of all runs, in the end (with --json, in a last line of their own):
-  median_s, p99_s, greatest_s  of told_last_s
-  greatest_seed                the seed of the greatest
-  greatest_with_one_flap_s     the greatest, of the runs whose victim has flapped once at most
-  runs_untold, seeds_untold    runs in which somebody does not tell it in time";
+Results over all runs (with --json, on a final line):
+  median_s, p99_s, greatest_s  distribution of told_last_s
+  greatest_seed                seed of the maximum
+  greatest_with_one_flap_s     maximum over runs whose victim flapped at most once
+  runs_untold, seeds_untold    runs in which a watcher missed the time limit";
 
 pub(crate) const SWARM: &str = "\
-Each seed draws a cluster of 2 to 30 nodes, its configuration, and episodes: faults of the network, \
-of processes and of clocks, writes and deletes, departures and returns, garbage. All faults end; the \
-cluster gets time to come to rest; every invariant is checked, on the way and in the end.
+Each seed generates a cluster of 2 to 30 nodes, its configuration and a plan of episodes: network, \
+process and clock faults, writes and deletes, departures and returns, and malformed datagrams. All \
+faults end, and the cluster gets time to converge. Invariants are checked throughout and at the end.
 
-A failure is printed with its seed, a smaller plan that still fails, the end of the trace, and the \
-command that replays it.
+A failure prints its seed, a shrunk plan that still fails, the end of the trace and the command that \
+replays it.
 
-Figures of a seed with --json:
+Results per seed, with --json:
   scenario, seed, nodes, loss, interval_s, runs
-  episodes     how many in its plan
-  virtual_s    how long it lasted
-  rest_s       seconds after the last fault until all was well
-  steps        inputs that nodes handled
-  violations   how many
-  trace        a hash over every datagram, and one over every event";
+  episodes    number of episodes in the plan
+  virtual_s   simulated duration
+  rest_s      recovery time after the last fault
+  steps       inputs handled by the nodes
+  violations  number of invariant violations
+  trace       hashes of all datagrams and of all events";
 
 pub(crate) const BOOK: &str = "\
-phi.svg is drawn from phi.csv, a trace that stands in the folder. All else is played, which takes some minutes in a \
-release build. Only a release build gives figures of CPU time that mean something.";
+phi.svg is drawn from the trace phi.csv in the same directory. The other figures are simulated, \
+which takes a few minutes in a release build.";

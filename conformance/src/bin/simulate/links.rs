@@ -5,19 +5,19 @@ use conformance::sim::network::Links;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum LinksArg {
-    /// One node hears nobody, and all hear it
+    /// One node can send but not receive
     Deaf,
-    /// One node hears all, and nobody hears it
+    /// One node can receive but not send
     Mute,
-    /// One node does not hear another one
+    /// One link is down in one direction
     OneWay,
-    /// Two nodes do not hear each other
+    /// One link is down in both directions
     Pair,
-    /// Links drawn at random
+    /// Random links are down
     Random,
-    /// Two halves, joined by one node that is in both
+    /// Two halves, connected only through one node
     Joint,
-    /// Two datacenters, and some nodes of each that reach the other
+    /// Two datacenters, connected only through their gateways
     Gateways,
 }
 

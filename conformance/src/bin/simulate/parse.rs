@@ -16,11 +16,11 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
         "s" => 1.0,
         "m" => 60.0,
         "h" => 3600.0,
-        _ => return Err("give a number and a unit: us, ms, s, m or h, as in 10ms".to_owned()),
+        _ => return Err("expected a number with a unit (us, ms, s, m or h), like 10ms".to_owned()),
     };
     let number: f64 = number
         .parse()
-        .map_err(|_| "give a number and a unit, as in 10ms".to_owned())?;
+        .map_err(|_| "expected a number with a unit, like 10ms".to_owned())?;
     Duration::try_from_secs_f64(number * scale).map_err(|error| error.to_string())
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn delay(text: &str) -> Result<Delay, String> {
         Some((low, high)) => {
             let (low, high) = (duration(low)?, duration(high)?);
             if low > high {
-                Err("the first delay must not be above the second".to_owned())
+                Err("the minimum delay must not exceed the maximum".to_owned())
             } else {
                 Ok(Delay::uniform(low, high))
             }
@@ -43,7 +43,7 @@ pub(crate) fn delay(text: &str) -> Result<Delay, String> {
 pub(crate) fn share(text: &str) -> Result<f64, String> {
     match text.parse() {
         Ok(share) if (0.0..=1.0).contains(&share) => Ok(share),
-        _ => Err("give a share between 0 and 1, as in 0.3".to_owned()),
+        _ => Err("expected a fraction from 0 to 1, like 0.3".to_owned()),
     }
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn share(text: &str) -> Result<f64, String> {
 pub(crate) fn rate(text: &str) -> Result<f64, String> {
     match text.parse() {
         Ok(rate) if (0.001..=1e6).contains(&rate) => Ok(rate),
-        _ => Err("give how often in a second, as in 100 or 0.5".to_owned()),
+        _ => Err("expected a rate per second, like 100 or 0.5".to_owned()),
     }
 }
 
@@ -59,7 +59,7 @@ pub(crate) fn rate(text: &str) -> Result<f64, String> {
 pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
     let seconds: f64 = text
         .parse()
-        .map_err(|_| "give a number of seconds, as in 60".to_owned())?;
+        .map_err(|_| "expected a number of seconds, like 60".to_owned())?;
     Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string())
 }
 

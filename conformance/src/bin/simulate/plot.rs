@@ -16,7 +16,7 @@ const HEIGHT: u32 = 400;
 /// Draws the panels below one another, each with the curves of all runs.
 pub(crate) fn draw(path: &Path, runs: &[Panels]) -> Result<(), Box<dyn Error>> {
     let Some(first) = runs.first() else {
-        return Err("no run has come to its end".into());
+        return Err("no run has finished".into());
     };
     let rows = u32::try_from(first.len())?;
     let area = SVGBackend::new(path, (WIDTH, HEIGHT.saturating_mul(rows))).into_drawing_area();
