@@ -1,4 +1,4 @@
-# The agent alone, as a static binary. Build it in the root of the repository:
+# An image with only the statically linked agent. Build it from the repository root:
 #   docker build -f gossip-mio/ops/Dockerfile -t gossip .
 
 FROM rust:1-alpine AS build
@@ -10,7 +10,7 @@ RUN cargo build --release --locked -p gossip-mio --features cli --bin gossip \
  && cp target/release/gossip /root-of-image/gossip
 
 FROM scratch
-# The agent makes its control socket in /run/gossip, which has to be its own.
+# The agent creates its control socket in /run/gossip, so it must own that directory.
 COPY --from=build --chown=65532:65532 /root-of-image/ /
 USER 65532:65532
 EXPOSE 7946/udp 7980/tcp

@@ -19,26 +19,26 @@ tests:
         exp_alerts:
           - exp_labels: { job: g, instance: a, severity: critical }
             exp_annotations:
-              summary: "a does not reach 33.33% of the members"
-              description: "A network is split, or many machines have failed at once."
+              summary: "a cannot reach 33.33% of the members"
+              description: "The network is partitioned, or many hosts failed at once."
       - { eval_time: 7m, alertname: GossipMembersMissing }
       - eval_time: 8m
         alertname: GossipMembersMissing
         exp_alerts:
           - exp_labels: { job: g, instance: a, severity: warning }
             exp_annotations:
-              summary: "a knows 2 live members, fewer than are expected"
-              description: "Look at gossip status on that node: it names the seeds that do not answer."
+              summary: "a sees 2 live members, fewer than expected"
+              description: "Run gossip status on that node to see which seeds do not answer."
       - { eval_time: 17m, alertname: GossipMemberDown }
       - eval_time: 18m
         alertname: GossipMemberDown
         exp_alerts:
           - exp_labels: { job: g, instance: a, status: down, severity: warning }
             exp_annotations:
-              summary: "a finds 1 of its members down"
-              description: "gossip status names them. Start them again, or remove those that will not return with gossip forget."
+              summary: "a sees 1 of its members down"
+              description: "gossip status lists them. Restart them, or remove those that will not return with gossip forget."
 
-  - name: a node is cut off, and its view differs from then on
+  - name: a node is partitioned and its view diverges
     interval: 15s
     input_series:
       - { series: 'gossip_isolated{job="g", instance="a"}', values: "0x3 1x40" }
@@ -58,8 +58,8 @@ tests:
         exp_alerts:
           - exp_labels: { job: g, instance: a, severity: critical }
             exp_annotations:
-              summary: "a finds all other members down"
-              description: "Most likely that node is cut off itself: look at its network and firewall."
+              summary: "a sees all other members down"
+              description: "The node is probably partitioned. Check its network and firewall."
       - { eval_time: 2m, alertname: GossipViewsDiffer }
       - eval_time: 3m
         alertname: GossipViewsDiffer
@@ -67,26 +67,26 @@ tests:
           - exp_labels: { job: g, severity: warning }
             exp_annotations:
               summary: "The nodes of g have 2 different views of the cluster"
-              description: "Where attributes change all the time this is as it should be: then raise the time. Else nodes do not reach one another."
+              description: "Check connectivity with gossip reach. If attributes change constantly, this is expected: raise the duration of this alert."
       - { eval_time: 5m, alertname: GossipViewsDifferLong }
       - eval_time: 7m
         alertname: GossipViewsDifferLong
         exp_alerts:
           - exp_labels: { job: g, severity: critical }
             exp_annotations:
-              summary: "The nodes of g have 2 different views of the cluster for 5 minutes"
-              description: "The cluster is split, or there are two: compare gossip members on several nodes."
+              summary: "The nodes of g have had 2 different views of the cluster for 5 minutes"
+              description: "The cluster is partitioned, or two clusters have formed. Compare gossip members on several nodes."
       - { eval_time: 4m, alertname: GossipMapsDiffer }
       - eval_time: 7m
         alertname: GossipMapsDiffer
         exp_alerts:
           - exp_labels: { job: g, severity: critical }
             exp_annotations:
-              summary: "The nodes of g have 2 different shared maps, and none of them changes"
-              description: "gossip reach finds links that are cut. Compare gossip ls on several nodes, and look whether max_map is the same on all."
+              summary: "The nodes of g have 2 different shared maps that are not converging"
+              description: "Check connectivity with gossip reach, compare gossip ls on several nodes, and check that max_map matches on all of them."
       - { eval_time: 10m, alertname: GossipNotUp }
 
-  - name: one of three nodes does not come back after an outage, and another one refuses what the others tell
+  - name: one of three nodes does not return after an outage, and another does not converge
     interval: 15s
     input_series:
       - { series: 'gossip_members_missing{job="g", instance="a"}', values: "2x4 1x100" }
@@ -100,16 +100,16 @@ tests:
         exp_alerts:
           - exp_labels: { job: g, instance: a, severity: warning }
             exp_annotations:
-              summary: "Members that have not come back since a started: 1"
-              description: "All agents were stopped at once. gossip status names those that are missing: start them, or remove them with gossip forget."
+              summary: "Members not seen since a started: 1"
+              description: "They did not return after a cluster restart. gossip status lists them: start them, or remove them with gossip forget."
       - { eval_time: 4m, alertname: GossipUnsettled }
       - eval_time: 5m
         alertname: GossipUnsettled
         exp_alerts:
           - exp_labels: { job: g, instance: a, severity: warning }
             exp_annotations:
-              summary: "No other member has known the same as a for 2m 20s"
-              description: "gossip reach finds links that are cut, and gossip doctor settings and limits that differ."
+              summary: "The member table of a has matched no peer's for 2m 20s"
+              description: "Check connectivity with gossip reach, and settings and limits with gossip doctor."
 
   - name: a node does not find its cluster, and its clock is behind
     interval: 15s
@@ -124,23 +124,23 @@ tests:
         exp_alerts:
           - exp_labels: { job: g, instance: a, standing: up, severity: warning }
             exp_annotations:
-              summary: "a does not take part in its cluster"
-              description: "Look at gossip status on that node: it may wait for more members (--expect), or for its seeds."
+              summary: "a has not joined its cluster"
+              description: "Run gossip status on that node. It may be waiting for its seeds or for more members (--expect)."
       - { eval_time: 14m, alertname: GossipSeedUnresolved }
       - eval_time: 16m
         alertname: GossipSeedUnresolved
         exp_alerts:
           - exp_labels: { job: g, instance: a, severity: warning }
             exp_annotations:
-              summary: "a cannot look up 2 of its seeds"
-              description: "gossip status names them. The node goes on, but may not find its cluster after a restart."
+              summary: "a cannot resolve 2 of its seeds"
+              description: "gossip status lists them. The node keeps running, but may not find its cluster after a restart."
       - eval_time: 2m
         alertname: GossipClockWrong
         exp_alerts:
           - exp_labels: { job: g, instance: a, severity: warning }
             exp_annotations:
-              summary: "The clock of a is 12s off those of its peers"
-              description: "Set it right. Beyond a minute the members refuse what that node writes."
+              summary: "The clock of a is 12s off from its peers"
+              description: "Correct the clock. Beyond max_clock_skew, nodes reject each other and a node that is ahead cannot write to the map."
 
   - name: members flap
     interval: 1m
@@ -148,7 +148,7 @@ tests:
       - { series: 'gossip_flaps_total{job="g", instance="a"}', values: "0x10 1+1x7 8x1500" }
       - { series: 'gossip_verdicts_total{job="g", instance="a"}', values: "0x10 4+4x7 32x1500" }
       - { series: 'gossip_phi_max{job="g", instance="a"}', values: "7x30 1x1500" }
-      # One of few.
+      # One flap among few verdicts.
       - { series: 'gossip_flaps_total{job="small", instance="b"}', values: "0x10 1x1500" }
       - { series: 'gossip_verdicts_total{job="small", instance="b"}', values: "0x10 2x1500" }
     alert_rule_test:
@@ -158,32 +158,32 @@ tests:
         exp_alerts:
           - exp_labels: { job: g, instance: a, severity: warning }
             exp_annotations:
-              summary: "a has seen members go down and come back 8 times within an hour"
-              description: "A network loses datagrams, or machines are overloaded."
+              summary: "a saw members go down and recover 8 times in an hour"
+              description: "Check for packet loss and overloaded hosts."
       - { eval_time: 2h, alertname: GossipFlapping }
       - eval_time: 2h
         alertname: GossipFalsePositives
         exp_alerts:
           - exp_labels: { job: g, severity: warning }
             exp_annotations:
-              summary: "25% of the members that g took for dead were alive"
-              description: "Raise phi_convict, or the interval: the cluster judges faster than its network allows."
+              summary: "25% of the members marked down in g were alive"
+              description: "Failure detection is too aggressive for this network. Raise phi_convict or the interval."
       - eval_time: 10m
         alertname: GossipNeighbourDoubtful
         exp_alerts:
           - exp_labels: { job: g, instance: a, severity: warning }
             exp_annotations:
-              summary: "a hears a neighbour too seldom: phi is 7"
-              description: "gossip neighbours on that node shows which one."
+              summary: "a is missing heartbeats from a neighbour: phi is 7"
+              description: "Run gossip neighbours on that node to see which one."
 
-  - name: a thread is late
+  - name: the event loop lags
     interval: 1m
     input_series:
       - { series: 'gossip_interval_seconds{job="g", instance="a"}', values: "1x20" }
       - { series: 'gossip_loop_lag_seconds_bucket{job="g", instance="a", le="0.5"}', values: "0+90x20" }
       - { series: 'gossip_loop_lag_seconds_bucket{job="g", instance="a", le="1"}', values: "0+100x20" }
       - { series: 'gossip_loop_lag_seconds_bucket{job="g", instance="a", le="+Inf"}', values: "0+100x20" }
-      # The same is little for who turns every three seconds.
+      # The same lag is harmless with an interval of three seconds.
       - { series: 'gossip_interval_seconds{job="g", instance="b"}', values: "3x20" }
       - { series: 'gossip_loop_lag_seconds_bucket{job="g", instance="b", le="0.5"}', values: "0+90x20" }
       - { series: 'gossip_loop_lag_seconds_bucket{job="g", instance="b", le="1"}', values: "0+100x20" }
@@ -195,10 +195,10 @@ tests:
         exp_alerts:
           - exp_labels: { job: g, instance: a, severity: warning }
             exp_annotations:
-              summary: "The node's thread on a is late by 950ms"
-              description: "That machine is overloaded, or suspended now and then. Others may take the node for dead."
+              summary: "The p99 event loop lag on a is 950ms"
+              description: "The host is overloaded or intermittently suspended. Peers may mark the node down."
 
-  - name: news spread slowly
+  - name: updates spread slowly
     interval: 15s
     input_series:
       - { series: 'gossip_convergence_seconds_bucket{job="slow", instance="a", le="10"}', values: "0+90x80" }
@@ -225,26 +225,26 @@ tests:
         exp_alerts:
           - exp_labels: { job: slow, severity: warning }
             exp_annotations:
-              summary: "The nodes of slow take 28s until they know the same of the members"
-              description: "gossip doctor names settings that are out of range, and gossip reach finds links that are cut."
+              summary: "The p99 convergence time of slow is 28s"
+              description: "Check settings with gossip doctor, and connectivity with gossip reach."
           - exp_labels: { job: worse, severity: warning }
             exp_annotations:
-              summary: "The nodes of worse take 1m 0s until they know the same of the members"
-              description: "gossip doctor names settings that are out of range, and gossip reach finds links that are cut."
+              summary: "The p99 convergence time of worse is 1m 0s"
+              description: "Check settings with gossip doctor, and connectivity with gossip reach."
       - eval_time: 15m
         alertname: GossipConvergesVerySlowly
         exp_alerts:
           - exp_labels: { job: worse, severity: critical }
             exp_annotations:
-              summary: "The nodes of worse take 1m 0s until they know the same of the members"
-              description: "Some nodes hardly reach one another: gossip reach finds links that are cut."
+              summary: "The p99 convergence time of worse is 1m 0s"
+              description: "Some nodes can barely reach each other. Check connectivity with gossip reach."
       - eval_time: 15m
         alertname: GossipWritesSlow
         exp_alerts:
           - exp_labels: { job: slow, instance: a, kind: map, severity: warning }
             exp_annotations:
-              summary: "Writes reach a 28s late"
-              description: "More is written than that node can follow, or its clock is ahead of the writers'."
+              summary: "The p99 write propagation delay to a is 28s"
+              description: "The node cannot keep up with the write rate, or its clock is ahead of the writers'."
 
   - name: keys differ, a limit is reached, and too much is sent
     interval: 15s
@@ -267,40 +267,40 @@ tests:
         exp_alerts:
           - exp_labels: { job: g, instance: a, reason: key, severity: warning }
             exp_annotations:
-              summary: "a refuses datagrams: key"
-              description: "Compare --cluster and the key files of all nodes. If these are the same, somebody else sends to that port."
+              summary: "a is dropping datagrams: key"
+              description: "Compare --cluster and the key files of all nodes. If they match, another program is sending to that port."
       - eval_time: 10m
         alertname: GossipLimitReached
         exp_alerts:
           - exp_labels: { job: g, instance: a, reason: members, severity: warning }
             exp_annotations:
-              summary: "a refuses what others tell: members"
-              description: "state: an attribute or the map is over its limit. members: the table is full. skew: a clock is ahead."
+              summary: "a is rejecting updates: members"
+              description: "state: a member's state or the map exceeds its limit. members: the member table is full. skew: a clock is ahead."
       - eval_time: 10m
         alertname: GossipOverloaded
         exp_alerts:
           - exp_labels: { job: g, instance: a, severity: warning }
             exp_annotations:
-              summary: "a drops messages or events that it has no time for"
-              description: "More is written than the node can follow, or nobody reads what the agent prints."
+              summary: "a is dropping messages or events"
+              description: "The node cannot keep up with the write rate, or the agent's output is not being read."
       - eval_time: 10m
         alertname: GossipStateNearLimit
         exp_alerts:
           - exp_labels: { job: g, instance: a, severity: warning }
             exp_annotations:
-              summary: "A member uses 90% of the state that it may have"
-              description: "Delete attributes, or keep large values elsewhere and gossip where they are."
+              summary: "A member's state is at 90% of max_state"
+              description: "Delete attributes, or store large values elsewhere and gossip references to them."
       - eval_time: 10m
         alertname: GossipMapNearLimit
         exp_alerts:
           - exp_labels: { job: g, instance: a, severity: warning }
             exp_annotations:
-              summary: "The shared map takes 85% of the room that it may have"
-              description: "Delete keys, give them a lifetime, or raise max_map on all nodes."
+              summary: "The shared map is at 85% of max_map"
+              description: "Delete keys, give them a TTL, or raise max_map on all nodes."
       - eval_time: 15m
         alertname: GossipTraffic
         exp_alerts:
           - exp_labels: { job: g, instance: a, severity: warning }
             exp_annotations:
-              summary: "a sends 2MB a second"
-              description: "Write less to the shared map and to attributes, or change this limit to fit the link."
+              summary: "a is sending 2MB/s"
+              description: "Write map keys and attributes less often, or adjust this threshold to the link."

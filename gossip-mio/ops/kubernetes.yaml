@@ -1,4 +1,4 @@
-# Three agents that find each other by the names of their pods. Apply it, and ask one of them:
+# Three agents that discover each other through their pods' DNS names:
 #   kubectl apply -f kubernetes.yaml
 #   kubectl exec gossip-0 -- /gossip members
 ---
@@ -9,9 +9,9 @@ metadata:
   labels:
     app.kubernetes.io/name: gossip
 spec:
-  # Headless: each pod has a name of its own.
+  # Headless: each pod gets its own DNS name.
   clusterIP: None
-  # Pods find each other before they are ready. Without it nobody would ever be.
+  # Pods must resolve each other before they can become ready.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: gossip
@@ -31,7 +31,7 @@ metadata:
 spec:
   serviceName: gossip
   replicas: 3
-  # All at once: one that waits for others must not keep them from starting.
+  # A pod that waits for its peers must not block them from starting.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -44,7 +44,7 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "7980"
     spec:
-      # Time to tell the others.
+      # Time for a graceful leave.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -59,14 +59,14 @@ spec:
           args:
             - agent
             - --name=$(POD_NAME)
-            # Where pods have IPv6 addresses: --bind=[$(POD_IP)]:7946
+            # For IPv6 pods: --bind=[$(POD_IP)]:7946
             - --bind=$(POD_IP):7946
             - --seed=gossip-0.gossip:7946
             - --seed=gossip-1.gossip:7946
             - --seed=gossip-2.gossip:7946
             - --socket=/run/gossip/agent.sock
-            # Whoever reaches the pods reads all that the agents know: restrict it with a NetworkPolicy, or ask for a
-            # token with --http-token-file.
+            # Anyone who can reach the pods can read the agents' data. Restrict access with a
+            # NetworkPolicy or --http-token-file.
             - --http=0.0.0.0:7980
             - --http-public
             - --json
@@ -94,7 +94,7 @@ spec:
               port: http
             periodSeconds: 10
             failureThreshold: 3
-          # Sends it work while it takes part in the cluster.
+          # Ready once the agent has joined and synced the shared map.
           readinessProbe:
             httpGet:
               path: /readyz
