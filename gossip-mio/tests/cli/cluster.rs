@@ -22,7 +22,7 @@ fn members_that_differ_in_an_attribute_are_told_apart() {
     assert!(table.contains("\ndb      1      b\n"), "{table}");
     let unknown = a.asked(&["agree", "rôle"]);
     assert_eq!(unknown.status.code(), Some(4));
-    assert!(stderr(&unknown).contains("no member shows rôle"));
+    assert!(stderr(&unknown).contains("no member has rôle"));
 
     done(&a, &["set", "role=db"]);
     let table = done(&b, &["agree", "role", "--wait", "40s"]);
@@ -130,7 +130,7 @@ fn a_link_between_two_others_is_found_cut() {
         let found = a.asked(&["reach", "-c", "1"]);
         let told = stdout(&found);
         assert_eq!(found.status.code(), Some(4), "{told}{}", stderr(&found));
-        if told.contains("no answers from each other") {
+        if told.contains("cannot reach each other") {
             break told;
         }
         assert!(Instant::now() < deadline, "{told}");
@@ -139,7 +139,7 @@ fn a_link_between_two_others_is_found_cut() {
         told.contains(&b.address) && told.contains(&c.address),
         "{told}"
     );
-    assert!(told.contains("c knows 1 of 2 others"), "{told}");
+    assert!(told.contains("c knows 1 of 2 other members"), "{told}");
 }
 
 /// Files with keys, in a folder that goes with them.
@@ -187,7 +187,7 @@ fn a_key_is_changed_by_steps_none_of_which_cuts_a_member_off() {
     // It would cut b off if a used it now.
     let listed = a.asked(&["keys", "list"]);
     assert_eq!(listed.status.code(), Some(4));
-    let told = format!("b may lack {new_one}, which nobody uses");
+    let told = format!("b may lack {new_one}, which no member uses");
     assert!(stderr(&listed).contains(&told), "{}", stderr(&listed));
     let table = stdout(&listed);
     let lines: Vec<_> = table.lines().collect();
@@ -315,7 +315,7 @@ fn a_cluster_is_judged_by_what_it_is() {
     assert_eq!(strict.status.code(), Some(4), "{}", stderr(&strict));
     let told = stdout(&strict);
     assert!(
-        told.contains("warn  members      1 up, not b (advised: all up): "),
+        told.contains("warn  members      1 up, unreachable: b (recommended: all up): "),
         "{told}"
     );
     done(&a, &["doctor"]);

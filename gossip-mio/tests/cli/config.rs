@@ -109,14 +109,14 @@ fn a_wrong_value_is_told_with_the_variable_that_has_it() {
         (
             "GOSSIP_FANOUT",
             "many",
-            "GOSSIP_FANOUT \"many\": it is not a whole number",
+            "GOSSIP_FANOUT \"many\": expected a whole number",
         ),
         (
             "GOSSIP_BRIDGE",
             "perhaps",
-            "GOSSIP_BRIDGE \"perhaps\": it is neither yes nor no",
+            "GOSSIP_BRIDGE \"perhaps\": expected true or false",
         ),
-        ("GOSSIP_SET", "a=1,b", "GOSSIP_SET \"b\": it has no '='"),
+        ("GOSSIP_SET", "a=1,b", "GOSSIP_SET \"b\": missing '='"),
     ] {
         let mut command = gossip(&["agent", "--name", "a", "--bind=127.0.0.1:0"]);
         let output = command.env(variable, value).output().unwrap();
@@ -135,15 +135,15 @@ fn wrong_settings_are_refused_with_their_place_and_a_remedy() {
             "name = 'a'\n\n[protocol]\nfanuot = 3",
             "did you mean fanout?",
         ),
-        ("name = 'a'\n[protocol]\nfanout = 0", "set it to 1 to 16"),
+        ("name = 'a'\n[protocol]\nfanout = 0", "use 1 to 16"),
         ("name = ", "line 1 of"),
-        ("bind = '127.0.0.1:0'", "give it one with --name"),
+        ("bind = '127.0.0.1:0'", "pass --name"),
         ("name = 'a'\nseeds = ['b']", "use a form like 10.0.0.1:7946"),
         (
             "name = 'a'\n[encryption]\nkey_file = '/nowhere'",
             "cannot read the key file",
         ),
-        ("name = 'a'\n[http]\nlisten = '0.0.0.0:1'", "take 127.0.0.1"),
+        ("name = 'a'\n[http]\nlisten = '0.0.0.0:1'", "use 127.0.0.1"),
     ] {
         file.write(text);
         for arguments in [&["config", "check"][..], &["agent", "--config"]] {
@@ -189,7 +189,7 @@ fn a_running_agent_takes_over_seeds_attributes_and_keys() {
     let file = File::new("reload", &format!("{own}{attributes}{}", keys(&first)));
     let a = without_a_cluster(&["--config", file.path()]);
     let b = Agent::start("b", &["--key-file", second.path()]);
-    assert!(told(&a, &["reload"]).contains("nothing has changed"));
+    assert!(told(&a, &["reload"]).contains("no changes"));
 
     // Through a name, which has to be looked up.
     let port = b.address.split(':').nth(1).unwrap();
@@ -242,7 +242,7 @@ fn a_file_opens_the_control_socket_to_a_group() {
     let error = String::from_utf8(refused.stderr).unwrap();
     assert_eq!(refused.status.code(), Some(2), "{error}");
     assert!(
-        error.contains("there is no group nobody has this one"),
+        error.contains("unknown group nobody has this one"),
         "{error}"
     );
 }

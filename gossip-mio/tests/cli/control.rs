@@ -106,7 +106,7 @@ fn an_agent_tells_who_is_in_its_cluster() {
     assert_eq!(by_id["name"], "b");
     let unknown = a.asked(&["member", "x"]);
     assert_eq!(unknown.status.code(), Some(1));
-    assert!(stderr(&unknown).contains("no member x: gossip members lists them"));
+    assert!(stderr(&unknown).contains("unknown member x: list the members"));
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn output_has_the_form_and_the_colours_that_are_asked_for() {
     assert!(!is_json(&told(&["members", "-o", "text"])));
     let wrong = a.asked(&["members", "-o", "xml"]);
     assert_eq!(wrong.status.code(), Some(2));
-    assert!(stderr(&wrong).contains("write text or json"));
+    assert!(stderr(&wrong).contains("expected text or json"));
     // Nobody looks at a pipe.
     assert!(!told(&["status"]).contains('\x1b'));
     assert!(told(&["status", "--color", "always"]).contains('\x1b'));
@@ -191,7 +191,7 @@ fn events_are_told_from_the_past_and_as_they_come() {
         .unwrap();
     let mut lines = BufReader::new(reader.stdout.take().unwrap()).lines();
     let joined = lines.next().unwrap().unwrap();
-    assert!(joined.contains("the first of the cluster"), "{joined}");
+    assert!(joined.contains("started a new cluster"), "{joined}");
     b.signal("-TERM");
     let left = lines.next().unwrap().unwrap();
     let words: Vec<_> = left.split_whitespace().collect();
@@ -200,7 +200,7 @@ fn events_are_told_from_the_past_and_as_they_come() {
     a.signal("-KILL");
     let ended = reader.wait_with_output().unwrap();
     assert_eq!(ended.status.code(), Some(3));
-    assert!(stderr(&ended).contains("ended"), "{}", stderr(&ended));
+    assert!(stderr(&ended).contains("has stopped"), "{}", stderr(&ended));
 }
 
 #[test]
@@ -251,13 +251,13 @@ fn who_says_nothing_takes_a_place_for_a_while_only() {
     let refused = a.asked(&["put", &format!("k={}", "v".repeat(1000))]);
     assert_eq!(refused.status.code(), Some(1));
     let reason = stderr(&refused);
-    assert!(reason.contains("too many ask at once"), "{reason}");
+    assert!(reason.contains("too many concurrent requests"), "{reason}");
     // The agent ends them: nobody sends a request within five seconds.
     for mut stream in silent {
         stream.set_read_timeout(Some(LIMIT)).unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
-        assert!(answer.contains("not complete in time"), "{answer}");
+        assert!(answer.contains("timed out"), "{answer}");
     }
     let deadline = Instant::now() + LIMIT;
     while !raw(&a, "GET /v1/status HTTP/1.1\r\n\r\n").starts_with("HTTP/1.1 200 ") {
@@ -283,7 +283,7 @@ fn a_socket_belongs_to_one_agent_and_goes_with_it() {
     let second = output(&again);
     assert_eq!(second.status.code(), Some(1));
     assert!(
-        stderr(&second).contains("agent a runs already"),
+        stderr(&second).contains("agent a is already running"),
         "{}",
         stderr(&second)
     );
@@ -317,7 +317,7 @@ fn a_socket_belongs_to_one_agent_and_goes_with_it() {
     let refused = output(&again);
     assert_eq!(refused.status.code(), Some(1));
     assert!(
-        stderr(&refused).contains("another file is there"),
+        stderr(&refused).contains("the path exists"),
         "{}",
         stderr(&refused)
     );
@@ -367,7 +367,7 @@ fn an_agent_that_hangs_is_no_agent_that_answers() {
     let asked = a.asked(&["status", "--timeout", "100ms"]);
     assert_eq!(asked.status.code(), Some(3));
     assert!(
-        stderr(&asked).contains("says nothing within 100ms"),
+        stderr(&asked).contains("did not respond within 100ms"),
         "{}",
         stderr(&asked)
     );
@@ -413,7 +413,7 @@ fn an_agent_changes_what_it_says_of_itself_and_writes_the_map_on_request() {
     let deleted = stderr(&a.asked(&["get", "jobs/1"]));
     assert!(deleted.contains("jobs/1 was deleted"), "{deleted}");
     let unknown = stderr(&a.asked(&["get", "jobs/2"]));
-    assert!(unknown.contains("nothing is known"), "{unknown}");
+    assert!(unknown.contains("not found"), "{unknown}");
 
     done(&a, &["broadcast", "deploy=v5"]);
     let heard = b.wait_for("broadcast", |_| true);
@@ -423,7 +423,7 @@ fn an_agent_changes_what_it_says_of_itself_and_writes_the_map_on_request() {
     );
     let unknown = a.asked(&["forget", "x"]);
     assert_eq!(unknown.status.code(), Some(1));
-    assert!(stderr(&unknown).contains("gossip members lists them"));
+    assert!(stderr(&unknown).contains("list the members with gossip members"));
     for wrong in [&["set", "role"][..], &["put", "k"], &["set"]] {
         assert_eq!(a.asked(wrong).status.code(), Some(2), "{wrong:?}");
     }
@@ -531,7 +531,7 @@ fn a_script_waits_for_what_it_needs() {
     let apart = a.asked(&["wait", "--agree", "schema", "--timeout", "1ms"]);
     assert_eq!(apart.status.code(), Some(4));
     assert!(
-        stderr(&apart).contains("2 values of schema"),
+        stderr(&apart).contains("2 different values of schema"),
         "{}",
         stderr(&apart)
     );
@@ -545,7 +545,7 @@ fn an_agent_that_expects_others_waits_for_them() {
     assert_eq!(early.status.code(), Some(4), "{}", stderr(&early));
     assert_eq!(a.json(&["status"])["standing"], "joining");
     let told = done(&a, &["status"]);
-    assert!(told.contains("2 are expected"), "{told}");
+    assert!(told.contains("2 expected"), "{told}");
     let _b = Agent::start("b", &["--expect", "2", "--seed", &a.address]);
     done(
         &a,
@@ -692,11 +692,14 @@ fn an_agent_that_cannot_send_says_so() {
     let a = Agent::start("a", &["--seed", "10.255.255.1:7946"]);
     let silent = a.wait_for("seed_silent", |_| true);
     let reason = silent["reason"].as_str().unwrap();
-    assert!(reason.contains("choose another by --bind"), "{reason}");
+    assert!(reason.contains("change --bind"), "{reason}");
     // Other systems send it, and it is lost.
     if cfg!(target_os = "linux") {
         a.wait_for("send_failed", |_| true);
         let status = done(&a, &["status"]);
-        assert!(status.contains("the system refused to send"), "{status}");
+        assert!(
+            status.contains("the operating system refused to send"),
+            "{status}"
+        );
     }
 }

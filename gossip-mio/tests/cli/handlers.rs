@@ -48,7 +48,7 @@ fn an_agent_starts_the_programs_that_its_file_names_for_an_event() {
     settings.write(&writes("map_changed", "", &second));
     let done = a.asked(&["reload"]);
     let done = String::from_utf8(done.stdout).unwrap();
-    assert_eq!(done, "it has taken over on\n");
+    assert_eq!(done, "reloaded on\n");
     a.told("put other=2");
     assert!(written(&second).contains("map_changed of other"));
 }

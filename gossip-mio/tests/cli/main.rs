@@ -58,15 +58,15 @@ fn a_wrong_command_line_gets_one_sentence_and_exit_code_2() {
         (&["--interval", "0s"], "interval is 0 s"),
         (&["--interval", "soon"], "500ms, 1s or 2m"),
         (&["--fanout", "0"], "fanout is 0"),
-        (&["--bind", "localhost"], "write it like 127.0.0.1:7946"),
+        (&["--bind", "localhost"], "like 127.0.0.1:7946"),
         (&["--bind", "0.0.0.0:0"], "advertise"),
         (&["--seed", "10.0.0.1"], "use a form like 10.0.0.1:7946"),
-        (&["--set", "schema"], "write key=value"),
+        (&["--set", "schema"], "use key=value"),
         (&["--set", &long_key], "shorten it to at most 64"),
-        (&["--set", &long_value], "keep it to at most 1024"),
-        (&too_much, "delete attributes, or raise max_state"),
-        (&["--admit", "10.1.0.0/8"], "write 10.0.0.0/8"),
-        (&["--frobnicate"], "--help lists what there is"),
+        (&["--set", &long_value], "shorten it to at most 1024"),
+        (&too_much, "smaller attributes, or raise max_state"),
+        (&["--admit", "10.1.0.0/8"], "use 10.0.0.0/8"),
+        (&["--frobnicate"], "see --help"),
         (&["--key-file", "/nowhere/keys"], "cannot read the key file"),
         (&["--encryption", "prefer"], "--key-file"),
     ];
@@ -142,8 +142,8 @@ fn what_an_agent_sends_is_told() {
     assert_eq!(String::from_utf8(piped.stdout).unwrap(), told.repeat(2));
     let stderr = String::from_utf8(piped.stderr).unwrap();
     assert!(stderr.contains("line 3: protocol version 0"), "{stderr}");
-    assert!(stderr.contains("line 4: it is not hexadecimal"), "{stderr}");
-    assert!(stderr.contains("line 5: it is no text"), "{stderr}");
+    assert!(stderr.contains("line 4: not hexadecimal"), "{stderr}");
+    assert!(stderr.contains("line 5: not valid UTF-8"), "{stderr}");
 
     // As tcpdump -x prints it, with a header of IP and one of UDP.
     let total = u16::try_from(20 + 8 + length).unwrap().to_be_bytes();
@@ -582,7 +582,9 @@ fn many_conflicts_at_once_are_summed_up_for_people_and_whole_for_programs() {
         let line = lines.next().unwrap();
         if line.contains("  conflict  ") {
             let (_, says) = line.split_once(" b  ").unwrap();
-            let more = says.trim().split_once(" more keys: gossip events ");
+            let more = says
+                .trim()
+                .split_once(" more keys: list them with gossip events ");
             told += more.map_or(1, |(count, _)| count.parse().unwrap());
             printed += 1;
         }
@@ -606,7 +608,7 @@ fn an_agent_prints_its_status_on_a_signal() {
     let mut kill = Command::new("kill");
     assert!(kill.args(["-USR1", &pid]).status().unwrap().success());
     let mut status = BufReader::new(b.stderr.take().unwrap()).lines();
-    for expected in ["agent       b, up, runs for ", "members     1 up"] {
+    for expected in ["agent       b, up, uptime ", "members     1 up"] {
         assert!(status.any(|line| line.unwrap().starts_with(expected)));
     }
     b.kill().unwrap();

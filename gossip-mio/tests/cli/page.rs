@@ -66,7 +66,7 @@ fn a_page_shows_members_and_turns_a_killed_one_red() {
 
     drop(a);
     let silent =
-        "document.getElementById('trouble').textContent.startsWith('No answer from the agent')";
+        "document.getElementById('trouble').textContent.startsWith('No response from the agent')";
     browser.wait_for(silent);
     let _again = Agent::start("again", &["--http", &address.to_string()]);
     browser.wait_for("document.getElementById('name').textContent === 'again'");
@@ -85,7 +85,7 @@ fn a_page_asks_its_reader_for_the_token() {
     };
     browser.wait_for("!document.getElementById('ask').hidden");
     browser.wait_for("document.getElementById('cluster').hidden");
-    for (token, says) in [("wrong", "This token is wrong."), ("secret", "")] {
+    for (token, says) in [("wrong", "Invalid token."), ("secret", "")] {
         let give = format!(
             "document.getElementById('token').value = '{token}'; document.querySelector('#ask button').click()"
         );

@@ -252,7 +252,7 @@ fn who_does_not_come_back_after_an_outage_is_named_until_it_is_forgotten() {
     until(&a, &["n14"]);
     until(&b, &["n14"]);
     let status = told(&a, &["status"]);
-    let expected = "missing     n14: not back since this agent started";
+    let expected = "missing     n14: not seen since this agent started";
     assert!(status.contains(expected), "{status}");
     let check = told(&a, &["check"]);
     assert!(

@@ -119,7 +119,7 @@ fn a_dashboard_says_that_its_agent_has_gone_and_finds_it_again() {
     terminal.shows("a  up for");
     let socket = a.socket.clone();
     drop(a);
-    terminal.shows("still asked");
+    terminal.shows("retrying");
     let socket = ["--socket", socket.to_str().unwrap()];
     let _a = Agent::start("again", &socket);
     terminal.shows("again  up for");

@@ -29,7 +29,6 @@ use crate::control::{
     socket,
 };
 use crate::keys::KeyFile;
-use crate::lines::{self, LINES};
 use crate::peers::Peers;
 #[cfg(unix)]
 use crate::reload::Reload;
@@ -42,97 +41,34 @@ use crate::settings::{Flags, Settings};
 #[cfg(unix)]
 use crate::store;
 use crate::{Failure, seeds};
+use crate::{help, lines};
 
-/// Run one node and print what happens, until Ctrl-C.
+/// Run a node and log its events
 ///
-/// The node finds its cluster through the seeds: give the addresses of three to five nodes that are
-/// usually up. Without a seed it starts a cluster of its own, which others find through it. Ctrl-C
-/// (or SIGTERM) tells the others that it leaves; another one, later than half a second, stops it at once. SIGUSR1 has it print
-/// its status to standard error.
+/// The node joins its cluster through the seeds; give three to five nodes that are usually up.
+/// Without seeds it starts a new cluster.
+///
+/// Ctrl-C or SIGTERM leaves the cluster gracefully, and a second signal more than half a second
+/// later exits immediately. With --config, SIGHUP reloads the file. SIGUSR1 prints the status to
+/// standard error.
 #[derive(Args, Debug)]
-#[command(after_long_help = format!("{LINES}\n\n{JSON}{CONTROL}"))]
+#[command(after_long_help = help::agent())]
 pub(crate) struct Options {
     #[command(flatten)]
     flags: Flags,
 
-    /// Do what each line of standard input says, such as put KEY=VALUE: see below
+    /// Read commands such as put KEY=VALUE from standard input
     #[arg(long)]
     stdin: bool,
 
-    /// A key: print when all live members show the same value of it, and when they cease to; repeat
-    /// it for more
+    /// Log when all live members agree on this attribute, and when they stop agreeing; repeatable
     #[arg(long = "watch", value_name = "KEY", value_parser = Key::new)]
     watched: Vec<Key>,
 
-    /// Print changes of those keys of the shared map only that begin with this; repeat it for more
+    /// Log map changes only for keys with this prefix; repeatable
     #[arg(long = "watch-map", value_name = "PREFIX", value_parser = Key::new)]
     prefixes: Vec<Key>,
 }
-
-const JSON: &str = "\
-JSON lines: each object has t (seconds since the start), time (RFC 3339, UTC) and event. Values are text, or {\"hex\": \"00ff\"} where
-they are none. These are about a member and have its id and name, too:
-  started              address
-  member_up            address, generation, cause: joined, recovered (was down) or restarted, phi, votes
-  member_suspected     phi, votes, reason: phi or longest_silence
-  suspicion_cleared
-  member_down          generation, phi (null where not observed), votes, reason: votes or silence
-  member_left          generation
-  member_removed
-  attribute_changed    key, value (null when deleted)
-  broadcast            topic, payload, incarnation_start, number
-  query                topic, payload, token: it asks; this node answers with its attribute of that name
-  answer               query, payload: to a query of this node
-  map_changed          key, old, new (null where nothing is read), stamp: somebody wrote a key of the
-                       shared map
-  map_dropped          key, dropped (value, stamp): it is lost, since others forgot its writer
-  value                key, value, stamp, siblings: how many there are; for each get on --stdin. Where
-                       there is none, it is about nobody, and deleted says whether there was one
-  clock_skew           ahead_s
-These are about this node:
-  joined               members: how many others it knows; cause: learned (it knows all), incomplete (it
-                       asks for more), no_seeds (the first of a cluster) or no_answer (it goes on asking)
-  seed_silent          seed, reason (null where it is not known): after no_answer
-  datagrams_refused    reason: others are of another cluster, have other keys or are not admitted; the
-                       first time
-  isolated, rejoined, lagged, leave_completed
-  query_done           query, answered, missing, missing_names
-  agreement_reached    key, value (null where nobody has it); for each --watch
-  agreement_lost       key
-  map_conflict         key, standing, lost: lists of value, stamp, writer (its id) and name
-  identity_conflict    address
-  name_contested       address
-  encryption_mismatch  address
-  seed_unresolved      seed, reason
-  send_failed          the first time that the system refuses to send a datagram
-  store_failed         reason: what is new is not on the disk, and is kept in memory until it can be written
-  store_recovered      all of it is on the disk";
-
-#[cfg(unix)]
-const CONTROL: &str = "\n\n\
-The control socket speaks HTTP/1.1 and JSON, for example with curl --unix-socket PATH http://localhost/v1/status:
-  GET  /v1/status, members, members/NAME, neighbours, metrics, config, agreement/KEY
-  GET  /metrics                        for Prometheus
-  GET  /livez                          200 while the agent runs, else 503: restart it
-  GET  /readyz?max_down=&unsettled=    200 while it takes part in its cluster and has the shared map. Others count only if
-                                       [ready] of its file asks for them, max_down says how many may be down, or
-                                       unsettled for how long nobody else may have known the same, such as 30s;
-                                       ?verbose lists the checks, here and for /livez
-  GET  /v1/map?prefix=&after=          1000 keys at a time, after this one
-  GET  /v1/map/KEY                     404 where nothing is known, 410 where the key was deleted or has expired
-  GET  /v1/events?kind=&since=&after=  a stream of JSON lines, each with its number seq; text is for people. Give the last
-                                       number as after to miss nothing, even if the agent has started again
-  POST /v1/reload                      read the file of --config again, as SIGHUP does: see gossip reload --help
-  POST /v1/set {\"key\": \"role\", \"value\": \"db\"}; in the same way set_many, unset, put, delete, resolve,
-       broadcast, query, leave, forget, and seeds. The documentation of gossip-core lists their fields (Command)
-  POST /v1/leave {\"forget\": true}     leave, and remove what --state has kept
-  POST /v1/reach {\"count\": 3}, doctor, expel {\"name\": \"db-3\"}, keys, keys/add {\"key\": 64 digits}, keys/use and remove {\"fingerprint\": 8 digits}
-
-With --http the same GETs are answered over TCP, and nothing else.
-
-Agents ask one another questions whose names begin with gossip/, and answer them by themselves";
-#[cfg(not(unix))]
-const CONTROL: &str = "";
 
 /// How often to look for seeds that cannot be looked up, and at the key file.
 const FAULTS: Duration = Duration::from_secs(1);
@@ -272,7 +208,7 @@ fn live(
     agent.reload.handlers().finish(AT_ONCE);
     handle
         .join()
-        .map_err(|e| Failure::Runtime(format!("the socket was lost: {e}; start the node again")))?;
+        .map_err(|e| Failure::Runtime(format!("the UDP socket failed: {e}; restart the agent")))?;
     if let Some(reason) = handle.faults().store {
         complain(
             "warning",
@@ -361,7 +297,7 @@ impl Agent {
                     continue;
                 }
                 match reload.reload() {
-                    Ok(changed) => complain("taken over", &changed.join(", ")),
+                    Ok(changed) => complain("reloaded", &changed.join(", ")),
                     Err(failure) => complain("warning", &failure.to_string()),
                 }
             }
@@ -426,7 +362,7 @@ impl Agent {
         self.sum_up();
         match conflict {
             Some(address) => Err(Failure::Runtime(format!(
-                "a live node at {address} has this name already: choose another with --name"
+                "a live node at {address} already has this name: choose another --name"
             ))),
             None => Ok(ExitCode::SUCCESS),
         }

@@ -9,7 +9,7 @@ use crate::Failure;
 use crate::report::{Format, Report, complain};
 use crate::settings::Settings;
 
-/// Look at the settings in a file for gossip agent --config
+/// Validate or print an agent config file
 #[derive(Args, Debug)]
 #[command(after_long_help = EXAMPLE)]
 pub(crate) struct Options {
@@ -19,19 +19,26 @@ pub(crate) struct Options {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Say whether an agent could start with this file, and what is not recommended in it
-    Check { file: PathBuf },
-    /// Print all settings that would be used, as such a file: those of the file, and defaults for the rest
-    Print { file: Option<PathBuf> },
+    /// Validate a config file and warn about values that are not recommended
+    Check {
+        /// The config file
+        file: PathBuf,
+    },
+    /// Print the effective configuration as TOML
+    Print {
+        /// The config file; without it, print the defaults
+        file: Option<PathBuf>,
+    },
 }
 
 const EXAMPLE: &str = "\
-A file is TOML, and says what differs from the defaults. gossip config print lists these:
-  preset = \"lan\"                  # or wan, or local: the defaults of [protocol]
+The file is TOML and needs only the settings that differ from gossip config print:
+
+  preset = \"lan\"                    # lan, wan or local: the defaults for [protocol]
   name = \"node-1\"
   bind = \"10.0.0.1:7946\"
   seeds = [\"10.0.0.1:7946\", \"10.0.0.2:7946\", \"node-3.example:7946\"]
-  state_dir = \"/var/lib/gossip\"    # what outlives the end of all agents
+  state_dir = \"/var/lib/gossip\"     # survives a full cluster restart
 
   [attributes]
   role = \"db\"
@@ -42,20 +49,23 @@ A file is TOML, and says what differs from the defaults. gossip config print lis
   [protocol]
   interval = \"1s\"
 
-  [ready]                           # what /readyz and gossip check ask for besides
-  members = 3                       # so many are up, this agent included
+  [ready]                           # extra conditions for /readyz and gossip check
+  members = 3                       # minimum members up, including this agent
   not_isolated = true
 
-  [[on]]                            # start a program when something happens; repeat it for more
-  event = \"member_down\"             # gossip agent --help lists events and their fields
-  where = { name = \"db-*\" }         # only if fields match
+  [[on]]                            # an event handler; repeatable
+  event = \"member_down\"             # gossip agent --help lists the events
+  where = { name = \"db-*\" }         # run only if these fields match
   run = [\"/usr/local/bin/page\", \"db\"]
 
-The program is started without a shell. It finds the fields of the event in variables such as GOSSIP_EVENT and GOSSIP_NAME,
-and all of it as JSON on its standard input. It is killed after 10 s. Four run at a time, and 256 events may wait.
+A handler runs without a shell. It receives the event as JSON on standard input, and its fields \
+in variables such as GOSSIP_EVENT and GOSSIP_NAME. It is killed after 10 s. Up to four handlers \
+run at a time, and up to 256 events are queued.
 
-Without a default are name, advertise, datacenter, state_dir, key_file, [control] socket and group, and [http] listen and token_file.
-Options of gossip agent, and variables such as GOSSIP_NAME, say more than its file.";
+These settings have no default: name, advertise, datacenter, state_dir, encryption.key_file, \
+control.socket, control.group, http.listen and http.token_file.
+
+Flags override environment variables, which override the config file.";
 
 pub(crate) fn run(options: Options) -> Result<ExitCode, Failure> {
     let read = |file: PathBuf| Settings::read(&file).map_err(Failure::Usage);

@@ -19,23 +19,23 @@ use crate::report::{Output, Report, Tone};
 use crate::story::{Level, Story};
 use crate::{Failure, parse, store};
 
-/// Run a small cluster on this machine and tell its story.
+/// Run a small cluster on this host and narrate its events
 ///
-/// Real nodes on loopback ports chosen by the system find each other, agree on a new schema, lose
-/// one of them without a word, take it back and see another one off. Each step has a time limit; the
-/// exit code is 0 when all were met, else 1. Takes about 12 intervals.
+/// Real nodes on free loopback ports join and agree on a schema version. Then one node crashes and
+/// restarts, and another leaves. The demo takes about 12 intervals. It exits with 0 if every step
+/// meets its time limit, and with 1 otherwise.
 #[derive(Args, Debug)]
 #[command(after_long_help = JSON)]
 pub(crate) struct Options {
-    /// How many nodes, 4 to 50
+    /// The number of nodes, 4 to 50
     #[arg(long, value_name = "N", default_value = "5", value_parser = nodes)]
     nodes: usize,
 
-    /// Time between two rounds, such as 500ms or 1s. The steps' time limits follow it
+    /// The time between gossip rounds, such as 500ms or 1s. The time limits scale with it
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse::duration)]
     interval: Duration,
 
-    /// Have the nodes keep their state on disk, kill all of them in the end, and see what is there again
+    /// Persist state, then kill and restart the whole cluster as a final step
     #[arg(long)]
     store: bool,
 
@@ -44,16 +44,16 @@ pub(crate) struct Options {
 }
 
 const JSON: &str = "\
-JSON lines: each object has t (seconds since the start), time (RFC 3339, UTC) and event, which is one of
-  the events of gossip agent, each with observer: the node that saw it
-  phi        observer, name, phi (null where not observed), status, votes
-  step       step, asked, limit_s, took_s (null unless ok), result: ok, failed or not_run
-  summary    ok";
+With --json, each line has t (seconds since the start), time (RFC 3339, UTC) and event.
+Events are those of gossip agent, with observer naming the node that emitted them, and:
+  phi      observer, name, phi (null if not observed), status, votes
+  step     step, asked, limit_s, took_s (null unless ok), result (ok, failed or not_run)
+  summary  ok";
 
 fn nodes(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(nodes @ 4..=50) => Ok(nodes),
-        _ => Err("it is not a number from 4 to 50: node-4 has a part in the story".to_owned()),
+        _ => Err("expected a number from 4 to 50, because the demo kills node-4".to_owned()),
     }
 }
 
@@ -113,15 +113,13 @@ impl Act {
 
     fn asked(self, nodes: usize) -> String {
         match self {
-            Self::Meet => format!("{nodes} nodes find each other through three seeds"),
+            Self::Meet => format!("{nodes} nodes join through three seeds"),
             Self::Schema => format!("node-1 changes schema from {OLD} to {NEW}, all agree"),
-            Self::Listen => format!("all hear {HEARTBEATS} heartbeats of their neighbours"),
-            Self::Kill => format!("{VICTIM} is killed, all others agree that it is down"),
-            Self::Restart => format!("{VICTIM} comes back with a new generation"),
-            Self::Leave => format!("{LEAVER} leaves, nobody takes it for down"),
-            Self::Survive => {
-                "all are killed and start again, without seeds, with what was written".to_owned()
-            }
+            Self::Listen => format!("every node receives {HEARTBEATS} heartbeats per neighbour"),
+            Self::Kill => format!("{VICTIM} is killed, all others mark it down"),
+            Self::Restart => format!("{VICTIM} restarts with a new generation"),
+            Self::Leave => format!("{LEAVER} leaves, no node marks it down"),
+            Self::Survive => "all are killed and restart from disk, without seeds".to_owned(),
         }
     }
 
@@ -278,7 +276,7 @@ impl Demo {
                 })
             }
             Act::Listen => {
-                let learning = "the nodes learn the rhythm of each other's heartbeats";
+                let learning = "the failure detectors sample heartbeat intervals";
                 self.story.tell(Tone::Plain, learning)?;
                 self.wait(begun, limit, Watch::Nothing, Peer::knows_the_rhythm)
             }
@@ -286,7 +284,7 @@ impl Demo {
                 let victim = self.take(VICTIM)?;
                 self.killed = Some(victim.handle.read(Node::generation));
                 victim.handle.shutdown();
-                let killed = format!("{VICTIM} is killed without a word");
+                let killed = format!("{VICTIM} is killed");
                 self.story.tell(Tone::Bad, killed)?;
                 self.wait(begun, limit, Watch::Phi(victim.id), |peer| {
                     peer.status_of(victim.id) == Some(Status::Down)
@@ -305,7 +303,7 @@ impl Demo {
             Act::Leave => {
                 let leaver = self.take(LEAVER)?;
                 self.story
-                    .tell(Tone::Strong, format!("{LEAVER} says goodbye"))?;
+                    .tell(Tone::Strong, format!("{LEAVER} leaves gracefully"))?;
                 leaver.handle.leave()?;
                 self.wait(begun, limit, Watch::NeverDown(leaver.id), |peer| {
                     peer.status_of(leaver.id) == Some(Status::Left)
@@ -327,17 +325,15 @@ impl Demo {
             first.handle.put(kept.clone(), value()?)?;
             first.handle.put(deleted.clone(), value()?)?;
             first.handle.delete(deleted.clone())?;
-            let says = "node-1 puts color = blue into the shared map, and deletes typo";
+            let says = "node-1 writes color = blue to the shared map and deletes typo";
             self.story.tell(Tone::Strong, says)?;
             let flushed = first.handle.flush(limit);
             flushed.map_err(|e| Failure::Runtime(e.to_string()))?;
         }
         let killed = core::mem::take(&mut self.peers);
         let count = killed.len();
-        self.story.tell(
-            Tone::Bad,
-            format!("all {count} nodes are killed without a word"),
-        )?;
+        self.story
+            .tell(Tone::Bad, format!("all {count} nodes are killed"))?;
         for peer in &killed {
             peer.handle.shutdown();
         }
@@ -397,7 +393,7 @@ impl Demo {
     fn take(&mut self, name: &str) -> Result<Peer, Failure> {
         let at = self.peers.iter().position(|peer| peer.name == name);
         at.map(|at| self.peers.remove(at))
-            .ok_or_else(|| Failure::Runtime(format!("{name} is gone")))
+            .ok_or_else(|| Failure::Runtime(format!("{name} is not running")))
     }
 
     /// Tells what happens until every node's view is as wanted; `None` when it takes too long.
@@ -480,7 +476,7 @@ impl Folder {
     fn new() -> Result<Self, Failure> {
         let path = env::temp_dir().join(format!("gossip-demo-{}", process::id()));
         fs::create_dir_all(&path)
-            .map_err(|e| Failure::Runtime(format!("cannot make {}: {e}", path.display())))?;
+            .map_err(|e| Failure::Runtime(format!("cannot create {}: {e}", path.display())))?;
         Ok(Self(path))
     }
 }

@@ -12,28 +12,29 @@ use crate::client;
 use crate::report::complain;
 use crate::{Failure, capture, parse};
 
-/// Tell what datagrams say, such as a packet capture has recorded.
+/// Decode gossip datagrams from a packet capture
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Options {
-    /// The payload of one UDP datagram in hexadecimal digits; without it, one a line of standard input, or what tcpdump -x
-    /// prints
+    /// One UDP payload in hexadecimal. Without it, read one payload per line, or the output of
+    /// tcpdump -x, from standard input
     #[arg(value_name = "HEX")]
     datagram: Option<String>,
 
-    /// Write names in place of ids, as an agent of this machine knows them: its name is needed where several run
+    /// Replace node ids with the names that a local agent knows. Name the agent if several are
+    /// running
     #[cfg(unix)]
     #[arg(long, value_name = "AGENT", num_args = 0..=1, require_equals = true, default_missing_value = "")]
     names: Option<String>,
 }
 
 const EXAMPLES: &str = "\
-Spaces and colons between the digits say nothing. Encrypted datagrams cannot be read.
+Spaces and colons between digits are ignored. Encrypted datagrams cannot be decoded.
 
   tcpdump -i lo -l -n -x udp port 7946 | gossip dissect --names
   tshark -i lo -f 'udp port 7946' -l -T fields -e udp.payload | gossip dissect
 
-Exit codes: 0 all were read, 1 some were not, 2 wrong command line.";
+Exit codes: 0 all datagrams were decoded, 1 some were not, 2 usage error.";
 
 pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
     let mut out = io::stdout().lock();
@@ -54,7 +55,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
     for (number, line) in (1_u64..).zip(io::stdin().lock().lines()) {
         let told = match line {
             Ok(line) => tell_line(&line, &mut packet),
-            Err(e) if e.kind() == ErrorKind::InvalidData => Err("it is no text".to_owned()),
+            Err(e) if e.kind() == ErrorKind::InvalidData => Err("not valid UTF-8".to_owned()),
             Err(e) => return Err(Failure::Runtime(format!("cannot read standard input: {e}"))),
         };
         match told {
@@ -107,7 +108,7 @@ fn tell_line(line: &str, packet: &mut Option<Vec<u8>>) -> Result<Option<String>,
         return match before.is_none_or(|bytes| bytes.is_empty()) {
             // It says who sends to whom.
             true => Ok(Some(line.to_owned())),
-            false => Err("the packet before it is no whole datagram of UDP".to_owned()),
+            false => Err("the previous packet is not a complete UDP datagram".to_owned()),
         };
     }
     match line.trim().is_empty() {
@@ -124,7 +125,7 @@ fn tell(digits: &str) -> Result<String, String> {
 fn read(digits: &str) -> Result<Vec<u8>, String> {
     let is_digit = |byte: &u8| !byte.is_ascii_whitespace() && *byte != b':';
     let digits: Vec<u8> = digits.bytes().filter(is_digit).collect();
-    let sentence = "it is not hexadecimal: write two digits for each byte, as `xxd -p` does";
+    let sentence = "not hexadecimal: use two digits per byte, as `xxd -p` does";
     parse::hex(&digits).ok_or_else(|| sentence.to_owned())
 }
 

@@ -10,17 +10,18 @@ use clap_complete::Shell;
 use crate::report::{Format, Report};
 use crate::{Cli, Failure};
 
-/// Print what has a shell complete the command line of gossip
+/// Generate shell completions
 #[derive(Args, Debug)]
 #[command(after_help = "For bash: gossip completions bash > /etc/bash_completion.d/gossip")]
 pub(crate) struct Completions {
+    /// The shell to generate completions for
     shell: Shell,
 }
 
-/// Write a manual page for each command into a folder
+/// Generate man pages
 #[derive(Args, Debug)]
 pub(crate) struct Man {
-    /// The folder, such as /usr/local/share/man/man1
+    /// The output directory, such as /usr/local/share/man/man1
     dir: PathBuf,
 }
 
@@ -40,7 +41,7 @@ impl Man {
             .and_then(|()| clap_mangen::generate_to(Cli::command(), &self.dir));
         written.map_err(|e| {
             let dir = self.dir.display();
-            Failure::Runtime(format!("cannot write manual pages to {dir}: {e}"))
+            Failure::Runtime(format!("cannot write man pages to {dir}: {e}"))
         })?;
         Ok(ExitCode::SUCCESS)
     }

@@ -77,7 +77,7 @@ impl TryFrom<toml::Value> for Pattern {
             toml::Value::Integer(_) | toml::Value::Float(_) | toml::Value::Boolean(_) => {
                 Ok(Self(value.to_string()))
             }
-            _ => Err("this is no pattern: write text, like \"db-*\"".to_owned()),
+            _ => Err("expected a pattern, like \"db-*\"".to_owned()),
         }
     }
 }
@@ -93,7 +93,7 @@ impl TryFrom<Vec<String>> for Program {
     fn try_from(words: Vec<String>) -> Result<Self, String> {
         match words.first() {
             Some(program) if !program.is_empty() => Ok(Self(words)),
-            _ => Err("it names no program: write run = [\"/path/of/program\"]".to_owned()),
+            _ => Err("the handler has no program: use run = [\"/path/to/program\"]".to_owned()),
         }
     }
 }
@@ -116,7 +116,7 @@ impl Handler {
                 if !self.has_complained.swap(true, Ordering::Relaxed) {
                     let event = &self.rule.event.0;
                     let sentence = format!(
-                        "the handler of {event} never runs, for this event has no {field}: gossip agent --help lists its fields"
+                        "the handler for {event} will never run because the event has no field {field}: gossip agent --help lists the fields"
                     );
                     complain("warning", &sentence);
                 }
@@ -298,7 +298,7 @@ impl Handlers {
             drop(work);
             if skipped > 0 {
                 let sentence = format!(
-                    "{skipped} events were not handed to their handlers: {WAITING} others wait already"
+                    "{skipped} events were not passed to their handlers because {WAITING} were already queued"
                 );
                 complain("warning", &sentence);
             }
@@ -311,7 +311,7 @@ impl Handlers {
                 Err(Failed::Start(e)) => (&self.counts.failed, Some(format!("cannot start: {e}"))),
                 Err(Failed::Status(says)) => (&self.counts.failed, Some(format!("failed: {says}"))),
                 Err(Failed::Late) => {
-                    let says = format!("was killed: it ran for {} s", PATIENCE.as_secs());
+                    let says = format!("was killed after {} s", PATIENCE.as_secs());
                     (&self.counts.killed, Some(says))
                 }
             };
@@ -319,7 +319,7 @@ impl Handlers {
             if let Some(says) = says {
                 let rule = &handler.rule;
                 let program = rule.run.0.first().map_or("", String::as_str);
-                let sentence = format!("{program}, the handler of {}, {says}", rule.event.0);
+                let sentence = format!("handler {program} for {} {says}", rule.event.0);
                 complain("warning", &sentence);
             }
         }

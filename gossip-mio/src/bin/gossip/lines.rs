@@ -12,17 +12,17 @@ use crate::{map, parse};
 
 /// The words that a line may begin with.
 pub(crate) const LINES: &str = "\
-With --stdin, each line is one of
-  set KEY=VALUE        change what this node says about itself
-  unset KEY
-  put KEY=VALUE        write a key of the shared map; of two that do not know each other, the last wins
-  keep KEY=VALUE       the same, but both are kept until somebody resolves them
-  get KEY              print what is read under it, every value that was kept
-  resolve KEY=VALUE    replace all of them
-  delete KEY
-  watch PREFIX...      print changes of these keys only; of all keys without a prefix
-  broadcast TOPIC=TEXT tell all members, once
-  leave                tell the others that this node leaves, and end";
+Commands for --stdin, one per line:
+  set KEY=VALUE         Set an attribute of this node
+  unset KEY             Delete an attribute of this node
+  put KEY=VALUE         Write a map key; the last write wins
+  keep KEY=VALUE        Write a map key; concurrent writes are kept as siblings
+  get KEY               Print the values of a map key
+  resolve KEY=VALUE     Replace all siblings of a map key
+  delete KEY            Delete a map key
+  watch PREFIX...       Log map changes only for these prefixes, or for all
+  broadcast TOPIC=TEXT  Send a message to all members
+  leave                 Leave the cluster and exit";
 
 /// What a line asks for.
 #[derive(Debug, PartialEq, Eq)]
@@ -77,8 +77,8 @@ impl Asked {
             "leave" => Command::Leave,
             _ => {
                 return Err(
-                    "it begins with none of set, unset, put, keep, get, resolve, delete, watch, \
-                            broadcast and leave: to tell all members, write broadcast TOPIC=TEXT"
+                    "unknown command: use set, unset, put, keep, get, resolve, delete, watch, \
+                     leave or broadcast TOPIC=TEXT"
                         .into(),
                 );
             }
@@ -107,14 +107,14 @@ impl Asked {
 
 fn pair(text: &str, usage: &str) -> Result<(Key, Value), Refusal> {
     if !text.contains('=') {
-        return Err(format!("it has no '=': write {usage}").into());
+        return Err(format!("missing '=': use {usage}").into());
     }
     parse::attribute(text)
 }
 
 fn named(text: &str, usage: &str) -> Result<Key, Refusal> {
     if text.is_empty() {
-        return Err(format!("it names no key: write {usage}").into());
+        return Err(format!("missing key: use {usage}").into());
     }
     Ok(Key::new(text)?)
 }
@@ -133,12 +133,12 @@ fn next_line(input: &mut impl BufRead) -> io::Result<Option<Result<String, &'sta
     }
     if line.last() != Some(&b'\n') && line.len() >= LONGEST {
         input.skip_until(b'\n')?;
-        return Ok(Some(Err("a line is longer than 128 KiB")));
+        return Ok(Some(Err("the line is longer than 128 KiB")));
     }
     let text = line.strip_suffix(b"\n").unwrap_or(&line);
     let text = text.strip_suffix(b"\r").unwrap_or(text);
     let text = std::str::from_utf8(text).map(str::to_owned);
-    Ok(Some(text.map_err(|_| "a line is no UTF-8 text")))
+    Ok(Some(text.map_err(|_| "the line is not valid UTF-8")))
 }
 
 /// Does what each line of standard input asks for, until it ends.
@@ -148,12 +148,12 @@ pub(crate) fn obey(handle: &Handle, agent: &str, report: &Mutex<Report>) {
         let line = match next_line(&mut input) {
             Ok(Some(Ok(line))) => line,
             Ok(Some(Err(reason))) => {
-                complain("warning", &format!("not done: {reason}"));
+                complain("warning", &format!("ignored: {reason}"));
                 continue;
             }
             Ok(None) => return,
             Err(e) => {
-                return complain("warning", &format!("standard input cannot be read: {e}"));
+                return complain("warning", &format!("cannot read standard input: {e}"));
             }
         };
         let done = Asked::by(&line).and_then(|asked| asked.act(handle, agent, report));
@@ -161,13 +161,13 @@ pub(crate) fn obey(handle: &Handle, agent: &str, report: &Mutex<Report>) {
             let unresolved = error.downcast_ref::<CommandError>();
             let remedy = match unresolved {
                 Some(CommandError::Unresolved { siblings }) => format!(
-                    "{siblings} values stand under this key: get KEY prints them, resolve KEY=VALUE replaces them"
+                    "this key has {siblings} concurrent values: print them with get KEY, replace them with resolve KEY=VALUE"
                 ),
                 _ => error.to_string(),
             };
             complain(
                 "warning",
-                &format!("not done: {}: {remedy}", parse::shorten(&line)),
+                &format!("ignored: {}: {remedy}", parse::shorten(&line)),
             );
         }
     }
@@ -218,18 +218,21 @@ mod tests {
     #[test]
     fn a_line_that_asks_for_nothing_is_told_what_to_write() {
         for (line, expected) in [
-            ("put a", "it has no '=': write put KEY=VALUE"),
-            ("resolve", "it has no '=': write resolve KEY=VALUE"),
-            ("get", "it names no key: write get KEY"),
-            ("delete ", "it names no key: write delete KEY"),
-            ("unset", "it names no key: write unset KEY"),
+            ("put a", "missing '=': use put KEY=VALUE"),
+            ("resolve", "missing '=': use resolve KEY=VALUE"),
+            ("get", "missing key: use get KEY"),
+            ("delete ", "missing key: use delete KEY"),
+            ("unset", "missing key: use unset KEY"),
         ] {
             assert_eq!(Asked::by(line).unwrap_err().to_string(), expected, "{line}");
         }
         // A slip of the pen is told to nobody.
         for line in ["hello", "", "role=db", "sett a=b"] {
             let refused = Asked::by(line).unwrap_err().to_string();
-            assert!(refused.contains("none of set, unset"), "{line}: {refused}");
+            assert!(
+                refused.contains("unknown command: use set, unset"),
+                "{line}: {refused}"
+            );
         }
     }
 }

@@ -12,16 +12,20 @@ mod dissect;
 mod generate;
 #[cfg(unix)]
 mod handlers;
+mod help;
 mod keys;
 mod lines;
 mod map;
 mod parse;
 mod peers;
 mod printable;
+#[cfg(all(test, unix))]
+mod reference;
 #[cfg(unix)]
 mod reload;
 mod report;
 mod roster;
+mod schema;
 mod seeds;
 #[cfg(unix)]
 mod service;
@@ -39,48 +43,23 @@ use std::process::ExitCode;
 
 use anstream::ColorChoice;
 use clap::error::ErrorKind;
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{FromArgMatches, Parser, Subcommand};
 use gossip_mio::SpawnError;
 use gossip_mio::gossip_core::CommandError;
 
-/// Nodes that find each other, agree on who is alive, and spread what each says about itself.
+/// Leaderless cluster membership, failure detection and shared state over UDP
 ///
-/// There is no leader and no server: every node talks to a few others, picked at random, once in
-/// each interval.
+/// Each node gossips with a few random peers per interval. There is no leader and no server.
 #[derive(Debug, Parser)]
-#[command(name = "gossip", version, arg_required_else_help = true, after_help = format!("{FIRST_STEPS}{ASKING}\n\n{EXIT_CODES}"))]
+#[command(name = "gossip", version, arg_required_else_help = true, max_term_width = 100, after_help = help::overview())]
 struct Cli {
-    /// When to print in colours: auto, always or never. Where auto finds the variable NO_COLOR, it prints without
+    /// When to use colours: auto, always or never. auto respects NO_COLOR
     #[arg(long, global = true, value_name = "WHEN", default_value = "auto", value_parser = parse::colour)]
     color: ColorChoice,
 
     #[command(subcommand)]
     task: Task,
 }
-
-const FIRST_STEPS: &str = "\
-First steps:
-  gossip demo                                      watch a cluster at work
-  gossip agent --name a --bind 127.0.0.1:7946      start the first node
-  gossip agent --name b --bind 127.0.0.1:7947 --seed 127.0.0.1:7946
-                                                   in a second terminal
-";
-
-#[cfg(unix)]
-const ASKING: &str = "  \
-  gossip members --agent a                         in a third: ask a who is there
-  gossip status --agent a                          and how it is
-
-Commands from status on ask an agent that runs on this machine. With a single one,
---agent is not needed.";
-
-#[cfg(not(unix))]
-const ASKING: &str = "
-A running agent cannot be asked anything here: that takes Unix sockets, and this system has none.";
-
-const EXIT_CODES: &str = "\
-Exit codes: 0 done, 1 failed, 2 wrong command line or settings,
-3 no agent answers, 4 what was asked for does not hold, 130 interrupted twice.";
 
 #[derive(Debug, Subcommand)]
 enum Task {
@@ -97,7 +76,7 @@ enum Task {
 }
 
 fn main() -> ExitCode {
-    let command = Cli::command().mut_subcommand("agent", |agent| agent.mut_args(variables::read));
+    let command = help::command().mut_subcommand("agent", |agent| agent.mut_args(variables::read));
     let cli = command.try_get_matches();
     let cli = match cli.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,

@@ -33,7 +33,7 @@ pub(crate) fn colliding(
         words.collect::<Vec<_>>().join(", ")
     };
     let fate = match lost {
-        [] => "all are kept: resolve them".to_owned(),
+        [] => "all are kept until resolved".to_owned(),
         lost => format!("lost: {}", words(lost)),
     };
     format!("{key}: {}; {fate}", words(standing))
@@ -42,23 +42,23 @@ pub(crate) fn colliding(
 /// A value was dropped that nobody had replaced.
 pub(crate) fn dropping(key: &Key, dropped: &Version) -> String {
     let value = said(dropped.value.as_ref());
-    format!("{key} = {value} is gone: others forgot its writer")
+    format!("{key} = {value} was dropped: peers have pruned its writer")
 }
 
 /// Why a node does not delete a key that it does not know, and what to do.
 pub(crate) const fn unknown_key(node: &Node) -> &'static str {
     if node.is_map_synced() {
-        "this agent has no such key, so nothing is deleted: gossip ls lists what it has"
+        "this agent has no such key, so nothing was deleted: list the keys with gossip ls"
     } else {
-        "this agent has no such key, nor all of the shared map yet, so nothing is deleted: try again after gossip wait --synced"
+        "this agent has no such key and has not synced the map yet, so nothing was deleted: retry after gossip wait --synced"
     }
 }
 
 /// Why nothing is read under a key.
 pub(crate) fn nothing_under(node: &Node, key: &Key) -> String {
     match node.is_deleted(key) {
-        true => format!("{key} was deleted, or has expired"),
-        false => format!("nothing is known under {key}"),
+        true => format!("{key} was deleted or has expired"),
+        false => format!("key {key} not found"),
     }
 }
 

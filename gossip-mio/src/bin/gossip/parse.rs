@@ -16,14 +16,14 @@ use crate::variables;
 /// `IP:PORT`.
 pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
     text.parse()
-        .map_err(|_| "it is not IP:PORT: write it like 127.0.0.1:7946 or [::1]:7946".to_owned())
+        .map_err(|_| "expected IP:PORT, like 127.0.0.1:7946 or [::1]:7946".to_owned())
 }
 
 /// A range of addresses. A name is a likely mistake.
 pub(crate) fn range(text: &str) -> Result<AddressRange, String> {
     text.parse().map_err(|error| match error {
         AddressRangeError::NoRange(_) => {
-            "it is no range of addresses: write it like 10.0.0.0/8, 2001:db8::/32 or 10.0.0.1, and a name with --admit-name"
+            "expected an address range, like 10.0.0.0/8, 2001:db8::/32 or 10.0.0.1; for a node name, use --admit-name"
                 .to_owned()
         }
         _ => error.to_string(),
@@ -32,21 +32,20 @@ pub(crate) fn range(text: &str) -> Result<AddressRange, String> {
 
 /// A number with a unit.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text).map_err(|_| {
-        "it is not a duration: write a whole number with a unit, like 500ms, 1s or 2m".to_owned()
-    })
+    humantime::parse_duration(text)
+        .map_err(|_| "expected a duration with a unit, like 500ms, 1s or 2m".to_owned())
 }
 
 /// A small whole number.
 pub(crate) fn count(text: &str) -> Result<u8, String> {
     text.parse()
-        .map_err(|_| "it is not a whole number from 1 to 16: write it in digits, like 3".to_owned())
+        .map_err(|_| "expected a whole number from 1 to 16".to_owned())
 }
 
 /// A number of members.
 pub(crate) fn members(text: &str) -> Result<u16, String> {
     text.parse()
-        .map_err(|_| "it is no number of members: write it in digits, like 3".to_owned())
+        .map_err(|_| "expected a whole number from 0 to 65535".to_owned())
 }
 
 /// An element of a list. In a variable there may be a blank behind each comma.
@@ -61,7 +60,7 @@ pub(crate) fn format(text: &str) -> Result<Format, String> {
     match text {
         "text" => Ok(Format::Text),
         "json" => Ok(Format::Json),
-        _ => Err("it is no format: write text or json".to_owned()),
+        _ => Err("expected text or json".to_owned()),
     }
 }
 
@@ -71,7 +70,7 @@ pub(crate) fn colour(text: &str) -> Result<ColorChoice, String> {
         "auto" => Ok(ColorChoice::Auto),
         "always" => Ok(ColorChoice::Always),
         "never" => Ok(ColorChoice::Never),
-        _ => Err("it is none of them: write auto, always or never".to_owned()),
+        _ => Err("expected auto, always or never".to_owned()),
     }
 }
 
@@ -80,7 +79,7 @@ pub(crate) fn truth(text: &str) -> Result<bool, String> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" | "1" => Ok(true),
         "false" | "no" | "off" | "0" => Ok(false),
-        _ => Err("it is neither yes nor no: write true or false".to_owned()),
+        _ => Err("expected true or false".to_owned()),
     }
 }
 
@@ -90,7 +89,7 @@ pub(crate) fn encryption(text: &str) -> Result<Encryption, String> {
         "accept" => Ok(Encryption::Accept),
         "prefer" => Ok(Encryption::Prefer),
         "require" => Ok(Encryption::Require),
-        _ => Err("it is none of the levels: write accept, prefer or require".to_owned()),
+        _ => Err("expected accept, prefer or require".to_owned()),
     }
 }
 
@@ -109,7 +108,7 @@ pub(crate) fn hex(digits: &[u8]) -> Option<Vec<u8>> {
 pub(crate) fn attribute(text: &str) -> Result<(Key, Value), Box<dyn Error + Send + Sync>> {
     let (key, value) = text
         .split_once('=')
-        .ok_or("it has no '=': write key=value, like role=db")?;
+        .ok_or("missing '=': use key=value, like role=db")?;
     Ok((Key::new(key)?, Value::new(value)?))
 }
 
@@ -124,7 +123,7 @@ pub(crate) fn role(text: &str) -> Result<(Key, Value), Box<dyn Error + Send + Sy
 pub(crate) fn attribute_glob(text: &str) -> Result<(Key, String), Box<dyn Error + Send + Sync>> {
     let (key, glob) = text
         .split_once('=')
-        .ok_or("it has no '=': write key=glob, like role=db*")?;
+        .ok_or("missing '=': use key=glob, like role=db*")?;
     Ok((Key::new(key)?, glob.to_owned()))
 }
 
@@ -152,9 +151,9 @@ pub(crate) fn event(text: &str) -> Result<String, String> {
     let longer = known.iter().find(|known| known.ends_with(text));
     let remedy = match longer.copied().or(nearest(text, known.iter().copied())) {
         Some(nearest) => format!("did you mean {nearest}?"),
-        None => format!("write one of {}", known.join(", ")),
+        None => format!("use one of {}", known.join(", ")),
     };
-    Err(format!("there is no event {text}: {remedy}"))
+    Err(format!("unknown event {text}: {remedy}"))
 }
 
 /// The words that a message of serde has between backticks.
@@ -201,7 +200,7 @@ pub(crate) fn need(text: &str) -> Result<Need, String> {
         number => number
             .parse()
             .map(Need::Number)
-            .map_err(|_| "it is no number of answers: write all, majority or a number".to_owned()),
+            .map_err(|_| "expected all, majority or a number".to_owned()),
     }
 }
 
@@ -221,9 +220,9 @@ pub(crate) fn sentence(error: &clap::Error) -> String {
         ErrorKind::UnknownArgument => {
             let remedy = match context(ContextKind::SuggestedArg) {
                 Some(similar) => format!("did you mean {similar}?"),
-                None => "--help lists what there is".to_owned(),
+                None => "see --help".to_owned(),
             };
-            format!("there is no option {argument}: {remedy}")
+            format!("unknown option {argument}: {remedy}")
         }
         ErrorKind::InvalidSubcommand => {
             let task = context(ContextKind::InvalidSubcommand).unwrap_or_default();
@@ -234,9 +233,9 @@ pub(crate) fn sentence(error: &clap::Error) -> String {
             };
             let remedy = match similar {
                 Some(similar) => format!("did you mean {similar}?"),
-                None => "--help lists what there is".to_owned(),
+                None => "see --help".to_owned(),
             };
-            format!("there is no command {task}: {remedy}")
+            format!("unknown command {task}: {remedy}")
         }
         ErrorKind::MissingRequiredArgument => {
             format!("{argument} is missing: add it, or see --help")
@@ -246,16 +245,19 @@ pub(crate) fn sentence(error: &clap::Error) -> String {
             match error.get(ContextKind::ValidValue) {
                 Some(ContextValue::Strings(known)) if !value.is_empty() => {
                     format!(
-                        "{option} {}: write one of {}",
+                        "{option} {}: expected one of {}",
                         shorten(&value),
                         known.join(", ")
                     )
                 }
-                _ => format!("{option} needs a value: write {argument}"),
+                _ => format!("{option} needs a value: use {argument}"),
             }
         }
         ErrorKind::ArgumentConflict => {
-            format!("{option} is given more than once: give it once")
+            match context(ContextKind::PriorArg).filter(|prior| *prior != argument) {
+                Some(prior) => format!("{option} cannot be used with {prior}: remove one of them"),
+                None => format!("{option} is given more than once: give it once"),
+            }
         }
         _ => {
             let text = error.to_string();
@@ -314,7 +316,7 @@ mod tests {
             ),
             (
                 "gossip agent --name",
-                "--name needs a value: write --name <NAME>",
+                "--name needs a value: use --name <NAME>",
             ),
             (
                 "gossip agent --name a --name b",
@@ -322,23 +324,23 @@ mod tests {
             ),
             (
                 "gossip agent --name a --bind 127.0.0.1",
-                "--bind \"127.0.0.1\": it is not IP:PORT: write it like 127.0.0.1:7946 or [::1]:7946",
+                "--bind \"127.0.0.1\": expected IP:PORT, like 127.0.0.1:7946 or [::1]:7946",
             ),
             (
                 "gossip agent --name a --set schema",
-                "--set \"schema\": it has no '=': write key=value, like role=db",
+                "--set \"schema\": missing '=': use key=value, like role=db",
             ),
             (
                 "gossip agent --name a --interval 5",
-                "--interval \"5\": it is not a duration: write a whole number with a unit, like 500ms, 1s or 2m",
+                "--interval \"5\": expected a duration with a unit, like 500ms, 1s or 2m",
             ),
             (
                 "gossip agent --name a --fanout many",
-                "--fanout \"many\": it is not a whole number from 1 to 16: write it in digits, like 3",
+                "--fanout \"many\": expected a whole number from 1 to 16",
             ),
             (
                 "gossip agent --name a --admit b",
-                "--admit \"b\": it is no range of addresses: write it like 10.0.0.0/8, 2001:db8::/32 or 10.0.0.1, and a name with --admit-name",
+                "--admit \"b\": expected an address range, like 10.0.0.0/8, 2001:db8::/32 or 10.0.0.1; for a node name, use --admit-name",
             ),
             (
                 "gossip agent --name a --admit 10.1.0.0/8",
@@ -346,23 +348,24 @@ mod tests {
             ),
             (
                 "gossip agent --fanuot 3",
-                "there is no option --fanuot: did you mean --fanout?",
+                "unknown option --fanuot: did you mean --fanout?",
             ),
             (
                 "gossip demo --frobnicate",
-                "there is no option --frobnicate: --help lists what there is",
+                "unknown option --frobnicate: see --help",
             ),
             (
-                "gossip agnet",
-                "there is no command agnet: did you mean agent?",
+                "gossip check --live --ready",
+                "--live cannot be used with --ready: remove one of them",
             ),
+            ("gossip agnet", "unknown command agnet: did you mean agent?"),
             (
                 &long_key,
-                "--set \"kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk\"…: the key has 65 bytes: shorten it to at most 64",
+                "--set \"kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk\"…: the key is 65 bytes long: shorten it to at most 64",
             ),
             (
                 &long_value,
-                "--set \"k=vvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvv\"…: the value has 1025 bytes: keep it to at most 1024, or store a reference to the data",
+                "--set \"k=vvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvv\"…: the value is 1025 bytes long: shorten it to at most 1024, or store a reference to the data",
             ),
         ] {
             assert_eq!(complaint(line), expected, "for: {line}");

@@ -277,8 +277,7 @@ impl Peers {
         asked.map_err(|e| e.to_string())?;
         let survey = survey.filter(|survey| survey.is_over);
         survey.map(|survey| survey.replies).ok_or_else(|| {
-            "the agent does not take in what others answer: look whether its output is read"
-                .to_owned()
+            "the agent is not processing responses: check that its output is being read".to_owned()
         })
     }
 
@@ -344,7 +343,7 @@ impl Peers {
                 let by = name.map_or_else(|| from.to_string(), |name| name.to_string());
                 complain(
                     "warning",
-                    &format!("this node leaves because {by} wants it to"),
+                    &format!("leaving the cluster at the request of {by}"),
                 );
                 self.reply(token, gossip_core::Value::default());
                 // It may leave already.

@@ -73,18 +73,17 @@ impl Reload {
     /// that changes what a running node cannot is refused as a whole.
     pub(crate) fn reload(&self) -> Result<Vec<String>, Failure> {
         if !self.has_file() {
-            let sentence = "this agent has no file to read again: start it with --config FILE";
+            let sentence = "this agent has no config file to reload: start it with --config FILE";
             return Err(Failure::Usage(sentence.to_owned()));
         }
         let mut used = self.used();
         let new = self.flags.settings()?;
         new.check()?;
         let mut changed = used.differing(&new);
-        let is_fixed = |field: &&String| match field.split('.').next() {
-            Some("seeds" | "attributes" | "ready" | "on") => false,
-            // Who does not encrypt cannot begin to, or cease.
-            _ => *field != "encryption.key_file" || self.keys.is_none() || new.key_file().is_none(),
-        };
+        // A reload can replace the key file, but cannot turn encryption on or off.
+        let stays_encrypted = self.keys.is_some() && new.key_file().is_some();
+        let is_fixed =
+            |field: &&String| !is_reloadable(field) || (*field == KEY_FILE && !stays_encrypted);
         let fixed: Vec<_> = changed
             .iter()
             .filter(is_fixed)
@@ -92,7 +91,7 @@ impl Reload {
             .collect();
         if !fixed.is_empty() {
             return Err(Failure::Usage(format!(
-                "nothing is taken over, for a running agent cannot change {}: start it again, or leave that as it was",
+                "nothing was reloaded because a running agent cannot change {}: restart it, or revert the change",
                 fixed.join(", ")
             )));
         }
@@ -119,6 +118,14 @@ impl Reload {
         *used = new;
         Ok(changed)
     }
+}
+
+const KEY_FILE: &str = "encryption.key_file";
+
+/// Whether a running agent can change this setting, such as `ready.members`.
+pub(crate) fn is_reloadable(field: &str) -> bool {
+    let section = field.split('.').next();
+    field == KEY_FILE || matches!(section, Some("seeds" | "attributes" | "ready" | "on"))
 }
 
 /// What makes the attributes that a file said those that it says now. Others, which somebody has set since, stay.

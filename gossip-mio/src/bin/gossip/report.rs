@@ -31,11 +31,11 @@ pub(crate) enum Format {
 /// The options of all commands that print for people or for programs.
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct Output {
-    /// How to print: text or json
+    /// The output format: text or json [default: text]
     #[arg(short, long, value_name = "FORMAT", value_parser = parse::format)]
     output: Option<Format>,
 
-    /// Print JSON, as -o json does
+    /// Same as --output json
     #[arg(long, conflicts_with = "output")]
     json: bool,
 }
@@ -223,13 +223,13 @@ impl Line {
         Self::new("seed_unresolved", "no seed", Tone::Doubt)
             .with("seed", seed)
             .with("reason", reason)
-            .saying(format!("{seed}: {reason}; it is tried again"))
+            .saying(format!("{seed}: {reason}; retrying"))
     }
 
     /// The system does not send what the node has to say.
     pub(crate) fn unsent() -> Self {
         Self::new("send_failed", "not sent", Tone::Bad).saying(
-            "the system refuses to send datagrams: look at the addresses, the routes and the firewall of this machine",
+            "the operating system refuses to send datagrams: check this host's addresses, routes and firewall",
         )
     }
 
@@ -238,7 +238,7 @@ impl Line {
         Self::new("store_failed", "not stored", Tone::Bad)
             .with("reason", reason)
             .saying(format!(
-                "{reason}; it is tried again, and nothing is lost while the agent runs"
+                "{reason}; retrying, and changes stay in memory while the agent runs"
             ))
     }
 
@@ -249,8 +249,9 @@ impl Line {
 
     /// Conflicts of the map that are not told one by one.
     pub(crate) fn conflicts(count: usize) -> Self {
-        let says =
-            format!("{count} more keys: gossip events --kind map_conflict --since 1m lists them");
+        let says = format!(
+            "{count} more keys: list them with gossip events --kind map_conflict --since 1m"
+        );
         Self::new("map_conflict", "conflict", Tone::Doubt).saying(says)
     }
 
@@ -262,7 +263,7 @@ impl Line {
             .with("reason", silent.reason);
         line.saying(match silent.reason {
             Some(reason) => format!("{seed} does not answer: {reason}"),
-            None => format!("{seed} does not answer; it is asked again"),
+            None => format!("{seed} does not answer; retrying"),
         })
     }
 
@@ -293,9 +294,9 @@ impl Line {
                     more => format!("{more} other members"),
                 };
                 let says = match cause {
-                    JoinCause::Incomplete => format!("{others} so far; it asks for more"),
-                    JoinCause::NoSeeds => "the first of the cluster".to_owned(),
-                    JoinCause::NoAnswer => "no seed answers; still asking".to_owned(),
+                    JoinCause::Incomplete => format!("{others} so far; still syncing"),
+                    JoinCause::NoSeeds => "no seeds; started a new cluster".to_owned(),
+                    JoinCause::NoAnswer => "no seed answers; retrying".to_owned(),
                     _ => others,
                 };
                 line("joined", "joined", Tone::Strong)
@@ -312,11 +313,11 @@ impl Line {
             }
             Event::MemberSuspected { phi, reason, .. } => {
                 let why = match reason {
-                    SuspicionReason::LongestSilence => "as long as any silence is granted",
-                    _ => "improbable",
+                    SuspicionReason::LongestSilence => "silence limit reached",
+                    _ => "missed heartbeats",
                 };
                 line("member_suspected", "suspected", Tone::Doubt)
-                    .saying(format!("phi {phi:.1}, {why}; it is being asked"))
+                    .saying(format!("{why} (phi {phi:.1}), probing"))
             }
             Event::SuspicionCleared { .. } => {
                 line("suspicion_cleared", "cleared", Tone::Good).saying("no longer suspected")
@@ -326,9 +327,9 @@ impl Line {
             } => {
                 let why = match reason {
                     DownReason::Silence => {
-                        "it does not answer, nor does anybody who could speak for it"
+                        "unreachable, and no observer can vouch for it"
                     }
-                    _ => "by its observers",
+                    _ => "voted down by its observers",
                 };
                 let plural = if *votes == 1 { "" } else { "s" };
                 let phi_text = phi.map_or_else(String::new, |phi| format!("phi {phi:.1}, "));
@@ -336,7 +337,7 @@ impl Line {
                     .saying(format!("{phi_text}{votes} vote{plural}: {why}"))
             }
             Event::MemberLeft { .. } => line("member_left", "left", Tone::Plain)
-                .saying("by its own announcement"),
+                .saying("graceful leave"),
             Event::MemberRemoved { .. } => line("member_removed", "removed", Tone::Plain),
             Event::AttributeChanged { key, value, .. } => {
                 let says = match value {
@@ -349,7 +350,7 @@ impl Line {
             Event::Broadcast { name, payload, .. } => line("broadcast", "broadcast", Tone::Strong)
                 .saying(format!("{name}: {}", readable(payload))),
             Event::Query { name, payload, .. } => line("query", "query", Tone::Plain)
-                .saying(format!("asks {name}: {}", readable(payload))),
+                .saying(format!("{name}: {}", readable(payload))),
             Event::Answer { payload, .. } => line("answer", "answer", Tone::Plain)
                 .saying(readable(payload)),
             Event::QueryDone {
@@ -358,14 +359,14 @@ impl Line {
                 .saying(format!("{answered} answered, {} did not", missing.len())),
             Event::AgreementReached { key, value } => {
                 let says = match value {
-                    Some(value) => format!("all show {key} = {}", readable(value)),
-                    None => format!("nobody has {key}"),
+                    Some(value) => format!("all members have {key} = {}", readable(value)),
+                    None => format!("no member has {key}"),
                 };
                 line("agreement_reached", "agreed", Tone::Good)
                     .saying(says)
             }
-            Event::AgreementLost { key } => line("agreement_lost", "apart", Tone::Doubt)
-                .saying(format!("not all show the same {key}")),
+            Event::AgreementLost { key } => line("agreement_lost", "disagreed", Tone::Doubt)
+                .saying(format!("members disagree on {key}")),
             Event::MapChanged { key, old, new, .. } => line("map_changed", "map", Tone::Plain)
                 .saying(changing(key, old.as_ref(), new.as_ref())),
             Event::Conflict {
@@ -380,35 +381,35 @@ impl Line {
                 line("map_dropped", "dropped", Tone::Bad).saying(dropping(key, dropped))
             }
             Event::Isolated => line("isolated", "isolated", Tone::Bad)
-                .saying("all other members are down: most likely this node is cut off"),
+                .saying("all other members are down: this node is probably partitioned"),
             Event::Rejoined => {
-                line("rejoined", "rejoined", Tone::Good).saying("other members are heard again")
+                line("rejoined", "rejoined", Tone::Good).saying("other members are reachable again")
             }
             Event::IdentityConflict { address } => line("identity_conflict", "conflict", Tone::Bad)
                 .saying(format!(
-                    "{address} holds this node's name: this node gives up"
+                    "an older node at {address} has this node's name: stopping"
                 )),
             Event::NameContested { address } => line("name_contested", "contested", Tone::Doubt)
                 .saying(format!(
-                    "{address} claimed this node's name, which it keeps: it is the older"
+                    "a newer node at {address} claimed this node's name; keeping the name"
                 )),
             Event::VersionMismatch { address, version } => {
                 line("version_mismatch", "versions differ", Tone::Bad)
                     .saying(format!(
-                        "{address} speaks version {version} of the protocol and is not heard: upgrade all nodes"
+                        "{address} uses protocol version {version} and is ignored: upgrade all nodes"
                     ))
             }
             Event::EncryptionMismatch { address } => {
                 line("encryption_mismatch", "keys differ", Tone::Doubt)
                     .saying(format!(
-                        "{address} sends what this node cannot open, or no ciphertext at all: compare the key files, and --encryption"
+                        "{address} sends plaintext or uses an unknown key: compare the key files and --encryption"
                     ))
             }
             Event::ClockSkew { by, address, .. } => {
                 let at = address.map_or_else(String::new, |address| format!(" at {address}"));
                 let (sense, by) = sense(*by);
                 line("clock_skew", "clock skew", Tone::Doubt).saying(format!(
-                    "its clock{at} is, or was, {:.0} s {sense} this one: set one of the two right",
+                    "its clock{at} is or was {:.0} s {sense} this node's: correct the wrong clock",
                     by.as_secs_f64()
                 ))
             }
@@ -416,46 +417,46 @@ impl Line {
                 let (sense, by) = sense(*by);
                 line("own_clock_deviates", "own clock", Tone::Bad)
                     .saying(format!(
-                        "this machine's clock is {:.0} s {sense} the others': set it right; \
-                         beyond the allowed skew they refuse this node, or it refuses them",
+                        "this host's clock is {:.0} s {sense} its peers: correct it, or nodes will \
+                         reject each other beyond max_clock_skew",
                         by.as_secs_f64()
                     ))
             }
             Event::SettingsDiffer { .. } => {
                 line("settings_differ", "settings", Tone::Doubt)
                     .saying(
-                        "it is configured otherwise than this node: interval, neighbours, sizes \
-                         and the like must be the same on all nodes",
+                        "its settings differ from this node's: compare the flags and config files of \
+                         both nodes",
                     )
             }
             Event::OwnClockAgrees => line("own_clock_agrees", "own clock", Tone::Good)
-                .saying("this machine's clock agrees with the others' again"),
+                .saying("this host's clock agrees with its peers again"),
             Event::TableFull { .. } => line("table_full", "table full", Tone::Doubt)
-                .saying("finds no place at this node: raise max_members on every node"),
+                .saying("rejected because the member table is full: raise max_members on every node"),
             Event::Refused { .. } => line("refused", "refused", Tone::Bad)
-                .saying("has no place for this node: raise max_members on every node"),
+                .saying("its member table is full, so it rejects this node: raise max_members on every node"),
             Event::PathNarrowed { address, longest } => line(
                 "path_narrowed",
-                "narrow path",
+                "low MTU",
                 Tone::Doubt,
             )
             .saying(format!(
-                "datagrams longer than {longest} bytes do not reach {address}: a tunnel or a \
-                         firewall drops them; attributes that need more do not get there directly"
+                "datagrams over {longest} bytes do not reach {address}, so larger attributes cannot \
+                 be sent directly: check for a tunnel or firewall that drops them"
             )),
-            Event::PathWidened { address } => line("path_widened", "wide path", Tone::Good)
-                .saying(format!("datagrams of all lengths reach {address} again")),
-            Event::LeaveCompleted => line("leave_completed", "goodbye", Tone::Strong)
+            Event::PathWidened { address } => line("path_widened", "full MTU", Tone::Good)
+                .saying(format!("full-size datagrams reach {address} again")),
+            Event::LeaveCompleted => line("leave_completed", "left", Tone::Strong)
                 .saying(match names.known.len() {
-                    0 | 1 => "this node has left, and knew no other",
-                    _ => "the others know that this node has left",
+                    0 | 1 => "this node has left; it knew no other members",
+                    _ => "this node has left and notified its peers",
                 }),
             Event::Lagged => line("lagged", "lagged", Tone::Doubt)
-                .saying("some events were lost: this output was read too slowly"),
+                .saying("events were dropped because this output was read too slowly"),
             Event::MapSynced => line("map_synced", "synced", Tone::Plain)
-                .saying("this node has all of the shared map"),
+                .saying("this node has a full copy of the shared map"),
             Event::MapLagged => line("map_lagged", "lagged", Tone::Doubt)
-                .saying("some changes of the map were lost: this output was read too slowly"),
+                .saying("map events were dropped because this output was read too slowly"),
             Event::AttributesNotRestored { attributes, .. } => {
                 let keys: Vec<&str> = attributes.keys().map(|key| key.as_str()).collect();
                 line("attributes_not_restored", "not restored", Tone::Bad).saying(format!(
@@ -574,7 +575,7 @@ impl Report {
         let written = self.write(agent, line);
         let failed_before = mem::replace(&mut self.has_failed, written.is_err());
         if let (Err(e), false) = (written, failed_before) {
-            let told = format!("cannot write to standard output: {e}; the agent goes on without");
+            let told = format!("cannot write to standard output: {e}; the agent keeps running");
             complain("warning", &told);
         }
     }

@@ -36,15 +36,13 @@ pub(crate) fn are_silent(node: &Node, local: SocketAddr) -> bool {
 
 fn reason(seed: SocketAddr, local: SocketAddr, is_own: bool) -> Option<&'static str> {
     if is_own {
-        Some("this is the node itself")
+        Some("the seed is this node itself")
     } else if seed.is_ipv6() && local.is_ipv4() {
-        Some("the node is bound to an IPv4 address, and this is an IPv6 address")
+        Some("the node is bound to an IPv4 address, but the seed is IPv6")
     } else if seed.is_ipv4() && local.is_ipv6() && !local.ip().is_unspecified() {
-        Some("the node is bound to an IPv6 address, and this is an IPv4 address")
+        Some("the node is bound to an IPv6 address, but the seed is IPv4")
     } else if local.ip().is_loopback() && !seed.ip().is_loopback() {
-        Some(
-            "the node is bound to a loopback address, which reaches no other machine; choose another by --bind",
-        )
+        Some("the node is bound to a loopback address and cannot reach other hosts; change --bind")
     } else {
         None
     }
@@ -54,19 +52,17 @@ fn reason(seed: SocketAddr, local: SocketAddr, is_own: bool) -> Option<&'static 
 pub(crate) fn refused(metrics: &Metrics) -> Option<&'static str> {
     let dropped = &metrics.dropped;
     if dropped.cluster > 0 {
-        Some("datagrams of another cluster arrive: compare --cluster")
+        Some("datagrams from another cluster: compare --cluster")
     } else if dropped.key > 0 {
-        Some(
-            "datagrams arrive that no key of this node opens: gossip keys list shows the keys that each agent has",
-        )
+        Some("datagrams encrypted with an unknown key: compare the agents with gossip keys list")
     } else if dropped.plaintext > 0 {
-        Some("datagrams arrive that are not encrypted, and this node requires encryption")
-    } else if dropped.stranger > 0 {
         Some(
-            "datagrams arrive from nodes that this one does not admit: compare --admit and --admit-name",
+            "plaintext datagrams, but this node requires encryption: compare --key-file and --encryption",
         )
+    } else if dropped.stranger > 0 {
+        Some("datagrams from nodes that are not admitted: compare --admit and --admit-name")
     } else if dropped.version > 0 {
-        Some("datagrams of another version of the protocol arrive")
+        Some("datagrams of another protocol version: upgrade all nodes")
     } else {
         None
     }

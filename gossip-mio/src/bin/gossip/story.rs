@@ -113,7 +113,7 @@ impl Story {
         let sentence = match took {
             Some(took) => format!("=> {}: {:.3} s", step.asked, took.as_secs_f64()),
             None => format!(
-                "=> not so within {} s: {}",
+                "=> timed out after {} s: {}",
                 step.limit.as_secs_f64(),
                 step.asked
             ),
@@ -141,7 +141,7 @@ impl Story {
         match self.speaks(observer) {
             true => self.tell(
                 Tone::Plain,
-                format!("{observer} hears of {value} and takes it over"),
+                format!("{observer} sees {value} and adopts it"),
             ),
             false => Ok(()),
         }
@@ -175,7 +175,10 @@ impl Story {
                 if *met + 1 != self.nodes {
                     return None;
                 }
-                (Tone::Good, format!("{observer} knows all {}", self.nodes))
+                (
+                    Tone::Good,
+                    format!("{observer} sees all {} members", self.nodes),
+                )
             }
             Event::MemberUp {
                 name,
@@ -184,32 +187,34 @@ impl Story {
                 ..
             } => (
                 Tone::Good,
-                format!("{observer} finds {name} restarted, at {address}"),
+                format!("{observer} sees {name} restarted at {address}"),
             ),
-            Event::MemberUp { name, .. } => (Tone::Good, format!("{observer} hears {name} again")),
+            Event::MemberUp { name, .. } => {
+                (Tone::Good, format!("{observer} marks {name} up again"))
+            }
             Event::MemberSuspected { id, phi, .. } => (
                 Tone::Doubt,
                 format!("{observer} suspects {} (phi {phi:.1})", self.names.of(*id)),
             ),
             Event::SuspicionCleared { id, .. } => (
                 Tone::Good,
-                format!("{observer} hears {} after all", self.names.of(*id)),
+                format!("{observer} no longer suspects {}", self.names.of(*id)),
             ),
             Event::MemberDown { id, votes, .. } => (
                 Tone::Bad,
                 format!(
-                    "{observer} holds {} DOWN ({votes} votes)",
+                    "{observer} marks {} DOWN ({votes} votes)",
                     self.names.of(*id)
                 ),
             ),
             Event::MemberLeft { id, .. } => (
                 Tone::Plain,
-                format!("{observer} notes that {} has LEFT", self.names.of(*id)),
+                format!("{observer} marks {} LEFT", self.names.of(*id)),
             ),
-            Event::Isolated => (Tone::Bad, format!("{observer} finds itself alone")),
+            Event::Isolated => (Tone::Bad, format!("{observer} is isolated")),
             Event::IdentityConflict { address } => (
                 Tone::Bad,
-                format!("{observer} gives up: {address} has its name"),
+                format!("{observer} stops: {address} has its name"),
             ),
             _ => return None,
         })
@@ -286,7 +291,7 @@ impl Story {
         let width = width.unwrap_or_default();
         let head = format!(
             "{:<8}  {:<width$}  {:>7}  {:>8}  result",
-            "step", "asked", "limit", "took"
+            "step", "goal", "limit", "took"
         );
         self.report.text("")?;
         self.report.text(&Tone::Strong.paint(head))?;

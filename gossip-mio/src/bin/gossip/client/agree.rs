@@ -15,17 +15,17 @@ use crate::report::Tone;
 use crate::table::Cell;
 use crate::{Failure, parse};
 
-/// Show which members have which value of an attribute; exit with 4 unless all have the same
+/// Check that all live members have the same value of an attribute
 ///
-/// Members say things about themselves with gossip set, such as the version that they run. This tells whether a change has
-/// reached all of them. Only live members count.
+/// Lists the members by value, and exits with 4 unless they all agree. Use it to see whether a
+/// rollout, such as a schema version set with gossip set, has reached every member.
 #[derive(Args, Debug)]
 pub(crate) struct Agree {
-    /// The attribute, such as schema
+    /// The attribute key, such as schema
     #[arg(value_parser = Key::new)]
     key: Key,
 
-    /// Wait this long for all to have the same value
+    /// How long to wait for agreement
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = parse::duration)]
     wait: Duration,
 
@@ -56,7 +56,7 @@ impl Agree {
         }
         match apart {
             Some(apart) => Err(Failure::Unmet(format!(
-                "{apart}: set it where it differs, or give the change time with --wait"
+                "{apart}: set the attribute where it differs, or allow more time with --wait"
             ))),
             None => Ok(()),
         }
@@ -75,11 +75,11 @@ pub(super) fn apart(agreement: &Value) -> Option<String> {
     let shown = items(part(agreement, "shown"));
     if part(agreement, "agreed") == true {
         let nobody = shown.iter().all(|one| part(one, "value").is_null());
-        return nobody.then(|| format!("no member shows {key}"));
+        return nobody.then(|| format!("no member has {key}"));
     }
     Some(match shown.len() {
         0 | 1 => "the agent has not joined its cluster".to_owned(),
-        several => format!("members show {several} values of {key}"),
+        several => format!("members have {several} different values of {key}"),
     })
 }
 
@@ -118,9 +118,9 @@ mod tests {
             apart(&json!({ "key": "k", "agreed": agreed, "shown": shown }))
         };
         assert_eq!(shown(true, &[json!("1")]), None);
-        assert_eq!(shown(true, &[Value::Null]).unwrap(), "no member shows k");
+        assert_eq!(shown(true, &[Value::Null]).unwrap(), "no member has k");
         let two = shown(false, &[json!("1"), Value::Null]).unwrap();
-        assert_eq!(two, "members show 2 values of k");
+        assert_eq!(two, "members have 2 different values of k");
         assert!(shown(false, &[json!("1")]).unwrap().contains("joined"));
     }
 }

@@ -16,9 +16,10 @@ type Bytes = gossip_core::Value;
 /// How often it is looked whether an agent has gone.
 const SOON: Duration = Duration::from_millis(50);
 
-/// Change what the agent says about itself; all changes take effect at once
+/// Set attributes of the agent atomically
 #[derive(Args, Debug)]
 pub(crate) struct Set {
+    /// The attributes to set
     #[arg(required = true, value_name = "KEY=VALUE", value_parser = parse::attribute)]
     attributes: Vec<(Key, Bytes)>,
 
@@ -29,6 +30,7 @@ pub(crate) struct Set {
 /// Delete attributes of the agent
 #[derive(Args, Debug)]
 pub(crate) struct Unset {
+    /// The attributes to delete
     #[arg(required = true, value_name = "KEY", value_parser = Key::new)]
     keys: Vec<Key>,
 
@@ -36,9 +38,10 @@ pub(crate) struct Unset {
     reach: Reach,
 }
 
-/// Tell all members something, once
+/// Send a message to all members
 #[derive(Args, Debug)]
 pub(crate) struct Broadcast {
+    /// The topic and the payload
     #[arg(value_name = "TOPIC=TEXT", value_parser = parse::attribute)]
     pair: (Key, Bytes),
 
@@ -46,9 +49,10 @@ pub(crate) struct Broadcast {
     reach: Reach,
 }
 
-/// Point the agent to more seeds, such as nodes of a cluster that it does not find
+/// Add seeds to a running agent
 #[derive(Args, Debug)]
 pub(crate) struct Join {
+    /// The seeds to add
     #[arg(required = true, value_name = "HOST:PORT")]
     seeds: Vec<String>,
 
@@ -56,20 +60,21 @@ pub(crate) struct Join {
     reach: Reach,
 }
 
-/// Have the agent read its file again (--config): it takes over seeds, attributes, keys, handlers and what makes it ready
+/// Reload the agent's config file
 ///
-/// A file that changes anything else is refused as a whole: that takes a new start. What gossip set has changed since
-/// stays, unless the file says something else about it than before.
+/// Seeds, attributes, keys, event handlers and readiness conditions are reloaded. If any other
+/// setting has changed, the whole reload is rejected and the agent needs a restart. Attributes
+/// changed with gossip set are kept unless their entry in the file has changed.
 #[derive(Args, Debug)]
 pub(crate) struct Reload {
     #[command(flatten)]
     reach: Reach,
 }
 
-/// Have the agent tell the others that it leaves, and end
+/// Leave the cluster gracefully and stop the agent
 #[derive(Args, Debug)]
 pub(crate) struct Leave {
-    /// Remove what it has kept on disk (--state), too. What only this agent knows is lost then
+    /// Also delete the agent's persisted state. Data that only this agent holds is lost
     #[arg(long)]
     forget: bool,
 
@@ -77,14 +82,16 @@ pub(crate) struct Leave {
     reach: Reach,
 }
 
-/// Remove a member that is down or has left from all agents, instead of waiting until the cluster does so
+/// Remove a down or departed member from all agents now
+///
+/// Without this command, the member is removed after remove_after.
 #[derive(Args, Debug)]
 pub(crate) struct Forget {
-    /// Its name, as gossip members shows it
+    /// The member's name
     #[arg(value_parser = Name::new)]
     name: Name,
 
-    /// If it lives, have its agent leave first
+    /// If the member is alive, make its agent leave first
     #[arg(long)]
     expel: bool,
 
@@ -126,7 +133,7 @@ impl Join {
         let mut report = self.reach.report();
         Ok(match self.reach.is_json() {
             true => report.text(&answer.to_string()),
-            false => report.text(&format!("it asks {}", text(&answer, "seeds"))),
+            false => report.text(&format!("seeds: {}", text(&answer, "seeds"))),
         }?)
     }
 }
@@ -137,8 +144,8 @@ impl Reload {
         let mut report = self.reach.report();
         Ok(match (self.reach.is_json(), text(&answer, "changed")) {
             (true, _) => report.text(&answer.to_string()),
-            (false, changed) if changed.is_empty() => report.text("nothing has changed"),
-            (false, changed) => report.text(&format!("it has taken over {changed}")),
+            (false, changed) if changed.is_empty() => report.text("no changes"),
+            (false, changed) => report.text(&format!("reloaded {changed}")),
         }?)
     }
 }
@@ -150,7 +157,7 @@ impl Leave {
         link.post("/v1/leave", &json!({ "forget": self.forget }))?;
         while link.is_alive() {
             if begun.elapsed() > self.reach.whom.timeout {
-                let sentence = "the agent still leaves: raise --timeout to wait until it has gone";
+                let sentence = "the agent is still leaving: raise --timeout to wait longer";
                 return Err(Failure::Unmet(sentence.to_owned()));
             }
             thread::sleep(SOON);
@@ -170,7 +177,7 @@ impl Forget {
         let kept: Vec<String> = items(part(&answer, "kept_by")).iter().map(said).collect();
         if !kept.is_empty() {
             return Err(Failure::Unmet(format!(
-                "{} may still list {}, and tell the others of it again: run this once more, or there",
+                "{} may still list {} and gossip it back: run this command again, here or there",
                 kept.join(", "),
                 self.name
             )));
@@ -178,7 +185,7 @@ impl Forget {
         let mut report = self.reach.report();
         Ok(match self.reach.is_json() {
             true => report.text(&answer.to_string()),
-            false => report.text(&format!("{} is removed from all agents", self.name)),
+            false => report.text(&format!("{} was removed from all agents", self.name)),
         }?)
     }
 }

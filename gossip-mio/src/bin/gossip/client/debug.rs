@@ -35,18 +35,18 @@ const ONCE: [(&str, &str); 4] = [
     ("/v1/config", "config.json"),
 ];
 
-/// Watch the agent for a while, and write what it tells into a file for those who look for a fault
+/// Collect a support bundle
 ///
-/// The file is a tar archive with the status, the members, the settings, the events that the agent remembers and those that
-/// come, and its metrics once a second. There are no keys, no values of the shared map but those in events, and no paths in
-/// it. Ctrl-C ends it early and writes what there is.
+/// The bundle is a tar archive of the status, members, configuration, recent and live events, and
+/// metrics sampled every second. It contains no encryption keys and no file paths. Map values
+/// appear only in events. Ctrl-C ends the collection early and still writes the bundle.
 #[derive(Args, Debug)]
 pub(crate) struct Debug {
-    /// How long to watch
+    /// How long to collect
     #[arg(long = "for", value_name = "TIME", default_value = "30s", value_parser = parse::duration)]
     length: Duration,
 
-    /// The file, which must not be there yet [default: gossip-debug-NAME-TIME.tar]
+    /// The output file, which must not exist [default: gossip-debug-NAME-TIME.tar]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 
@@ -184,9 +184,8 @@ impl Progress {
     fn show(&mut self, elapsed: Duration, events: usize) {
         if self.is_seen {
             let (elapsed, length) = (elapsed.as_secs(), self.length.as_secs());
-            let line = format!(
-                "\r{elapsed} of {length} s, {events} events. Ctrl-C writes what there is\x1b[K"
-            );
+            let line =
+                format!("\r{elapsed} of {length} s, {events} events. Ctrl-C finishes early\x1b[K");
             // It is of use to nobody where it cannot be written.
             let _ = io::stderr().write_all(line.as_bytes());
         }
@@ -221,9 +220,9 @@ fn create(path: &Path) -> Result<File, Failure> {
     let shown = path.display();
     made.map_err(|e| match e.kind() {
         ErrorKind::AlreadyExists => {
-            Failure::Usage(format!("there is a file {shown}: choose another by --out"))
+            Failure::Usage(format!("{shown} already exists: choose another --out"))
         }
-        _ => Failure::Runtime(format!("cannot make {shown}: {e}; choose another by --out")),
+        _ => Failure::Runtime(format!("cannot create {shown}: {e}; choose another --out")),
     })
 }
 

@@ -13,13 +13,14 @@ use crate::report::Tone;
 /// Members that do not come to know the same are waited for.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Look whether the cluster is fit for production, and say what to do where it is not
+/// Check the cluster against production recommendations
 ///
-/// Each line has a verdict, what was looked at, how it is, and what is advised. The agent judges by its own settings and by
-/// what the other members tell it. That takes a moment, and ten seconds where members know different things.
+/// Each line shows a verdict, the check, the observed value and the recommendation, with a remedy
+/// if the check fails. The agent uses its own settings and queries the other members. This takes up
+/// to ten seconds if the members have not converged.
 #[derive(Args, Debug)]
 pub(crate) struct Doctor {
-    /// Exit with 4 if something is not as advised
+    /// Exit with 4 if any check fails
     #[arg(long)]
     strict: bool,
 
@@ -45,9 +46,9 @@ impl Doctor {
                 report.text(&line(one))?;
             }
             report.text(&match troubles {
-                0 => Tone::Good.paint("all is as advised"),
+                0 => Tone::Good.paint("all checks passed"),
                 _ => Tone::Doubt.paint(format_args!(
-                    "{troubles} of {} are not as advised",
+                    "{troubles} of {} checks need attention",
                     all.len()
                 )),
             })?;
@@ -64,11 +65,11 @@ fn line(one: &Value) -> String {
     let verdict = text(one, "verdict");
     match text(one, "remedy") {
         remedy if remedy.is_empty() => format!(
-            "{}  {what:<11}  {value} (advised: {advised})",
+            "{}  {what:<11}  {value} (recommended: {advised})",
             Tone::Good.paint(format_args!("{verdict:<4}"))
         ),
         remedy => format!(
-            "{}  {what:<11}  {value} (advised: {advised}): {remedy}",
+            "{}  {what:<11}  {value} (recommended: {advised}): {remedy}",
             Tone::Doubt.paint(format_args!("{verdict:<4}"))
         ),
     }

@@ -11,10 +11,11 @@ use super::print::text;
 use crate::report::Tone;
 use crate::{Failure, parse};
 
-/// Print what happens, as it happens
+/// Stream the agent's events
 #[derive(Args, Debug)]
 pub(crate) struct Events {
-    /// Only events of this kind, such as member_down; repeat it for more. gossip agent --help lists them
+    /// Only events of this kind, such as member_down; repeatable. gossip agent --help lists the
+    /// kinds
     #[arg(long, value_name = "KIND", value_delimiter = ',', value_parser = parse::event)]
     kind: Vec<String>,
 
@@ -28,11 +29,11 @@ pub(crate) struct Events {
 /// Where to begin, and when to end.
 #[derive(Args, Debug)]
 pub(super) struct Span {
-    /// Begin with what happened this long ago; the agent remembers its last 1024 events
+    /// Start this far in the past. The agent keeps its last 1024 events
     #[arg(long, value_name = "TIME", value_parser = parse::duration)]
     since: Option<Duration>,
 
-    /// End after so many
+    /// Exit after this many events
     #[arg(long, value_name = "N")]
     count: Option<usize>,
 }
@@ -63,7 +64,7 @@ pub(super) fn follow(
         let event = next(&mut events).map_err(|e| link.broken(&e))?;
         let Some(event) = event else {
             return Err(Failure::NoAgent(
-                "the agent has ended: start it again".to_owned(),
+                "the agent has stopped: start it again".to_owned(),
             ));
         };
         if !wants(&event) {

@@ -17,25 +17,26 @@ use crate::{Failure, parse};
 /// How often it is looked whether it holds by now.
 pub(super) const AGAIN: Duration = Duration::from_millis(100);
 
-/// Wait until all of this holds, for --timeout at most; exit with 4 if it does not
+/// Wait until conditions hold
 ///
-/// The agent need not run yet: a script may start it in the background and wait at once.
+/// Exits with 4 if the conditions do not all hold within --timeout. The agent need not be running
+/// yet, so a script can start it in the background and wait immediately.
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("what").required(true).multiple(true))]
 pub(crate) struct Wait {
-    /// So many members are up, this agent included
+    /// At least this many members are up, including this agent
     #[arg(long, value_name = "N", group = "what")]
     members: Option<u64>,
 
-    /// The member of this name is up; repeat it for more
+    /// This member is up; repeatable
     #[arg(long, value_name = "NAME", value_parser = Name::new, group = "what")]
     up: Vec<Name>,
 
-    /// All live members show the same value of this attribute; repeat it for more
+    /// All live members agree on this attribute; repeatable
     #[arg(long, value_name = "KEY", value_parser = Key::new, group = "what")]
     agree: Vec<Key>,
 
-    /// The agent has once had the whole shared map since it started
+    /// The agent has completed its initial sync of the shared map
     #[arg(long, group = "what")]
     synced: bool,
 
@@ -43,25 +44,27 @@ pub(crate) struct Wait {
     reach: Reach,
 }
 
-/// Say in one line whether all is well: OK, WARN or CRIT; exit with 4 if it is CRIT
+/// Run a health check: OK, WARN or CRIT
 ///
-/// The agent is well if it takes part and has the shared map. Others count with --max-down only, or if the agent's file asks
-/// for them (see gossip config --help): an agent that is fine must not be restarted because another one is down. Probes are told the same over HTTP: see gossip agent --help.
+/// Exits with 4 on CRIT. By default the agent is healthy once it has joined and synced the shared
+/// map. Other members count only with --max-down, --unsettled or the [ready] section of the config
+/// file, so that a healthy agent is not restarted because a peer is down. /livez and /readyz serve
+/// the same checks over HTTP.
 #[derive(Args, Debug)]
 pub(crate) struct Check {
-    /// Ask whether the agent takes part, as without any option
+    /// Check readiness (the default)
     #[arg(long, conflicts_with = "live")]
     ready: bool,
 
-    /// Ask only whether the agent runs
+    /// Check only liveness: the agent's event loop is running
     #[arg(long, conflicts_with_all = ["max_down", "unsettled"])]
     live: bool,
 
-    /// CRIT, too, if more members than this are down, or missing since all agents were stopped
+    /// Also CRIT if more than this many members are down, or missing since a cluster restart
     #[arg(long, value_name = "N")]
     max_down: Option<u64>,
 
-    /// CRIT, too, if no other member has known the same as this agent for longer than this, such as 30s
+    /// Also CRIT if the member table has matched no peer's for longer than this, such as 30s
     #[arg(long, value_name = "TIME", value_parser = parse::duration)]
     unsettled: Option<Duration>,
 
@@ -85,7 +88,7 @@ impl Wait {
                 Err(failure) => return Err(failure),
                 Ok(None) => return Ok(()),
                 Ok(Some(missed)) => Failure::Unmet(format!(
-                    "{missed} after {:?}: raise --timeout, or look at gossip status",
+                    "{missed} after {:?}: raise --timeout, or check gossip status",
                     self.reach.whom.timeout
                 )),
             };
@@ -107,7 +110,7 @@ impl Wait {
             return Ok(Some(format!("{up} of {wanted} members are up")));
         }
         if self.synced && part(&status, "map_synced") != true {
-            return Ok(Some("the shared map is not there yet".to_owned()));
+            return Ok(Some("the shared map is not synced yet".to_owned()));
         }
         for name in &self.up {
             let member = link.get(&format!("/v1/members/{}", encoded(name.as_str())));

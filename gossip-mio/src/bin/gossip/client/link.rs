@@ -115,10 +115,12 @@ impl Link {
         let path = self.path.display();
         Failure::NoAgent(match http::is_late(error) {
             true => format!(
-                "the agent at {path} says nothing within {:?}: look whether it is stopped, or raise --timeout",
+                "the agent at {path} did not respond within {:?}: check whether it is suspended, or raise --timeout",
                 self.patience
             ),
-            false => format!("the agent at {path} has broken off, {error}: look whether it runs"),
+            false => format!(
+                "the connection to the agent at {path} failed, {error}: check that it is running"
+            ),
         })
     }
 }
@@ -126,7 +128,7 @@ impl Link {
 /// What an agent says that refuses something.
 fn refused(status: u16, refusal: &Value) -> Failure {
     let part = |name: &str| refusal.get(name).and_then(Value::as_str);
-    let error = part("error").unwrap_or("the agent refuses");
+    let error = part("error").unwrap_or("the agent rejected the request");
     let sentence = match part("remedy") {
         Some(remedy) => format!("{error}: {remedy}"),
         None => error.to_owned(),

@@ -15,9 +15,10 @@ use crate::{Failure, parse};
 
 type Bytes = gossip_core::Value;
 
-/// Print what is read under a key of the shared map; each value on a line, where several were kept
+/// Print the value of a map key, or each sibling on its own line
 #[derive(Args, Debug)]
 pub(crate) struct Get {
+    /// The key
     #[arg(value_parser = Key::new)]
     key: Key,
 
@@ -25,10 +26,10 @@ pub(crate) struct Get {
     reach: Reach,
 }
 
-/// List the keys of the shared map, with their values and writers
+/// List map keys with their values and writers
 #[derive(Args, Debug)]
 pub(crate) struct Ls {
-    /// Only keys that begin with this
+    /// Only keys with this prefix
     #[arg(default_value = "")]
     prefix: String,
 
@@ -36,13 +37,13 @@ pub(crate) struct Ls {
     reach: Reach,
 }
 
-/// Print what changes in the shared map, as it happens
+/// Stream changes to the shared map
 ///
-/// gossip ls prints what is there. Where changes come faster than they are read, a line says that some are missing. An agent
-/// that was started with --watch-map tells of those keys alone.
+/// Use gossip ls for the current contents. If changes arrive faster than they are read, a
+/// map_lagged line marks the gap. An agent started with --watch-map reports only those prefixes.
 #[derive(Args, Debug)]
 pub(crate) struct Watch {
-    /// Only keys that begin with this
+    /// Only keys with this prefix
     #[arg(default_value = "")]
     prefix: String,
 
@@ -56,10 +57,11 @@ pub(crate) struct Watch {
 // What it does stands at the commands `put` and `keep`.
 #[derive(Args, Debug)]
 pub(crate) struct Write {
+    /// The key and its new value
     #[arg(value_name = "KEY=VALUE", value_parser = parse::attribute)]
     pair: (Key, Bytes),
 
-    /// Drop it after this time
+    /// Expire the value after this time
     #[arg(long, value_name = "TIME", value_parser = parse::duration)]
     ttl: Option<Duration>,
 
@@ -67,11 +69,12 @@ pub(crate) struct Write {
     reach: Reach,
 }
 
-/// Delete a key of the shared map
+/// Delete a map key
 ///
-/// An agent that does not know the key fails: others may have it. So a key is gone if this succeeds.
+/// Fails if this agent does not know the key, because other members may still have it.
 #[derive(Args, Debug)]
 pub(crate) struct Delete {
+    /// The key
     #[arg(value_parser = Key::new)]
     key: Key,
 
@@ -79,9 +82,10 @@ pub(crate) struct Delete {
     reach: Reach,
 }
 
-/// Replace all values that were kept under a key of the shared map
+/// Replace all siblings of a map key with one value
 #[derive(Args, Debug)]
 pub(crate) struct Resolve {
+    /// The key and its new value
     #[arg(value_name = "KEY=VALUE", value_parser = parse::attribute)]
     pair: (Key, Bytes),
 

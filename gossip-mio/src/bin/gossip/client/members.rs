@@ -12,42 +12,42 @@ use crate::report::Tone;
 use crate::table::{Cell, amount};
 use crate::{Failure, parse};
 
-/// List the members of the cluster, as this agent sees them
+/// List the members of the cluster
 ///
-/// A column in which nobody has anything is left out. Programs read --json.
+/// Shows this agent's view. Empty columns are omitted, so scripts should use --json.
 #[derive(Args, Debug)]
 pub(crate) struct Members {
-    /// Only those with this status; repeat it for more
+    /// Only members with this status; repeatable
     #[arg(long, value_name = "STATUS", value_delimiter = ',',
           value_parser = ["up", "suspect", "down", "joining", "leaving", "left"])]
     status: Vec<String>,
 
-    /// Only those whose attribute role is this; * and ? stand for any text and any character
+    /// Only members whose role attribute matches. Globs support * and ?
     #[arg(long, value_name = "GLOB")]
     role: Option<String>,
 
-    /// Only those in this datacenter
+    /// Only members whose datacenter matches
     #[arg(long, value_name = "GLOB")]
     dc: Option<String>,
 
-    /// Only those with such a name
+    /// Only members whose name matches
     #[arg(long, value_name = "GLOB")]
     name: Option<String>,
 
-    /// Only those that show such an attribute; repeat it for more
+    /// Only members with a matching attribute; repeatable
     #[arg(long = "where", value_name = "KEY=GLOB", value_parser = parse::attribute_glob)]
     shown: Vec<(Key, String)>,
 
-    /// What to order them by; those with the greatest phi come first, and so do those whose status is the latest
+    /// The sort column. phi sorts highest first, and since sorts most recent first
     #[arg(long, value_name = "COLUMN", default_value = "name",
           value_parser = ["name", "status", "address", "dc", "since", "phi"])]
     sort: String,
 
-    /// Look again each second, until Ctrl-C
+    /// Refresh every second until interrupted
     #[arg(long)]
     watch: bool,
 
-    /// Show ids, generations and versions, too
+    /// Also show ids, generations, versions, state sizes and silence
     #[arg(short, long)]
     long: bool,
 
@@ -55,20 +55,20 @@ pub(crate) struct Members {
     reach: Reach,
 }
 
-/// Show one member: its attributes, who observes it and who finds it silent, and how long its answer takes
+/// Show one member's attributes, observers, votes and RTT
 #[derive(Args, Debug)]
 pub(crate) struct Member {
-    /// Its name, or its id
+    /// The member's name or id
     name: String,
 
     #[command(flatten)]
     reach: Reach,
 }
 
-/// List the members whose heartbeats this agent hears, with phi: how improbable their silence is
+/// List the members that this agent monitors, with their phi
 #[derive(Args, Debug)]
 pub(crate) struct Neighbours {
-    /// Look again each second, until Ctrl-C
+    /// Refresh every second until interrupted
     #[arg(long)]
     watch: bool,
 
@@ -254,7 +254,7 @@ pub(super) fn summary(member: &Value) -> Vec<(&'static str, String, Tone)> {
     if let Some(phi) = part(member, "phi").as_f64() {
         let limit = match text(member, "phi_suspect") {
             limit if limit.is_empty() => limit,
-            limit => format!(", suspected from {limit} on"),
+            limit => format!(", suspected at {limit}"),
         };
         line("phi", format!("{phi:.1}{limit}"), plain);
     }
@@ -262,7 +262,7 @@ pub(super) fn summary(member: &Value) -> Vec<(&'static str, String, Tone)> {
     let time = |field| part(heartbeats, field).as_f64().unwrap_or_default();
     if !heartbeats.is_null() {
         let says = format!(
-            "every {:.2} s, deviating by {:.2} s, over {} of them; silent for {:.2} s, suspected after {:.2} s, voted against after {:.2} s",
+            "mean {:.2} s, deviation {:.2} s, {} samples; silent for {:.2} s, suspect after {:.2} s, vote down after {:.2} s",
             time("mean_s"),
             time("deviation_s"),
             text(heartbeats, "samples"),
@@ -277,7 +277,7 @@ pub(super) fn summary(member: &Value) -> Vec<(&'static str, String, Tone)> {
     }
     line("rtt", trip(member).unwrap_or_default(), plain);
     line("observed by", names(part(member, "observers")), plain);
-    line("silent to", names(part(member, "voters")), plain);
+    line("votes from", names(part(member, "voters")), plain);
     if part(member, "flaps").as_u64() > Some(0) {
         line("flaps", text(member, "flaps"), plain);
     }

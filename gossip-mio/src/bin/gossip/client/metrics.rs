@@ -9,12 +9,12 @@ use crate::Failure;
 use crate::report::rounded;
 use crate::table::Cell;
 
-/// Show the agent's counters and gauges
+/// Print the agent's metrics
 ///
-/// Prometheus reads them at /metrics of the address that gossip agent --http names.
+/// Prometheus can scrape them from /metrics at the address given to gossip agent --http.
 #[derive(Args, Debug)]
 pub(crate) struct Metrics {
-    /// Print them as Prometheus reads them, with what each says
+    /// Print the Prometheus text format, with help texts
     #[arg(long, conflicts_with_all = ["json", "output"])]
     prometheus: bool,
 

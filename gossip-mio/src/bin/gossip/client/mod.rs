@@ -46,14 +46,14 @@ pub(crate) enum Ask {
     Get(map::Get),
     Ls(map::Ls),
     Watch(map::Watch),
-    /// Write a key of the shared map, which all members read
+    /// Write a map key; the last write wins
     ///
-    /// Of two writes that do not know of each other the later one wins, everywhere. There is no compare-and-set: gossip cannot
-    /// have one.
+    /// Of two concurrent writes, the one with the later timestamp wins on every node. The map is
+    /// eventually consistent, so there is no compare-and-set.
     Put(map::Write),
-    /// Write a key as put does, but keep both of two writes that do not know of each other
+    /// Write a map key; concurrent writes are kept as siblings
     ///
-    /// gossip get prints both, and gossip resolve replaces them.
+    /// gossip get prints all siblings, and gossip resolve replaces them.
     Keep(map::Write),
     Delete(map::Delete),
     Resolve(map::Resolve),
@@ -61,7 +61,7 @@ pub(crate) enum Ask {
     Reach(reach::Connections),
     Doctor(doctor::Doctor),
     Debug(debug::Debug),
-    /// See and change the keys with which members encrypt what they send
+    /// List and change encryption keys
     #[command(subcommand)]
     Keys(keys::Keys),
     Broadcast(change::Broadcast),
@@ -77,15 +77,15 @@ pub(crate) enum Ask {
 /// Which agent to ask.
 #[derive(Args, Debug)]
 pub(crate) struct Whom {
-    /// The name of the agent, where several run on this machine
+    /// The agent to contact, if several run on this host
     #[arg(short, long, value_name = "NAME")]
     agent: Option<String>,
 
-    /// Its control socket, where it has another one than usual
+    /// The agent's control socket, if it is not in a default location. Defaults to $GOSSIP_SOCKET
     #[arg(long, value_name = "PATH", conflicts_with = "agent")]
     socket: Option<PathBuf>,
 
-    /// How long it may take
+    /// The maximum time to wait
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse::duration)]
     timeout: Duration,
 }

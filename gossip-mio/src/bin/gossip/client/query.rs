@@ -16,33 +16,33 @@ use crate::{Failure, parse};
 
 type Bytes = gossip_core::Value;
 
-/// Ask all other members something, and print what they answer
+/// Send a query to other members and print their answers
 ///
-/// An agent answers with its attribute of that name, or with nothing if it has none. It ends as soon as all have answered
-/// that are up, or after --timeout.
+/// An agent answers with its attribute of that name, or with an empty answer if it has none. The
+/// query ends when every member that is up has answered, or after --timeout.
 #[derive(Args, Debug)]
 pub(crate) struct Query {
-    /// What to ask about, such as role
+    /// The topic, such as role
     #[arg(value_name = "NAME", value_parser = Key::new)]
     topic: Key,
 
-    /// More for those who are asked
+    /// The request payload
     #[arg(default_value = "")]
     text: String,
 
-    /// Ask only those that show this attribute
+    /// Query only members with this attribute value
     #[arg(long = "where", value_name = "KEY=VALUE", value_parser = parse::attribute)]
     showing: Option<(Key, Bytes)>,
 
-    /// Ask only those whose attribute role is this, as --where role=ROLE does
+    /// Same as --where role=ROLE
     #[arg(long, value_parser = parse::role, conflicts_with = "showing")]
     role: Option<(Key, Bytes)>,
 
-    /// Ask only the member of this name; repeat it for more
+    /// Query only this member; repeatable
     #[arg(long = "name", value_name = "NAME", value_parser = Name::new, conflicts_with_all = ["showing", "role"])]
     names: Vec<Name>,
 
-    /// Exit with 4 unless so many have answered: all, majority or a number
+    /// Exit with 4 unless this many answer: all, majority or a number
     #[arg(long, value_name = "N", value_parser = parse::need)]
     need: Option<parse::Need>,
 
@@ -86,7 +86,7 @@ impl Query {
             last = event;
         }
         if part(&last, "event") != "query_done" {
-            let sentence = "the agent did not hear all answers: ask again, or fewer members";
+            let sentence = "the agent dropped some answers: retry, or query fewer members";
             return Err(Failure::Runtime(sentence.to_owned()));
         }
         if !self.reach.is_json() {
@@ -96,7 +96,7 @@ impl Query {
         let need = self.need.map_or(0, |need| need.of(all));
         match answers.len() {
             answered if answered < need => Err(Failure::Unmet(format!(
-                "{answered} of {all} answered, and {need} are needed"
+                "{answered} of {all} answered, but {need} are needed"
             ))),
             _ => Ok(()),
         }

@@ -15,13 +15,14 @@ use crate::table::Cell;
 /// A cluster in which many members do not answer takes its time.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// Look whether all members reach one another; exit with 4 if some do not
+/// Test connectivity between all members
 ///
-/// The agent asks every other member a few times and tells how long the answers took. Then each member asks all others. So
-/// this finds firewalls between two members of which neither is this agent. What is wrong comes with a hint.
+/// The agent pings every member and reports round-trip times. Each member then pings all others,
+/// which also finds firewalls between other members. Exits with 4 and prints a hint for each
+/// problem found.
 #[derive(Args, Debug)]
 pub(crate) struct Connections {
-    /// How often to ask each member
+    /// The number of pings per member
     #[arg(short, long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u8).range(1..=100))]
     count: u8,
 
@@ -53,14 +54,14 @@ impl Connections {
             }
             if part(&found, "pairs_tried") == false {
                 report.text(
-                    "the cluster is too large to try each pair of members: run this at several",
+                    "the cluster is too large to test every pair of members: run this command on several hosts",
                 )?;
             }
             if troubles.is_empty() {
                 let says = match members.len() {
                     0 => "there are no other members".to_owned(),
                     others if part(&found, "pairs_tried") == false => {
-                        format!("all {others} others answer")
+                        format!("all {others} other members answer")
                     }
                     others => format!("all {} members reach one another", others + 1),
                 };
@@ -81,14 +82,15 @@ fn silent(status: &Value) -> Vec<String> {
         let seed = text(one, "seed");
         match text(one, "reason") {
             reason if reason.is_empty() => format!(
-                "the seed {seed} does not answer: look whether its agent runs, whether it has the same --cluster and keys, and whether UDP passes both ways"
+                "seed {seed} does not answer: check that its agent is running with the same --cluster and keys, and that UDP is allowed both ways"
             ),
-            reason => format!("the seed {seed} cannot answer: {reason}"),
+            reason => format!("seed {seed} cannot answer: {reason}"),
         }
     };
     let refused = Some(text(status, "refused")).filter(|refused| !refused.is_empty());
     let joins = part(status, "standing") == "joining";
-    let joins = joins.then(|| "this agent still joins: others answer it once it is up".to_owned());
+    let joins =
+        joins.then(|| "this agent is still joining: peers answer it once it is up".to_owned());
     joins
         .into_iter()
         .chain(seeds.map(says))
@@ -140,15 +142,15 @@ fn troubles(found: &Value) -> Vec<String> {
         match (count("answered"), count("asked")) {
             (0, _) if is_cut_from_here => {}
             (0, _) if part(one, "status") == "down" => troubles.push(format!(
-                "{name} is down: look whether its agent runs at {}; gossip forget {name} removes it for good",
+                "{name} is down: check that its agent is running at {}, or remove it with gossip forget {name}",
                 address(&name)
             )),
             (0, _) => troubles.push(format!(
-                "{name} answers nobody: look whether it hangs, and whether a firewall lets UDP through to {}",
+                "{name} answers no member: check whether it hangs, and that the firewall allows UDP to {}",
                 address(&name)
             )),
             (answered, asked) if answered < asked => troubles.push(format!(
-                "{name} answered too late at times: the network loses datagrams, or a machine has too much to do"
+                "{name} missed some pings: check for packet loss or an overloaded host"
             )),
             _ => {}
         }
@@ -158,7 +160,7 @@ fn troubles(found: &Value) -> Vec<String> {
     for one in all() {
         if let Some(knows) = knows(one).filter(|knows| *knows < most) {
             troubles.push(format!(
-                "{} knows {knows} of {most} others: ask again in a minute, then compare --admit and --admit-name of all",
+                "{} knows {knows} of {most} other members: retry in a minute, then compare --admit and --admit-name on all agents",
                 text(one, "name"),
             ));
         }
@@ -168,16 +170,16 @@ fn troubles(found: &Value) -> Vec<String> {
         let (here, there) = (address(&from), address(&to));
         troubles.push(match part(cut, "one_way") == true {
             true => format!(
-                "{from} hears {to} and does not reach it: let UDP pass from {here} to {there}"
+                "{from} receives from {to} but cannot reach it: allow UDP from {here} to {there}"
             ),
             false => format!(
-                "{from} and {to} get no answers from each other: let UDP pass between {here} and {there}, both ways"
+                "{from} and {to} cannot reach each other: allow UDP both ways between {here} and {there}"
             ),
         });
     }
     if let Some(narrow) = part(found, "narrow_paths").as_u64().filter(|n| *n > 0) {
         troubles.push(format!(
-            "long datagrams do not reach {narrow} members: look for a tunnel or a firewall that drops them"
+            "low path MTU to {narrow} of the members: check for a tunnel or firewall that drops large datagrams"
         ));
     }
     troubles
@@ -191,10 +193,7 @@ mod tests {
     fn an_agent_that_finds_nobody_tells_of_its_seeds() {
         let seeds = json!([{ "seed": "b:1", "reason": null }]);
         let told = silent(&json!({ "silent_seeds": seeds, "refused": "another cluster" }));
-        assert!(
-            told[0].starts_with("the seed b:1 does not answer"),
-            "{told:?}"
-        );
+        assert!(told[0].starts_with("seed b:1 does not answer"), "{told:?}");
         assert_eq!(told[1], "another cluster");
         assert_eq!(
             silent(&json!({ "silent_seeds": [], "refused": null })),
@@ -220,15 +219,15 @@ mod tests {
         assert_eq!(told(well.clone(), json!([])), Vec::<String>::new());
         for (member, expected) in [
             (member("b", "down", 0, 1), "gossip forget b"),
-            (member("b", "up", 0, 1), "UDP through to b:1"),
-            (member("b", "up", 2, 1), "loses datagrams"),
-            (member("b", "up", 3, 0), "knows 0 of 1 others"),
+            (member("b", "up", 0, 1), "allows UDP to b:1"),
+            (member("b", "up", 2, 1), "packet loss"),
+            (member("b", "up", 3, 0), "knows 0 of 1 other members"),
         ] {
             let told = told(json!([member]), json!([]));
             assert!(told.len() == 1 && told[0].contains(expected), "{told:?}");
         }
         let one_way = json!([{ "from": "b", "to": "c", "one_way": true }]);
-        assert!(told(well, one_way)[0].ends_with("let UDP pass from b:1 to c:1"));
+        assert!(told(well, one_way)[0].ends_with("allow UDP from b:1 to c:1"));
         // It is told once.
         let here = json!([{ "from": "b", "to": "a", "one_way": false }]);
         let told = told(json!([member("b", "up", 0, 1)]), here);

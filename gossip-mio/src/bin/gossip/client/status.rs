@@ -9,7 +9,7 @@ use crate::Failure;
 use crate::report::Tone;
 use crate::table::{amount, span};
 
-/// Show the agent and its cluster at a glance
+/// Show a summary of the agent and its cluster
 #[derive(Args, Debug)]
 pub(crate) struct Status {
     #[command(flatten)]
@@ -46,7 +46,7 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
     let standing = field("standing");
     line(
         "agent",
-        format!("{}, {standing}, runs for {}", field("name"), span(uptime)),
+        format!("{}, {standing}, uptime {}", field("name"), span(uptime)),
         tone_of(&standing),
     );
     line("address", field("address"), Tone::Plain);
@@ -66,13 +66,13 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
     match known < expected {
         true => line(
             "members",
-            format!("{}; {expected} are expected", counts.join(", ")),
+            format!("{}; {expected} expected", counts.join(", ")),
             Tone::Doubt,
         ),
         false => line("members", counts.join(", "), Tone::Plain),
     }
     if part(status, "isolated") == true {
-        let says = "it finds all others down: most likely it is cut off itself";
+        let says = "all other members are down: this node is probably partitioned";
         line("isolated", says.to_owned(), Tone::Bad);
     }
     for one in items(part(status, "unreachable")) {
@@ -87,14 +87,14 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
     }
     let missing = names(part(status, "missing"));
     if !missing.is_empty() {
-        let says = format!("{missing}: not back since this agent started");
+        let says = format!("{missing}: not seen since this agent started");
         line("missing", says, Tone::Bad);
     }
     let unsettled = part(status, "unsettled_s").as_u64().unwrap_or_default();
     if unsettled > 0 {
-        let says = "nobody else has known the same of the members for";
+        let says = "the member table has matched no peer's for";
         let says = format!(
-            "{says} {}: gossip doctor and gossip reach find out why",
+            "{says} {}: run gossip doctor and gossip reach",
             span(unsettled)
         );
         line("unsettled", says, Tone::Doubt);
@@ -113,14 +113,14 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
     let (map, tone) = room("map_bytes", "map_limit_bytes");
     line("map", map, tone);
     let encryption = match field("encryption") {
-        level if level.is_empty() => "none: whoever can send to the port can take part".to_owned(),
+        level if level.is_empty() => "none: anyone who can reach the port can join".to_owned(),
         level => level,
     };
     line("encryption", encryption, Tone::Plain);
     let unknown =
-        "its agent is stopped, has another --cluster or other keys, or a firewall is between";
+        "its agent is stopped, uses another --cluster or other keys, or is behind a firewall";
     for (name, says, otherwise) in [
-        ("unresolved_seeds", "is not found", "look at its name"),
+        ("unresolved_seeds", "does not resolve", "check its name"),
         ("silent_seeds", "does not answer", unknown),
     ] {
         for one in items(part(status, name)) {
@@ -137,13 +137,13 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
     }
     if part(status, "send_errors").as_u64() > Some(0) {
         let count = field("send_errors");
-        let says = "datagrams since it started: look at addresses, routes and the firewall";
-        let says = format!("the system refused to send {count} {says}");
+        let says = "datagrams since startup: check addresses, routes and the firewall";
+        let says = format!("the operating system refused to send {count} {says}");
         line("sending", says, Tone::Doubt);
     }
     let failure = field("store_failure");
     if !failure.is_empty() {
-        let says = format!("{failure}; what is new is kept in memory until it can be written");
+        let says = format!("{failure}; changes stay in memory until they can be written");
         line("store", says, Tone::Bad);
     }
     let ahead = part(status, "clock_ahead_ms").as_i64().unwrap_or_default();
@@ -153,7 +153,7 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
         let by = ahead.unsigned_abs() / 1000;
         line(
             "clock",
-            format!("{by} s {sense} the others': set it right"),
+            format!("{by} s {sense} its peers: correct the clock"),
             Tone::Doubt,
         );
     }

@@ -27,8 +27,6 @@ const SKEW: i64 = 2000;
 /// One in a hundred bits of a link of 100 Mbit/s, in bytes a second.
 const SMALL: u64 = 125_000;
 
-const SECOND: Duration = Duration::from_secs(1);
-
 const DAY: u64 = 24 * 3600;
 
 /// How one thing is.
@@ -99,8 +97,8 @@ impl Control {
         ]);
         let unresolved = self.handle.faults().unresolved;
         findings.extend(unresolved.iter().map(|(seed, reason)| {
-            Finding::new("seed", false, format!("{seed} is not found, {reason}"))
-                .advised("found", "correct its name, or the DNS")
+            Finding::new("seed", false, format!("{seed} does not resolve, {reason}"))
+                .advised("resolves", "correct the name or its DNS record")
         }));
         Ok(findings.iter().map(Finding::form).collect())
     }
@@ -132,20 +130,18 @@ impl Control {
         if !self.encrypts {
             return Ok(Finding::new(what, false, "none").advised(
                 advised,
-                "whoever can send to the port can take part. Start the agents again with the same --key-file, one after the other: first all with --encryption accept, then all with prefer, then all without that option",
+                "anyone who can reach the port can join. Do three rolling restarts with the same --key-file: with --encryption accept, then prefer, then require",
             ));
         }
         let level = self.config.node.encryption;
         if level != Encryption::Require {
             let next = match level {
                 Encryption::Accept => {
-                    "once all agents have keys, start them again with --encryption prefer, one after the other"
+                    "once all agents have keys, do a rolling restart with --encryption prefer"
                 }
-                _ => {
-                    "once no agent is at accept any more, start them again without --encryption, one after the other"
-                }
+                _ => "once no agent is at accept, do a rolling restart with --encryption require",
             };
-            return Ok(Finding::new(what, false, "plaintext is taken, too").advised(advised, next));
+            return Ok(Finding::new(what, false, "plaintext is accepted").advised(advised, next));
         }
         let keys = self.keys()?;
         let keys = keys.get("keys").and_then(Value::as_array);
@@ -153,7 +149,7 @@ impl Control {
         Ok(
             Finding::new(what, count == 1, format!("required, keys: {count}")).advised(
                 advised,
-                "a change of keys is not complete: look at gossip keys list",
+                "a key rotation is incomplete: check gossip keys list",
             ),
         )
     }
@@ -172,29 +168,35 @@ fn names(names: &[&str]) -> String {
 /// The settings of this agent. Whether the others have the same is asked apart from that.
 fn configured(settings: &Config) -> Vec<Finding> {
     let interval = settings.interval;
+    // The library defines the recommended ranges, so `gossip config check` gives the same verdict.
+    let warnings = settings.warnings();
+    let is_recommended = |field| warnings.iter().all(|warning| warning.field != field);
     let days = settings.gc_grace.as_secs() / DAY;
     vec![
         Finding::new(
             "interval",
-            (SECOND..=3 * SECOND).contains(&interval),
+            is_recommended("interval"),
             format!("{interval:?}"),
         )
-        .advised("1s to 3s", "start all agents with another --interval"),
+        .advised(
+            "1s to 3s",
+            "restart all agents with an --interval in that range",
+        ),
         Finding::new(
             "fan-out",
-            (3..=5).contains(&settings.fanout),
+            is_recommended("fanout"),
             settings.fanout.to_string(),
         )
-        .advised("3 to 5", "start the agents with another --fanout"),
+        .advised("3 to 5", "restart the agents with a --fanout in that range"),
         Finding::new(
             "phi",
-            (8.0..=12.0).contains(&settings.phi_convict),
+            is_recommended("phi_convict"),
             settings.phi_convict.to_string(),
         )
-        .advised("8 to 12", "change phi_convict"),
+        .advised("6 to 12", "set phi_convict to a value in that range"),
         Finding::new("gc grace", days >= 10, format!("{days} days")).advised(
             "10 days or more",
-            "raise gc_grace: it should outlast the longest absence of a member",
+            "raise gc_grace above the longest expected outage of a member",
         ),
     ]
 }
@@ -209,13 +211,11 @@ fn alive(members: &[MemberSnapshot], expected: u16) -> Finding {
     let expected = usize::from(expected);
     let value = match away.is_empty() {
         true => format!("{up} up"),
-        false => format!("{up} up, not {}", names(&away)),
+        false => format!("{up} up, unreachable: {}", names(&away)),
     };
     let remedy = match away.is_empty() {
-        true => format!("{expected} are expected: start the others"),
-        false => {
-            "look whether they run; gossip forget removes those that are gone for good".to_owned()
-        }
+        true => format!("{expected} members are expected: start the others"),
+        false => "check that they are running, or remove them with gossip forget".to_owned(),
     };
     Finding::new("members", away.is_empty() && up >= expected, value).advised("all up", remedy)
 }
@@ -229,7 +229,7 @@ fn answering(members: &[MemberSnapshot], own: NodeId, replies: &[Reply]) -> Find
     let value = match silent.is_empty() {
         true => format!("{} of {0}", replies.len()),
         false => format!(
-            "{} of {}, not {}",
+            "{} of {}, no answer from {}",
             replies.len(),
             replies.len() + silent.len(),
             names(&silent)
@@ -237,7 +237,7 @@ fn answering(members: &[MemberSnapshot], own: NodeId, replies: &[Reply]) -> Find
     };
     Finding::new("answers", silent.is_empty(), value).advised(
         "all",
-        "gossip reach finds out whether they hang or are cut off",
+        "run gossip reach to see whether they hang or are partitioned",
     )
 }
 
@@ -270,8 +270,8 @@ fn seeding(members: &[MemberSnapshot], seeds: &[SocketAddr]) -> Finding {
     };
     let is_fine = gone.is_empty() && datacenters.values().all(is_enough);
     Finding::new("seeds", is_fine, value).advised(
-        "3 to 5 in each datacenter, all up",
-        "start all agents with the same three to five --seed, themselves included: without them, and without --state, they do not find back after a restart",
+        "3 to 5 per datacenter, all up",
+        "give all agents the same three to five --seed addresses, including the seeds themselves; without seeds or --state, an agent cannot rejoin after a restart",
     )
 }
 
@@ -282,11 +282,11 @@ fn alike(node: &Node) -> Finding {
     let others: Vec<_> = others.iter().map(|name| name.as_str()).collect();
     let value = match others.is_empty() {
         true => "no differences".to_owned(),
-        false => format!("others at {}", names(&others)),
+        false => format!("different on {}", names(&others)),
     };
     Finding::new("settings", others.is_empty(), value).advised(
-        "the same on all",
-        "start all agents with the same --interval, --admit and [protocol] settings; programs with a node of their own need the same Config",
+        "the same on all members",
+        "use the same --interval, --admit and [protocol] settings on all agents, and in the Config of embedded nodes",
     )
 }
 
@@ -298,17 +298,17 @@ fn versions(replies: &[Reply]) -> Finding {
     versions.sort_unstable();
     versions.dedup();
     Finding::new("versions", versions.len() == 1, versions.join(", "))
-        .advised("one", "upgrade the agents that are behind")
+        .advised("one version", "upgrade the older agents")
 }
 
 fn converging(settled: Option<Duration>) -> Finding {
     let value = match settled {
-        Some(took) => format!("all know the same after {:.1} s", took.as_secs_f64()),
-        None => format!("not within {SETTLED:?}"),
+        Some(took) => format!("converged after {:.1} s", took.as_secs_f64()),
+        None => format!("not converged within {SETTLED:?}"),
     };
     Finding::new("convergence", settled.is_some(), value).advised(
         "within 10 s",
-        "try once more; if it stays so, gossip reach finds links that are cut, and gossip events what changes all the time",
+        "retry; if it persists, look for blocked links with gossip reach and for constant changes with gossip events",
     )
 }
 
@@ -316,10 +316,10 @@ fn converging(settled: Option<Duration>) -> Finding {
 fn flapping(metrics: &Metrics) -> Finding {
     let (flaps, verdicts) = (metrics.flaps, metrics.verdicts);
     let is_fine = flaps <= 3 || flaps * 100 <= verdicts;
-    let value = format!("{flaps} of {verdicts} members that went down came back");
+    let value = format!("{flaps} of {verdicts} down members recovered");
     Finding::new("flaps", is_fine, value).advised(
         "less than 1 in 100, or up to 3",
-        "look for overloaded machines and lossy links, or raise phi_convict and acceptable_pause",
+        "check for overloaded hosts and lossy links, or raise phi_convict and acceptable_pause",
     )
 }
 
@@ -353,10 +353,10 @@ fn clocks(members: &[MemberSnapshot], replies: &[Reply]) -> Finding {
     let off: Vec<_> = off.map(|(_, id)| name(id)).collect();
     let value = match off.is_empty() {
         true => "all agree".to_owned(),
-        false => format!("off: {}", names(&off)),
+        false => format!("skewed: {}", names(&off)),
     };
     Finding::new("clocks", off.is_empty(), value)
-        .advised("within 2 s", "set them right, and keep them so with NTP")
+        .advised("within 2 s", "correct the clocks and run NTP")
 }
 
 fn growing(members: &[MemberSnapshot], limit: u32) -> Finding {
@@ -364,9 +364,14 @@ fn growing(members: &[MemberSnapshot], limit: u32) -> Finding {
     let (size, name) = largest.map_or((0, String::new()), |(size, name)| (size, name.to_string()));
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     let is_fine = size <= 10_000.min(limit / 5 * 4);
-    Finding::new("state", is_fine, format!("up to {size} bytes, at {name}")).advised(
-        "less than 10 KB a member",
-        "keep large values elsewhere, and only say in attributes where they are",
+    Finding::new(
+        "state",
+        is_fine,
+        format!("largest is {size} bytes, on {name}"),
+    )
+    .advised(
+        "under 10 KB per member",
+        "store large values elsewhere and keep only references in attributes",
     )
 }
 
@@ -374,8 +379,8 @@ fn talking(metrics: &Metrics, uptime: Duration) -> Finding {
     let bytes = metrics.bytes_in + metrics.bytes_out;
     let rate = bytes / uptime.as_secs().max(1);
     Finding::new("traffic", rate <= SMALL, format!("{rate} bytes/s")).advised(
-        "less than 1 % of the link: 125000 bytes/s at 100 Mbit/s",
-        "compare it with the link; then change attributes and the shared map less often, or raise --interval",
+        "under 1% of the link: 125000 bytes/s at 100 Mbit/s",
+        "if that is too much for the link, write attributes and map keys less often, or raise --interval",
     )
 }
 
@@ -383,7 +388,10 @@ fn refusing(metrics: &Metrics) -> Finding {
     let refused = seeds::refused(metrics);
     let (value, remedy) = refused
         .and_then(|sentence| sentence.split_once(": "))
-        .unwrap_or((refused.unwrap_or("nothing"), "look where they come from"));
+        .unwrap_or((
+            refused.unwrap_or("nothing"),
+            "find out where they come from",
+        ));
     Finding::new("refused", refused.is_none(), value).advised("nothing", remedy)
 }
 
@@ -394,6 +402,22 @@ mod tests {
     use gossip_mio::gossip_core::{Identity, Instant as Time, Node, UnixTime};
 
     use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn the_doctor_recommends_the_same_phi_convict_as_the_library() {
+        for (phi_convict, is_fine) in [(5.9, false), (6.0, true), (12.0, true), (12.1, false)] {
+            let mut config = Config::lan();
+            config.phi_convict = phi_convict;
+            let findings = configured(&config);
+            let phi = findings.iter().find(|one| one.what == "phi").unwrap();
+            assert_eq!(phi.is_fine, is_fine, "{phi_convict}");
+            for warning in config.warnings() {
+                assert_eq!(warning.recommended, phi.advised);
+            }
+        }
+    }
 
     /// A member at this port, in this datacenter.
     fn member(port: u16, datacenter: Option<&str>) -> MemberSnapshot {
@@ -453,8 +477,8 @@ mod tests {
             clocks(&members, &replies).value
         };
         assert_eq!(found(&[0, 1900, -1900]), "all agree");
-        assert_eq!(found(&[0, -2100]), "off: m2");
-        assert_eq!(found(&[9000, 9000, 9000]), "off: this agent");
+        assert_eq!(found(&[0, -2100]), "skewed: m2");
+        assert_eq!(found(&[9000, 9000, 9000]), "skewed: this agent");
     }
 
     #[test]

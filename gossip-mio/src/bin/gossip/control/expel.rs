@@ -27,7 +27,7 @@ impl Control {
         if id == self.handle.read(|node| node.id()) {
             return Err(Refusal::new(
                 409,
-                "that is this agent: gossip leave ends it",
+                "an agent cannot expel itself: use gossip leave",
             ));
         }
         if status().is_some_and(|status| !is_gone(status)) {
@@ -48,7 +48,7 @@ impl Control {
                     return Err(Refusal::new(
                         409,
                         format!(
-                            "{name} was asked to leave and stays: it may be no agent, but a program of its own"
+                            "{name} did not leave when asked: if it is an embedded node, stop its application"
                         ),
                     ));
                 }

@@ -75,7 +75,7 @@ fn turning(name: &str, is_running: bool, last_turn: Duration, interval: Duration
     let says = match (is_running, hangs) {
         (false, _) => format!("{name} has stopped"),
         (true, true) => format!("{name} has hung for {} s", last_turn.as_secs()),
-        (true, false) => format!("{name} runs"),
+        (true, false) => format!("{name} is running"),
     };
     Check {
         name: "loop",
@@ -139,14 +139,14 @@ impl Seen {
         let standing_says = json!(standing);
         let standing_says = standing_says.as_str().unwrap_or_default();
         let map_says = match is_synced {
-            true => "the shared map is there",
-            false => "the shared map is not there yet",
+            true => "the shared map is synced",
+            false => "the shared map is not synced yet",
         };
         let isolated = ready.not_isolated.then(|| Check {
             name: "isolated",
             verdict: Verdict::unless(!is_isolated, Verdict::Crit),
             says: match is_isolated {
-                true => format!("{name} finds all others down"),
+                true => format!("{name} sees all other members down"),
                 false => format!("{name} is not isolated"),
             },
         });
@@ -154,8 +154,8 @@ impl Seen {
             name: "settled",
             verdict: Verdict::unless(unsettled <= most, Verdict::Crit),
             says: match unsettled.as_secs() {
-                0 => "others know the same".to_owned(),
-                seconds => format!("nobody else has known the same for {seconds} s"),
+                0 => "the member table matches a peer's".to_owned(),
+                seconds => format!("the member table has matched no peer's for {seconds} s"),
             },
         });
         let always = [
@@ -198,8 +198,9 @@ impl Control {
     /// Whether the node takes part in its cluster.
     pub(super) fn ready(&self, request: &Request) -> Result<Answer, Refusal> {
         let max_down = request.parameter("max_down").map(str::parse).transpose();
-        let max_down = max_down
-            .map_err(|_| Refusal::new(400, "max_down is no number: write it in digits, like 0"))?;
+        let max_down = max_down.map_err(|_| {
+            Refusal::new(400, "max_down is not a number: use a whole number, like 0")
+        })?;
         let most = request.parameter("unsettled").map(parse::duration);
         let most = most.transpose();
         let wanted = Wanted {
@@ -229,7 +230,7 @@ impl Control {
             checks.push(Check {
                 name: "store",
                 verdict: Verdict::Warn,
-                says: format!("its disk cannot be written, {reason}"),
+                says: format!("the store cannot be written, {reason}"),
             });
         }
         Ok(judged(&checks, request))

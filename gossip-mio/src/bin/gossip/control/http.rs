@@ -112,7 +112,7 @@ pub(crate) fn read(stream: &mut dyn Connection, deadline: Instant) -> Result<Req
         let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
         let mut head = httparse::Request::new(&mut headers);
         let parsed = head.parse(&received);
-        let parsed = parsed.map_err(|e| format!("this is no HTTP request: {e}"))?;
+        let parsed = parsed.map_err(|e| format!("malformed HTTP request: {e}"))?;
         if let httparse::Status::Complete(length) = parsed {
             let body = received.get(length..).unwrap_or_default().to_vec();
             let expected = length_of(head.headers)?;
@@ -137,9 +137,7 @@ pub(crate) fn read(stream: &mut dyn Connection, deadline: Instant) -> Result<Req
         let mut may_end = false;
         while !may_end {
             if received.len() >= MAX_HEAD {
-                return Err(format!(
-                    "the head of the request has more than {MAX_HEAD} bytes"
-                ));
+                return Err(format!("the request headers exceed {MAX_HEAD} bytes"));
             }
             let seen = received.len().saturating_sub(2);
             receive(stream, deadline, &mut received)?;
@@ -154,7 +152,7 @@ fn has_blank_line(bytes: &[u8]) -> bool {
 }
 
 fn receive(stream: &mut dyn Connection, deadline: Instant, to: &mut Vec<u8>) -> Result<(), String> {
-    let late = || "the request was not complete in time: send it at once".to_owned();
+    let late = || "the request timed out: send it without pauses".to_owned();
     let left = deadline.saturating_duration_since(Instant::now());
     if left.is_zero() {
         return Err(late());
@@ -164,14 +162,14 @@ fn receive(stream: &mut dyn Connection, deadline: Instant, to: &mut Vec<u8>) -> 
         .set_read_timeout(Some(left))
         .and_then(|()| stream.read(&mut buffer));
     match read {
-        Ok(0) => Err("the request ends early".to_owned()),
+        Ok(0) => Err("the request is truncated".to_owned()),
         Ok(length) => {
             to.extend_from_slice(buffer.get(..length).unwrap_or_default());
             Ok(())
         }
         Err(e) if e.kind() == ErrorKind::Interrupted => Ok(()),
         Err(e) if is_late(&e) => Err(late()),
-        Err(e) => Err(format!("the request cannot be read: {e}")),
+        Err(e) => Err(format!("cannot read the request: {e}")),
     }
 }
 
@@ -192,7 +190,7 @@ fn waits(headers: &[httparse::Header<'_>]) -> bool {
 /// The length of the body, within the limit.
 fn length_of(headers: &[httparse::Header<'_>]) -> Result<usize, String> {
     if header(headers, "transfer-encoding").is_some() {
-        return Err("a body in chunks is not read: send Content-Length".to_owned());
+        return Err("chunked bodies are not supported: send Content-Length".to_owned());
     }
     let Some(text) = header(headers, "content-length") else {
         return Ok(0);
@@ -200,7 +198,7 @@ fn length_of(headers: &[httparse::Header<'_>]) -> Result<usize, String> {
     let length = text.trim().parse().ok();
     length
         .filter(|length| *length <= MAX_BODY)
-        .ok_or_else(|| format!("the body has {text} bytes: send at most {MAX_BODY}"))
+        .ok_or_else(|| format!("the body is {text} bytes long: send at most {MAX_BODY}"))
 }
 
 /// Writes the head of an answer of this type, behind which further headers may stand. Without a length the answer goes on until the connection ends.
@@ -317,18 +315,18 @@ mod tests {
         let flood = format!("GET / HTTP/1.1\r\nx: {}", "y".repeat(2 * MAX_HEAD));
         let post = |more: &str| format!("POST / HTTP/1.1\r\n{more}\r\n\r\n");
         for (text, expected) in [
-            (flood, "more than 8192 bytes"),
+            (flood, "exceed 8192 bytes"),
             (post("Content-Length: 65537"), "at most 65536"),
             (post("Content-Length: -1"), "at most 65536"),
             (post("Transfer-Encoding: chunked"), "Content-Length"),
-            (post("Content-Length: 5"), "ends early"),
-            ("hello\n\n".to_owned(), "no HTTP request"),
+            (post("Content-Length: 5"), "truncated"),
+            ("hello\n\n".to_owned(), "malformed HTTP request"),
         ] {
             let refused = read_of(text.as_bytes()).unwrap_err();
             assert!(refused.contains(expected), "{refused}");
         }
         let (mut from, _silent) = UnixStream::pair().unwrap();
         let refused = read(&mut from, Instant::now() + Duration::from_millis(1));
-        assert!(refused.unwrap_err().contains("in time"));
+        assert!(refused.unwrap_err().contains("timed out"));
     }
 }

@@ -76,14 +76,14 @@ impl Control {
         let mut form = object(&request.body)?;
         let mut field = |name: &str| match form.remove(name) {
             Some(Value::String(text)) => Ok(text),
-            _ => Err(wrong(format!("{name} is missing: send it as text"))),
+            _ => Err(wrong(format!("{name} is missing: send it as a string"))),
         };
         let change = match change {
             "add" => Change::Add(Zeroizing::new(field("key")?)),
             "use" => Change::Use(field("fingerprint")?),
             "remove" => Change::Remove(field("fingerprint")?),
             _ => {
-                let sentence = "this cannot be done with keys: add, use or remove one";
+                let sentence = "unknown key operation: use add, use or remove";
                 return Err(Refusal::new(404, sentence));
             }
         };

@@ -132,41 +132,41 @@ impl Control {
                 (Standing::Left, "left"),
             ]
             .map(|(standing, name)| {
-                let help = "1 for how far this node has come, and 0 for the rest.";
+                let help = "1 for this node's current lifecycle state, 0 for the others.";
                 truth("gossip_standing", help, node.standing() == standing).of("standing", name)
             });
             #[rustfmt::skip]
             let own = [
-                truth("gossip_isolated", "Whether this node finds all others down: most likely it is cut off.", node.is_isolated()),
-                truth("gossip_map_synced", "Whether this node has once had the whole shared map since it started.", node.is_map_synced()),
-                gauge("gossip_table_hash", "48 bits of a hash of all that this node knows of the members: the same on all nodes that know the same.", first_48_bits(node.table_hash())),
-                gauge("gossip_map_hash", "48 bits of a hash of the shared map: the same on all nodes whose maps hold the same.", first_48_bits(node.map_hash())),
-                gauge("gossip_unreachable_nodes", "Members that are down or that this node suspects.", count(survey.unreachable)),
-                gauge("gossip_neighbours", "Members whose heartbeats this node hears.", count(survey.neighbours)),
-                gauge("gossip_phi_max", "The highest phi of a neighbour that is not down.", survey.phi_max),
-                gauge("gossip_member_state_max_bytes", "Bytes of the state of the member that has the most.", count(survey.state_max)),
+                truth("gossip_isolated", "1 if all other members are down, which usually means that this node is partitioned.", node.is_isolated()),
+                truth("gossip_map_synced", "1 once this node has completed its initial sync of the shared map.", node.is_map_synced()),
+                gauge("gossip_table_hash", "48-bit hash of the member table; equal on converged nodes.", first_48_bits(node.table_hash())),
+                gauge("gossip_map_hash", "48-bit hash of the shared map; equal on converged nodes.", first_48_bits(node.map_hash())),
+                gauge("gossip_unreachable_nodes", "Members that are down or suspected.", count(survey.unreachable)),
+                gauge("gossip_neighbours", "Members whose heartbeats this node monitors.", count(survey.neighbours)),
+                gauge("gossip_phi_max", "Highest phi among neighbours that are not down.", survey.phi_max),
+                gauge("gossip_member_state_max_bytes", "Size of the largest member state.", count(survey.state_max)),
             ];
             let samples = node.metrics().samples();
             (standing.into_iter().chain(own), samples)
         });
         #[rustfmt::skip]
         let agent = [
-            gauge("gossip_build_info", "1, with the version of the agent.", 1.0)
+            gauge("gossip_build_info", "Always 1, labelled with the agent version.", 1.0)
                 .of("version", env!("CARGO_PKG_VERSION")),
-            gauge("gossip_node_info", "1, with the cluster and the datacenter of this node.", 1.0)
+            gauge("gossip_node_info", "Always 1, labelled with this node's cluster and datacenter.", 1.0)
                 .of("cluster", settings.cluster.as_str())
                 .of("datacenter", settings.datacenter.as_ref().map_or("", |name| name.as_str())),
-            gauge("gossip_interval_seconds", "Time between two rounds: --interval.", settings.interval.as_secs_f64()),
+            gauge("gossip_interval_seconds", "Configured time between gossip rounds (interval).", settings.interval.as_secs_f64()),
             gauge("gossip_uptime_seconds", "Time since the agent started.", self.started.elapsed().as_secs_f64()),
-            gauge("gossip_members_expected", "How many members there have to be before this node joins: --expect.", settings.expect.into()),
-            gauge("gossip_map_limit_bytes", "The most that the shared map may take.", settings.max_map.into()),
-            gauge("gossip_member_state_limit_bytes", "The most state that a member may have.", settings.max_state.into()),
-            gauge("gossip_seeds_unresolved", "Seeds whose names cannot be looked up.", count(faults.unresolved.len())),
-            gauge("gossip_members_missing", "Members that were there when this agent ran last, and of which it has not heard since it started. It remembers them with --state.", count(self.missing().len())),
-            gauge("gossip_unsettled_seconds", "How long no other member has known the same of the members as this node. 0 while some do, and while it is alone.", self.unsettled().as_secs_f64()),
-            truth("gossip_store_failing", "Whether what the node keeps over restarts cannot be written to its disk.", faults.store.is_some()),
-            Metric::counter("gossip_send_errors_total", "Datagrams that the system refused to send.", float(faults.send)),
-            Metric::counter("gossip_receive_errors_total", "Errors in place of a datagram, such as that a peer's port is closed.", float(faults.receive)),
+            gauge("gossip_members_expected", "Members required before this node completes its join (expect).", settings.expect.into()),
+            gauge("gossip_map_limit_bytes", "Size limit of the shared map (max_map).", settings.max_map.into()),
+            gauge("gossip_member_state_limit_bytes", "Size limit of one member's state (max_state).", settings.max_state.into()),
+            gauge("gossip_seeds_unresolved", "Seeds whose host names do not resolve.", count(faults.unresolved.len())),
+            gauge("gossip_members_missing", "Members known from the previous run (with --state) that have not been seen since startup.", count(self.missing().len())),
+            gauge("gossip_unsettled_seconds", "Time for which this node's member table has matched no peer's; 0 while it matches or the node is alone.", self.unsettled().as_secs_f64()),
+            truth("gossip_store_failing", "1 while the store cannot be written to disk.", faults.store.is_some()),
+            Metric::counter("gossip_send_errors_total", "Datagrams that the operating system refused to send.", float(faults.send)),
+            Metric::counter("gossip_receive_errors_total", "Socket receive errors, such as a peer's port being unreachable.", float(faults.receive)),
         ];
         let samples = samples.map(Metric::from);
         let handlers = self.reload.iter().flat_map(|reload| {
@@ -178,18 +178,18 @@ impl Control {
                 ("skipped", &counts.skipped),
             ]
             .map(|(result, count)| {
-                let help = "Events for which the agent has a handler, by what became of them. Those skipped found too many waiting.";
+                let help = "Event handler runs, by result. Skipped runs found the queue full.";
                 let count = float(count.load(Ordering::Relaxed));
                 Metric::counter("gossip_handlers_total", help, count).of("result", result)
             })
         });
         #[rustfmt::skip]
         let histograms = [
-            Metric::histogram("gossip_loop_lag_seconds", "How late the node's thread has handled what was due.", self.handle.lag()),
-            Metric::histogram("gossip_convergence_seconds", "Time from a change of what this node knows of the members until an exchange found that another member knows the same.", self.handle.convergence()),
+            Metric::histogram("gossip_loop_lag_seconds", "Delay between a timer's deadline and its handling by the event loop.", self.handle.lag()),
+            Metric::histogram("gossip_convergence_seconds", "Time from a change of the member table until an exchange finds a peer with the same table.", self.handle.convergence()),
         ];
         let delays = self.journal.propagation().map(|(kind, times)| {
-            let help = "Time from a write of another node until this agent heard of it, by the clocks of both. Writes from before this node joined do not count, nor do those that --watch-map leaves out.";
+            let help = "Time from a remote write until this agent received it, by both wall clocks. Excludes writes from before the join and keys outside --watch-map.";
             let metrics = Metric::histogram("gossip_propagation_delay_seconds", help, times);
             metrics.into_iter().map(|metric| metric.of("kind", kind)).collect()
         });

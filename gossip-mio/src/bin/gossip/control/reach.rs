@@ -55,13 +55,18 @@ impl Control {
         let form = object(&request.body)?;
         let rounds = form.get("count").map_or(Some(3), Value::as_u64);
         let rounds = rounds.filter(|count| (1..=100).contains(count));
-        let rounds = rounds.ok_or_else(|| wrong("count is no number of rounds: send 1 to 100"))?;
+        let rounds =
+            rounds.ok_or_else(|| wrong("count is out of range: send a number from 1 to 100"))?;
         let named = form.get("members").map(|names| {
             let names = names.as_array()?.iter().map(Value::as_str);
             names.collect::<Option<Vec<_>>>()
         });
         let named = match named {
-            Some(None) => return Err(wrong("members is no list of names: leave it out for all")),
+            Some(None) => {
+                return Err(wrong(
+                    "members is not a list of names: send a list, or omit it to test all members",
+                ));
+            }
             named => named.flatten(),
         };
         let (own, mut others) = self.handle.read(|node| {

@@ -17,7 +17,7 @@ use super::{Control, metrics, timed};
 use crate::map;
 
 /// The commands that may be given in their public form.
-const COMMANDS: [&str; 6] = ["set", "unset", "set_many", "put", "resolve", "broadcast"];
+pub(super) const COMMANDS: [&str; 6] = ["set", "unset", "set_many", "put", "resolve", "broadcast"];
 
 /// How long an answer waits for the disk.
 const STORED_WITHIN: Duration = Duration::from_secs(3);
@@ -76,13 +76,13 @@ impl From<CommandError> for Refusal {
         // These speak to programmers.
         let sentence = match error {
             CommandError::UnknownMember(_) => {
-                "there is no such member: gossip members lists them".to_owned()
+                "unknown member: list the members with gossip members".to_owned()
             }
             CommandError::MemberAlive(_) => {
-                "this member is not down: if its process has ended, wait until gossip members says so; if it lives, gossip forget --expel has it leave first".to_owned()
+                "this member is not down: if it has stopped, wait until gossip members shows it as down; if it is running, use gossip forget --expel".to_owned()
             }
             CommandError::Unresolved { siblings } => format!(
-                "{siblings} values stand under this key: gossip get prints them, gossip resolve replaces them"
+                "this key has {siblings} concurrent values: print them with gossip get, replace them with gossip resolve"
             ),
             _ => error.to_string(),
         };
@@ -127,14 +127,14 @@ impl Control {
             ("POST", ["v1", "expel"]) => self.expel(request)?,
             ("POST", ["v1", "forget"]) => match command("forget", &request.body)? {
                 Command::Forget { id } => self.forget(id)?,
-                _ => return Err(wrong("that is another command")),
+                _ => return Err(wrong("the body does not match the route")),
             },
             ("POST", ["v1", "query"]) => return self.query(request).map(Answer::Events),
             ("POST", ["v1", "seeds"]) => self.add_seeds(request)?,
             ("POST", ["v1", "reload"]) => self.reload()?,
             ("POST", ["v1", "delete"]) => match command("delete", &request.body)? {
                 Command::Delete { key } => self.delete(key)?,
-                _ => return Err(wrong("that is another command")),
+                _ => return Err(wrong("the body does not match the route")),
             },
             ("POST", ["v1", "leave"]) => self.leave(request)?,
             ("POST", ["v1", name]) if COMMANDS.contains(name) => {
@@ -147,12 +147,12 @@ impl Control {
                 return Err(Refusal::new(
                     404,
                     format!(
-                        "there is no {} /{path} here: gossip agent --help lists what there is",
+                        "no route for {} /{path}: gossip agent --help lists the routes",
                         request.method
                     ),
                 ));
             }
-            _ => return Err(wrong("this method is not known: use GET or POST")),
+            _ => return Err(wrong("unsupported method: use GET or POST")),
         };
         Ok(Answer::Value(answer))
     }
@@ -163,7 +163,7 @@ impl Control {
             Ok(()) | Err(NotStored::NoStore) => Ok(()),
             Err(late) => Err(Refusal::new(
                 503,
-                format!("the node has done so, but that is {late}"),
+                format!("the change was applied in memory, but is {late}"),
             )),
         }
     }
@@ -184,7 +184,7 @@ impl Control {
         let forgets = match object(&request.body)?.get("forget") {
             Some(forgets) => forgets
                 .as_bool()
-                .ok_or_else(|| wrong("forget is neither true nor false"))?,
+                .ok_or_else(|| wrong("forget must be true or false"))?,
             None => false,
         };
         self.forgets.fetch_or(forgets, Ordering::Relaxed);
@@ -198,7 +198,7 @@ impl Control {
     /// Takes over what the agent's file says now.
     fn reload(&self) -> Result<Value, Refusal> {
         let reload = self.reload.as_ref();
-        let reload = reload.ok_or_else(|| wrong("this agent has no file"))?;
+        let reload = reload.ok_or_else(|| wrong("this agent has no config file"))?;
         match reload.reload() {
             Ok(changed) => Ok(timed(json!({ "changed": changed }))),
             Err(failure) => Err(Refusal::new(409, failure.to_string())),
@@ -220,7 +220,7 @@ impl Control {
             .transpose()
             .map_err(|e| wrong(format!("since: {e}")))?;
         let after = request.parameter("after").map(str::parse).transpose();
-        let after = after.map_err(|_| wrong("after is no number: give the seq of an event"))?;
+        let after = after.map_err(|_| wrong("after is not a number: use the seq of an event"))?;
         let kinds = request.parameter("kind").unwrap_or_default().split(',');
         let after = match (after, since) {
             (Some(after), _) => self.journal.resumed(after),
@@ -261,13 +261,13 @@ impl Control {
         let form = object(&request.body)?;
         let named = form.get("seeds").and_then(Value::as_array);
         let named =
-            named.ok_or_else(|| wrong("there are no seeds: send {\"seeds\": [\"HOST:PORT\"]}"))?;
+            named.ok_or_else(|| wrong("seeds is missing: send {\"seeds\": [\"HOST:PORT\"]}"))?;
         let mut seeds = self.handle.read(|node| node.seeds().to_vec());
         for seed in named {
             let seed = seed.as_str().unwrap_or_default();
             let found = seed.to_socket_addrs();
             let found =
-                found.map_err(|e| wrong(format!("{seed} is not found, {e}: write HOST:PORT")))?;
+                found.map_err(|e| wrong(format!("cannot resolve {seed}, {e}: use HOST:PORT")))?;
             let found: Vec<SocketAddr> = found.filter(|one| !seeds.contains(one)).collect();
             seeds.extend(found);
         }
@@ -286,7 +286,7 @@ pub(super) fn id_of(node: &Node, name: &str) -> Result<NodeId, Refusal> {
     ids.find(|id| node.member(*id).is_some()).ok_or_else(|| {
         Refusal::new(
             404,
-            format!("there is no member {name}: gossip members lists them"),
+            format!("unknown member {name}: list the members with gossip members"),
         )
     })
 }
@@ -299,7 +299,7 @@ pub(super) fn object(body: &[u8]) -> Result<Map<String, Value>, Refusal> {
     if body.is_empty() {
         return Ok(Map::new());
     }
-    serde_json::from_slice(body).map_err(|e| wrong(format!("the body is no JSON object, {e}")))
+    serde_json::from_slice(body).map_err(|e| wrong(format!("the body is not a JSON object, {e}")))
 }
 
 fn command(name: &str, body: &[u8]) -> Result<Command, Refusal> {

@@ -87,7 +87,7 @@ impl Door {
         let place = Arc::clone(&self.followers);
         // The door itself holds one.
         if Arc::strong_count(&place) > MAX_FOLLOWERS + 1 {
-            let sentence = "too many follow events at once: end one of them, or try again";
+            let sentence = "too many event streams: close one, or retry later";
             return Err(Refusal::new(503, sentence));
         }
         Ok(Some(place))
@@ -238,7 +238,7 @@ impl Control {
                     // Who asks for all that is still there has missed nothing.
                     if wanted.after > 0 {
                         let lost = first - 1 - wanted.after;
-                        let text = "some events were lost: they were read too slowly";
+                        let text = "events were dropped because they were read too slowly";
                         let lagged = json!({ "event": "lagged", "lost": lost, "text": text });
                         line(stream, &timed(lagged))?;
                     }
@@ -257,7 +257,7 @@ impl Control {
 }
 
 fn busy() -> Refusal {
-    Refusal::new(503, "too many ask at once: try again")
+    Refusal::new(503, "too many concurrent requests: retry later")
 }
 
 fn line(to: &mut dyn Connection, object: &Value) -> io::Result<()> {

@@ -92,7 +92,7 @@ pub(crate) fn open(name: &Name, control: &Control) -> Result<Option<Socket>, Fai
     complain(
         "warning",
         &format!(
-            "no command can ask this agent, for its socket has no place ({reasons}): name one with --socket"
+            "running without a control socket because no directory is usable ({reasons}): set a path with --socket"
         ),
     );
     Ok(None)
@@ -107,9 +107,8 @@ pub(crate) fn group(name: Option<&str>) -> Result<Option<u32>, Failure> {
     let number = found.map(|group| group.gid.as_raw());
     let number = number.or_else(|| name.parse().ok());
     number.map(Some).ok_or_else(|| {
-        let sentence = format!(
-            "there is no group {name}: make it, or name another as group in the section [control]"
-        );
+        let sentence =
+            format!("unknown group {name}: create it, or change group in the [control] section");
         Failure::Usage(sentence)
     })
 }
@@ -130,7 +129,7 @@ fn prepare(folder: &Path, group: Option<u32>) -> io::Result<()> {
         _ => {}
     }
     if !is_own(folder)? {
-        return Err(io::Error::other("it belongs to somebody else"));
+        return Err(io::Error::other("owned by another user"));
     }
     // Somebody may have made it with other permissions.
     share(folder, group, if group.is_some() { 0o750 } else { 0o700 })
@@ -147,7 +146,7 @@ fn listen(path: &Path, name: &Name, group: Option<u32>) -> Result<UnixListener, 
     match UnixStream::connect(path) {
         Ok(_) => {
             return Err(Failure::Runtime(format!(
-                "agent {name} runs already and answers at {shown}: stop it, or give this one another --name or --socket"
+                "agent {name} is already running at {shown}: stop it, or choose another --name or --socket"
             )));
         }
         // Its agent was killed.
@@ -169,15 +168,15 @@ fn listen(path: &Path, name: &Name, group: Option<u32>) -> Result<UnixListener, 
     });
     shared.map_err(|e| {
         let remedy = match e.kind() {
-            ErrorKind::AddrInUse => "another file is there: remove it, or choose another --socket",
-            ErrorKind::NotFound => "make its folder first, or choose another --socket",
+            ErrorKind::AddrInUse => "the path exists: remove the file, or choose another --socket",
+            ErrorKind::NotFound => "create its directory, or choose another --socket",
             ErrorKind::PermissionDenied if group.is_some() => {
                 "choose another --socket, or a group to which the agent's user belongs"
             }
-            _ => "choose another --socket, or go without one by --no-control",
+            _ => "choose another --socket, or disable it with --no-control",
         };
         Failure::Runtime(format!(
-            "cannot make the control socket {shown}: {e}; {remedy}"
+            "cannot create the control socket {shown}: {e}; {remedy}"
         ))
     })
 }
@@ -213,7 +212,7 @@ fn find_only(folders: &[PathBuf]) -> Result<PathBuf, Failure> {
     if found.len() > 1 {
         let names: Vec<_> = found.into_iter().map(|(name, _)| plain(&name)).collect();
         return Err(Failure::Usage(format!(
-            "several agents run here: choose one of {} with --agent",
+            "several agents are running: choose one of {} with --agent",
             names.join(", ")
         )));
     }
@@ -249,7 +248,7 @@ fn running_in(folders: &[PathBuf]) -> Vec<(String, PathBuf)> {
 fn nobody(paths: &[PathBuf], denied: Option<&Path>, agent: Option<&str>) -> Failure {
     if let Some(path) = denied {
         return Failure::NoAgent(format!(
-            "{} is another user's: ask as that user, or with sudo",
+            "{} belongs to another user: run as that user, or with sudo",
             path.display()
         ));
     }
@@ -260,7 +259,7 @@ fn nobody(paths: &[PathBuf], denied: Option<&Path>, agent: Option<&str>) -> Fail
     let paths = paths.join(", ");
     let name = agent.unwrap_or("NAME");
     Failure::NoAgent(format!(
-        "no agent answers at {paths}: start one with gossip agent --name {name}, or point to it with --socket"
+        "no agent is listening at {paths}: start one with gossip agent --name {name}, or pass its --socket"
     ))
 }
 

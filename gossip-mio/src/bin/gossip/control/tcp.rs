@@ -23,16 +23,18 @@ use crate::{Failure, parse};
 #[derive(Args, Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Http {
-    /// Answer programs that only read, such as Prometheus and probes, over HTTP at this address, for example
-    /// 127.0.0.1:7980. A browser shows the cluster there. By default there is none
+    /// Serve the read-only HTTP API, metrics, health probes and status page at this address, such
+    /// as 127.0.0.1:7980
     #[arg(long = "http", env = "GOSSIP_HTTP", value_name = "IP:PORT", value_parser = parse::address)]
     listen: Option<SocketAddr>,
 
-    /// Let --http be an address that other machines reach. Whoever does reads all that this agent knows
+    /// Allow the HTTP address to be reachable from other hosts, which can then read all of the
+    /// agent's data
     #[arg(long = "http-public", env = "GOSSIP_HTTP_PUBLIC", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
     public: Option<bool>,
 
-    /// Ask all who read over --http for the token in this file (Authorization: Bearer TOKEN), but for /livez and /readyz. The page in a browser asks its reader for it
+    /// Require the bearer token in this file for HTTP requests, except /livez and /readyz. The
+    /// status page prompts for it
     #[arg(
         long = "http-token-file",
         env = "GOSSIP_HTTP_TOKEN_FILE",
@@ -82,7 +84,7 @@ impl Http {
         };
         if !self.is_public() && !address.ip().to_canonical().is_loopback() {
             return Err(Failure::Usage(format!(
-                "--http {address} lets other machines read all that this agent knows: take 127.0.0.1, or allow it with --http-public"
+                "--http {address} exposes all of the agent's data to other hosts: use 127.0.0.1, or allow it with --http-public"
             )));
         }
         let token = self.token_file.as_deref().map(read_token);
@@ -100,7 +102,7 @@ impl Http {
         };
         let listener = TcpListener::bind(address).map_err(|e| {
             Failure::Runtime(format!(
-                "cannot listen at --http {address}: {e}; choose another address or port"
+                "cannot listen on --http {address}: {e}; choose another address or port"
             ))
         })?;
         Ok(Some((listener, guard)))
@@ -114,7 +116,7 @@ fn read_token(path: &Path) -> Result<Zeroizing<String>, Failure> {
         text.map_err(|e| Failure::Usage(format!("cannot read the token file {shown}: {e}")))?;
     match text.trim() {
         "" => Err(Failure::Usage(format!(
-            "the token file {shown} is empty: write a long random word into it"
+            "the token file {shown} is empty: write a long random token to it"
         ))),
         token => Ok(Zeroizing::new(token.to_owned())),
     }
@@ -146,7 +148,7 @@ impl Guard {
         if request.method != "GET" {
             return refuse(
                 405,
-                "this address can only be read: change things at the control socket",
+                "this address is read-only: send changes to the control socket",
             );
         }
         // Those who restart agents and send them work have no secrets, and the page has none.
@@ -163,7 +165,7 @@ impl Guard {
             None if self.is_public || is_local(&request.host) => Ok(()),
             None => refuse(
                 403,
-                "this address is asked for under a foreign name: ask for 127.0.0.1 or localhost, or start the agent with --http-token-file",
+                "the Host header is not local: use 127.0.0.1 or localhost, or start the agent with --http-token-file",
             ),
         }
     }

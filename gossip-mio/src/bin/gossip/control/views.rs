@@ -213,7 +213,7 @@ impl Control {
             if readings.is_empty() {
                 let status = if node.is_deleted(key) { 410 } else { 404 };
                 let nothing = map::nothing_under(node, key);
-                let sentence = format!("{nothing}: gossip ls lists the keys");
+                let sentence = format!("{nothing}: list the keys with gossip ls");
                 return Err(Refusal::new(status, sentence));
             }
             let written = readings

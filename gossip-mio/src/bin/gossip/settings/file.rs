@@ -13,7 +13,7 @@ impl Settings {
     pub(crate) fn read(path: &Path) -> Result<Self, String> {
         let shown = path.display();
         let text = fs::read_to_string(path)
-            .map_err(|e| format!("cannot read the settings in {shown}: {e}"))?;
+            .map_err(|e| format!("cannot read the config file {shown}: {e}"))?;
         Self::parse(&text).map_err(|error| {
             let place = error.span().map(|span| {
                 let before = text.get(..span.start).unwrap_or_default();
@@ -30,7 +30,7 @@ impl Settings {
         })
     }
 
-    fn parse(text: &str) -> Result<Self, toml::de::Error> {
+    pub(crate) fn parse(text: &str) -> Result<Self, toml::de::Error> {
         // Only this error knows its place in the text.
         let said: Self = toml::from_str(text)?;
         let mut all = Self::of(said.preset).table();
@@ -91,35 +91,35 @@ fn sentence(message: &str) -> String {
     let mut words = quoted(message);
     if let (true, Some(wrong)) = (message.starts_with("unknown "), words.next()) {
         if let Some((_, section)) = ELSEWHERE.iter().find(|(key, _)| *key == wrong) {
-            return format!("{wrong} does not stand here: put it under [{section}]");
+            return format!("{wrong} is in the wrong section: put it under [{section}]");
         }
         let known: Vec<_> = words.collect();
         let remedy = match nearest(wrong, known.iter().copied()) {
             Some(nearest) => format!("did you mean {nearest}?"),
-            None => format!("write one of {}", known.join(", ")),
+            None => format!("use one of {}", known.join(", ")),
         };
-        return format!("there is no {wrong} here: {remedy}");
+        return format!("unknown key or value {wrong}: {remedy}");
     }
     for (part, says) in [
         (
             "data did not match",
-            "this value is no text: put it in quotation marks",
+            "expected a string: put the value in quotes",
         ),
         (
             "expected a string",
-            "this value is no text: put it in quotation marks",
+            "expected a string: put the value in quotes",
         ),
         (
             "expected a sequence",
-            "this is a list: put it in brackets, like [\"a\", \"b\"]",
+            "expected a list: put it in brackets, like [\"a\", \"b\"]",
         ),
         (
             "expected struct",
-            "this is a section: write its name in brackets on a line of its own, and its settings below",
+            "expected a section: write its name in brackets on its own line, with its settings below",
         ),
         (
             "invalid socket address",
-            "it is not IP:PORT: write it like \"127.0.0.1:7946\"",
+            "expected IP:PORT, like \"127.0.0.1:7946\"",
         ),
     ] {
         if message.contains(part) {
@@ -140,40 +140,46 @@ mod tests {
     #[test]
     fn a_slip_is_answered_with_the_nearest_word() {
         for (text, expected) in [
-            ("nmae = 'a'", "there is no nmae here: did you mean name?"),
+            (
+                "nmae = 'a'",
+                "unknown key or value nmae: did you mean name?",
+            ),
             (
                 "[protocol]\nfan_out = 3",
-                "there is no fan_out here: did you mean fanout?",
+                "unknown key or value fan_out: did you mean fanout?",
             ),
-            ("preset = 'lna'", "there is no lna here: did you mean lan?"),
-            ("[log]\nx = 1", "there is no x here: write one of format"),
+            (
+                "preset = 'lna'",
+                "unknown key or value lna: did you mean lan?",
+            ),
+            ("[log]\nx = 1", "unknown key or value x: use one of format"),
             (
                 "key_file = '/k'",
-                "key_file does not stand here: put it under [encryption]",
+                "key_file is in the wrong section: put it under [encryption]",
             ),
             (
                 "seeds = 'a:1'",
-                "this is a list: put it in brackets, like [\"a\", \"b\"]",
+                "expected a list: put it in brackets, like [\"a\", \"b\"]",
             ),
             (
                 "bind = '127.0.0.1'",
-                "it is not IP:PORT: write it like \"127.0.0.1:7946\"",
+                "expected IP:PORT, like \"127.0.0.1:7946\"",
             ),
             (
                 "[attributes]\nweight = 5",
-                "this value is no text: put it in quotation marks",
+                "expected a string: put the value in quotes",
             ),
             (
                 "[[on]]\nevent = 'member_dwon'\nrun = ['x']",
-                "there is no event member_dwon: did you mean member_down?",
+                "unknown event member_dwon: did you mean member_down?",
             ),
             (
                 "[[on]]\nevent = 'member_down'\nrun = []",
-                "it names no program: write run = [\"/path/of/program\"]",
+                "the handler has no program: use run = [\"/path/to/program\"]",
             ),
             (
                 "[protocol]\ninterval = 'soon'",
-                "it is not a duration: write a whole number with a unit, like 500ms, 1s or 2m",
+                "expected a duration with a unit, like 500ms, 1s or 2m",
             ),
         ] {
             assert_eq!(complaint(text), expected, "{text}");

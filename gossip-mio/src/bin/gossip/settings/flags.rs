@@ -15,87 +15,90 @@ use crate::{Failure, parse};
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Flags {
-    /// Take the settings from this file (TOML). Options say more than their variables, such as GOSSIP_NAME, and these say more
-    /// than the file. A list has commas in its variable. See gossip config --help
+    /// Read settings from a TOML file; see gossip config --help. Flags override environment
+    /// variables, which override the file
     #[arg(long, env = "GOSSIP_CONFIG", value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 
-    /// The node's name, unique in its cluster: 1 to 255 bytes. The same name later is the same node
+    /// The node name, 1 to 255 bytes, unique in the cluster. A restart under the same name is the
+    /// same node
     #[arg(long, env = "GOSSIP_NAME", value_parser = Name::new, required_unless_present = "config")]
     name: Option<Name>,
 
-    /// The local address to receive on; port 0 lets the system choose one [default: 127.0.0.1:7946]
+    /// The UDP address to bind; port 0 picks a free port [default: 127.0.0.1:7946]
     #[arg(long, env = "GOSSIP_BIND", value_name = "IP:PORT", value_parser = parse::address)]
     bind: Option<SocketAddr>,
 
-    /// The address that others are told, where it is not the one bound (NAT, 0.0.0.0)
+    /// The address that peers use to reach this node, if it differs from the bound one (NAT,
+    /// 0.0.0.0)
     #[arg(long, env = "GOSSIP_ADVERTISE", value_name = "IP:PORT", value_parser = parse::address)]
     advertise: Option<SocketAddr>,
 
-    /// Where to find the cluster; repeat it for more. Names are looked up, again and again
+    /// A node to join through; repeatable. Host names are resolved periodically
     #[arg(long = "seed", env = "GOSSIP_SEED", value_name = "HOST:PORT", value_parser = parse::item(str::parse::<String>))]
     seeds: Vec<String>,
 
-    /// Join only once so many members are known, this node included: nodes that start together do not each begin a cluster
+    /// Wait for this many members, including this node, before completing the join. Keeps nodes
+    /// that start together from forming separate clusters
     #[arg(long, env = "GOSSIP_EXPECT", value_name = "N", value_parser = parse::members)]
     expect: Option<u16>,
 
-    /// Something that this node says about itself; repeat it for more. Key up to 64 bytes, value
-    /// up to 1024
+    /// An initial attribute of this node; repeatable. Keys are at most 64 bytes, values 1024
     #[arg(long = "set", env = "GOSSIP_SET", value_name = "KEY=VALUE", value_parser = parse::item(parse::attribute))]
     attributes: Vec<(Key, Value)>,
 
-    /// Keep attributes, the shared map and the addresses of members in this folder, so that they are there again after all
-    /// nodes were stopped. Without it, a node that starts learns everything from the others
+    /// Persist attributes, the shared map and member addresses in this directory, so that they
+    /// survive a full cluster restart
     #[arg(long, env = "GOSSIP_STATE", value_name = "DIR")]
     state: Option<PathBuf>,
 
-    /// The datacenter that this node is in: gossip stays inside it, with thin traffic between
+    /// This node's datacenter. Most gossip stays within a datacenter
     #[arg(long, env = "GOSSIP_DATACENTER", value_name = "NAME", value_parser = Name::new)]
     datacenter: Option<Name>,
 
-    /// This node is a bridge of its datacenter: where some nodes say so, only these talk to other datacenters
+    /// Make this node a designated bridge. If a datacenter has any, only they contact other
+    /// datacenters
     #[arg(long, env = "GOSSIP_BRIDGE", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
     bridge: Option<bool>,
 
-    /// The cluster's name: nodes of other clusters are ignored
+    /// The cluster name. Nodes of other clusters are ignored
     #[arg(long, env = "GOSSIP_CLUSTER", value_name = "NAME")]
     cluster: Option<String>,
 
-    /// Hear only nodes in this range of addresses, and take no others for members; repeat it for more. All nodes
-    /// need the same list
+    /// Admit only nodes in this CIDR range; repeatable
     #[arg(long = "admit", env = "GOSSIP_ADMIT", value_name = "RANGE", value_parser = parse::item(parse::range))]
     ranges: Vec<AddressRange>,
 
-    /// The same for names: hear only the node of this name; repeat it for more
+    /// Admit only nodes with this name; repeatable
     #[arg(long = "admit-name", env = "GOSSIP_ADMIT_NAME", value_name = "NAME", value_parser = parse::item(Name::new))]
     names: Vec<Name>,
 
-    /// Encrypt, with the keys in this file: one a line, 64 hexadecimal digits, the first is used. The
-    /// file is looked at again while the agent runs
+    /// Encrypt with the keys in this file: one key of 64 hexadecimal digits per line. The first key
+    /// encrypts, and all decrypt. The file is watched for changes
     #[arg(long, env = "GOSSIP_KEY_FILE", value_name = "FILE")]
     key_file: Option<PathBuf>,
 
-    /// How strictly: accept (send plaintext), prefer (accept plaintext) or require [default: require]. A running cluster
-    /// without keys takes all three steps, one agent after the other in each
+    /// The encryption level: accept (send plaintext, accept both), prefer (send encrypted, accept
+    /// both) or require. To encrypt a running cluster, roll out each level in that order [default:
+    /// require]
     #[arg(long, env = "GOSSIP_ENCRYPTION", value_name = "LEVEL", value_parser = parse::encryption)]
     encryption: Option<Encryption>,
 
-    /// Time between two rounds, such as 500ms or 1s. Recommended is 1s to 3s [default: 1s]
+    /// The time between gossip rounds, such as 500ms or 1s; 1s to 3s is recommended [default: 1s]
     #[arg(long, env = "GOSSIP_INTERVAL", value_name = "TIME", value_parser = parse::duration)]
     interval: Option<Duration>,
 
-    /// Nodes to talk to in each round, 1 to 16. Recommended is 3 (small clusters) to 5 (large ones) [default: 3]
+    /// The number of peers per round, 1 to 16; 3 to 5 is recommended [default: 3]
     #[arg(long, env = "GOSSIP_FANOUT", value_name = "N", value_parser = parse::count)]
     fanout: Option<u8>,
 
-    /// The control socket, at which commands such as gossip members ask this agent. Without it:
-    /// NAME.sock in the first of /run/gossip, $XDG_RUNTIME_DIR/gossip and /tmp/gossip-UID that can be used
+    /// The path of the control socket. Defaults to NAME.sock in the first usable directory of
+    /// /run/gossip, $XDG_RUNTIME_DIR/gossip and /tmp/gossip-UID
     #[cfg(unix)]
     #[arg(long, env = "GOSSIP_SOCKET", value_name = "PATH")]
     socket: Option<PathBuf>,
 
-    /// Have no control socket, whatever names one
+    /// Disable the control socket, even if a path is configured
     #[cfg(unix)]
     #[arg(long, env = "GOSSIP_NO_CONTROL", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
     no_control: Option<bool>,
@@ -104,11 +107,11 @@ pub(crate) struct Flags {
     #[command(flatten)]
     http: Http,
 
-    /// How to print what happens: text or json, one object on each line [default: text]
+    /// The log format: text, or json for one object per line [default: text]
     #[arg(short, long, env = "GOSSIP_OUTPUT", value_name = "FORMAT", value_parser = parse::format)]
     output: Option<Format>,
 
-    /// Print JSON, as -o json does
+    /// Same as --output json
     #[arg(long)]
     json: bool,
 }

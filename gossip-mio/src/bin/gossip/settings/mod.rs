@@ -209,7 +209,7 @@ impl Settings {
     pub(crate) fn name(&self) -> Result<&Name, Failure> {
         self.name.as_ref().ok_or_else(|| {
             let sentence =
-                "the agent has no name: give it one with --name, or as name = \"…\" in its file";
+                "the agent has no name: pass --name, or set name = \"…\" in the config file";
             Failure::Usage(sentence.to_owned())
         })
     }
@@ -300,7 +300,7 @@ impl Settings {
             && !folder.is_dir()
         {
             return Err(Failure::Usage(format!(
-                "state_dir {} is no folder: name one, or one that is to be made",
+                "state_dir {} is not a directory: use a directory, or a path that does not exist yet",
                 folder.display()
             )));
         }

@@ -97,7 +97,7 @@ impl Columns {
                 buffer.set_style(line, Style::new().add_modifier(Modifier::REVERSED));
             }
             Some(line) if !board.rows.is_empty() => {
-                let says = "No member is like that. Esc shows all.";
+                let says = "No member matches. Esc shows all.";
                 put(buffer, line, area.x, says, Style::new());
             }
             _ => {}

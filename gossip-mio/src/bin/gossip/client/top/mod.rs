@@ -28,16 +28,16 @@ use crate::{Failure, parse};
 /// The screen is drawn no more often than this, however much happens.
 const PACE: Duration = Duration::from_millis(50);
 
-/// Watch the cluster on one screen: members, phi and events as they change
+/// Show a live dashboard of members, phi and events
 ///
-/// Members in trouble come first. "Settled" is how long no member has changed its status. The bar beside phi is full where a
-/// member is suspected.
+/// Unhealthy members are listed first. "Settled" is the time since the last status change. The bar
+/// next to phi is full at the suspicion threshold.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Keys: / find, f those of one status, s sort, arrows or j and k move, Enter shows a member, q ends"
+    after_help = "Keys: / find, f filter by status, s sort, arrows or j and k move, Enter details, q quit"
 )]
 pub(crate) struct Top {
-    /// How often to look
+    /// The refresh interval
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse::duration)]
     interval: Duration,
 
@@ -49,8 +49,7 @@ impl Top {
     pub(super) fn run(&self) -> Result<(), Failure> {
         if !io::stdin().is_terminal() || !io::stdout().is_terminal() {
             return Err(Failure::Usage(
-                "this takes a terminal: gossip members --watch prints the same line by line"
-                    .to_owned(),
+                "gossip top needs a terminal: use gossip members --watch instead".to_owned(),
             ));
         }
         let link = self.whom.link()?;

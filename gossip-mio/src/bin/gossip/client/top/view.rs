@@ -125,8 +125,8 @@ impl Board {
         match self.silence() {
             Some(lasts) => {
                 let lasts = span(lasts.as_secs());
-                say(format!("no answer for {lasts}, still asked"), Tone::Bad);
-                say("What follows is old.".to_owned(), Tone::Doubt);
+                say(format!("no response for {lasts}, retrying"), Tone::Bad);
+                say("Showing stale data.".to_owned(), Tone::Doubt);
             }
             None => say(
                 format!("{standing} for {}", span(uptime)),
@@ -155,10 +155,7 @@ impl Board {
             None => say("not settled".to_owned(), Tone::Doubt),
         }
         if part(&self.status, "isolated") == true {
-            say(
-                "isolated: most likely it is cut off itself".to_owned(),
-                Tone::Bad,
-            );
+            say("isolated: probably partitioned".to_owned(), Tone::Bad);
         }
         if let Some(traffic) = self.traffic {
             let (received, sent) = (amount(traffic.received), amount(traffic.sent));
@@ -171,7 +168,7 @@ impl Board {
             count => say(format!("{count} seeds"), Tone::Plain),
         }
         for (name, trouble) in [
-            ("unresolved_seeds", "is not found"),
+            ("unresolved_seeds", "does not resolve"),
             ("silent_seeds", "does not answer"),
         ] {
             for one in items(part(&self.status, name)) {
@@ -197,7 +194,7 @@ impl Board {
                 "find: ".bold(),
                 self.find.clone().into(),
                 "▏".into(),
-                "  Enter keeps it, Esc clears it".dim(),
+                "  Enter applies, Esc clears".dim(),
             ]);
             return line.render(area, buffer);
         }
@@ -209,8 +206,8 @@ impl Board {
             ),
         };
         let keys = [
-            ("q", "end"),
-            ("Enter", "member"),
+            ("q", "quit"),
+            ("Enter", "details"),
             ("/", "find"),
             ("f", &status),
             ("s", &order),
@@ -351,7 +348,7 @@ EVENTS
 03:04:02Z  member_down        node-2        phi 9.0, 3 votes: by its observers
 03:04:03Z  member_down        node-3        phi 9.0, 3 votes: by its observers
 
-q end  Enter member  / find  f status: all  s sort: status  ↑↓ move
+q quit  Enter details  / find  f status: all  s sort: status  ↑↓ move
 ";
         assert_eq!(screen(&small(), 80, 12), expected);
     }
@@ -362,8 +359,8 @@ q end  Enter member  / find  f status: all  s sort: status  ↑↓ move
         board.on_key(KeyCode::Enter.into());
         board.on_silence(Instant::now());
         let expected = "\
-node-1  no answer for 0s, still asked
-What follows is old.  2 up  1 down
+node-1  no response for 0s, retrying
+Showing stale data.  2 up  1 down
 settled for 60m  1 seed
 
 NAME    STATUS  SINCE  PHI  VOTES  ROLE
@@ -381,7 +378,7 @@ attribute   role = db
 EVENTS
 03:04:02 member_down node-2 phi 9.0, 3 v
 03:04:03 member_down node-3 phi 9.0, 3 v
-q end  Enter member  / find  f status
+q quit  Enter details  / find  f status
 ";
         assert_eq!(screen(&board, 40, 20), expected);
     }

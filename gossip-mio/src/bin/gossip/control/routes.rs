@@ -1,0 +1,125 @@
+//! The documentation of the HTTP routes, for the help and the reference.
+
+/// One route of the API.
+pub(crate) struct Route {
+    pub(crate) method: &'static str,
+    /// Segments in capitals are placeholders.
+    pub(crate) path: &'static str,
+    /// The query parameters of a `GET`, or the body fields of a `POST`. Optional ones are in
+    /// brackets.
+    pub(crate) input: &'static [&'static str],
+    /// The name of the response's definition in `ops/schema.json`, if it has one.
+    #[cfg_attr(not(test), expect(dead_code, reason = "only the reference shows it"))]
+    pub(crate) response: Option<&'static str>,
+    pub(crate) summary: &'static str,
+}
+
+const fn get(path: &'static str, input: &'static [&'static str], summary: &'static str) -> Route {
+    Route {
+        method: "GET",
+        path,
+        input,
+        response: None,
+        summary,
+    }
+}
+
+const fn post(path: &'static str, input: &'static [&'static str], summary: &'static str) -> Route {
+    Route {
+        method: "POST",
+        ..get(path, input, summary)
+    }
+}
+
+impl Route {
+    const fn returning(self, definition: &'static str) -> Self {
+        Self {
+            response: Some(definition),
+            ..self
+        }
+    }
+}
+
+#[rustfmt::skip]
+pub(crate) const ROUTES: &[Route] = &[
+    get("/", &[], "The status page, for a browser"),
+    get("/v1/status", &[], "A summary of the agent and its cluster").returning("status"),
+    get("/v1/members", &[], "All members, sorted by name").returning("members"),
+    get("/v1/members/NAME", &[], "One member, by name or id").returning("member"),
+    get("/v1/neighbours", &[], "The monitored members, highest phi first").returning("members"),
+    get("/v1/map", &["[prefix]", "[after]"], "Up to 1000 map entries, sorted by key").returning("map"),
+    get("/v1/map/KEY", &[], "All values of a map key, newest first").returning("map"),
+    get("/v1/agreement/KEY", &[], "The live members by their value of an attribute").returning("agreement"),
+    get("/v1/events", &["[kind]", "[since]", "[after]"], "A stream of events, as JSON lines").returning("event"),
+    get("/v1/config", &[], "The configuration, without paths and commands").returning("config"),
+    get("/v1/metrics", &[], "The metrics as JSON").returning("metrics"),
+    get("/metrics", &[], "The metrics in the Prometheus text format"),
+    get("/livez", &["[verbose]"], "200 while the event loop is running, else 503").returning("probe"),
+    get("/readyz", &["[max_down]", "[unsettled]", "[verbose]"], "200 once joined and synced, else 503").returning("probe"),
+    post("/v1/put", &["key", "value", "[policy]", "[lifetime_s]"], "Write a map key"),
+    post("/v1/resolve", &["key", "value"], "Replace all siblings; a null value deletes them"),
+    post("/v1/delete", &["key"], "Delete a map key"),
+    post("/v1/set", &["key", "value"], "Set an attribute"),
+    post("/v1/unset", &["key"], "Delete an attribute"),
+    post("/v1/set_many", &["changes"], "Change several attributes atomically"),
+    post("/v1/broadcast", &["topic", "payload"], "Send a message to all members"),
+    post("/v1/query", &["topic", "[payload]", "[targets]", "[timeout_s]"], "Query members and stream the answers").returning("event"),
+    post("/v1/seeds", &["seeds"], "Add seeds"),
+    post("/v1/leave", &["[forget]"], "Leave the cluster and stop the agent"),
+    post("/v1/forget", &["id"], "Remove a down or departed member from all agents"),
+    post("/v1/expel", &["name"], "Make a member leave, then remove it"),
+    post("/v1/reload", &[], "Reload the config file"),
+    post("/v1/keys", &[], "List the encryption keys of all members").returning("keys"),
+    post("/v1/keys/add", &["key"], "Install a key of 64 hexadecimal digits"),
+    post("/v1/keys/use", &["fingerprint"], "Encrypt with an installed key"),
+    post("/v1/keys/remove", &["fingerprint"], "Remove a key"),
+    post("/v1/reach", &["[count]", "[members]"], "Test connectivity between members").returning("reach"),
+    post("/v1/doctor", &[], "Check the cluster against recommendations").returning("doctor"),
+];
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::control::router::COMMANDS;
+
+    /// The routes in the router's match arms, such as `("GET", ["v1", "members", name]) =>`.
+    fn routed() -> BTreeSet<String> {
+        let arm = |line: &str| {
+            let (method, rest) = line.trim().strip_prefix("(\"")?.split_once("\", [")?;
+            let segments = rest.split_once("])")?.0.split(", ");
+            let segments = segments.map(|one| match one.strip_prefix('"') {
+                Some(literal) => literal.trim_end_matches('"').to_owned(),
+                None => one.trim_end_matches(" @ ..").to_uppercase(),
+            });
+            Some(format!(
+                "{method} /{}",
+                segments.collect::<Vec<_>>().join("/")
+            ))
+        };
+        let expand = |route: String| match route.as_str() {
+            "POST /v1/NAME" => COMMANDS
+                .iter()
+                .map(|name| route.replace("NAME", name))
+                .collect(),
+            "POST /v1/keys/CHANGE" => ["add", "use", "remove"]
+                .map(|name| route.replace("CHANGE", name))
+                .to_vec(),
+            _ => vec![route],
+        };
+        include_str!("router.rs")
+            .lines()
+            .filter_map(arm)
+            .flat_map(expand)
+            .collect()
+    }
+
+    #[test]
+    fn exactly_the_routes_of_the_router_are_documented() {
+        let documented = ROUTES
+            .iter()
+            .map(|route| format!("{} {}", route.method, route.path));
+        assert_eq!(documented.collect::<BTreeSet<_>>(), routed());
+    }
+}
