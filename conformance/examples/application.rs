@@ -19,7 +19,6 @@ use gossip_core::{Command, Config, Event, Key, KeyError, Node};
 
 const MEMBERS: usize = 7;
 
-// ANCHOR: application
 /// The application: who runs which job.
 struct Scheduler {
     /// Jobs are run by the last ring on which all have agreed.
@@ -51,9 +50,7 @@ impl Scheduler {
         self.agreed.ring().owner(&job.to_le_bytes()) == Some(node.id())
     }
 }
-// ANCHOR_END: application
 
-// ANCHOR: run
 /// Runs the world for a while, and each application with its node.
 fn run(world: &mut World, applications: &mut BTreeMap<HostId, Scheduler>, until: Time) {
     while let Some(step) = world.step(until) {
@@ -71,9 +68,7 @@ fn run(world: &mut World, applications: &mut BTreeMap<HostId, Scheduler>, until:
         }
     }
 }
-// ANCHOR_END: run
 
-// ANCHOR: script
 /// Processes stand still for five seconds: each pair of bytes says which one, and when.
 fn pause(world: &mut World, hosts: &[HostId], script: &[u8]) {
     for (host, moment) in script.iter().zip(script.iter().skip(1)).step_by(2).take(10) {
@@ -85,7 +80,6 @@ fn pause(world: &mut World, hosts: &[HostId], script: &[u8]) {
         }
     }
 }
-// ANCHOR_END: script
 
 /// Plays one seed, and what a fuzzer adds to it. Returns the jobs that are not run by exactly one member in the end.
 pub(crate) fn play(seed: u64, script: &[u8]) -> Result<Vec<usize>, Box<dyn Error>> {
@@ -105,7 +99,6 @@ pub(crate) fn play(seed: u64, script: &[u8]) -> Result<Vec<usize>, Box<dyn Error
         hosts.push(host);
     }
     pause(&mut world, &hosts, script);
-    // ANCHOR: faults
     let some = hosts.iter().copied().take(3).collect();
     let faults = [
         (
@@ -130,7 +123,6 @@ pub(crate) fn play(seed: u64, script: &[u8]) -> Result<Vec<usize>, Box<dyn Error
     if let Some(last) = hosts.last() {
         world.schedule(Time::from_secs(30), Action::Crash(*last));
     }
-    // ANCHOR_END: faults
     run(&mut world, &mut applications, Time::from_secs(90));
 
     let runners = |job: &usize| {

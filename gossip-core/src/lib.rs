@@ -1,35 +1,35 @@
-//! Cluster membership, failure detection and shared state without a leader, for 2 to 10,000 nodes, as a
-//! state machine without I/O.
+//! Leaderless cluster membership, failure detection and eventually consistent shared state, as a
+//! sans-IO state machine.
 //!
-//! A [`Node`] finds the other nodes of its cluster through a few seeds. From then on it
+//! A [`Node`] finds its cluster through a few seed addresses, and provides:
 //!
-//! - knows the **members**, and which of them are up, suspected, down or gone ([`Node::members`]);
-//! - tells its application what **changes** ([`Event`]);
-//! - spreads its own **attributes** to all members ([`Command::Set`], [`Member::attributes`]);
-//! - reads and writes one **map** that all members share, on both sides of any partition
-//!   ([`Command::Put`], `Node::get`);
-//! - sends **broadcasts** that every member is told once ([`Command::Broadcast`]);
-//! - asks all members something, or some of them, and gathers their answers ([`Command::Query`]);
-//! - tells when all live members show the same value of an attribute ([`Command::Watch`]).
+//! - **membership** with phi-accrual failure detection ([`Node::members`], [`Event`]);
+//! - **attributes** that each node publishes about itself ([`Command::Set`],
+//!   [`Member::attributes`]), and notification when all members agree on one ([`Command::Watch`]);
+//! - a **shared map**, a CRDT that any node can write, even during a partition ([`map`]);
+//! - best-effort **broadcasts** ([`Command::Broadcast`]) and **queries** ([`Command::Query`]).
 //!
-//! # Without I/O
+//! The repository's `docs/guarantees.md` states the guarantees and their exceptions, and
+//! `docs/concepts.md` has a glossary.
 //!
-//! The crate opens no socket, reads no clock and starts no thread. It runs as well in an event loop, in a
-//! simulator, in a fuzzer and on a microcontroller. The caller tells the node what has happened, and asks it
-//! what to do:
+//! # Driving a node
 //!
-//! | tell it | ask it |
+//! The crate opens no socket, reads no clock and starts no thread, so the same code runs in an
+//! event loop, a simulator or a microcontroller. The caller supplies inputs and polls for outputs:
+//!
+//! | Input | Output |
 //! |---|---|
-//! | a datagram came: [`handle_datagram`](Node::handle_datagram) | what to send: [`poll_transmit`](Node::poll_transmit) |
-//! | the application wants something: [`handle_command`](Node::handle_command) | what has changed: [`poll_event`](Node::poll_event) |
-//! | time has passed: [`handle_timeout`](Node::handle_timeout) | when to wake up: [`poll_timeout`](Node::poll_timeout) |
+//! | [`handle_datagram`](Node::handle_datagram) | [`poll_transmit`](Node::poll_transmit): datagrams to send |
+//! | [`handle_command`](Node::handle_command) | [`poll_event`](Node::poll_event): what changed |
+//! | [`handle_timeout`](Node::handle_timeout) | [`poll_timeout`](Node::poll_timeout): the next deadline |
 //!
-//! If you do not want to write the loop yourself, take `gossip-mio`, which runs a node on a thread, or
-//! `gossip-async-std`, which runs it as a task.
+//! Most applications use an adapter instead: `gossip-mio` for threads and any async runtime, or
+//! `gossip-async-std`. To write your own loop, start from `examples/std_udp.rs` or
+//! `examples/tokio_udp.rs`.
 //!
-//! # Two nodes without a network
+//! # Example
 //!
-//! Because time and the network are inputs, a whole cluster can be played in a test:
+//! Two nodes, with neither a network nor a real clock:
 //!
 //! ```
 //! use core::time::Duration;
@@ -41,6 +41,7 @@
 //!     let mut config = Config::lan();
 //!     config.seeds = seed.iter().map(|seed| seed.parse()).collect::<Result<_, _>>()?;
 //!     let identity = Identity::new(name, address.parse()?)?;
+//!     // Fixed random bytes are for tests only.
 //!     let node = Node::new(config, identity, [random; 32], Instant::ORIGIN, wall)?;
 //!     Ok::<_, Box<dyn std::error::Error>>(node)
 //! };
@@ -53,7 +54,7 @@
 //! let set = Command::Set { key: role.clone(), value: Value::new("database")? };
 //! nodes[1].handle_command(Instant::ORIGIN, set)?;
 //!
-//! // Three seconds, in steps of 10 ms. Every datagram arrives at once.
+//! // Run for three seconds in steps of 10 ms, delivering every datagram immediately.
 //! for step in 0..300 {
 //!     let now = Instant::from_origin(Duration::from_millis(10 * step));
 //!     for from in [0, 1] {
@@ -71,112 +72,57 @@
 //! # }
 //! ```
 //!
-//! # A node over a UDP socket
+//! # Contract
 //!
-//! ```no_run
-//! use std::net::UdpSocket;
-//! use std::time::{Duration, Instant as Clock, UNIX_EPOCH};
-//! use gossip_core::{Config, Identity, Instant, Node, UnixTime};
+//! The caller must:
 //!
-//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let socket = UdpSocket::bind("127.0.0.1:7946")?;
-//! let started = Clock::now();
-//! let now = || Instant::from_origin(started.elapsed());
-//! let wall = UnixTime::from_millis(UNIX_EPOCH.elapsed()?.as_millis().try_into()?);
+//! 1. Drain transmits and events after each input, then read the deadline and call
+//!    [`handle_timeout`](Node::handle_timeout) when it passes. Early, late and extra calls are
+//!    harmless.
+//! 2. Measure [`Instant`] from one origin for the node's lifetime. A `now` that goes backwards is
+//!    treated as the latest one seen.
+//! 3. Pass [`Node::new`] a fresh random `seed` at every start. With encryption, it must come from
+//!    the operating system.
+//! 4. Provide a wall clock that is right to within [`max_clock_skew`](Config::max_clock_skew), and
+//!    send [`Command::SetWallClock`] about once a second.
+//! 5. Give each node a unique [name](Identity::new). If two live nodes share one, the newer goes
+//!    silent ([`Event::IdentityConflict`]).
 //!
-//! let mut config = Config::lan();
-//! config.seeds = vec!["127.0.0.1:7947".parse()?];
-//! let identity = Identity::new("a", socket.local_addr()?)?;
-//! let random = [7; 32]; // Take these from the operating system instead.
-//! let mut node = Node::new(config, identity, random, now(), wall)?;
+//! In return, the node:
 //!
-//! let mut out = vec![0; node.max_datagram()];
-//! // One byte more than a node accepts, so that a longer datagram is seen to be longer.
-//! let mut input = vec![0; node.max_datagram() + 1];
-//! loop {
-//!     // Drain what the last input has led to …
-//!     while let Some(datagram) = node.poll_transmit(now(), &mut out) {
-//!         let _ = socket.send_to(datagram.payload, datagram.to); // UDP may lose it anyway.
-//!     }
-//!     while let Some(event) = node.poll_event() {
-//!         println!("{event:?}");
-//!     }
-//!     // … and wait for the next input: a datagram, or the deadline.
-//!     let Some(deadline) = node.poll_timeout() else { return Ok(()) }; // The node has left.
-//!     let wait = deadline.saturating_since(now()).max(Duration::from_millis(1));
-//!     socket.set_read_timeout(Some(wait))?;
-//!     if let Ok((length, from)) = socket.recv_from(&mut input) {
-//!         node.handle_datagram(now(), from, &input[..length]);
-//!     }
-//!     node.handle_timeout(now());
-//! }
-//! # }
-//! ```
+//! 1. Is deterministic: the same seed and inputs produce the same bytes.
+//! 2. Never fails on network input. It drops unusable datagrams and counts them in [`Metrics`].
+//! 3. Bounds its memory, mostly through [`Config`]. A full outbox drops messages that anti-entropy
+//!    will repair. A full event queue is replaced by one [`Event::Lagged`], and reads stay correct.
+//! 4. Does not allocate while the cluster is idle.
 //!
-//! `examples/std_udp.rs` is this loop as a program, and `examples/tokio_udp.rs` is an asynchronous one.
+//! # Member lifecycle
 //!
-//! # The contract
-//!
-//! The caller
-//!
-//! 1. drains transmits and events after each input, and then reads the deadline. It calls
-//!    [`handle_timeout`](Node::handle_timeout) at the deadline; an early, late or needless call does no
-//!    harm;
-//! 2. counts [`Instant`] from one origin of its choice for the life of the node. A `now` that lies before an
-//!    earlier one counts as the latest one;
-//! 3. gives every process of every node other random numbers: the `seed` of [`Node::new`];
-//! 4. gives a wall clock that is right to within [`max_clock_skew`](Config::max_clock_skew), and sends
-//!    [`Command::SetWallClock`] about once a second, so the node notices when it is set;
-//! 5. gives no two nodes of a cluster the same [name](Identity::new). Of two live nodes of one name, the one
-//!    that started later falls silent ([`Event::IdentityConflict`]).
-//!
-//! The node
-//!
-//! 1. does the same, byte for byte, if the random numbers and the inputs are the same;
-//! 2. treats no datagram as an error. What it cannot use it drops and counts in [`Metrics`]. A panic on any
-//!    input is a bug;
-//! 3. bounds everything that it holds, mostly by a field of [`Config`]. A full outbox drops the oldest
-//!    messages that later rounds repair, and counts them. A full event queue becomes one [`Event::Lagged`];
-//!    the views still tell the truth;
-//! 4. does not allocate while nothing changes in the cluster.
-//!
-//! # Words
-//!
-//! - A **member** is a node that this node knows, whatever its [`Status`]. This node is one, too.
-//! - A node's [**id**](NodeId) is a hash of its name. A node that starts again under its name is the same
-//!   member.
-//! - Its [**generation**](Generation) rises with each start. What it writes replaces all that it wrote under
-//!   a smaller generation.
-//! - A member is **suspected** when it has been silent for improbably long: when its phi exceeds
-//!   [`phi_suspect`](Config::phi_suspect).
-//! - A member is **down** when a majority of the members that observe it find it silent, or when it does not
-//!   answer this node and no observer can be heard ([`DownReason`]).
-//! - A member is **removed** when it has been down, or has left, for
-//!   [`remove_after`](Config::remove_after).
-//!
-//! [`Config`] says for each setting what it does, which values work, and why the default is what it is. The
-//! module [`map`] says what the shared map promises.
+//! A member's [id](NodeId) is a hash of its name, so a restarted node is the same member with a
+//! higher [`Generation`]. A member is *suspected* when its phi exceeds
+//! [`phi_suspect`](Config::phi_suspect). It is *down* when a majority of its observers find it
+//! silent, or when neither it nor any observer can be reached ([`DownReason`]). It is *removed*
+//! once it has been down or gone for [`remove_after`](Config::remove_after).
 //!
 //! # Features
 //!
-//! - `map`, on by default and needed by `std`: the [shared map](map). A node without it skips what others say
-//!   of theirs, and refuses [`Command::Put`] and its like with [`CommandError::NoMap`]. It takes 85 KB less
-//!   of a microcontroller's flash.
-//! - `queries`, on by default and needed by `std`: [`Command::Query`]. A node without it refuses the command with
-//!   [`CommandError::NoQueries`], and answers no question. So askers report it as missing.
-//! - `std`: conversions from the clock types of `std`, and the module `adapter`, which adapters over sockets
-//!   share. Without `std` the crate needs `alloc` and nothing else.
-//! - `store`, part of `std`: state that outlives the process. [`Node::restore`] begins with it, and [`Node::poll_store`]
-//!   tells what to keep.
-//! - `unstable`: the replica of the shared map by itself, for tests that take it apart. Any version may change it.
-//! - `encryption`: authenticated encryption (XChaCha20-Poly1305) of all datagrams under keys that the
-//!   members share: `Config::keys`, `SecretKey`, `Encryption`. Without it, anybody who can send to the port
-//!   can speak the protocol.
-//! - `serde`: events, commands, members, metrics and what they consist of implement `Serialize`, and `Deserialize` where they
-//!   own their data, in a form for people and for programs in other languages:
-//!   `{"event":"member_left","id":"96c20860cd93a249","name":"a","generation":"1767225600000.0"}`. Ids, generations, stamps and
-//!   keys are text; so are values, and where they are no UTF-8 they are `{"hex":"00ff"}`. Durations are seconds (`…_s`), wall-clock
-//!   times milliseconds (`…_ms`). Encryption keys are never written. The format has to describe itself, as JSON, YAML and CBOR do.
+//! Without `std`, the crate needs only `alloc`.
+//!
+//! - `map` (default): the [shared map](map). Without it, a node is smaller, ignores map traffic and
+//!   rejects map commands with [`CommandError::NoMap`].
+//! - `queries` (default): without it, a node rejects [`Command::Query`] with
+//!   [`CommandError::NoQueries`] and answers no queries.
+//! - `store`: persistence through `Node::poll_store` and `Node::restore`.
+//! - `std`: conversions from `std` clock types, and the `adapter` module. Implies `map`, `queries`
+//!   and `store`.
+//! - `encryption`: XChaCha20-Poly1305 with shared keys (`Config::keys`). Without a key, any host
+//!   that can reach the port can act as a member.
+//! - `serde`: `Serialize` for events, commands, members and metrics, and `Deserialize` for those
+//!   that own their data. It needs a self-describing format such as JSON. Ids, generations,
+//!   timestamps and keys are strings. Values are strings, or `{"hex":"00ff"}` if they are not
+//!   UTF-8. Fields ending in `_s` are seconds, and those in `_ms` milliseconds. Encryption keys are
+//!   never serialised.
+//! - `unstable`: map internals for tests, exempt from the compatibility promise.
 #![no_std]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(
@@ -253,7 +199,3 @@ pub use shared_map::replica;
 pub use store::{RestoreError, StoreBatch};
 pub use time::{Instant, UnixTime};
 pub use wire::dissect::{Dissection, Unreadable};
-
-#[cfg(doctest)]
-#[doc = include_str!("../../README.md")]
-struct Readme;

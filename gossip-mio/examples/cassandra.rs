@@ -95,7 +95,6 @@ fn apply_schema(handle: &Handle) -> Outcome<()> {
     Ok(())
 }
 
-// ANCHOR: schema
 /// Changes the schema, and waits until all live nodes have applied one and the same. It is another one if somebody else has
 /// changed the schema meanwhile.
 fn alter(coordinator: &Handle, schema: &str) -> Outcome<Option<Value>> {
@@ -105,9 +104,7 @@ fn alter(coordinator: &Handle, schema: &str) -> Outcome<Option<Value>> {
     apply_schema(coordinator)?;
     Ok(coordinator.wait_agreement(&key, PATIENCE)?)
 }
-// ANCHOR_END: schema
 
-// ANCHOR: replicas
 /// The three nodes that keep a key, on different racks as far as there are any.
 fn replicas(coordinator: &Handle, key: &str) -> Outcome<Vec<NodeId>> {
     let rack = Key::new("rack")?;
@@ -124,7 +121,6 @@ fn replicas(coordinator: &Handle, key: &str) -> Outcome<Vec<NodeId>> {
     });
     Ok(ring.owners(key.as_bytes(), 3))
 }
-// ANCHOR_END: replicas
 
 fn describe(coordinator: &Handle, members: &[NodeId]) -> String {
     let name = |node: &Node, id| node.member(id).map(|member| member.name().to_string());

@@ -1,4 +1,4 @@
-//! The figures of `SECURITY.md`: each row of its table is measured here, and the program `attack` writes them into the page.
+//! The amplification table in `docs/operations/security.md`, which `attack --write` regenerates.
 
 use core::fmt;
 use core::time::Duration;
@@ -41,9 +41,9 @@ impl fmt::Display for Row {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let tally = told(self.by, self.nodes, HOUR.saturating_mul(self.hours));
         let who = match self.by {
-            Liar::Blind => "forges the victim's address",
-            Liar::Posing => "forges a member's address, and knows its id and generation",
-            Liar::Proven => "has proved an address of its own",
+            Liar::Blind => "spoofs the victim's address",
+            Liar::Posing => "spoofs a member's address, and knows its id and generation",
+            Liar::Proven => "has validated its own address",
         };
         write!(
             f,
@@ -70,7 +70,7 @@ pub fn write(page: &str, table: &str) -> Option<String> {
 /// Measures all rows, and gives the table. This takes half a minute in a release build.
 #[must_use]
 pub fn table() -> String {
-    let head = "| the attacker | nodes | hours | bytes that it sends | bytes that the victim gets | datagrams | factor |\n|---|---|---|---|---|---|---|\n";
+    let head = "| Attacker | Nodes | Hours | Bytes sent | Bytes to victim | Datagrams | Factor |\n|---|---|---|---|---|---|---|\n";
     ROWS.iter()
         .fold(head.to_owned(), |table, row| format!("{table}{row}\n"))
 }

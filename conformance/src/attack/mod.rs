@@ -3,7 +3,7 @@
 //! - [`replay`] plays the same cluster twice, once with an attacker and once without, and compares what the nodes show.
 //! - [`sockets`] does the same to real nodes on loopback, and compares with what has been written.
 //! - [`reflection`] forges datagrams from the addresses of victims, and counts what nodes send there.
-//! - [`figures`] is the table of that in `SECURITY.md`.
+//! - [`figures`] tabulates it for `docs/operations/security.md`.
 //!
 //! All are drawn from a seed. The program `attack` plays many of them.
 

@@ -20,7 +20,8 @@ pub struct Histories {
     pub limit: Duration,
 }
 
-/// How long the quiet lasts, at least and at most. A cluster was once found blind two minutes after a mass of deaths.
+/// Range of the quiet period. It exceeds two minutes because a mass failure can affect detection
+/// for that long.
 const QUIET: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(130));
 
 /// Intervals after its start in which a node need not tell a death.

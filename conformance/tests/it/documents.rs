@@ -1,4 +1,5 @@
-//! Links in the documents and in the book lead somewhere, and the book shows only code that is compiled.
+//! Checks that the documentation matches the repository: links, code excerpts, file names, test
+//! names and alerts.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,48 +13,45 @@ fn book() -> PathBuf {
     root().join("docs")
 }
 
-/// Appends all pages below a folder.
-fn append_pages(folder: &Path, pages: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).unwrap() {
+/// All files with this extension below a directory.
+fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
-        let name = path.file_name().unwrap().to_string_lossy().into_owned();
-        if path.is_dir() && name != "target" && name != ".git" {
-            append_pages(&path, pages);
-        } else if name.ends_with(".md") {
-            pages.push(path);
+        if path.is_dir() && !path.ends_with("target") && !path.ends_with(".git") {
+            found.extend(files(&path, extension));
+        } else if path.extension().is_some_and(|found| found == extension) {
+            found.push(path);
         }
     }
+    found
 }
 
-fn pages(folder: &Path) -> Vec<PathBuf> {
-    let mut pages = Vec::new();
-    append_pages(folder, &mut pages);
-    pages
+fn pages(directory: &Path) -> Vec<PathBuf> {
+    files(directory, "md")
 }
 
-/// What stands between `{{#include` and its end, in each line that has one.
-fn included(text: &str) -> impl Iterator<Item = &str> {
-    let ends = |rest: &'_ str| rest.find("}}");
-    text.split("{{#include ")
-        .skip(1)
-        .filter_map(move |rest| rest.get(..ends(rest)?))
+fn read(file: &Path) -> String {
+    fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
 }
 
-/// The text of a page with the pages that it includes.
-fn read(page: &Path) -> String {
-    let text =
-        fs::read_to_string(page).unwrap_or_else(|error| panic!("{}: {error}", page.display()));
-    let pages: Vec<String> = included(&text)
-        .filter(|name| name.ends_with(".md"))
-        .map(str::to_owned)
-        .collect();
-    pages.iter().fold(text, |text, name| {
-        let part = read(&page.with_file_name("").join(name));
-        text.replace(&format!("{{{{#include {name}}}}}"), &part)
-    })
+/// Drops indentation and `pub(crate)`, which excerpts leave out.
+fn normalized(code: &str) -> String {
+    let lines: Vec<&str> = code.lines().map(str::trim).collect();
+    lines.join("\n").replace("pub(crate) ", "")
 }
 
-/// The lines that are no code.
+/// All Rust code in the repository.
+fn sources() -> String {
+    let sources = files(&root(), "rs").into_iter();
+    sources.map(|file| normalized(&read(&file))).collect()
+}
+
+fn code_spans(line: &str) -> impl Iterator<Item = &str> {
+    line.split('`').skip(1).step_by(2)
+}
+
+/// The lines outside code blocks.
 fn prose(text: &str) -> impl Iterator<Item = &str> {
     let mut is_code = false;
     text.lines().filter(move |line| {
@@ -63,23 +61,23 @@ fn prose(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// All links of a page, as (what is read, where it leads).
+/// All links of a page, as (label, target).
 fn links(text: &str) -> Vec<(String, String)> {
     let mut links = Vec::new();
     for line in prose(text) {
-        // Code font holds no links, but may stand in the text of one.
+        // Code spans contain no links, but may appear in a label.
         let line: String = line.split('`').step_by(2).collect();
         let parts: Vec<&str> = line.split("](").collect();
         for pair in parts.windows(2) {
-            let said = pair[0].rsplit('[').next().unwrap_or_default();
+            let label = pair[0].rsplit('[').next().unwrap_or_default();
             let target = pair[1].split(')').next().unwrap_or_default();
-            links.push((said.to_owned(), target.to_owned()));
+            links.push((label.to_owned(), target.to_owned()));
         }
     }
     links
 }
 
-/// The name by which a link finds a heading.
+/// The URL fragment of a heading.
 fn anchor(heading: &str) -> String {
     let kept = heading.trim().chars().filter_map(|letter| match letter {
         ' ' => Some('-'),
@@ -108,18 +106,18 @@ fn sections(text: &str) -> Vec<(String, String)> {
 }
 
 /// Whether a link's text names a rule of the protocol, such as `F14`.
-fn is_rule(said: &str) -> bool {
-    let digits = said.trim_start_matches(|letter: char| letter.is_ascii_uppercase());
-    said.len() > digits.len() && digits.starts_with(|letter: char| letter.is_ascii_digit())
+fn is_rule(label: &str) -> bool {
+    let digits = label.trim_start_matches(|letter: char| letter.is_ascii_uppercase());
+    label.len() > digits.len() && digits.starts_with(|letter: char| letter.is_ascii_digit())
 }
 
 #[test]
-fn every_link_leads_somewhere() {
+fn every_link_resolves() {
     let root = root().canonicalize().unwrap();
     let (mut wrong, mut seen) = (Vec::new(), 0);
     for page in pages(&root) {
         let text = read(&page);
-        for (said, target) in links(&text) {
+        for (label, target) in links(&text) {
             if target.contains("://") {
                 continue;
             }
@@ -142,12 +140,9 @@ fn every_link_leads_somewhere() {
             {
                 None => wrong.push(format!("{}: {target} names no heading", page.display())),
                 Some((_, below)) => {
-                    for rule in said.split(", ").filter(|said| is_rule(said)) {
+                    for rule in label.split(", ").filter(|label| is_rule(label)) {
                         if !below.contains(&format!("**{rule}**")) {
-                            wrong.push(format!(
-                                "{}: {rule} does not stand below {target}",
-                                page.display()
-                            ));
+                            wrong.push(format!("{}: {rule} is not under {target}", page.display()));
                         }
                     }
                 }
@@ -167,41 +162,67 @@ fn every_chapter_is_listed_in_the_summary() {
         .collect();
     let chapters = pages(&book())
         .into_iter()
-        .filter(|page| !page.ends_with("SUMMARY.md") && !page.starts_with(book().join("figures")));
+        .filter(|page| !page.ends_with("SUMMARY.md"));
     assert_eq!(listed, chapters.collect());
 }
 
 #[test]
-fn the_book_shows_only_code_that_is_compiled() {
-    let mut seen = 0;
+fn every_rust_block_is_an_excerpt_of_compiled_code() {
+    let (sources, mut seen) = (sources(), 0);
     for page in pages(&book()) {
-        let text = fs::read_to_string(&page).unwrap();
-        for block in text.split("```rust\n").skip(1) {
-            let code = block.split("```").next().unwrap_or_default().trim();
-            let source = included(code).next().unwrap_or_default();
-            assert_eq!(
-                code,
-                format!("{{{{#include {source}}}}}"),
-                "{}",
-                page.display()
-            );
-            let (file, part) = source.split_once(':').unwrap_or((source, ""));
-            let source = fs::read_to_string(page.with_file_name("").join(file));
-            let source =
-                source.unwrap_or_else(|error| panic!("{}: {file}: {error}", page.display()));
-            let begins = format!("// ANCHOR: {part}\n");
-            assert!(
-                part.is_empty() || source.contains(&begins),
-                "{file} has no part {part}"
-            );
+        for block in read(&page).split("```rust\n").skip(1) {
+            let (code, _) = block.split_once("```").unwrap();
+            let is_excerpt = sources.contains(&normalized(code));
+            assert!(is_excerpt, "{}: no source has\n{code}", page.display());
             seen += 1;
         }
     }
-    assert!(seen > 5, "only {seen} pieces of code were found");
+    assert!(seen >= 5, "only {seen} blocks were found");
 }
 
 #[test]
-fn the_book_says_what_to_do_about_every_alarm() {
+fn every_file_in_the_architecture_page_exists() {
+    let page = read(&book().join("internals/architecture.md"));
+    let directories = [root(), root().join("gossip-core/src")];
+    let spans = prose(&page).flat_map(code_spans);
+    let names: Vec<&str> = spans.filter(|span| span.ends_with(".rs")).collect();
+    assert!(names.len() > 20, "only {names:?} were found");
+    for name in names {
+        let exists = directories.iter().any(|base| base.join(name).exists());
+        assert!(exists, "architecture.md names {name}, which does not exist");
+    }
+}
+
+#[test]
+fn every_test_in_the_hostile_input_page_exists() {
+    let (page, sources) = (read(&book().join("internals/hostile-input.md")), sources());
+    let last_cells = page.lines().filter_map(|row| row.rsplit('|').nth(1));
+    let tests: Vec<&str> = last_cells.flat_map(code_spans).collect();
+    assert!(tests.len() > 40, "only {tests:?} were found");
+    for test in tests {
+        // Tests with a custom harness have their names in string literals.
+        let forms = [format!("fn {test}("), format!("\"{test}\"")];
+        let exists = forms.iter().any(|form| sources.contains(form));
+        assert!(
+            exists,
+            "hostile-input.md names {test}, which does not exist"
+        );
+    }
+}
+
+#[test]
+fn the_root_pages_stay_short() {
+    for name in ["README.md", "CONTRIBUTING.md", "CHANGELOG.md"] {
+        let bytes = read(&root().join(name)).len();
+        assert!(
+            bytes <= 8000,
+            "{name} has {bytes} bytes: move detail to docs/"
+        );
+    }
+}
+
+#[test]
+fn every_alert_has_a_remedy() {
     let rules = fs::read_to_string(root().join("gossip-mio/ops/alerts.yml")).unwrap();
     let names = rules
         .lines()
@@ -209,8 +230,8 @@ fn the_book_says_what_to_do_about_every_alarm() {
     let rules: BTreeSet<&str> = names.collect();
     let page = fs::read_to_string(book().join("operations/troubleshooting.md")).unwrap();
     let words = page.split(|letter: char| !letter.is_alphanumeric());
-    let told: BTreeSet<&str> = words
+    let documented: BTreeSet<&str> = words
         .filter(|word| word.len() > "Gossip".len() && word.starts_with("Gossip"))
         .collect();
-    assert_eq!(told, rules);
+    assert_eq!(documented, rules);
 }

@@ -390,7 +390,7 @@ fn a_node_tells_nobody_up_before_it_has_joined() {
     }
 }
 
-/// What it learned before it was paused is all that it can say. Found by the swarm (seed 773).
+/// What a node learned before a pause is no evidence that those members are still up.
 #[test]
 fn a_node_that_hears_nobody_tells_nobody_up() {
     for seed in 1..=9 {

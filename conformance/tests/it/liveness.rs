@@ -25,9 +25,8 @@ fn a_sick_node_takes_nobody_else_down() {
     assert_eq!(wrong, BTreeSet::new());
 }
 
-/// At the first seed it took seven healthy members down in its own eyes, at the others five and six:
-/// it asked everybody, and took what was lost by chance for their silence. At the last two it measured a loss of
-/// a fifth by heartbeats, and took dozens down.
+/// With these seeds, the lossy node's probes are lost by chance or it underestimates its own loss
+/// rate. Neither may make it mark healthy members down.
 #[test]
 fn a_sick_node_does_not_take_its_own_loss_for_the_silence_of_others() {
     for seed in [7, 36, 51, 62, 63] {
@@ -308,8 +307,8 @@ fn suspicions_and_verdicts_say_why() {
     }));
 }
 
-/// Found by `simulate soak`: a process stood still for up to two seconds just after heartbeats of its
-/// had been lost, and half of its observers took both together for its death.
+/// With these seeds, a process pauses for up to two seconds just after losing heartbeats. Its
+/// observers must not mistake the combined silence for a crash.
 #[test]
 fn a_pause_right_after_lost_heartbeats_is_no_death() {
     for (seed, seconds) in [(1034, 130), (2228, 200), (2242, 200)] {

@@ -67,7 +67,7 @@ fn a_writer_of_the_map_outlives_a_forged_grave_whenever_it_is_told() {
     }
 }
 
-/// A writer that has departed cannot write anything anew. `SECURITY.md` says so.
+/// A writer that has departed cannot rewrite its values, as the threat model states.
 #[test]
 fn one_short_datagram_wipes_what_a_departed_writer_has_left() {
     let mut cluster = Loopback::formed(3, |_| {});

@@ -258,7 +258,7 @@ fn a_tenth_and_a_half_that_crash_at_once_are_seen_by_all_in_time() {
     }
 }
 
-/// The seeds are of histories with splits after which a death once took 8 to 54 s.
+/// The seeds select histories with partitions, which must not delay the detection of a later crash.
 #[test]
 fn a_death_is_told_in_time_whatever_came_before() {
     let histories = Scenario::Histories(Histories {

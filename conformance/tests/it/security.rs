@@ -1,4 +1,4 @@
-//! What `SECURITY.md` says in figures is what is measured.
+//! The amplification figures in the threat model match the simulator.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 use conformance::attack::figures::{self, ROWS, Row};
 
 fn page() -> String {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../SECURITY.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations/security.md");
     fs::read_to_string(page).unwrap()
 }
 
@@ -15,7 +15,7 @@ fn says(row: &Row) {
     let (page, measured) = (page(), row.to_string());
     assert!(
         page.lines().any(|line| line == measured),
-        "SECURITY.md does not say {measured}: run `attack --write SECURITY.md`"
+        "missing row {measured}: run `attack --write docs/operations/security.md`"
     );
 }
 

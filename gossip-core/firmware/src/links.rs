@@ -36,7 +36,6 @@ impl Links {
         self.now
     }
 
-    // ANCHOR: step
     /// Hands on what the nodes have to send, then lets time pass until one of them has something to
     /// do. Returns the time.
     pub(crate) fn step(&mut self, nodes: &mut [Box<Node>]) -> Instant {
@@ -72,5 +71,4 @@ impl Links {
         }
         true
     }
-    // ANCHOR_END: step
 }

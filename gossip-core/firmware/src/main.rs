@@ -107,7 +107,6 @@ fn have_converged(nodes: &[Box<Node>], key: &Key) -> bool {
     })
 }
 
-// ANCHOR: node
 /// A node with the smallest tables that make sense.
 fn node(number: u8) -> Node {
     let mut config = Config::lan();
@@ -130,7 +129,6 @@ fn node(number: u8) -> Node {
         WALL,
     ))
 }
-// ANCHOR_END: node
 
 /// What a constant leads to is legal. `expect` would print the error, and printing takes flash.
 fn legal<T, E>(result: Result<T, E>) -> T {

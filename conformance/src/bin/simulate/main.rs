@@ -48,7 +48,7 @@ fn main() -> ExitCode {
             runs::play(&scenario, common, gauges)
         }
         Task::Explore(swarm) => explore::explore(swarm),
-        Task::Book(folder) => match book::write(folder, gauges) {
+        Task::Book(folder) => match book::write(folder) {
             Ok(()) => true,
             Err(error) => {
                 eprintln!("error: {error}");

@@ -1,0 +1,149 @@
+//! Runs the commands and programs of the README and the getting-started page.
+//!
+//! Each page becomes one shell script, with free ports and private control sockets. A line that
+//! ends in `# prints TEXT` is retried until its output contains the text.
+//!
+//! The quick tests skip the commands that download or compile, and run the binaries that Cargo has
+//! already built (see `prelude.sh`). The ignored `long::` tests run those commands too, against the
+//! committed `HEAD` where a page uses a git URL.
+#![expect(clippy::unwrap_used, reason = "a test may panic")]
+
+#[path = "../../examples/join.rs"]
+mod join;
+#[path = "../../examples/service.rs"]
+mod service;
+
+use std::error::Error;
+use std::net::UdpSocket;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::{env, fs};
+
+use libtest_mimic::{Arguments, Failed, Trial};
+
+/// The ports that the pages use.
+const PORTS: [&str; 3] = [":7946", ":7947", ":7948"];
+
+/// The agent names that the pages use.
+const AGENTS: [&str; 3] = ["a", "b", "c"];
+
+#[derive(Clone, Copy)]
+struct Page {
+    path: &'static str,
+    /// The source of the program that the page lists.
+    example: &'static str,
+    start: Start,
+}
+
+/// Where the reader runs the commands.
+#[derive(Clone, Copy)]
+enum Start {
+    Checkout,
+    EmptyDirectory,
+}
+
+const PAGES: [Page; 2] = [
+    Page {
+        path: "README.md",
+        example: include_str!("../../examples/join.rs"),
+        start: Start::Checkout,
+    },
+    Page {
+        path: "docs/getting-started.md",
+        example: include_str!("../../examples/service.rs"),
+        start: Start::EmptyDirectory,
+    },
+];
+
+fn main() -> Result<(), Box<dyn Error>> {
+    // The scripts run this executable in place of the examples, which Cargo does not always build.
+    match env::var("MANUAL_EXAMPLE").as_deref() {
+        Ok("join") => return join::main(),
+        Ok("service") => return service::main(),
+        _ => {}
+    }
+    let trials = PAGES.into_iter().flat_map(|page| {
+        [
+            Trial::test(page.path, move || run(page, "quick")).with_ignored_flag(!cfg!(unix)),
+            Trial::test(format!("long::{}", page.path), move || run(page, "long"))
+                .with_ignored_flag(true),
+        ]
+    });
+    libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit()
+}
+
+fn run(page: Page, mode: &str) -> Result<(), Failed> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let scratch = tempfile::tempdir()?;
+    let script = isolate(script(page, &fs::read_to_string(root.join(page.path))?));
+    // A file, unlike a pipe, does not make this process wait for the script's background jobs.
+    let log_path = scratch.path().join("log");
+    let log = fs::File::create(&log_path)?;
+    let status = Command::new("bash")
+        .args(["-c", &[include_str!("prelude.sh"), &script].concat()])
+        .current_dir(match page.start {
+            Start::Checkout => root,
+            Start::EmptyDirectory => scratch.path(),
+        })
+        .env_remove("GOSSIP_SOCKET")
+        .env("MODE", mode)
+        .env("SCRATCH", scratch.path())
+        .env("BUILD_CACHE", env!("CARGO_TARGET_TMPDIR"))
+        .env("BUILT_AGENT", env!("CARGO_BIN_EXE_gossip"))
+        .env("BUILT_EXAMPLES", env::current_exe()?)
+        .env("REPOSITORY", format!("file://{}", root.display()))
+        .stdin(Stdio::null())
+        .stdout(log.try_clone()?)
+        .stderr(log)
+        .status()?;
+    if status.success() {
+        Ok(())
+    } else {
+        Err(format!("{status}\n{}", fs::read_to_string(log_path)?).into())
+    }
+}
+
+/// Translates every code block of a page to shell commands.
+fn script(page: Page, text: &str) -> String {
+    let mut commands = Vec::new();
+    for block in text.split("```").skip(1).step_by(2) {
+        match block.split_once('\n').unwrap() {
+            ("sh", code) => commands.extend(code.lines().map(command)),
+            ("rust", code) => {
+                let (_header, program) = page.example.split_once("\n\n").unwrap();
+                assert_eq!(code, program.replace("pub(crate) ", ""));
+                if matches!(page.start, Start::EmptyDirectory) {
+                    commands.push(format!("cat > src/main.rs <<'END'\n{code}END"));
+                }
+            }
+            (language, _) => panic!("{}: cannot run a `{language}` block", page.path),
+        }
+    }
+    assert!(commands.iter().any(|line| line.starts_with("prints ")));
+    commands.join("\n")
+}
+
+fn command(line: &str) -> String {
+    match line.split_once("# prints ") {
+        Some((command, output)) => format!("prints '{output}' {command}"),
+        // `set -e` ignores a failure on the left of `&&`.
+        None => line.replace(" && ", "; "),
+    }
+}
+
+/// Keeps the script away from other tests, and from agents that the developer is running.
+fn isolate(mut script: String) -> String {
+    let sockets = PORTS.map(|_| UdpSocket::bind("127.0.0.1:0").unwrap());
+    for (port, socket) in PORTS.iter().zip(&sockets) {
+        script = script.replace(port, &format!(":{}", socket.local_addr().unwrap().port()));
+    }
+    for name in AGENTS {
+        let socket = format!("--socket \"$SCRATCH/{name}.sock\"");
+        let named = format!("--name {name} ");
+        script = script
+            .replace(&format!("--agent {name}"), &socket)
+            .replace(&named, &format!("{named}{socket} "));
+    }
+    assert!(!script.contains("--agent"), "add the name to AGENTS");
+    script
+}
