@@ -1,132 +1,153 @@
-//! The file: a `redb` database with one table.
+//! The store as a file: its lock, its directory entry, and its errors.
 
-#![expect(clippy::result_large_err, reason = "it is `redb`'s error, and rare")]
-
-use std::fs;
-use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::fs::{self, OpenOptions, TryLockError};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use gossip_core::StoreBatch;
 use redb::backends::FileBackend;
-use redb::{Database, ReadableTable, StorageBackend, TableDefinition};
 
-use crate::OpenError;
+use crate::backend::Shared;
+use crate::database::Database;
+use crate::{OpenError, Record};
 
-const RECORDS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("records");
+/// Files up to this length in bytes are never compacted.
+const MIN_COMPACTION_LEN: u64 = 4 << 20;
 
-/// Bytes of pages that are kept in memory. A node reads its store once, so they only help writing.
-const CACHE: usize = 4 << 20;
-
-/// A file that is so many times as long as what it holds, and longer than [`SMALL`], is written anew when it is opened.
-const SLACK: u64 = 4;
-const SMALL: u64 = 4 << 20;
-
-/// A key with its value.
-pub(crate) type Record = (Vec<u8>, Vec<u8>);
-
-/// The open file, which stays locked as long as there is one of these. `redb` gives up a database after a write that has
-/// failed. The next one goes on with the same file, so nobody else gets hold of it in between.
-#[derive(Clone, Debug)]
-struct Held(Arc<FileBackend>);
-
-impl StorageBackend for Held {
-    fn len(&self) -> io::Result<u64> {
-        self.0.len()
-    }
-
-    fn read(&self, offset: u64, len: usize) -> io::Result<Vec<u8>> {
-        self.0.read(offset, len)
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
-    }
-
-    fn sync_data(&self, eventual: bool) -> io::Result<()> {
-        self.0.sync_data(eventual)
-    }
-
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write(offset, data)
-    }
-}
-
-/// The file of a store.
+/// A store file that is open for writing.
 #[derive(Debug)]
 pub(crate) struct File {
     path: PathBuf,
-    /// Which file was at the path when it was opened.
-    mark: Mark,
-    held: Held,
-    /// `None` after a write that has failed. `redb` wants a new one then.
-    database: Option<Database>,
+    id: FileId,
+    database: Database,
+    /// Declared last, so that the database is closed before the lock is released.
+    _lock: Lock,
 }
 
 impl File {
     pub(crate) fn open(path: &Path) -> Result<(Self, Vec<Record>), OpenError> {
-        guarded(|| Self::read(path)).map_err(|error| refusal(path, error))
+        with_path(path, || {
+            let lock = Lock::acquire(path, Access::Write)?;
+            // On every open, because the process that created the file may have died before this.
+            sync_parent(&fs::canonicalize(path)?)?;
+            let (mut database, records) = Database::open(lock.backend()?)?;
+            // Compaction needs free space, and a full disk must not keep the node from starting. If
+            // the error persists, the next write reports it.
+            let _ = database.compact(&records, MIN_COMPACTION_LEN);
+            let file = Self {
+                path: path.to_owned(),
+                id: FileId::of(&lock.0.metadata()?),
+                database,
+                _lock: lock,
+            };
+            Ok((file, records))
+        })
     }
 
-    fn read(path: &Path) -> Result<(Self, Vec<Record>), redb::Error> {
-        let (held, mark) = hold(path)?;
-        let mut database = database(&held)?;
-        // Reading alone would take changed bytes for values. With 100,000 keys this takes 0.1 s.
-        database.check_integrity()?;
-        let records = read(&database)?;
-        let live: usize = records
-            .iter()
-            .map(|(key, value)| key.len() + value.len())
-            .sum();
-        let live = u64::try_from(live).unwrap_or(u64::MAX);
-        let length = fs::metadata(path).map_or(0, |file| file.len());
-        if length > live.saturating_mul(SLACK).max(SMALL) {
-            rewrite(&database, &records)?;
-            database.compact()?;
-        }
-        let file = Self {
-            path: path.to_owned(),
-            mark,
-            held,
-            database: Some(database),
-        };
-        Ok((file, records))
-    }
-
-    /// Writes a batch as a whole or not at all. It is on the disk afterwards.
+    /// Commits a batch atomically and durably.
     pub(crate) fn write(&mut self, batch: &StoreBatch) -> Result<(), redb::Error> {
-        self.check_place()?;
-        let (former, held) = (self.database.take(), &self.held);
-        let database = guarded(|| {
-            let database = former.map_or_else(|| database(held), Ok)?;
-            commit(&database, batch)?;
-            Ok(database)
-        })?;
-        self.database = Some(database);
-        Ok(())
+        self.check_path()?;
+        self.database.write(batch.iter())
     }
 
-    /// Fails if somebody has removed, replaced or emptied the file. The next start would not find what is written to it now,
-    /// and a new file would lack all that was written before.
-    fn check_place(&self) -> io::Result<()> {
-        let is_here = fs::metadata(&self.path)
-            .is_ok_and(|file| file.len() > 0 && Mark::of(&file) == self.mark);
-        if is_here {
+    /// Fails if the file was removed, replaced or emptied. The next start would not find further
+    /// writes, and a new file would lack the earlier ones.
+    fn check_path(&self) -> io::Result<()> {
+        let is_same = fs::metadata(&self.path)
+            .is_ok_and(|file| file.len() > 0 && FileId::of(&file) == self.id);
+        if is_same {
             return Ok(());
         }
         Err(io::Error::new(
-            io::ErrorKind::NotFound,
-            "the file was removed or replaced while it was in use: start this node again",
+            ErrorKind::NotFound,
+            "the store file was removed or replaced while in use: restart this node",
         ))
     }
 }
 
-/// What tells a file from another one at the same path, where the system tells it.
-#[derive(Debug, PartialEq, Eq)]
-struct Mark(Option<(u64, u64)>);
+/// Verifies a store and returns its records, without writing to it.
+pub(crate) fn read(path: &Path) -> Result<Vec<Record>, OpenError> {
+    with_path(path, || {
+        let lock = Lock::acquire(path, Access::Read)?;
+        Database::read(lock.backend()?)
+    })
+}
 
-impl Mark {
+/// Durably deletes a store that no writer has open.
+pub(crate) fn remove(path: &Path) -> Result<(), OpenError> {
+    with_path(path, || {
+        let _lock = Lock::acquire(path, Access::Read)?;
+        fs::remove_file(path)?;
+        Ok(sync_parent(&std::path::absolute(path)?)?)
+    })
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Access {
+    Read,
+    Write,
+}
+
+/// An open file with a whole-file lock: shared for reading, exclusive for writing.
+///
+/// redb's own byte-range locks would not exclude release 0.2.0, which uses `flock`.
+#[derive(Debug)]
+struct Lock(fs::File);
+
+impl Lock {
+    fn acquire(path: &Path, access: Access) -> Result<Self, redb::Error> {
+        // Opening a FIFO would block, and a device is not ours to write to.
+        if fs::metadata(path).is_ok_and(|file| !file.is_file()) {
+            return Err(io::Error::new(ErrorKind::InvalidInput, "not a regular file").into());
+        }
+        let writes = access == Access::Write;
+        let file = OpenOptions::new()
+            .read(true)
+            .write(writes)
+            .create(writes)
+            .truncate(false)
+            .open(path)?;
+        let locked = match access {
+            Access::Read => file.try_lock_shared(),
+            Access::Write => file.try_lock(),
+        };
+        match locked {
+            Ok(()) => Ok(Self(file)),
+            Err(TryLockError::WouldBlock) => Err(redb::Error::DatabaseAlreadyOpen),
+            Err(TryLockError::Error(error)) => Err(error.into()),
+        }
+    }
+
+    fn backend(&self) -> io::Result<Shared> {
+        Ok(Shared::new(FileBackend::new(self.0.try_clone()?)))
+    }
+}
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing is not enough while a child process between fork and exec shares the descriptor.
+        let _ = self.0.unlock();
+    }
+}
+
+/// Makes the directory entry of an absolute path durable, where the platform supports it.
+fn sync_parent(path: &Path) -> io::Result<()> {
+    let Some(directory) = path.parent().filter(|_| cfg!(unix)) else {
+        return Ok(());
+    };
+    let synced = fs::File::open(directory).and_then(|directory| directory.sync_all());
+    synced.or_else(|error| match error.kind() {
+        // The directory is not readable, or its file system cannot sync directories.
+        ErrorKind::PermissionDenied | ErrorKind::InvalidInput | ErrorKind::Unsupported => Ok(()),
+        _ => Err(error),
+    })
+}
+
+/// The device and inode number of a file, on platforms that have them.
+#[derive(Debug, PartialEq, Eq)]
+struct FileId(Option<(u64, u64)>);
+
+impl FileId {
     #[cfg(unix)]
     fn of(file: &fs::Metadata) -> Self {
         use std::os::unix::fs::MetadataExt;
@@ -139,104 +160,22 @@ impl Mark {
     }
 }
 
-/// Does something with a file. `redb` panics at some that are damaged, such as those that were cut short.
-fn guarded<T>(work: impl FnOnce() -> Result<T, redb::Error>) -> Result<T, redb::Error> {
-    // What was being made of the file is dropped.
-    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| {
-        let why = "parts of it are missing or do not fit together";
-        Err(redb::Error::Corrupted(why.to_owned()))
-    })
-}
-
-/// Opens a file, or makes one, and locks it.
-fn hold(path: &Path) -> Result<(Held, Mark), redb::Error> {
-    let file = fs::OpenOptions::new()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .open(path)?;
-    let mark = Mark::of(&file.metadata()?);
-    Ok((Held(Arc::new(FileBackend::new(file)?)), mark))
-}
-
-fn database(held: &Held) -> Result<Database, redb::Error> {
-    let mut builder = Database::builder();
-    builder
-        .set_cache_size(CACHE)
-        .create_with_file_format_v3(true);
-    Ok(builder.create_with_backend(held.clone())?)
-}
-
-fn commit(database: &Database, batch: &StoreBatch) -> Result<(), redb::Error> {
-    let transaction = database.begin_write()?;
-    {
-        let mut table = transaction.open_table(RECORDS)?;
-        for (key, value) in batch.iter() {
-            match value {
-                Some(value) => table.insert(key, value)?,
-                None => table.remove(key)?,
-            };
-        }
-    }
-    transaction.commit()?;
-    Ok(())
-}
-
-/// Writes all records anew. Compacting moves pages and does not join them, and after many changes most pages are
-/// half empty.
-fn rewrite(database: &Database, records: &[Record]) -> Result<(), redb::Error> {
-    let transaction = database.begin_write()?;
-    transaction.delete_table(RECORDS)?;
-    {
-        let mut table = transaction.open_table(RECORDS)?;
-        // Records that come in order leave each page half full, since a full one is split in the middle. So every third one
-        // comes later, and finds room there.
-        let numbered = records.iter().enumerate();
-        let (later, first): (Vec<_>, Vec<_>) = numbered.partition(|(number, _)| number % 3 == 0);
-        for (_, (key, value)) in first.into_iter().chain(later) {
-            table.insert(&**key, &**value)?;
-        }
-    }
-    transaction.commit()?;
-    Ok(())
-}
-
-fn read(database: &Database) -> Result<Vec<Record>, redb::Error> {
-    // Makes the table if there is none.
-    let transaction = database.begin_write()?;
-    transaction.open_table(RECORDS)?;
-    transaction.commit()?;
-    let transaction = database.begin_read()?;
-    let table = transaction.open_table(RECORDS)?;
-    let mut records = Vec::new();
-    for record in table.iter()? {
-        let (key, value) = record?;
-        records.push((key.value().to_vec(), value.value().to_vec()));
-    }
-    Ok(records)
-}
-
-/// `redb` says so of a file that is none of its own, or too short.
-fn tells_of_damage(kind: io::ErrorKind) -> bool {
-    matches!(
-        kind,
-        io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof
-    )
-}
-
-fn refusal(path: &Path, error: redb::Error) -> OpenError {
+/// Runs an operation on a store file, and classifies its error.
+fn with_path<T>(
+    path: &Path,
+    operation: impl FnOnce() -> Result<T, redb::Error>,
+) -> Result<T, OpenError> {
+    // redb reports a foreign or truncated file as an I/O error of one of these kinds.
+    let is_damage = |kind| matches!(kind, ErrorKind::InvalidData | ErrorKind::UnexpectedEof);
     let path = path.to_owned();
-    match error {
+    operation().map_err(|error| match error {
         redb::Error::DatabaseAlreadyOpen => OpenError::Locked(path),
-        redb::Error::Io(source) if !tells_of_damage(source.kind()) => {
-            OpenError::System { path, source }
-        }
+        redb::Error::Io(source) if !is_damage(source.kind()) => OpenError::System { path, source },
         error => OpenError::Damaged {
             path,
             why: error.to_string(),
         },
-    }
+    })
 }
 
 #[cfg(test)]
@@ -244,12 +183,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_stays_locked_after_a_write_that_has_failed() {
+    fn a_file_stays_locked_after_a_failed_write() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.redb");
         let (mut file, _) = File::open(&path).unwrap();
-        // As a failed write leaves it.
-        file.database = None;
+        let failing = std::iter::from_fn(|| panic!("makes the write fail"));
+        file.database.write(failing).unwrap_err();
         let again = File::open(&path).unwrap_err();
         assert!(matches!(again, OpenError::Locked(_)), "{again}");
         file.write(&StoreBatch::default()).unwrap();

@@ -1,10 +1,12 @@
-//! What a node keeps over restarts, in one file.
+//! Persistent storage for a gossip node, in a single file.
 //!
-//! A [`Store`] takes the batches of a node ([`Node::poll_store`](gossip_core::Node::poll_store)) and writes them with a
-//! thread of its own. So no node ever waits for a disk: a slow one delays the moment at which a write is safe, and nothing
-//! else. Batches that come while the disk is busy are written together.
+//! A [`Store`] takes a node's batches ([`Node::poll_store`](gossip_core::Node::poll_store)) and
+//! commits them on a background thread. The node never blocks on the disk: a slow disk only delays
+//! the moment at which a write becomes durable. Batches that arrive during a commit are merged into
+//! the next one.
 //!
-//! The adapters `gossip-mio` and `gossip-async-std` use it behind their feature `store`. With an event loop of your own:
+//! `gossip-mio` and `gossip-async-std` use this crate behind their `store` feature. With a custom
+//! event loop:
 //!
 //! ```
 //! use std::time::Duration;
@@ -23,27 +25,26 @@
 //! let put = Command::put(Key::new("color")?, Value::new("blue")?);
 //! node.handle_command(Instant::ORIGIN, put)?;
 //! store.follow(&mut node); // after each input
-//! store.wait(store.catch_up(&mut node), Duration::from_secs(5))?; // only if somebody must know that it is safe
+//! store.wait(store.catch_up(&mut node), Duration::from_secs(5))?; // to wait for durability
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! # What survives what
+//! # Guarantees
 //!
-//! | | attributes | shared map | who the members are |
-//! |---|---|---|---|
-//! | one node restarts, without a store | those of its configuration | the others tell it | its seeds tell it |
-//! | one node restarts, with a store | all | it has it, and the others tell what it missed | its seeds or any member tell it |
-//! | all restart, without stores | those of the configurations | **lost** | by the seeds |
-//! | all restart, with stores | all | all that was stored; no deleted key returns | by the seeds, or by any address stored |
-//! | a disk is lost | those of its configuration | the others tell it | its seeds tell it |
-//! | a clock has gone back | as without that | as without that | as without that |
+//! - The file holds a prefix of the batches, and each batch is atomic.
+//! - A batch is *acknowledged* once [`Store::wait`] or [`Store::poll_stored`] reports it. After a
+//!   crash or power loss at any point, including creation and compaction, the store opens with every
+//!   acknowledged batch. This assumes that the disk honours `fsync`.
+//! - Corruption that affects an acknowledged batch is reported as [`OpenError::Damaged`], never
+//!   rolled back silently. A missing or empty file, or an intact older copy, cannot be detected.
+//! - The memory of pending batches is proportional to the node's state.
 //!
-//! # Invariants
-//!
-//! - The file holds the batches up to some number, each as a whole, and none after it.
-//! - What waits to be written takes no more room than what the node holds.
+//! The manual (`docs/guarantees.md`, under Durability) lists what survives each kind of restart.
 
+mod backend;
+mod creation;
+mod database;
 mod file;
 mod writer;
 
@@ -59,29 +60,32 @@ use gossip_core::{Node, StoreBatch};
 use file::File;
 use writer::Writer;
 
-/// No pace is longer: the time at which the next batch is due has to have a number.
-const LONGEST: Duration = Duration::from_secs(100 * 365 * 86_400);
+/// Upper limit of the pace, so that adding it to an `Instant` cannot overflow.
+const MAX_PACE: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// A file with the records of one node, and the thread that writes it. Dropping it [closes](Self::close) it.
+/// A key and its value.
+type Record = (Vec<u8>, Vec<u8>);
+
+/// A node's store file and its writer thread. Dropping the store [closes](Self::close) it.
 #[derive(Debug)]
 pub struct Store {
-    /// The time between two batches of [`follow`](Store::follow), and when the next one is due.
+    /// The minimum time between two batches taken by [`follow`](Store::follow).
     pace: Duration,
     due: Mutex<Instant>,
-    records: Vec<(Vec<u8>, Vec<u8>)>,
+    records: Vec<Record>,
     writer: Arc<Writer>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Store {
-    /// Opens a file, or makes one. Nobody else can open it meanwhile.
+    /// Opens or creates a store, verifies its checksums, and locks it exclusively.
     ///
-    /// [`follow`](Self::follow) looks at the node once in `pace`, or each time if that is [`Duration::ZERO`]. A longer pace
-    /// leaves the node and the disk less to do: of many writes of one key only the last is stored. But a crash loses what was
-    /// written for so long.
+    /// [`follow`](Self::follow) polls the node at most once per `pace`, or on every call if `pace`
+    /// is [`Duration::ZERO`]. A longer pace saves CPU and I/O, because only the last of several
+    /// writes to a key is stored, but a crash loses up to `pace` of unacknowledged writes.
     ///
     /// # Errors
-    /// [`OpenError`] says what is wrong with the file and what to do.
+    /// Fails if the file is locked, damaged or inaccessible.
     pub fn open(path: impl AsRef<Path>, pace: Duration) -> Result<Self, OpenError> {
         let (file, records) = File::open(path.as_ref())?;
         let writer = Arc::new(Writer::default());
@@ -94,7 +98,7 @@ impl Store {
                 source,
             })?;
         Ok(Self {
-            pace: pace.min(LONGEST),
+            pace: pace.min(MAX_PACE),
             due: Mutex::new(Instant::now()),
             records,
             writer,
@@ -102,16 +106,36 @@ impl Store {
         })
     }
 
-    /// The records that the file held when it was opened: those for [`Node::restore`](gossip_core::Node::restore). The
-    /// second call returns none.
+    /// Verifies a store and returns its records, without writing to the file.
+    ///
+    /// The result is what [`open`](Self::open) would load, also after a crash. Read permission is
+    /// enough, so this works on a read-only backup.
+    ///
+    /// # Errors
+    /// Fails if the file is missing, open for writing, damaged or inaccessible.
+    #[expect(clippy::type_complexity, reason = "the same type as `take_records`")]
+    pub fn read(path: impl AsRef<Path>) -> Result<Vec<(Vec<u8>, Vec<u8>)>, OpenError> {
+        file::read(path.as_ref())
+    }
+
+    /// Durably deletes a store file without looking at its contents, so it may be damaged.
+    ///
+    /// # Errors
+    /// Fails if the file is missing, in use or inaccessible.
+    pub fn remove(path: impl AsRef<Path>) -> Result<(), OpenError> {
+        file::remove(path.as_ref())
+    }
+
+    /// Takes the records loaded at opening, for [`Node::restore`](gossip_core::Node::restore).
+    /// Later calls return an empty vector.
     pub fn take_records(&mut self) -> Vec<(Vec<u8>, Vec<u8>)> {
         std::mem::take(&mut self.records)
     }
 
-    /// Has everything written that a node has to store, if it is time. If not, returns how long that still takes: call it again
-    /// then, or after the next input if that comes earlier.
+    /// Queues the node's pending changes if the pace allows it. Otherwise returns the time left:
+    /// call again after that time or after the next input, whichever comes first.
     ///
-    /// Before the store is closed, [`catch_up`](Self::catch_up) has the rest written.
+    /// Call [`catch_up`](Self::catch_up) before closing the store, to queue the remaining changes.
     pub fn follow(&self, node: &mut Node) -> Option<Duration> {
         if self.pace.is_zero() {
             self.catch_up(node);
@@ -129,7 +153,7 @@ impl Store {
         None
     }
 
-    /// Has everything written that a node has to store, at once. Returns the number of the latest batch.
+    /// Queues the node's pending changes regardless of the pace. Returns the latest batch number.
     pub fn catch_up(&self, node: &mut Node) -> u64 {
         match node.poll_store() {
             Some(batch) => self.append(batch),
@@ -137,47 +161,48 @@ impl Store {
         }
     }
 
-    /// Has a batch written after all earlier ones. Returns its number. Never waits for the disk.
+    /// Queues a batch after all earlier ones and returns its number. Never blocks on the disk.
     pub fn append(&self, batch: StoreBatch) -> u64 {
         self.writer.append(batch)
     }
 
-    /// The number of the latest batch. 0 if there was none.
+    /// The number of the latest queued batch, or 0 if there is none.
     #[must_use]
     pub fn latest(&self) -> u64 {
         self.writer.latest()
     }
 
-    /// Waits until the batch of this number and all before it are on the disk.
+    /// Blocks until batch `number` and all earlier batches are durable.
     ///
     /// # Errors
-    /// [`NotStored::Late`] if that takes longer than this.
+    /// [`NotStored::Late`] if `timeout` elapses first.
     pub fn wait(&self, number: u64, timeout: Duration) -> Result<(), NotStored> {
         self.writer.wait(number, timeout)
     }
 
-    /// Whether the batch of this number and all before it are on the disk. If not, the task is woken when that may have
-    /// changed.
+    /// Polls whether batch `number` and all earlier batches are durable. If not, the task is woken
+    /// after the next commit attempt.
     pub fn poll_stored(&self, context: &Context<'_>, number: u64) -> Poll<()> {
         self.writer.poll_stored(context, number)
     }
 
-    /// Why the latest write has failed, if it has. It is tried again each second, and nothing is lost meanwhile.
+    /// The error of the latest commit, if it failed. The batches stay in memory, and the commit is
+    /// retried every second.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
         self.writer.failure()
     }
 
-    /// Writes what the store was given, and closes the file, whoever else still holds the store. Waits for the disk. What the
-    /// store is given later is not written.
+    /// Commits the queued batches and closes the file, even if other references to the store exist.
+    /// Blocks on the disk. Batches queued afterwards are not written.
     ///
-    /// Returns why the rest could not be written, if so. It is lost then.
+    /// Returns the error if the last commit failed. Its batches are then lost.
     pub fn close(&self) -> Option<String> {
         self.writer.close();
-        // Held while waiting, so that nobody who closes it at the same time returns earlier.
+        // The lock is held across the join, so that a concurrent `close` also waits.
         let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(thread) = thread.take() {
-            // It panics only where a part of this library is wrong.
+            // The thread panics only on a bug in this crate.
             let _ = thread.join();
         }
         self.failure()
@@ -190,40 +215,55 @@ impl Drop for Store {
     }
 }
 
-/// A store cannot be opened.
+/// The reason why a store cannot be opened, read or removed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// Another process has it open.
-    #[error("{} is open in another process: stop that one, or give this node a store of its own", .0.display())]
+    /// Another process has the store open.
+    #[error("{} is open in another process: stop that process, or use a different store", .0.display())]
     Locked(PathBuf),
-    /// It is no store, or not a sound one.
-    #[error("{} is not a sound store ({why}): put back a copy of it, or remove it and let the other nodes tell the rest", path.display())]
+    /// The file is corrupt, or is not a store.
+    #[error("{} is not a sound store ({why}): restore a backup, or remove it so that the node fetches the map from its peers", path.display())]
     Damaged {
-        /// The file.
+        /// The store file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the damage.
         why: String,
     },
-    /// The system refuses.
-    #[error("cannot open the store {}: {source}; look at the folder and its permissions", path.display())]
+    /// An I/O operation failed.
+    #[error("cannot access the store {}: {source}; {}", path.display(), remedy(source))]
     System {
-        /// The file.
+        /// The store file.
         path: PathBuf,
-        /// What the system says.
+        /// The operating system's error.
         source: io::Error,
     },
 }
 
-/// Something is not on the disk.
+/// What the operator can do about an I/O error.
+fn remedy(error: &io::Error) -> &'static str {
+    use io::ErrorKind as Kind;
+    match error.kind() {
+        Kind::StorageFull | Kind::QuotaExceeded => "free some disk space",
+        Kind::FileTooLarge => "raise the file size limit",
+        Kind::PermissionDenied => "check the permissions of the file and its directory",
+        Kind::ReadOnlyFilesystem => "use a writable file system",
+        Kind::NotFound | Kind::NotADirectory => "check the path, and that its directory exists",
+        Kind::InvalidFilename => "use a shorter or simpler path",
+        Kind::IsADirectory | Kind::InvalidInput => "move it away, or use a different path",
+        _ => "check the disk and the system log",
+    }
+}
+
+/// The reason why a batch is not known to be durable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotStored {
-    /// It was not stored in time, and still will be. If writing fails, this is why.
+    /// The timeout elapsed, and the batch is still queued. Holds the error if commits are failing.
     #[error("not on the disk yet{}", .0.as_ref().map(|why| format!(": {why}")).unwrap_or_default())]
     Late(Option<String>),
     /// The node has no store, or has stopped.
-    #[error("the node has no store: start it with one, by `restore`")]
+    #[error("the node has no store: start it with `restore`")]
     NoStore,
 }
 

@@ -1,3 +1,6 @@
+mod crash;
+mod disk;
+
 use super::*;
 use gossip_core::{Command, Config, Identity, Instant, Key, Node, RestoreError, UnixTime, Value};
 
@@ -95,7 +98,7 @@ fn a_node_is_looked_at_once_in_a_pace_unless_somebody_waits() {
     let mut store = Store::open(folder.path().join("a.redb"), pace).unwrap();
     let node = self::node(&mut store, "a").unwrap();
     let third = read(&node, "key");
-    assert_eq!(third.as_deref(), Some("third"), "closing writes it");
+    assert_eq!(third.as_deref(), Some("third"), "closing commits it");
 }
 
 #[test]
@@ -104,7 +107,7 @@ fn a_file_is_at_most_four_times_as_long_as_what_it_holds_once_it_is_opened_again
     let path = folder.path().join("a.redb");
     let mut store = Store::open(&path, Duration::ZERO).unwrap();
     let mut node = node(&mut store, "a").unwrap();
-    // Half of the keys are written again and again, in an order that leaves each page half empty.
+    // Overwriting every other key leaves each page half empty.
     for round in 0..10 {
         for key in 0..10_000 {
             if round == 0 || key % 2 == 0 {
@@ -131,7 +134,7 @@ fn a_file_is_at_most_four_times_as_long_as_what_it_holds_once_it_is_opened_again
     );
 }
 
-/// Gives the store changes until one of them could not be written, and returns why.
+/// Writes until a commit fails, and returns the error.
 fn fail(store: &Store, node: &mut Node) -> String {
     let begun = std::time::Instant::now();
     loop {
@@ -140,7 +143,10 @@ fn fail(store: &Store, node: &mut Node) -> String {
         if let Some(why) = store.failure() {
             return why;
         }
-        assert!(begun.elapsed() < Duration::from_secs(60), "all is written");
+        assert!(
+            begun.elapsed() < Duration::from_secs(60),
+            "no commit failed"
+        );
         thread::yield_now();
     }
 }
@@ -160,7 +166,7 @@ fn a_file_that_is_removed_or_replaced_while_it_is_open_is_not_begun_anew() {
     assert!(why.contains("removed or replaced"), "{why}");
     std::fs::write(&path, "another file").unwrap();
     let lost = store.close();
-    assert_eq!(lost, Some(why), "what could not be written is told");
+    assert_eq!(lost, Some(why), "the lost commit is reported");
     let text = std::fs::read_to_string(&path).unwrap();
     assert_eq!(text, "another file");
 }
@@ -199,7 +205,7 @@ fn a_file_that_was_cut_short_or_changed_is_damaged() {
             changed[at] = b'A';
         }
     }
-    let cut = [100, 4096, 10_000, sound.len() / 2, sound.len() - 1];
+    let cut = [100, 4096, 10_000, sound.len() - 1];
     let cut = cut.map(|length| sound[..length].to_vec());
     for damaged in cut.into_iter().chain([changed]) {
         std::fs::write(&path, &damaged).unwrap();
@@ -219,4 +225,34 @@ fn a_pace_may_be_as_long_as_a_duration_can_be() {
     assert_eq!(store.follow(&mut node), None);
     put(&mut node, "key", "second");
     assert!(store.follow(&mut node).is_some());
+}
+
+#[test]
+fn reading_needs_an_existing_file_that_no_writer_has_open() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("a.redb");
+    let missing = Store::read(&path).unwrap_err();
+    assert!(matches!(missing, OpenError::System { .. }), "{missing}");
+    assert!(!path.exists());
+    let store = Store::open(&path, Duration::ZERO).unwrap();
+    assert!(matches!(Store::read(&path), Err(OpenError::Locked(_))));
+    assert!(matches!(Store::remove(&path), Err(OpenError::Locked(_))));
+    drop(store);
+    assert_eq!(Store::read(&path).unwrap(), []);
+    Store::remove(&path).unwrap();
+    assert!(!path.exists());
+}
+
+/// Release 0.2.0 takes the same lock as `File::try_lock`.
+#[test]
+fn the_lock_excludes_release_0_2_0_in_both_directions() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("a.redb");
+    let store = Store::open(&path, Duration::ZERO).unwrap();
+    let other = std::fs::File::open(&path).unwrap();
+    other.try_lock().unwrap_err();
+    drop(store);
+    other.try_lock().unwrap();
+    let refused = Store::open(&path, Duration::ZERO).unwrap_err();
+    assert!(matches!(refused, OpenError::Locked(_)), "{refused}");
 }

@@ -1,0 +1,56 @@
+//! Atomic creation of a store.
+//!
+//! A crash while redb initialises a file leaves one that looks the same as a store with a destroyed
+//! header. To distinguish the two, a new file ends in [`MARKER`] until it is complete. Creating the
+//! store in place, not by renaming, keeps the lock, owner, mode, symlink or bind mount of the file.
+
+use redb::backends::InMemoryBackend;
+use redb::{BackendError, StorageBackend};
+
+use crate::backend::Shared;
+
+const MARKER: &[u8] = b"gossip store: creation in progress\n";
+
+/// Beyond the end of an empty database. A complete store is a whole number of pages long, so it
+/// never ends within the marker.
+const MARKER_OFFSET: u64 = 1 << 20;
+
+const PAGE_SIZE: u64 = 4096;
+
+/// The offset of the field "region header pages" in redb's file header, and its value in stores
+/// that release 0.2.0 creates. Current redb accepts any value and writes 0, but release 0.2.0
+/// (redb 2.6) panics when it grows such a file. The pages are unused, and stay sparse.
+const REGION_HEADER_FIELD: u64 = 16;
+const REGION_HEADER_PAGES: u32 = 130;
+
+/// Whether the file is empty, or the remains of an interrupted [`create`].
+pub(crate) fn is_pending(file: &Shared) -> Result<bool, BackendError> {
+    let len = file.len()?;
+    let tail_len = len.saturating_sub(MARKER_OFFSET);
+    if !usize::try_from(tail_len).is_ok_and(|len| (1..=MARKER.len()).contains(&len)) {
+        return Ok(len == 0);
+    }
+    // The marker itself may be torn, but then nothing else has been written.
+    Ok(file.read_vec(MARKER_OFFSET, tail_len)? == MARKER
+        || file.read_vec(0, MARKER_OFFSET)?.iter().all(|&b| b == 0))
+}
+
+/// Writes an empty database to a file that [`is_pending`].
+pub(crate) fn create(file: &Shared) -> Result<(), redb::Error> {
+    let memory = Shared::new(InMemoryBackend::new());
+    // Copied while it is open, because a store is never closed cleanly (see `Database::drop`).
+    let _database = redb::Database::builder().create_with_backend(memory.clone())?;
+    // Without a commit, the file header is all there is, so no page has to move.
+    memory.write(REGION_HEADER_FIELD, &REGION_HEADER_PAGES.to_le_bytes())?;
+    let header = memory.read_vec(0, PAGE_SIZE)?;
+    let len = memory.len()? + u64::from(REGION_HEADER_PAGES) * PAGE_SIZE;
+    assert!(len <= MARKER_OFFSET, "an empty database has {len} bytes");
+
+    file.write(MARKER_OFFSET, MARKER)?;
+    file.sync_data()?;
+    file.write(0, &header)?;
+    file.sync_data()?;
+    // Truncation is atomic, and removes the marker. Opening the database syncs it.
+    file.set_len(len)?;
+    Ok(())
+}

@@ -1,0 +1,314 @@
+//! Crashes, I/O errors and corruption below the level of a batch, on a simulated disk.
+//!
+//! `GOSSIP_CRASHES` sets the number of random crashes (default 200):
+//!
+//! ```sh
+//! GOSSIP_CRASHES=1000 cargo test -p gossip-store --lib random_crashes -- --nocapture
+//! ```
+
+use std::collections::BTreeMap;
+
+use rand_chacha::ChaCha8Rng;
+use rand_core::{Rng, SeedableRng};
+use redb::StorageBackend;
+
+use super::disk::{Disk, below};
+use crate::Record;
+use crate::backend::Overlay;
+use crate::database::Database;
+
+const PAGE: usize = 4096;
+
+type Contents = BTreeMap<Vec<u8>, Vec<u8>>;
+type Batch = Vec<(Vec<u8>, Option<Vec<u8>>)>;
+
+fn write(database: &mut Database, batch: &Batch) -> Result<(), redb::Error> {
+    database.write(batch.iter().map(|(key, value)| (&**key, value.as_deref())))
+}
+
+fn put(key: &str, value: &str) -> Batch {
+    vec![(key.into(), Some(value.into()))]
+}
+
+fn records(contents: &Contents) -> Vec<Record> {
+    contents.clone().into_iter().collect()
+}
+
+/// What the store was doing when it crashed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Creation,
+    Recovery,
+    Compaction,
+    Commit,
+    Growth,
+    Idle,
+}
+
+/// One store through a series of crashes.
+struct History {
+    seed: u64,
+    rng: ChaCha8Rng,
+    disk: Disk,
+    is_created: bool,
+    /// What was acknowledged, or loaded by a successful open.
+    acknowledged: Contents,
+    /// The contents if the batch in flight took effect.
+    in_flight: Option<Contents>,
+}
+
+impl History {
+    fn new(seed: u64) -> Self {
+        Self {
+            seed,
+            rng: ChaCha8Rng::seed_from_u64(seed),
+            disk: Disk::default(),
+            is_created: false,
+            acknowledged: Contents::new(),
+            in_flight: None,
+        }
+    }
+
+    /// Mostly a few changes; sometimes enough to grow the file, or to leave it mostly unused.
+    fn batch(&mut self) -> Batch {
+        let rng = &mut self.rng;
+        let (count, max_len, removal_percent) = match below(rng, 6) {
+            0 | 1 => (40, 6000, 0),
+            2 => (200, 1, 100),
+            _ => (1 + below(rng, 5), 300, 30),
+        };
+        let change = |_| {
+            let key = below(rng, 64).to_be_bytes().to_vec();
+            let value = rng.next_u64().to_be_bytes().repeat(below(rng, max_len) / 8);
+            (key, (below(rng, 100) >= removal_percent).then_some(value))
+        };
+        (0..count).map(change).collect()
+    }
+
+    /// With a chance of 1 in `odds`, fails the disk within the next `span` operations.
+    fn arm(&mut self, odds: usize, span: usize) {
+        let fails = below(&mut self.rng, odds) == 0;
+        let count = below(&mut self.rng, span);
+        self.disk.fail_after(fails.then_some(count));
+    }
+
+    fn check(&self, found: &[Record]) {
+        let mut allowed = self.in_flight.iter().chain([&self.acknowledged]);
+        assert!(
+            allowed.any(|contents| records(contents) == found),
+            "seed {}: an acknowledged batch is lost, or a batch is partly applied",
+            self.seed
+        );
+    }
+
+    /// Uses the store as a node does, until the disk fails or the store is closed.
+    fn run(&mut self) -> Phase {
+        match self.is_created {
+            true => self.arm(6, 8),
+            false => self.arm(1, 14),
+        }
+        let (mut database, found) = match Database::open(self.disk.backend()) {
+            Ok(opened) => opened,
+            Err(_) if self.is_created => return Phase::Recovery,
+            Err(_) => return Phase::Creation,
+        };
+        self.check(&found);
+        (self.is_created, self.in_flight) = (true, None);
+        self.acknowledged = found.iter().cloned().collect();
+
+        self.arm(2, 60);
+        if database.compact(&found, 0).is_err() {
+            return Phase::Compaction;
+        }
+        for _ in 0..below(&mut self.rng, 6) {
+            let batch = self.batch();
+            let mut next = self.acknowledged.clone();
+            for (key, value) in batch.clone() {
+                match value {
+                    Some(value) => next.insert(key, value),
+                    None => next.remove(&key),
+                };
+            }
+            self.in_flight = Some(next);
+            let len = self.disk.len().unwrap();
+            self.arm(2, 14 + batch.len().min(30));
+            let mut result = write(&mut database, &batch);
+            if result.is_err() && below(&mut self.rng, 4) == 0 {
+                // The error was transient, and the writer thread retries.
+                self.arm(3, 30);
+                result = write(&mut database, &batch);
+            }
+            match result {
+                Ok(()) => self.acknowledged = self.in_flight.take().unwrap(),
+                Err(_) if self.disk.len().unwrap() > len => return Phase::Growth,
+                Err(_) => return Phase::Commit,
+            }
+        }
+        self.disk.fail_after(None);
+        let operations = self.disk.operations();
+        drop(database);
+        assert_eq!(self.disk.operations(), operations, "closing never writes");
+        Phase::Idle
+    }
+
+    /// Runs until a crash, and checks what is left.
+    fn crash(&mut self) -> Phase {
+        let phase = self.run();
+        self.disk = match below(&mut self.rng, 4) {
+            0 => self.disk.after_kill(),
+            _ => self.disk.after_power_loss(&mut self.rng),
+        };
+        // Reading leaves recovery to the next run, which may crash during it.
+        let operations = self.disk.operations();
+        match Database::read(self.disk.backend()) {
+            Ok(found) => self.check(&found),
+            Err(error) => panic!("seed {}: after a crash in {phase:?}: {error}", self.seed),
+        }
+        assert_eq!(self.disk.operations(), operations, "reading never writes");
+        phase
+    }
+}
+
+#[test]
+fn random_crashes_lose_no_acknowledged_write() {
+    const CRASHES_PER_STORE: u64 = 10;
+    let crashes: u64 = std::env::var("GOSSIP_CRASHES").map_or(200, |n| n.parse().unwrap());
+    let mut phases = BTreeMap::<Phase, u64>::new();
+    for seed in 0..crashes.div_ceil(CRASHES_PER_STORE) {
+        let mut history = History::new(seed);
+        for _ in 0..CRASHES_PER_STORE {
+            *phases.entry(history.crash()).or_default() += 1;
+        }
+    }
+    println!("crashes by phase: {phases:?}");
+    assert_eq!(phases.len(), 6, "every phase is hit: {phases:?}");
+}
+
+/// Reads a copy of a store the way release 0.2.0 does, and checks that it can write to it.
+fn read_with_redb_2(bytes: &[u8]) -> Vec<Record> {
+    use redb2::ReadableTable;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, bytes).unwrap();
+    let mut database = redb2::Database::create(&file).unwrap();
+    database.check_integrity().unwrap();
+    let transaction = database.begin_write().unwrap();
+    let definition = redb2::TableDefinition::<&[u8], &[u8]>::new("records");
+    let mut table = transaction.open_table(definition).unwrap();
+    let records = table.iter().unwrap().map(Result::unwrap);
+    let records = records.map(|(key, value)| (key.value().to_vec(), value.value().to_vec()));
+    let records = records.collect();
+    // Growing the file exercises its layout.
+    table.insert(&b"large"[..], &*vec![1; bytes.len()]).unwrap();
+    drop(table);
+    transaction.commit().unwrap();
+    records
+}
+
+#[test]
+fn release_0_2_0_opens_a_closed_store_that_is_new_grown_or_compacted() {
+    let disk = Disk::default();
+    let reopen = |work: &dyn Fn(&mut Database, &[Record])| {
+        let (mut database, found) = Database::open(disk.backend()).unwrap();
+        work(&mut database, &found);
+        drop(database);
+        let expected = Database::read(disk.backend()).unwrap();
+        assert!(read_with_redb_2(&disk.bytes()) == expected);
+        disk.len().unwrap()
+    };
+    let keys = || (0..400_u64).map(|n| n.to_be_bytes().repeat(3));
+    let puts = keys().map(|key| (key, Some(vec![1; 500]))).collect();
+    let removals = keys().skip(40).map(|key| (key, None)).collect();
+    reopen(&|_, _| {});
+    reopen(&|database, _| write(database, &puts).unwrap());
+    let grown = reopen(&|database, _| write(database, &removals).unwrap());
+    let compacted = reopen(&|database, found| database.compact(found, 0).unwrap());
+    assert!(compacted < grown);
+}
+
+#[test]
+fn a_store_opens_empty_after_a_crash_at_any_point_of_its_creation() {
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    for count in 0.. {
+        let disk = Disk::default();
+        disk.fail_after(Some(count));
+        if Database::open(disk.backend()).is_ok() {
+            assert!(count >= 5, "creation takes only {count} operations");
+            return;
+        }
+        let rebooted = (0..12).map(|_| disk.after_power_loss(&mut rng));
+        for disk in rebooted.chain([disk.after_kill()]) {
+            let opened = Database::open(disk.backend());
+            let (_, found) = opened.unwrap_or_else(|e| panic!("after {count} operations: {e}"));
+            assert_eq!(found, []);
+        }
+    }
+}
+
+#[test]
+fn a_flipped_bit_never_rolls_back_an_acknowledged_write_silently() {
+    let disk = Disk::default();
+    let (mut database, _) = Database::open(disk.backend()).unwrap();
+    write(&mut database, &put("first", "1")).unwrap();
+    let before = disk.bytes();
+    write(&mut database, &put("second", "2")).unwrap();
+    let killed = disk.bytes();
+    let expected = Database::read(disk.backend()).unwrap();
+    assert_eq!(expected.len(), 2);
+
+    // Every bit of the flags that select the commit, a bit of every other byte of the header, and
+    // a bit of some of the bytes that the last write changed.
+    let flags = (0..8).map(|bit| (9, bit));
+    let changed = (PAGE..killed.len()).filter(|&at| before.get(at).unwrap_or(&0) != &killed[at]);
+    let others = (0..320).chain(changed.step_by(3)).map(|at| (at, at % 8));
+    let mut reported = 0;
+    for (at, bit) in flags.chain(others) {
+        let mut flipped = killed.clone();
+        flipped[at] ^= 1 << bit;
+        match Database::read(Disk::with(flipped).backend()) {
+            Ok(found) => assert_eq!(found, expected, "bit {bit} of byte {at}"),
+            Err(_) => reported += 1,
+        }
+    }
+    assert!(reported > 20, "only {reported} flips were reported");
+}
+
+#[test]
+fn a_zeroed_store_is_not_taken_for_an_interrupted_creation() {
+    let disk = Disk::default();
+    let (mut database, _) = Database::open(disk.backend()).unwrap();
+    write(&mut database, &put("key", "value")).unwrap();
+    let sound = disk.bytes();
+    for zeroed in [1, PAGE, sound.len()] {
+        let mut bytes = sound.clone();
+        bytes[..zeroed].fill(0);
+        let disk = Disk::with(bytes);
+        Database::open(disk.backend()).unwrap_err();
+        assert_eq!(disk.operations(), 0, "the evidence is left as it is");
+    }
+}
+
+#[test]
+fn an_overlay_reads_like_the_file_would_and_leaves_it_unchanged() {
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    for _ in 0..100 {
+        let (base, model) = (Disk::with(vec![7; 50]), Disk::with(vec![7; 50]));
+        let overlay = Overlay::new(base.backend()).unwrap();
+        for step in 10..20 {
+            let (at, data) = (rng.next_u64() % 80, vec![step; 1 + below(&mut rng, 20)]);
+            let resizes = below(&mut rng, 3) == 0;
+            let (start, len) = (rng.next_u64() % 80, 1 + below(&mut rng, 40));
+            let backends: [&dyn StorageBackend; 2] = [&overlay, &model];
+            let [found, expected] = backends.map(|backend| {
+                match resizes {
+                    true => backend.set_len(at).unwrap(),
+                    false => backend.write(at, &data).unwrap(),
+                }
+                let mut out = vec![1; len];
+                let read = backend.read(start, &mut out).ok().map(|()| out);
+                (backend.len().unwrap(), read)
+            });
+            assert_eq!(found, expected);
+        }
+        assert_eq!(base.operations(), 0);
+    }
+}

@@ -1,0 +1,201 @@
+//! A simulated file whose unsynced writes are dropped, reordered or torn by a power loss.
+
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use rand_chacha::ChaCha8Rng;
+use rand_core::Rng;
+use redb::{BackendError, StorageBackend};
+
+use crate::backend::Shared;
+
+const SECTOR: usize = 512;
+
+pub(super) fn below(rng: &mut ChaCha8Rng, bound: usize) -> usize {
+    usize::try_from(rng.next_u32()).unwrap() % bound
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Disk(Arc<Mutex<State>>);
+
+#[derive(Clone, Debug, Default)]
+struct State {
+    /// What reads return: the page cache.
+    visible: Vec<u8>,
+    /// What the last sync left on the disk.
+    durable: Vec<u8>,
+    unsynced: Vec<Operation>,
+    /// Successful writes, resizes and syncs so far.
+    operations: usize,
+    /// Once `operations` has reached this, every further one fails.
+    limit: Option<usize>,
+}
+
+#[derive(Clone, Debug)]
+enum Operation {
+    Write {
+        offset: usize,
+        data: Vec<u8>,
+        /// A write inside the file does not make an earlier resize durable.
+        extends: bool,
+    },
+    Resize(usize),
+}
+
+impl Operation {
+    fn apply(&self, file: &mut Vec<u8>) {
+        match self {
+            Self::Write { offset, data, .. } => write(file, *offset, data),
+            Self::Resize(len) => resize(file, *len),
+        }
+    }
+
+    /// Applies all, none or a part of the operation.
+    fn apply_partly(&self, file: &mut Vec<u8>, rng: &mut ChaCha8Rng, loss_percent: usize) {
+        let is_intact = below(rng, 100) >= loss_percent;
+        let (offset, data) = match self {
+            Self::Write {
+                offset,
+                data,
+                extends,
+            } => {
+                let fitting = file.len().saturating_sub(*offset).min(data.len());
+                (*offset, if *extends { data } else { &data[..fitting] })
+            }
+            Self::Resize(_) if is_intact => return self.apply(file),
+            Self::Resize(_) => return,
+        };
+        if is_intact {
+            return write(file, offset, data);
+        }
+        match below(rng, 4) {
+            0 => {}
+            1 => write(file, offset, &data[..below(rng, data.len() + 1)]),
+            2 => {
+                let start = below(rng, data.len() + 1);
+                write(file, offset + start, &data[start..]);
+            }
+            _ => {
+                for (number, sector) in data.chunks(SECTOR).enumerate() {
+                    if below(rng, 2) == 0 {
+                        write(file, offset + number * SECTOR, sector);
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Much faster than `Vec::resize` in an unoptimised build.
+fn resize(file: &mut Vec<u8>, len: usize) {
+    file.truncate(len);
+    file.extend_from_slice(&vec![0; len - file.len()]);
+}
+
+fn write(file: &mut Vec<u8>, offset: usize, data: &[u8]) {
+    if !data.is_empty() {
+        resize(file, file.len().max(offset + data.len()));
+        file[offset..offset + data.len()].copy_from_slice(data);
+    }
+}
+
+impl Disk {
+    pub(super) fn with(bytes: Vec<u8>) -> Self {
+        Self(Arc::new(Mutex::new(State {
+            visible: bytes.clone(),
+            durable: bytes,
+            ..State::default()
+        })))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap()
+    }
+
+    pub(super) fn backend(&self) -> Shared {
+        Shared::new(self.clone())
+    }
+
+    pub(super) fn bytes(&self) -> Vec<u8> {
+        self.state().visible.clone()
+    }
+
+    pub(super) fn operations(&self) -> usize {
+        self.state().operations
+    }
+
+    /// Lets `count` more operations succeed, or all of them.
+    pub(super) fn fail_after(&self, count: Option<usize>) {
+        let mut state = self.state();
+        state.limit = count.map(|count| state.operations + count);
+    }
+
+    /// The file that a restarted process finds. Unsynced writes are visible, and still at risk.
+    pub(super) fn after_kill(&self) -> Self {
+        let mut state = self.state().clone();
+        state.limit = None;
+        Self(Arc::new(Mutex::new(state)))
+    }
+
+    /// The file that a rebooted machine finds.
+    pub(super) fn after_power_loss(&self, rng: &mut ChaCha8Rng) -> Self {
+        let state = self.state();
+        let mut file = state.durable.clone();
+        let loss_percent = [5, 30, 70, 100][below(rng, 4)];
+        for operation in &state.unsynced {
+            operation.apply_partly(&mut file, rng, loss_percent);
+        }
+        Self::with(file)
+    }
+
+    fn begin_operation(&self) -> io::Result<MutexGuard<'_, State>> {
+        let mut state = self.state();
+        if state.limit == Some(state.operations) {
+            return Err(io::Error::other("injected failure"));
+        }
+        state.operations += 1;
+        Ok(state)
+    }
+
+    fn submit(&self, operation: Operation) -> Result<(), BackendError> {
+        let mut state = self.begin_operation()?;
+        operation.apply(&mut state.visible);
+        state.unsynced.push(operation);
+        Ok(())
+    }
+}
+
+impl StorageBackend for Disk {
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.state().visible.len().try_into().unwrap())
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        let (state, offset) = (self.state(), usize::try_from(offset).unwrap());
+        let bytes = state.visible.get(offset..offset + out.len());
+        out.copy_from_slice(bytes.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?);
+        Ok(())
+    }
+
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        self.submit(Operation::Resize(len.try_into().unwrap()))
+    }
+
+    fn sync_data(&self) -> Result<(), BackendError> {
+        let mut state = self.begin_operation()?;
+        for operation in std::mem::take(&mut state.unsynced) {
+            operation.apply(&mut state.durable);
+        }
+        Ok(())
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        let offset = usize::try_from(offset).unwrap();
+        let extends = offset + data.len() > self.state().visible.len();
+        self.submit(Operation::Write {
+            offset,
+            data: data.to_vec(),
+            extends,
+        })
+    }
+}
