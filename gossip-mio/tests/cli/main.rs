@@ -28,6 +28,8 @@ mod page;
 mod playground;
 #[cfg(unix)]
 mod printed;
+#[cfg(target_os = "linux")]
+mod recovery;
 #[cfg(unix)]
 mod schema;
 #[cfg(target_os = "linux")]

@@ -309,7 +309,7 @@ fn a_damaged_store_is_removed_and_no_other_file() {
     drop(start(folder.path(), 15, None));
     let damaged = file("n15.redb");
     let store = fs::read(&damaged).unwrap();
-    fs::write(&damaged, &store[..store.len() / 2]).unwrap();
+    fs::write(&damaged, &store[..5000]).unwrap();
     let check = output(&["store", "check", &damaged]);
     let told = stderr(&check);
     assert_eq!(check.status.code(), Some(1), "{told}");

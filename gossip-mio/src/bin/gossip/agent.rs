@@ -38,10 +38,7 @@ use crate::report::{Format, Line, Names, Report, complain};
 #[cfg(unix)]
 use crate::service;
 use crate::settings::{Flags, Settings};
-#[cfg(unix)]
-use crate::store;
-use crate::{Failure, seeds};
-use crate::{help, lines};
+use crate::{Failure, help, lines, seeds, store};
 
 /// Run a node and log its events
 ///
@@ -141,11 +138,11 @@ fn live(
     #[cfg(unix)]
     let interval = config.node.interval;
     let roster = settings.roster()?;
-    #[cfg(unix)]
     let store_file = settings.store_file()?;
 
     let (handle, events) = match settings.store()? {
-        Some(store) => restore(config.clone(), store)?,
+        Some(opened) => restore(config.clone(), opened)
+            .map_err(|error| store::explain(error, store_file.as_deref()))?,
         None => spawn(config.clone())?,
     };
     for warning in warnings {

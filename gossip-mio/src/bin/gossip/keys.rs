@@ -1,9 +1,9 @@
 //! The key file: the secrets that the members of a cluster share.
 //!
-//! One key a line, 64 hexadecimal digits; the first is the one to encrypt with, the others are
-//! accepted, too. Empty lines and what follows a `#` say nothing. The file is looked at again while
-//! the agent runs, so that keys are changed by changing the file on one node after the other: add
-//! the new key below, put it first, drop the old one, each step on all nodes before the next.
+//! The file has one key per line, as 64 hexadecimal digits. The first is the primary key, which
+//! encrypts; all are accepted for decryption. Empty lines and `#` comments are ignored. The agent
+//! reloads the file while it runs. To rotate keys, append the new key, move it to the top, and
+//! remove the old one, completing each step on all nodes before the next.
 
 #[cfg(unix)]
 mod edit;
@@ -20,17 +20,17 @@ use crate::parse;
 #[cfg(unix)]
 pub(crate) use edit::Change;
 
-/// What is shown of a key: eight hexadecimal digits.
+/// The public identifier of a key: eight hexadecimal digits.
 pub(crate) fn fingerprint(key: &SecretKey) -> String {
     format!("{:08x}", key.fingerprint())
 }
 
-/// A key file as it was read last.
+/// A key file and the keys last loaded from it.
 #[derive(Debug)]
 pub(crate) struct KeyFile {
     path: PathBuf,
     keys: Vec<SecretKey>,
-    /// What was wrong with it when it was looked at last.
+    /// The problem found by the last reload.
     complaint: Option<String>,
 }
 
@@ -45,36 +45,36 @@ impl KeyFile {
         })
     }
 
-    /// The keys, the one to use first.
+    /// The keys, primary key first.
     pub(crate) fn keys(&self) -> &[SecretKey] {
         &self.keys
     }
 
-    /// What is shown of the keys, the one in use first.
+    /// The fingerprints of the keys, primary key first.
     pub(crate) fn fingerprints(&self) -> Vec<String> {
         self.keys.iter().map(fingerprint).collect()
     }
 
-    /// What is wrong with the file, though it can be used.
+    /// A problem that does not prevent using the file.
     pub(crate) fn warning(&self) -> Option<String> {
         (others(&self.path) == Others::Read).then(|| {
             format!(
-                "others on this machine may read the keys: `chmod 600 {}` takes that away",
+                "the key file is readable by other users: run `chmod 600 {}`",
                 self.path.display()
             )
         })
     }
 
-    /// From now on the keys are in this file.
+    /// Sets the path for future reloads.
     #[cfg(unix)]
     pub(crate) fn move_to(&mut self, path: &Path) {
         path.clone_into(&mut self.path);
     }
 
-    /// Looks at the file again and tells the node what has changed. Gives what is wrong with it, in
-    /// a sentence, once.
+    /// Reloads the file and applies any changes to the node. Returns a problem with the file, but
+    /// only the first time that it occurs.
     pub(crate) fn refresh(&mut self, handle: &Handle) -> Option<String> {
-        // A pipe is read once.
+        // A pipe can be read only once.
         if fs::metadata(&self.path).is_ok_and(|file| !file.is_file()) {
             return None;
         }
@@ -85,12 +85,12 @@ impl KeyFile {
                 let mut steps = steps(&self.keys, &keys).into_iter();
                 self.keys = keys;
                 match steps.try_for_each(|step| handle.command(step)) {
-                    // Who is leaving needs no new keys.
+                    // A node that is leaving needs no new keys.
                     Ok(()) | Err(CommandError::Left | CommandError::Stopped) => None,
-                    Err(error) => Some(format!("not all keys were changed: {error}")),
+                    Err(error) => Some(format!("the keys were only partly updated: {error}")),
                 }
             }
-            Err(sentence) => Some(format!("the keys stay as they were: {sentence}")),
+            Err(sentence) => Some(format!("keeping the previous keys: {sentence}")),
         };
         let told = complaint == self.complaint;
         self.complaint.clone_from(&complaint);
@@ -98,8 +98,8 @@ impl KeyFile {
     }
 }
 
-/// What makes a node that holds the `old` keys hold the `new` ones, never more than it may. The first of
-/// either is the one in use.
+/// The commands that take a node from the `old` keys to the `new` ones without exceeding
+/// [`MAX_KEYS`]. The first key of each list is the primary key.
 fn steps(old: &[SecretKey], new: &[SecretKey]) -> Vec<Command> {
     let [add, make_primary, remove] = [
         |key: &SecretKey| Command::AddKey { key: key.clone() },
@@ -116,7 +116,7 @@ fn steps(old: &[SecretKey], new: &[SecretKey]) -> Vec<Command> {
     let mut kept = old.iter().filter(|key| new.contains(key));
     let is_full = drops && kept.clone().count().saturating_add(1) >= MAX_KEYS;
     if let (true, Some(stopgap)) = (is_full, kept.next()) {
-        // There is no room for the new one beside the one in use.
+        // The new primary key does not fit until the old one is removed.
         steps.extend([make_primary(stopgap), remove(used)]);
     }
     steps.extend([add(first), make_primary(first)]);
@@ -127,7 +127,7 @@ fn steps(old: &[SecretKey], new: &[SecretKey]) -> Vec<Command> {
     steps
 }
 
-/// What others than its owner may do with a file.
+/// The access that users other than the owner have to a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Others {
     Nothing,
@@ -135,7 +135,7 @@ enum Others {
     Write,
 }
 
-/// What all users of this machine may do with a file, and who else is not its owner.
+/// `Write` if the file is world-writable, `Read` if it is group- or world-readable.
 #[cfg(unix)]
 fn others(path: &Path) -> Others {
     use std::os::unix::fs::PermissionsExt;
@@ -156,17 +156,17 @@ fn others(_: &Path) -> Others {
 fn load(path: &Path) -> Result<Vec<SecretKey>, String> {
     if others(path) == Others::Write && path.is_file() {
         return Err(format!(
-            "anybody on this machine may write to {0}: take that away with `chmod 600 {0}`, and replace its keys",
+            "{0} is world-writable: run `chmod 600 {0}`, and replace its keys",
             path.display()
         ));
     }
-    // It is wiped from memory when it is dropped, and so is what is made of it on the way to the keys.
+    // The text and everything derived from it are zeroed when dropped.
     let text = fs::read_to_string(path).map(Zeroizing::new);
     let text = text.map_err(|e| format!("cannot read the key file {}: {e}", path.display()))?;
     read(&text, path)
 }
 
-/// The keys in a text that stands in this file.
+/// Parses the text of a key file. `path` is for error messages.
 fn read(text: &str, path: &Path) -> Result<Vec<SecretKey>, String> {
     let mut keys = Vec::new();
     for (number, line) in text.lines().enumerate() {
@@ -176,7 +176,7 @@ fn read(text: &str, path: &Path) -> Result<Vec<SecretKey>, String> {
         }
         let key = key(line).ok_or_else(|| {
             format!(
-                "line {} of {} is no key: write 64 hexadecimal digits, as `openssl rand -hex 32` makes them",
+                "line {} of {} is not a valid key: expected 64 hexadecimal digits, as generated by `openssl rand -hex 32`",
                 number.saturating_add(1),
                 path.display()
             )
@@ -186,11 +186,14 @@ fn read(text: &str, path: &Path) -> Result<Vec<SecretKey>, String> {
         }
     }
     if keys.is_empty() {
-        return Err(format!("{} holds no key: write one", path.display()));
+        return Err(format!(
+            "{} contains no key: add one, generated by `openssl rand -hex 32`",
+            path.display()
+        ));
     }
     if keys.len() > MAX_KEYS {
         return Err(format!(
-            "{} holds {} keys: keep at most {MAX_KEYS}",
+            "{} contains {} keys: keep at most {MAX_KEYS}",
             path.display(),
             keys.len()
         ));
@@ -206,7 +209,7 @@ pub(crate) fn single(path: &Path) -> Result<(String, Zeroizing<String>), String>
     let keys = read(&text, path)?;
     let [key] = keys.as_slice() else {
         return Err(format!(
-            "{} holds several keys: give a file with the new one alone",
+            "{} contains several keys: specify a file with only the new key",
             path.display()
         ));
     };
@@ -219,7 +222,7 @@ fn without_comment(line: &str) -> &str {
     line.split('#').next().unwrap_or_default().trim()
 }
 
-/// The key that these digits are.
+/// Parses a key from hexadecimal digits.
 fn key(line: &str) -> Option<SecretKey> {
     let bytes = Zeroizing::new(parse::hex(line.as_bytes())?);
     let bytes: &[u8; 32] = bytes.as_slice().try_into().ok()?;
@@ -235,8 +238,8 @@ mod tests {
         SecretKey::new([n; 32])
     }
 
-    /// Whatever keys the file held and holds, eight on either side included: no step is refused, and the
-    /// node then holds those of the file, and uses the first.
+    /// For any two key lists, including full ones, the node accepts every step and ends up with the
+    /// new keys and the new primary key.
     #[test]
     fn all_keys_can_be_changed_for_others() {
         let lists: [&[u8]; 9] = [

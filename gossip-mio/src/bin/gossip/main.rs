@@ -9,6 +9,7 @@ mod config;
 mod control;
 mod demo;
 mod dissect;
+mod durable;
 mod generate;
 #[cfg(unix)]
 mod handlers;

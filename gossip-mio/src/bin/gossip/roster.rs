@@ -1,7 +1,7 @@
-//! Who was in the cluster when this agent ran last.
+//! The roster: the members of the cluster when this agent last ran.
 //!
-//! After all agents were stopped or killed at once, nobody tells who does not come back. So an agent with a store keeps the
-//! names of the members beside it.
+//! After an outage of the whole cluster, no peer can report which members have not returned. An
+//! agent with a store therefore keeps the member list in a file beside it.
 
 use std::fs;
 use std::mem;
@@ -14,12 +14,14 @@ use gossip_mio::Handle;
 use gossip_mio::gossip_core::{Member, Name, NodeId, Status, UnixTime};
 use serde::{Deserialize, Serialize};
 
-/// A member, as the file names it.
+use crate::durable;
+
+/// A member as recorded in the file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) name: Name,
     pub(crate) address: SocketAddr,
-    /// When it joined: a later life of it has another time.
+    /// When it joined, which distinguishes its incarnations.
     up_since_ms: Option<UnixTime>,
 }
 
@@ -33,31 +35,31 @@ impl Entry {
     }
 }
 
-/// The members that are remembered, and those of them that have not come back.
+/// The recorded members, and which of them have not returned.
 #[derive(Debug)]
 pub(crate) struct Roster {
     file: PathBuf,
     begun: Instant,
-    /// Members that do not come back are named for so long.
-    patience: Duration,
+    /// How long members that have not returned are reported as missing.
+    timeout: Duration,
     state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// The hash of the node's table at the last look.
+    /// The hash of the member table at the last update.
     hash: u128,
-    /// What the file says.
+    /// The contents of the file.
     written: Vec<Entry>,
-    /// What it should say: who is there, and who is missing.
+    /// What the file should contain: the present and the missing members.
     entries: Vec<Entry>,
     missing: Vec<Entry>,
 }
 
 impl Roster {
-    /// Reads the file, if it is there. All in it are missing until they are heard of.
-    pub(crate) fn open(file: PathBuf, patience: Duration) -> Self {
-        // It helps to name who is missing, and nothing else rests on it. Without it nobody is.
+    /// Reads the file, if it exists. Every member in it is missing until it is seen again.
+    pub(crate) fn open(file: PathBuf, timeout: Duration) -> Self {
+        // The roster is only a diagnostic, so an unreadable file counts as empty.
         let text = fs::read(&file).unwrap_or_default();
         let written: Vec<Entry> = serde_json::from_slice(&text).unwrap_or_default();
         let state = State {
@@ -68,7 +70,7 @@ impl Roster {
         Self {
             file,
             begun: Instant::now(),
-            patience,
+            timeout,
             state: Mutex::new(state),
         }
     }
@@ -77,29 +79,29 @@ impl Roster {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Those that were there when this agent ran last, and of which it has not heard since it started.
+    /// The members of the previous run that have not been seen since this agent started.
     #[cfg(unix)]
     pub(crate) fn missing(&self) -> Vec<Entry> {
         self.state().missing.clone()
     }
 
-    /// Expects a member back no longer. Returns whether it was missing.
+    /// Stops expecting a member. Returns whether it was missing.
     pub(crate) fn forget(&self, id: NodeId) -> bool {
         let mut state = self.state();
         let before = state.missing.len();
         state.missing.retain(|one| NodeId::of(&one.name) != id);
         let has_changed = state.missing.len() < before;
         if has_changed {
-            // The next look writes it.
+            // Forces the next update.
             state.hash = 0;
         }
         has_changed
     }
 
-    /// Looks who is there now, and writes it down where that has changed.
+    /// Updates the roster from the member table, and saves it if it has changed.
     pub(crate) fn look(&self, handle: &Handle) {
         let mut state = self.state();
-        let is_late = !state.missing.is_empty() && self.begun.elapsed() > self.patience;
+        let is_late = !state.missing.is_empty() && self.begun.elapsed() > self.timeout;
         if is_late {
             state.missing.clear();
         }
@@ -110,33 +112,29 @@ impl Roster {
             let seen = others.map(|one| (one.status(), Entry::of(&one)));
             (has_changed || is_late).then(|| seen.collect::<Vec<_>>())
         });
-        // The node does not wait for the disk.
         if let Some(others) = others {
             state.update(&others);
-            self.write(&mut state);
         }
+        // Outside the node's lock, so that the node never waits for the disk.
+        self.write(&mut state);
     }
 
-    /// Replaces the file where it says something else.
+    /// Replaces the file if it is out of date.
     fn write(&self, state: &mut State) {
-        let draft = self.file.with_extension("draft");
-        let written = || {
-            fs::write(&draft, serde_json::to_vec(&state.entries)?)?;
-            fs::rename(&draft, &self.file)
-        };
-        // A full disk is told of by the store. What is new then is written with the next change.
-        if state.entries != state.written && written().is_ok() {
+        let save = || durable::replace(&self.file, &serde_json::to_vec(&state.entries)?);
+        // The store reports a failing disk. The next call tries again.
+        if state.entries != state.written && save().is_ok() {
             state.written.clone_from(&state.entries);
         }
     }
 }
 
 impl State {
-    /// Takes over who is in the cluster, this node left out.
+    /// Applies the current member list, which excludes this node.
     fn update(&mut self, others: &[(Status, Entry)]) {
-        // Whoever has lived on knows who else has. What it does not tell of was removed meanwhile.
-        let has_lived_on = |one: &Entry| one.up_since_ms.is_some() && self.missing.contains(one);
-        if others.iter().any(|(_, one)| has_lived_on(one)) {
+        // A member that kept running has the full list: any member not on it was removed.
+        let kept_running = |one: &Entry| one.up_since_ms.is_some() && self.missing.contains(one);
+        if others.iter().any(|(_, one)| kept_running(one)) {
             self.missing.clear();
         }
         let is_back = |name: &Name| others.iter().any(|(_, one)| one.name == *name);
@@ -162,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_come_back_is_missing_unless_somebody_has_lived_on() {
+    fn who_does_not_come_back_is_missing_unless_somebody_kept_running() {
         let before = ["b", "c", "d"].map(|name| entry(name, 1));
         let missing = |others: &[(Status, Entry)]| {
             let mut state = State {

@@ -1,4 +1,4 @@
-//! The store of an agent: where it is, and `gossip store`.
+//! The agent's state directory, and the `gossip store` command.
 
 use std::fs;
 use std::io::{ErrorKind, Read};
@@ -8,72 +8,146 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
-use gossip_mio::gossip_core::{self, Identity, Instant, Name, Node, RestoreError};
-use gossip_mio::{OpenError, Store};
+use gossip_mio::gossip_core::{self, Identity, Instant, Name, Node, NodeId, RestoreError};
+use gossip_mio::{OpenError, SpawnError, Store};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Map, json};
 
 use crate::Failure;
+use crate::durable::{self, MAX_FILE_NAME};
 use crate::report::{Format, Report};
 
-/// What a name may hold and a file name may not.
-const UNFIT: &AsciiSet = &CONTROLS.add(b'/').add(b'\\').add(b'%');
+/// Characters of a node name that are percent-encoded in a file name, besides all non-ASCII ones.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b'/').add(b'\\').add(b'%');
 
-/// What each store begins with, also a damaged one.
+const STORE_SUFFIX: &str = ".redb";
+const ROSTER_SUFFIX: &str = ".members";
+
+/// How many characters of an overlong name remain in its file name.
+const SHORTENED_LEN: usize = 64;
+
+/// The first bytes of a store with an intact header.
 const MAGIC: [u8; 9] = *b"redb\x1A\x0A\xA9\x0D\x0A";
 
-/// The store of an agent in its folder.
+/// The path of a node's store in a state directory.
 pub(crate) fn file(folder: &Path, name: &Name) -> PathBuf {
-    folder.join(format!(
-        "{}.redb",
-        utf8_percent_encode(name.as_str(), UNFIT)
+    let stem = utf8_percent_encode(name.as_str(), ESCAPED).to_string();
+    folder.join(file_name(&stem, name, STORE_SUFFIX))
+}
+
+/// The path of the roster beside a store.
+pub(crate) fn roster_file(store: &Path) -> PathBuf {
+    let file = store.file_name().and_then(|file| file.to_str());
+    let stem = file.and_then(|file| Name::new(file.strip_suffix(STORE_SUFFIX)?).ok());
+    match stem {
+        Some(stem) => store.with_file_name(file_name(stem.as_str(), &stem, ROSTER_SUFFIX)),
+        None => store.with_extension("members"),
+    }
+}
+
+/// Joins `stem` and `suffix`. If that is too long, the id of `name` replaces most of the stem.
+fn file_name(stem: &str, name: &Name, suffix: &str) -> String {
+    if stem.len() + suffix.len() <= MAX_FILE_NAME {
+        return format!("{stem}{suffix}");
+    }
+    let start: String = stem.chars().take(SHORTENED_LEN).collect();
+    // Percent-encoding never produces `%-`, so this is not the file of a shorter name.
+    format!("{start}%-{}{suffix}", NodeId::of(name))
+}
+
+/// Opens a node's store, and creates it and its directory if necessary.
+pub(crate) fn open(folder: &Path, name: &Name) -> Result<Store, Failure> {
+    let file = file(folder, name);
+    if !file.exists() {
+        durable::create_dir_all(folder).map_err(|e| {
+            Failure::Runtime(format!(
+                "cannot create the state directory {}: {e}; choose another with --state",
+                folder.display()
+            ))
+        })?;
+    }
+    quietly(|| Store::open(&file, Duration::ZERO)).map_err(open_failure)
+}
+
+/// Removes a store that is not in use, and its roster.
+pub(crate) fn remove(file: &Path) -> Result<(), Failure> {
+    Store::remove(file).map_err(open_failure)?;
+    let roster = roster_file(file);
+    durable::remove(&roster)
+        .map_err(|e| Failure::Runtime(format!("cannot remove {}: {e}", roster.display())))
+}
+
+/// Converts a failure to start a node, and adds the remedy if its store is the cause.
+pub(crate) fn explain(error: SpawnError, file: Option<&Path>) -> Failure {
+    match (error, file) {
+        (SpawnError::Restore(error), Some(file)) => restore_failure(&error, file),
+        (error, _) => error.into(),
+    }
+}
+
+fn restore_failure(error: &RestoreError, file: &Path) -> Failure {
+    match error {
+        RestoreError::Config(_) => Failure::Runtime(error.to_string()),
+        _ => with_reset_hint(format!("{}: {error}", file.display()), file),
+    }
+}
+
+fn open_failure(error: OpenError) -> Failure {
+    match &error {
+        OpenError::Damaged { path, .. } => with_reset_hint(error.to_string(), path),
+        _ => Failure::Runtime(error.to_string()),
+    }
+}
+
+/// Appends the command that removes the store, if `gossip store reset` accepts the file.
+fn with_reset_hint(message: String, file: &Path) -> Failure {
+    if !is_store(file) {
+        return Failure::Runtime(message);
+    }
+    let file = shell_argument(file);
+    Failure::Runtime(format!(
+        "{message}; to remove it, run: gossip store reset {file} --yes"
     ))
 }
 
-/// Opens the store of an agent in a folder, which is made if it is not there.
-pub(crate) fn open(folder: &Path, name: &Name) -> Result<Store, Failure> {
-    fs::create_dir_all(folder).map_err(|e| {
-        Failure::Runtime(format!(
-            "cannot make the folder {}: {e}; choose another by --state",
-            folder.display()
-        ))
-    })?;
-    open_file(&file(folder, name))
+/// A path as one shell word that cannot be taken for an option.
+fn shell_argument(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    let prefix = if text.starts_with('-') { "./" } else { "" };
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "%+,-./:@_".contains(c);
+    if text.chars().all(is_plain) {
+        format!("{prefix}{text}")
+    } else if cfg!(windows) {
+        format!("\"{prefix}{text}\"")
+    } else {
+        format!("'{prefix}{}'", text.replace('\'', r"'\''"))
+    }
 }
 
-/// Removes a store that nobody uses, and the names of the members beside it.
-pub(crate) fn remove(file: &Path) -> Result<(), Failure> {
-    fs::remove_file(file)
-        .map_err(|e| Failure::Runtime(format!("cannot remove {}: {e}", file.display())))?;
-    // Its node may never have met others.
-    let _ = fs::remove_file(file.with_extension("members"));
-    Ok(())
+/// Whether a file is named or begins like a store. A damaged store can contain anything.
+fn is_store(file: &Path) -> bool {
+    let mut start = [0; MAGIC.len()];
+    file.to_string_lossy().ends_with(STORE_SUFFIX)
+        || fs::File::open(file)
+            .and_then(|mut file| file.read_exact(&mut start))
+            .is_ok_and(|()| start == MAGIC)
 }
 
-fn open_file(path: &Path) -> Result<Store, Failure> {
-    open_quietly(path).map_err(|error| match error {
-        OpenError::Damaged { .. } => Failure::Runtime(format!(
-            "{error}; gossip store reset {} removes it",
-            path.display()
-        )),
-        error => Failure::Runtime(error.to_string()),
-    })
-}
-
-/// `redb` panics at some damaged files. The store makes an error of that, so nobody needs to read a backtrace.
-fn open_quietly(path: &Path) -> Result<Store, OpenError> {
+/// Suppresses panic messages. The store turns redb's panics on a corrupt file into errors.
+fn quietly<T>(work: impl FnOnce() -> T) -> T {
     let hook = panic::take_hook();
     panic::set_hook(Box::new(|_| {}));
-    let opened = Store::open(path, Duration::ZERO);
+    let result = work();
     panic::set_hook(hook);
-    opened
+    result
 }
 
-/// Look at what an agent keeps over restarts, while it is stopped
+/// Inspect or remove the store of a stopped agent
 #[derive(Args, Debug)]
 #[command(after_help = "\
-An agent with --state DIR keeps its attributes, the shared map and the addresses of members in DIR/NAME.redb. So they are
-there again after all nodes of the cluster were stopped or killed at once.")]
+An agent with --state DIR keeps its attributes, the shared map and the addresses of members in
+DIR/NAME.redb, so they survive a restart of the whole cluster. A name that is too long for a file
+name is shortened. check and dump never write to the file, and work on a read-only backup.")]
 pub(crate) struct Options {
     #[command(subcommand)]
     what: What,
@@ -81,21 +155,21 @@ pub(crate) struct Options {
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// Say whose store it is, what is in it, and whether it is sound
+    /// Verify a store, and print its owner and a summary of its contents
     Check {
-        /// The store: DIR/NAME.redb
+        /// The store file: DIR/NAME.redb
         file: PathBuf,
     },
-    /// Print all of it as JSON
+    /// Print the contents of a store as JSON
     Dump {
-        /// The store: DIR/NAME.redb
+        /// The store file: DIR/NAME.redb
         file: PathBuf,
     },
-    /// Remove it, so that its node begins with what the others tell
+    /// Remove a store, even a damaged one; its node then fetches the map from its peers
     Reset {
-        /// The store: DIR/NAME.redb
+        /// The store file: DIR/NAME.redb
         file: PathBuf,
-        /// Do so: what only this node knows is lost
+        /// Confirm that data which no other node holds is lost
         #[arg(long)]
         yes: bool,
     },
@@ -133,65 +207,57 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
         What::Reset { file, yes: true } => reset(file)?,
         What::Reset { yes: false, .. } => {
             return Err(Failure::Usage(
-                "what only this node knows would be lost: say so with --yes".to_owned(),
+                "data that no other node holds would be lost: confirm with --yes".to_owned(),
             ));
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Removes a store, sound or not, and no other file.
+/// Removes a store, sound or damaged, but refuses any other file.
 fn reset(file: &Path) -> Result<(), Failure> {
-    find(file)?;
-    let mut begins = [0; MAGIC.len()];
-    match fs::File::open(file).and_then(|mut file| file.read_exact(&mut begins)) {
-        Err(e) if e.kind() != ErrorKind::UnexpectedEof => {
-            let sentence = format!("cannot read {}: {e}", file.display());
-            return Err(Failure::Runtime(sentence));
-        }
-        _ if begins != MAGIC => {
-            let sentence = format!(
-                "{} is no store, and stays: give DIR/NAME.redb",
-                file.display()
-            );
-            return Err(Failure::Usage(sentence));
-        }
-        _ => {}
-    }
-    // Nobody may be using it.
-    if let Err(e @ OpenError::Locked(_)) = open_quietly(file) {
-        return Err(Failure::Runtime(e.to_string()));
+    require_file(file)?;
+    if !is_store(file) {
+        return Err(Failure::Usage(format!(
+            "{} is not a store and was not removed: specify DIR/NAME.redb",
+            file.display()
+        )));
     }
     remove(file)
 }
 
-/// Refuses a path where there is no file.
-fn find(file: &Path) -> Result<(), Failure> {
-    if !file.exists() {
-        let sentence = format!("there is no file {}: give DIR/NAME.redb", file.display());
-        return Err(Failure::Usage(sentence));
-    }
-    if file.is_dir() {
-        let sentence = format!(
-            "{} is a folder: give the file of one agent in it, NAME.redb",
-            file.display()
-        );
-        return Err(Failure::Usage(sentence));
-    }
-    Ok(())
+fn require_file(file: &Path) -> Result<(), Failure> {
+    let problem = match fs::metadata(file) {
+        Ok(found) if found.is_file() => return Ok(()),
+        Ok(found) if found.is_dir() => "is a directory",
+        Ok(_) => "is not a regular file",
+        Err(e) if e.kind() == ErrorKind::PermissionDenied => {
+            let message = format!("cannot access {}: {e}", file.display());
+            return Err(Failure::Runtime(message));
+        }
+        Err(_) => "does not exist",
+    };
+    Err(Failure::Usage(format!(
+        "{} {problem}: specify the store of one agent, DIR/NAME.redb",
+        file.display()
+    )))
 }
 
-/// The node of a store, which never speaks to anybody, and its cluster.
+/// Restores an offline node from a store, and returns it with the name of its cluster.
 fn read(file: &Path) -> Result<(Node, String), Failure> {
-    find(file)?;
-    let records = open_file(file)?.take_records();
+    require_file(file)?;
+    let records = quietly(|| Store::read(file)).map_err(open_failure)?;
     if records.is_empty() {
         return Err(Failure::Runtime(format!(
-            "{} is empty: no node has stored anything there yet",
+            "{} is empty: no node has written to it yet",
             file.display()
         )));
     }
     let mut config = gossip_core::Config::lan();
+    // The store does not record its node's limits, and lower ones would hide some of its contents.
+    config.max_state = 1 << 20;
+    config.max_datagram = 8192;
+    config.max_map = u32::MAX;
     let mut name = String::from("?");
     loop {
         let address = ([127, 0, 0, 1], 1).into();
@@ -208,14 +274,57 @@ fn read(file: &Path) -> Result<(Node, String), Failure> {
             records,
         ) {
             Ok(node) => return Ok((node, config.cluster)),
-            // The first attempt finds out whose it is.
+            // The first attempt reveals the owner.
             Err(RestoreError::Foreign {
                 name: owner,
                 cluster,
             }) if owner != name || cluster != config.cluster => {
                 (name, config.cluster) = (owner, cluster);
             }
-            Err(error) => return Err(Failure::Runtime(error.to_string())),
+            Err(error) => return Err(restore_failure(&error, file)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn files(name: &str) -> [String; 2] {
+        let store = file(Path::new("state"), &Name::new(name).unwrap());
+        [&store, &roster_file(&store)].map(|path| {
+            assert_eq!(path.parent(), Some(Path::new("state")));
+            path.file_name().unwrap().to_str().unwrap().to_owned()
+        })
+    }
+
+    #[test]
+    fn every_valid_name_has_its_own_files_with_valid_names() {
+        let units = ["n", ".", "/", "%", "é", "語"];
+        let names = units.iter().flat_map(|unit| {
+            let counts = 1..=254 / unit.len();
+            counts.flat_map(|count| ["", "a", "b"].map(|end| unit.repeat(count) + end))
+        });
+        let mut seen = BTreeSet::new();
+        for file in names.flat_map(|name| files(&name)) {
+            assert!(file.len() <= MAX_FILE_NAME, "{file}");
+            assert!(seen.insert(file.clone()), "{file}");
+        }
+    }
+
+    /// A changed file name would make an upgraded agent start without its data.
+    #[test]
+    fn file_names_are_stable() {
+        assert_eq!(
+            files("a/b.é"),
+            ["a%2Fb.%C3%A9.redb", "a%2Fb.%C3%A9.members"]
+        );
+        let n = |count| "n".repeat(count);
+        assert_eq!(files(&n(247))[1], n(247) + ".members");
+        assert_eq!(files(&n(250))[0], n(250) + ".redb");
+        let id = NodeId::of(&Name::new(&n(251)).unwrap());
+        assert_eq!(files(&n(251))[0], format!("{}%-{id}.redb", n(64)));
     }
 }

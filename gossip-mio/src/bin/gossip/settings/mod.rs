@@ -234,7 +234,6 @@ impl Settings {
     }
 
     /// The file of what the node keeps over restarts, if it keeps anything.
-    #[cfg(unix)]
     pub(crate) fn store_file(&self) -> Result<Option<PathBuf>, Failure> {
         let folder = self.state_dir.as_deref();
         folder
@@ -254,7 +253,7 @@ impl Settings {
     pub(crate) fn roster(&self) -> Result<Option<Roster>, Failure> {
         let name = self.name()?;
         let folder = self.state_dir.as_deref();
-        let file = folder.map(|folder| store::file(folder, name).with_extension("members"));
+        let file = folder.map(|folder| store::roster_file(&store::file(folder, name)));
         Ok(file.map(|file| Roster::open(file, self.protocol.remove_after)))
     }
 

@@ -1,0 +1,114 @@
+//! File operations that survive a crash or a power loss.
+
+use std::fs::{self, File, OpenOptions};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::io::{self, ErrorKind, Write};
+use std::path::{self, Path, PathBuf};
+
+/// The longest file name, in bytes, on common file systems.
+pub(crate) const MAX_FILE_NAME: usize = 255;
+
+/// Creates a directory and its ancestors, and makes their entries durable.
+pub(crate) fn create_dir_all(directory: &Path) -> io::Result<()> {
+    fs::create_dir_all(directory)?;
+    // All of them, because an earlier process may have created some and died before syncing.
+    let directory = fs::canonicalize(directory)?;
+    directory.ancestors().try_for_each(sync_parent)
+}
+
+/// Atomically and durably creates or replaces a file. An existing file keeps its mode and owner.
+pub(crate) fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
+    let draft = draft_of(path);
+    // A killed agent may have left one behind.
+    let _ = fs::remove_file(&draft);
+    let mut file = create_like(&draft, fs::metadata(path).ok().as_ref())?;
+    let written = file.write_all(contents).and_then(|()| file.sync_all());
+    drop(file);
+    if let Err(error) = written.and_then(|()| fs::rename(&draft, path)) {
+        let _ = fs::remove_file(&draft);
+        return Err(error);
+    }
+    sync_parent(path)
+}
+
+/// Durably removes a file that [`replace`] wrote. A missing file is not an error.
+pub(crate) fn remove(path: &Path) -> io::Result<()> {
+    let _ = fs::remove_file(draft_of(path));
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| sync_parent(path)),
+    }
+}
+
+/// The temporary file beside `path`. A name that leaves no space for the suffix is shortened.
+fn draft_of(path: &Path) -> PathBuf {
+    const SUFFIX: &str = ".new";
+    let name = path.file_name().unwrap_or_default();
+    if name.len() + SUFFIX.len() <= MAX_FILE_NAME {
+        let mut name = name.to_owned();
+        name.push(SUFFIX);
+        return path.with_file_name(name);
+    }
+    let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(name);
+    path.with_file_name(format!(".{hash:016x}{SUFFIX}"))
+}
+
+/// Creates a file with the mode and owner of `model`, and never with more permissions than that.
+#[cfg(unix)]
+fn create_like(path: &Path, model: Option<&fs::Metadata>) -> io::Result<File> {
+    use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+    let mut options = OpenOptions::new();
+    options.write(true).create_new(true);
+    let Some(model) = model else {
+        return options.open(path);
+    };
+    let file = options.mode(0o600).open(path)?;
+    // Only root can give a file away, and only root needs to.
+    let _ = fchown(&file, Some(model.uid()), Some(model.gid()));
+    file.set_permissions(fs::Permissions::from_mode(model.mode() & 0o777))?;
+    Ok(file)
+}
+
+#[cfg(not(unix))]
+fn create_like(path: &Path, _: Option<&fs::Metadata>) -> io::Result<File> {
+    OpenOptions::new().write(true).create_new(true).open(path)
+}
+
+/// Makes the directory entry of `path` durable, where the platform supports it.
+fn sync_parent(path: &Path) -> io::Result<()> {
+    let path = path::absolute(path)?;
+    let Some(directory) = path.parent().filter(|_| cfg!(unix)) else {
+        return Ok(());
+    };
+    let synced = File::open(directory).and_then(|directory| directory.sync_all());
+    synced.or_else(|error| match error.kind() {
+        // The directory is not readable, or its file system cannot sync directories.
+        ErrorKind::PermissionDenied
+        | ErrorKind::ReadOnlyFilesystem
+        | ErrorKind::InvalidInput
+        | ErrorKind::Unsupported => Ok(()),
+        _ => Err(error),
+    })
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use std::os::unix::fs::{MetadataExt, PermissionsExt};
+
+    use super::*;
+
+    #[test]
+    fn a_replaced_file_keeps_its_mode_whatever_its_name_and_despite_a_stale_draft() {
+        for name in ["keys".to_owned(), "k".repeat(252), "k".repeat(255)] {
+            let folder = tempfile::tempdir().unwrap();
+            let path = folder.path().join(name);
+            replace(&path, b"old").unwrap();
+            fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
+            fs::write(draft_of(&path), "a draft").unwrap();
+            replace(&path, b"new").unwrap();
+            assert_eq!(fs::read(&path).unwrap(), b"new");
+            assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o640);
+            assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+        }
+    }
+}
