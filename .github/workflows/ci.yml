@@ -1,4 +1,4 @@
-# Runs what a developer runs, and nothing else: see .ci/run.
+# All checks are in .ci/run, so that they can also be run locally.
 name: ci
 on:
   push:
@@ -17,6 +17,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          # .ci/compat builds earlier releases from the history.
+          fetch-depth: 0
       - uses: actions/cache@v4
         with:
           path: |
@@ -24,6 +26,8 @@ jobs:
             ~/.cargo/registry/index
             ~/.cargo/registry/cache
             target
-          key: ${{ runner.os }}-${{ hashFiles('**/Cargo.lock', '.ci/run') }}
+          key: ${{ runner.os }}-${{ hashFiles('**/Cargo.lock', '.ci/run', '.ci/releases') }}
           restore-keys: ${{ runner.os }}-
+      # .ci/run installs system packages only when it runs as root.
+      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends faketime nftables qemu-system-arm
       - run: bash .ci/run

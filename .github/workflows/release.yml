@@ -1,4 +1,4 @@
-# A version tag publishes the crates, and attaches the agent for each platform to the release.
+# A version tag publishes the crates and attaches the agent binaries to a GitHub release.
 name: release
 on:
   push:
