@@ -363,6 +363,17 @@ pub enum Event {
         /// The attributes with their stored values.
         attributes: BTreeMap<Key, Value>,
     },
+    /// This node cannot merge a peer's writes, because the shared map would exceed four times
+    /// [`Config::max_map`](crate::Config::max_map). It lacks keys that the peer has until keys are
+    /// deleted or `max_map` is raised, and then converges by itself.
+    ///
+    /// Emitted at most once in 60 intervals. `Metrics::map_overflow_peers` is positive for as long
+    /// as the condition lasts.
+    #[non_exhaustive]
+    MapOverflow {
+        /// The peer.
+        id: NodeId,
+    },
 }
 
 impl Event {

@@ -89,6 +89,10 @@ pub struct Metrics {
     /// Gauge: bytes of the tombstones of the shared map, and of what has expired. They are collected after `gc_grace`.
     #[cfg(feature = "map")]
     pub map_dead_bytes: u64,
+    /// Gauge: peers whose writes do not fit into this node's map, up to 16. See
+    /// [`Event::MapOverflow`](crate::Event::MapOverflow).
+    #[cfg(feature = "map")]
+    pub map_overflow_peers: u64,
     /// Tombstones of the shared map that were collected.
     #[cfg(feature = "map")]
     pub map_tombstones_collected: u64,

@@ -12,30 +12,29 @@ use clap::Parser;
 use conformance::map::{Budget, Missing, Score, explore, trace};
 use serde_json::json;
 
-/// Plays random schedules over replicas of the shared map, and counts what goes wrong.
+/// Run random schedules over replicas of the shared map and count the failures.
 #[derive(Debug, Parser)]
 struct Cli {
-    /// How many schedules.
+    /// Number of schedules.
     #[arg(long, default_value_t = 100_000)]
     schedules: u64,
-    /// The seed of the first; the others follow. From 1099511627776 (2^40) on, replicas also keep runs that
-    /// came by, and ask for what they miss.
+    /// Seed of the first schedule. Higher seeds add behaviour: repair from 1099511627776 (2^40),
+    /// early tombstone collection from 2199023255552 (2^41), stores from 4398046511104 (2^42), TTLs
+    /// and wrong clocks from 8796093022208 (2^43).
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Take this rule away: lists, all-origins, contexts, atomic, causal, gaps, names, graves
-    /// or deaths.
+    /// Disable one rule, to show that schedules fail without it: lists, all-origins, contexts,
+    /// atomic, causal, gaps, names, graves, deaths, batches or lives.
     #[arg(long, value_parser = rule)]
     without: Option<Missing>,
-    /// Instead of random schedules, go through all states that three replicas can come to by so many
-    /// writes, deletes, collections, crashes and burials of ended lives, with any number of deltas in
-    /// between.
+    /// Instead of random schedules, explore every state that three replicas reach with this many
+    /// writes, deletes, collections, crashes and log prunings, and any number of deltas.
     #[arg(long, num_args = 5, value_names = ["W", "D", "C", "X", "B"])]
     explore: Option<Vec<u8>>,
     /// Stop at the first failure.
     #[arg(long)]
     until_failure: bool,
-    /// Instead of counting, tell of each schedule: one JSON object, with a hash over all that its
-    /// replicas sent, on a line of its own.
+    /// Print one JSON line per schedule, with a hash of everything that its replicas sent.
     #[arg(long, conflicts_with_all = ["explore", "until_failure"])]
     json: bool,
 }
@@ -45,7 +44,7 @@ fn rule(name: &str) -> Result<Missing, String> {
     Missing::ALL
         .into_iter()
         .find(|rule| rule.name() == name)
-        .ok_or_else(|| format!("there is no rule {name}: take one of {known}"))
+        .ok_or_else(|| format!("unknown rule {name}: expected one of {known}"))
 }
 
 fn main() -> ExitCode {

@@ -12,6 +12,7 @@
     reason = "positions are drawn below the number of replicas"
 )]
 
+mod expiry;
 mod explore;
 mod replica;
 mod script;
@@ -85,6 +86,12 @@ struct Replicas {
     is_crowded: bool,
     /// Whether replicas have stores.
     stores: bool,
+    /// Whether values have TTLs and clocks go wrong.
+    expires: bool,
+    /// Whether a replica has erased a value before its TTL had passed.
+    erased_early: bool,
+    /// Milliseconds in one tick.
+    tick_ms: u64,
     /// How many dots a context may have and yet name more than what is replaced.
     max_context: usize,
     /// What replicas heard that are no more.
@@ -114,6 +121,10 @@ pub const ROOM: u64 = 1 << 41;
 /// batches.
 pub const STORE: u64 = 1 << 42;
 
+/// In schedules from this seed on, values also have TTLs, clocks run ahead, and replicas supersede
+/// tombstones that hide values without waiting for their grace period.
+pub const EXPIRY: u64 = 1 << 43;
+
 /// Plays the schedule of a seed, with a rule missing or with all of them.
 #[must_use]
 pub fn play(seed: u64, missing: Missing) -> Option<Flaw> {
@@ -138,6 +149,8 @@ impl Replicas {
             _ => Policy::KeepSiblings,
         };
         let repairs = seed >= REPAIR;
+        let expires = seed >= EXPIRY;
+        let tick_ms = if expires { expiry::TICK_MS } else { 1 };
         let mut world = Self {
             missing,
             time: 1,
@@ -148,13 +161,16 @@ impl Replicas {
             truth: Ledger::default(),
             values: 0,
             policy,
-            grace: rng.random_range(0..4),
+            grace: rng.random_range(0..4) * tick_ms,
             forgets: rng.random_bool(0.25).then_some(0.0),
             graves: usize::MAX,
             room: rng.random_range(160..400),
             repairs,
             is_crowded: seed >= ROOM,
             stores: seed >= STORE,
+            expires,
+            erased_early: false,
+            tick_ms,
             max_context: match seed.rem_euclid(3) {
                 0 if repairs => 0,
                 1 if repairs => 2,
@@ -178,7 +194,7 @@ impl Replicas {
 
     fn birth(&mut self, at: usize) -> Replica {
         self.generation += 1;
-        let skew = self.rng.random_range(0..6);
+        let skew = self.rng.random_range(0..6) * self.tick_ms;
         // Some schedules mix the policies.
         let policy = if self.rng.random_bool(0.1) {
             Policy::LastWriteWins
@@ -220,13 +236,16 @@ impl Replicas {
         if !self.settle() {
             return Some(Flaw::Restless);
         }
-        if self.differ(|replica| Ledger::values(&replica.map)) {
+        if self.hold_different_values() {
             return Some(Flaw::Diverged);
         }
-        // Until a tombstone that hides something is collected, one replica may read what another,
-        // which had collected it before it learned the rest, does not.
+        // Until a tombstone that hides a value is superseded, a replica that collected it before
+        // the value arrived reads that value.
+        if let Some(flaw) = self.check_reads() {
+            return Some(flaw);
+        }
         for _ in 0..2 {
-            self.time += 20;
+            self.time += 20 * self.tick_ms;
             for replica in &mut self.replicas {
                 replica.collect(self.time, self.grace, &mut self.truth);
             }
@@ -234,8 +253,11 @@ impl Replicas {
                 return Some(Flaw::Restless);
             }
         }
+        if let Some(flaw) = self.check_reads() {
+            return Some(flaw);
+        }
         excused.append(&mut self.truth.excused(self.known()));
-        if self.differ(|replica| Ledger::values(&replica.map)) || self.differ(read) {
+        if self.hold_different_values() || self.differ(read) {
             return Some(Flaw::Diverged);
         }
         let read = Ledger::values(&self.replicas.first()?.map);
@@ -244,7 +266,14 @@ impl Replicas {
             return Some(Flaw::Resurrected);
         }
         let is_lost = |value: &Value| !excused.contains(value) && !read.contains(value);
-        held.iter().any(is_lost).then_some(Flaw::Lost)
+        let mut unexpired = held
+            .iter()
+            .filter(|value| !self.truth.has_expired(**value, self.time));
+        unexpired.any(is_lost).then_some(Flaw::Lost)
+    }
+
+    fn hold_different_values(&self) -> bool {
+        (1..self.replicas.len()).any(|at| self.unexpired(at) != self.unexpired(0))
     }
 
     fn trace(&mut self) -> Fingerprint {
@@ -275,7 +304,7 @@ impl Replicas {
     }
 
     fn step(&mut self) {
-        self.time += self.rng.random_range(0..3);
+        self.time += self.rng.random_range(0..3) * self.tick_ms;
         let at = self.pick();
         if self.stores && self.rng.random_bool(0.5) {
             self.replicas[at].store(self.missing);
@@ -290,11 +319,14 @@ impl Replicas {
         if self.repairs && self.rng.random_bool(0.15) {
             return self.repair(at);
         }
+        if self.expires && self.rng.random_bool(0.2) {
+            return self.expiry_step(at);
+        }
         match self.rng.random_range(0..100) {
             0..18 => {
                 self.values += 1;
-                let value = Some(self.values);
-                self.replicas[at].write(self.time, &key, value, &mut self.truth);
+                let (value, ttl) = (Some(self.values), self.draw_ttl());
+                self.replicas[at].write_with_ttl(self.time, &key, value, ttl, &mut self.truth);
             }
             18..30 => self.replicas[at].write(self.time, &key, None, &mut self.truth),
             30..40 if self.is_crowded && self.rng.random_bool(0.5) => {
@@ -351,12 +383,16 @@ impl Replicas {
             newborn.restore(earlier, batches, self.missing);
         }
         self.replicas[at] = newborn;
+        if self.expires {
+            self.draw_clock(at);
+            self.erase(at, None);
+        }
     }
 
     fn forget(&mut self, at: usize) {
         let memory = PruneLimits {
             now: gossip_core::Stamp::from_bits(u64::MAX),
-            after: Duration::from_millis(self.rng.random_range(0..20)),
+            after: Duration::from_millis(self.rng.random_range(0..20) * self.tick_ms),
             empty_logs: self.rng.random_range(0..3),
             pruned_origins: self.graves,
         };

@@ -44,6 +44,8 @@ pub(super) struct Replica {
     runs: Option<RecentRuns>,
     /// How far its clock is ahead of the others', in milliseconds.
     skew: u64,
+    /// How much further ahead the clock is by which it expires and collects, in milliseconds.
+    pub(super) clock_error: u64,
     last: Stamp,
     policy: Policy,
     /// What it has come to know, forgotten or not.
@@ -78,6 +80,7 @@ impl Replica {
             staging: DeltaReceiver::default(),
             runs: repairs.then(RecentRuns::default),
             skew,
+            clock_error: 0,
             last: Stamp::ZERO,
             policy,
             known: Rc::default(),
@@ -156,13 +159,27 @@ impl Replica {
 
     /// Writes a key, as its application would.
     pub(super) fn write(&mut self, time: u64, key: &Key, value: Option<u64>, truth: &mut Ledger) {
+        self.write_with_ttl(time, key, value, None, truth);
+    }
+
+    pub(super) fn write_with_ttl(
+        &mut self,
+        time: u64,
+        key: &Key,
+        value: Option<u64>,
+        ttl_ms: Option<u64>,
+        truth: &mut Ledger,
+    ) {
         self.reopen_if(OwnLog::Sound, time, truth);
         let stamp = self.stamp(time);
+        if let (Some(value), Some(ttl_ms)) = (value, ttl_ms) {
+            truth.expires(value, time + ttl_ms..stamp.time().as_millis() + ttl_ms);
+        }
         let bytes = value.map(super::truth::written);
         let put = Put {
             value: bytes.as_deref(),
             policy: self.policy,
-            lifetime: None,
+            lifetime: ttl_ms,
         };
         let mut before = Ledger::of_key(&self.map, key);
         // One value in four is a part of a whole, as those of counters are.
@@ -178,24 +195,41 @@ impl Replica {
         self.note(truth);
     }
 
+    /// Sets the time by which it expires and collects.
+    pub(super) fn tick(&mut self, time: u64) {
+        let wall = time
+            .saturating_add(self.skew)
+            .saturating_add(self.clock_error);
+        self.map.tick(UnixTime::from_millis(wall));
+    }
+
     /// Collects tombstones that are `grace` milliseconds old.
     pub(super) fn collect(&mut self, time: u64, grace: u64, truth: &mut Ledger) {
-        self.reopen_if(OwnLog::Sound, time, truth);
-        let held = Ledger::of_all(&self.map);
-        let before = self.map.frontier(self.id());
-        self.map
-            .tick(UnixTime::from_millis(time.saturating_add(self.skew)));
-        self.map.collect(Duration::from_millis(grace));
-        truth.superseded(&self.map, before, &held);
-        self.note(truth);
+        self.retire(time, truth, |map| {
+            map.collect(Duration::from_millis(grace));
+        });
     }
 
     /// Collects tombstones before their time, all that it can.
     pub(super) fn relieve(&mut self, time: u64, truth: &mut Ledger) {
+        self.retire(time, truth, |map| {
+            map.relieve(0, 0);
+        });
+    }
+
+    /// Supersedes the tombstones and expired values that hide values.
+    pub(super) fn supersede(&mut self, time: u64, truth: &mut Ledger) {
+        self.retire(time, truth, Map::supersede_hiders);
+    }
+
+    /// Runs an operation that may supersede tombstones, and records what it replaces.
+    fn retire(&mut self, time: u64, truth: &mut Ledger, operation: impl FnOnce(&mut Map)) {
         self.reopen_if(OwnLog::Sound, time, truth);
-        self.map
-            .tick(UnixTime::from_millis(time.saturating_add(self.skew)));
-        self.map.relieve(0, 0);
+        let held = Ledger::of_all(&self.map);
+        let before = self.map.frontier(self.id());
+        self.tick(time);
+        operation(&mut self.map);
+        truth.superseded(&self.map, before, &held);
         self.note(truth);
     }
 

@@ -1,9 +1,10 @@
 //! What really happened: who wrote what, and what each write replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use gossip_core::replica::{Map, Origin};
-use gossip_core::{Key, Stamp};
+use gossip_core::{Key, Policy, Stamp};
 
 /// A write's name: (origin, version).
 pub(super) type Dot = (Origin, u64);
@@ -29,6 +30,8 @@ pub(super) struct Ledger {
     told: BTreeSet<Value>,
     /// The versions that name what left a vector.
     names: BTreeSet<Dot>,
+    /// When each TTL value expires: in real time, and by its stamp, which may be ahead.
+    expiries: BTreeMap<Value, (u64, u64)>,
 }
 
 /// What a replica has come to know, whether it still has a record of it or not.
@@ -84,6 +87,8 @@ pub(super) struct Kept {
     dot: Dot,
     stamp: Stamp,
     value: Option<Value>,
+    /// Whether it hides earlier siblings once it is dead.
+    is_last_write_wins: bool,
 }
 
 impl Kept {
@@ -112,6 +117,7 @@ impl Ledger {
                 dot: (origin, write.version),
                 stamp: write.stamp,
                 value: number(write.value),
+                is_last_write_wins: write.policy == Policy::LastWriteWins,
             })
             .collect()
     }
@@ -120,13 +126,31 @@ impl Ledger {
     pub(super) fn wrote(&mut self, map: &Map, version: u64, before: &[Kept]) {
         let dot = (map.own(), version);
         let mut written = Self::of_all(map);
-        written.retain(|held| held.dot == dot && held.value.is_none());
+        // A TTL value stands for a delete at its expiry.
+        let ends = |value: Value| self.expiries.contains_key(&value);
+        written.retain(|held| held.dot == dot && held.value.is_none_or(ends));
         if let Some(delete) = written.first() {
             self.deleted.insert(dot, (delete.stamp, dot.0));
         }
         for held in before {
             self.replace(dot, held);
         }
+    }
+
+    /// Records that a value expires within `window`: at its start in real time, and at its end by
+    /// its stamp.
+    pub(super) fn expires(&mut self, value: Value, window: Range<u64>) {
+        self.expiries.insert(value, (window.start, window.end));
+    }
+
+    pub(super) fn has_expired(&self, value: Value, time: u64) -> bool {
+        self.expiries.get(&value).is_some_and(|(at, _)| *at <= time)
+    }
+
+    /// Whether replicas with right clocks may disagree at `time` on whether a value has expired.
+    pub(super) fn is_near_expiry(&self, time: u64) -> bool {
+        let mut windows = self.expiries.values();
+        windows.any(|(start, end)| (*start..*end).contains(&time))
     }
 
     fn replace(&mut self, dot: Dot, held: &Kept) {
@@ -148,7 +172,10 @@ impl Ledger {
             let is_replaced =
                 |old: &&Kept| old.key == *key && now.iter().all(|held| held.dot != old.dot);
             let replaced: Vec<&Kept> = held.iter().filter(is_replaced).collect();
-            let deletes = replaced.iter().filter_map(|old| self.deleted.get(&old.dot));
+            let hiders = held
+                .iter()
+                .filter(|old| old.key == *key && old.is_last_write_wins);
+            let deletes = hiders.filter_map(|old| self.deleted.get(&old.dot));
             let deleted = deletes.max().copied();
             for old in &replaced {
                 if old.value.is_none() || Some((old.stamp, old.dot.0)) < deleted {

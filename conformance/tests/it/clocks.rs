@@ -352,6 +352,7 @@ fn a_clock_that_is_ahead_for_a_while_ends_no_value() {
     for ahead in [30 * 24 * HOUR, 2 * HOUR] {
         cluster.set_clock(4, ahead);
         cluster.pass(10 * SECOND);
+        cluster.assert_all_read("k", &["two"]);
         cluster.set_clock(4, 0);
         cluster.pass(60 * SECOND);
         cluster.assert_all_read("k", &["two"]);

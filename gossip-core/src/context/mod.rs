@@ -374,8 +374,16 @@ impl Context {
         UnixTime::from_millis(wall.saturating_add_signed(self.clock_ahead().saturating_neg()))
     }
 
-    /// The time by which values expire: the own wall clock, or those of peers where they are behind it. A clock that is
-    /// ahead must not end what others still read.
+    /// The latest time that at least `clocks` of the known clocks have reached, the local one
+    /// included. `None` if fewer are known.
+    #[cfg(feature = "map")]
+    pub(crate) fn time_reached_by(&self, clocks: usize) -> Option<UnixTime> {
+        let wall = self.clock.wall(self.now);
+        self.peer_clocks.reached_by(self.now, wall, clocks)
+    }
+
+    /// The time by which reads decide expiry: the local wall clock, or the median of the peers'
+    /// clocks if that is earlier.
     #[cfg(feature = "map")]
     pub(crate) fn expiry_time(&self) -> UnixTime {
         self.clock.wall(self.now).min(self.common_time())

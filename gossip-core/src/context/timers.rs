@@ -36,6 +36,8 @@ pub(crate) enum Timer {
     TellRuns,
     /// Writes of the map have been missing for so long that they are asked for.
     Repair,
+    /// Expiry or garbage collection of the map has work left.
+    Reclaim,
     /// The old addresses of members that seem to have moved have had time to answer.
     Relocation,
     /// The next questions of queries are due, or a query is over.
@@ -46,7 +48,7 @@ pub(crate) enum Timer {
     Flush,
 }
 
-const COUNT: usize = 18;
+const COUNT: usize = 19;
 
 impl Timer {
     /// All timers, in the order in which those due at the same time run.
@@ -65,6 +67,7 @@ impl Timer {
         Self::Gap,
         Self::TellRuns,
         Self::Repair,
+        Self::Reclaim,
         Self::Relocation,
         Self::Query,
         Self::Leave,
@@ -140,9 +143,9 @@ mod tests {
                 Some(Instant::from_nanos(100 - u64::try_from(n).unwrap())),
             );
         }
-        assert_eq!(timers.next(), Some(Instant::from_nanos(83)));
+        assert_eq!(timers.next(), Some(Instant::from_nanos(82)));
         timers.advance(Timer::Round, Instant::from_nanos(500));
-        assert_eq!(timers.next(), Some(Instant::from_nanos(83)));
+        assert_eq!(timers.next(), Some(Instant::from_nanos(82)));
         timers.advance(Timer::Round, Instant::from_nanos(3));
         assert!(!timers.take_due(Timer::Round, Instant::from_nanos(2)));
         assert!(timers.take_due(Timer::Round, Instant::from_nanos(3)));

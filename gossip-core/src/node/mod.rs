@@ -306,8 +306,10 @@ impl Node {
             Timer::Gap => self.shared_map.on_gap_due(context),
             #[cfg(feature = "map")]
             Timer::Repair => self.shared_map.on_repair_due(context),
+            #[cfg(feature = "map")]
+            Timer::Reclaim => self.shared_map.on_reclaim_due(context),
             #[cfg(not(feature = "map"))]
-            Timer::Gap | Timer::TellRuns | Timer::Repair => {}
+            Timer::Gap | Timer::TellRuns | Timer::Repair | Timer::Reclaim => {}
             #[cfg(feature = "queries")]
             Timer::Query => self.queries.asking.on_due(context),
             #[cfg(not(feature = "queries"))]

@@ -161,7 +161,7 @@ impl Node {
         node.context.clock.set(now, wall);
         node.context.clock.resume(stored.stamp);
         #[cfg(feature = "map")]
-        node.shared_map.restore(replica)?;
+        node.shared_map.restore(replica, stored.addresses.len())?;
         // Not all of them are remembered. So each node begins with others.
         for at in 0..known.len() {
             let other = below(&mut node.context.rng, known.len());

@@ -373,7 +373,9 @@ impl Node {
             #[cfg(feature = "map")]
             map_keys: gauge(self.shared_map.map().keys()),
             #[cfg(feature = "map")]
-            map_dead_bytes: gauge(self.shared_map.map().dead_bytes()),
+            map_dead_bytes: gauge(self.shared_map.dead_bytes()),
+            #[cfg(feature = "map")]
+            map_overflow_peers: gauge(self.shared_map.overflow_peers()),
             #[cfg(feature = "map")]
             map_tombstones_collected: self.shared_map.map().collected(),
             ..self.context.metrics

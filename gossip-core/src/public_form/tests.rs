@@ -196,6 +196,7 @@ fn events() -> Vec<Event> {
         Event::AttributesNotRestored {
             attributes: [(Key::new("role").unwrap(), text("db"))].into(),
         },
+        Event::MapOverflow { id },
     ]
 }
 

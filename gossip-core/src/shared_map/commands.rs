@@ -4,14 +4,19 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::limits::max_map;
+use super::limits::{max_map, used_bytes};
 use super::machine::SharedMap;
 use super::replica::{DroppedValue, MapChange, OwnLog, Put};
 use super::upkeep::keep_own_log_open;
 use crate::command::{CommandError, Key, MAX_WATCHED, Policy, Value};
 use crate::context::{Context, count};
 use crate::event::Event;
+use crate::hlc::Stamp;
 use crate::time::millis;
+
+/// An overwrite may exceed `max_map` by `max_map` divided by this if its value is not longer. The
+/// dots of the writes that it replaces take space, too.
+const OVERWRITE_SLACK_DIVISOR: usize = 8;
 
 /// What a write does if there are several values.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,9 +35,16 @@ fn several(policy: Policy) -> Siblings {
 }
 
 impl SharedMap {
-    /// The bytes of what lives, without those of tombstones.
+    /// The bytes of the values that have not expired.
     pub(crate) const fn live_bytes(&self) -> usize {
-        self.map.bytes().saturating_sub(self.map.dead_bytes())
+        self.map.bytes().saturating_sub(self.dead_bytes())
+    }
+
+    /// The bytes of tombstones and expired values.
+    pub(crate) const fn dead_bytes(&self) -> usize {
+        self.map
+            .dead_bytes()
+            .saturating_add(self.map.expired_bytes())
     }
 
     pub(crate) fn put(
@@ -90,10 +102,46 @@ impl SharedMap {
         self.write(context, key, put, Siblings::Replace)
     }
 
-    /// The policy of the value that is read under a key.
+    /// The policy of a key's value. An unread value counts if none is read: the clock that hides it
+    /// may be wrong, and a delete must still hold once the clock is corrected.
     fn policy_of(&self, key: &Key) -> Option<Policy> {
-        let reading = self.map.get(key.as_str().as_bytes());
-        reading.map(|reading| reading.policy)
+        let key = key.as_str().as_bytes();
+        let read = self.map.get(key).map(|reading| reading.policy);
+        read.or_else(|| self.map.held_policy(key))
+    }
+
+    /// Refuses a value that would grow the map beyond `max_map`. `max_bytes` is an upper bound on
+    /// the size of the write.
+    fn check_capacity(
+        &self,
+        context: &Context,
+        (stamp, key, put): (Stamp, &Key, Put<'_>),
+        others: Siblings,
+        max_bytes: usize,
+    ) -> Result<(), CommandError> {
+        let (used, limit) = (used_bytes(context, &self.map), max_map(context));
+        let size = used.saturating_add(max_bytes);
+        let Some(value) = put.value.filter(|_| size > limit) else {
+            return Ok(());
+        };
+        let overwrite = match others {
+            Siblings::Keep => self.map.overwrite_beside(stamp, key, put),
+            Siblings::Refuse | Siblings::Replace => self.map.overwrite(stamp, key, put),
+        };
+        let Some(overwrite) = overwrite else {
+            return Err(CommandError::MapFull { size, limit });
+        };
+        let size = used
+            .saturating_add(overwrite.added)
+            .saturating_sub(overwrite.freed);
+        let slack = match value.len() <= overwrite.freed_value_bytes {
+            true => limit.div_euclid(OVERWRITE_SLACK_DIVISOR),
+            false => 0,
+        };
+        if size > used && size > limit.saturating_add(slack) {
+            return Err(CommandError::MapFull { size, limit });
+        }
+        Ok(())
     }
 
     fn write(
@@ -111,11 +159,7 @@ impl SharedMap {
         if siblings > 1 && others == Siblings::Refuse {
             return Err(CommandError::Unresolved { siblings });
         }
-        let size = size.saturating_add(self.live_bytes());
-        let limit = max_map(context);
-        if put.value.is_some() && size > limit {
-            return Err(CommandError::MapFull { size, limit });
-        }
+        self.check_capacity(context, (next, key, put), others, size)?;
         keep_own_log_open(context, &mut self.map, OwnLog::Sound);
         debug_assert!(!self.map.is_outdated(), "other nodes accept the own log");
         let stamp = context.clock.tick(context.now);
@@ -124,7 +168,7 @@ impl SharedMap {
         } else {
             self.map.put(stamp, key, put);
         }
-        self.relief.keep(context, &mut self.map);
+        self.reclaim.enforce_limit(context, &mut self.map);
         context.flush_soon();
         self.tell_changes(context);
         Ok(())

@@ -42,6 +42,13 @@ impl FirstSync {
         *self = Self::Asking(0, None);
     }
 
+    /// Restarts the timeout, because a member has answered with a map that does not fit.
+    pub(super) const fn extend(&mut self) {
+        if let Self::Asking(rounds, _) = self {
+            *rounds = 0;
+        }
+    }
+
     /// Whether the application is to be told now that this node is synced.
     pub(super) fn ends(&mut self, map: &Map) -> bool {
         let ends = matches!(self, Self::Asking(..)) && map.is_synced();

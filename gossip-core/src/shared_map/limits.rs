@@ -32,40 +32,13 @@ pub(super) fn most_with_runs(context: &Context) -> usize {
     max_map(context).saturating_mul(2)
 }
 
-/// The share of `max_map` that tombstones may take in a map that is full of values.
-const LEAST_DEAD: usize = 16;
-
-/// The share of `max_map` by which more is collected than need be, so that many tombstones go at a time.
-const MARGIN: usize = 64;
-
-/// Collects tombstones before their time where they take the room of values.
-#[derive(Debug, Default)]
-pub(super) struct Relief {
-    /// The bytes of the map below which it is not tried again in this round: there was nothing to collect.
-    vain: usize,
-}
-
-impl Relief {
-    /// A round begins. Tombstones may have become old enough to be replaced.
-    pub(super) const fn begin_round(&mut self) {
-        self.vain = 0;
-    }
-
-    /// Keeps the map within `max_map`, and beyond it no more than a sixteenth of tombstones. What can be collected
-    /// then is dead everywhere: a peer that has missed a tombstone is told what lives.
-    pub(super) fn keep(&mut self, context: &Context, map: &mut Map) {
-        let max = max_map(context);
-        let (least, margin) = (max.div_euclid(LEAST_DEAD), max.div_euclid(MARGIN));
-        let is_over = |map: &Map| map.bytes() > max && map.dead_bytes() > least;
-        if !is_over(map) || map.bytes() < self.vain {
-            return;
-        }
-        map.tick(context.expiry_time());
-        map.relieve(max.saturating_sub(margin), least.saturating_sub(margin));
-        if is_over(map) {
-            self.vain = map.bytes().saturating_add(margin);
-        }
-    }
+/// The bytes that count against `max_map` for a local write. Expired values that cannot be erased
+/// yet are exempt up to half of `max_map`, so that a full store does not block writes after a long
+/// outage.
+pub(super) fn used_bytes(context: &Context, map: &Map) -> usize {
+    let exempt = map.expired_bytes().min(max_map(context).div_euclid(2));
+    let values = map.bytes().saturating_sub(map.dead_bytes());
+    values.saturating_sub(exempt)
 }
 
 /// Counts, and tells the application, that a stamp is too far ahead.

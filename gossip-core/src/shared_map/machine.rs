@@ -6,10 +6,10 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use super::first_sync::FirstSync;
-use super::lifetimes::Lifetimes;
-use super::limits::{Relief, most_with_runs, refuse_stamp};
+use super::limits::{most_with_runs, refuse_stamp};
 use super::pushing::{Pushing, TREE};
 use super::receiving::{PULL_FRONTIERS, Receiving};
+use super::reclaim::Reclaim;
 use super::repair::Repair;
 #[cfg(feature = "store")]
 use super::replica::StoredReplica;
@@ -45,9 +45,8 @@ pub(crate) struct SharedMap {
     pub(super) repair: Repair,
     pushing: Pushing,
     upkeep: Upkeep,
-    pub(super) relief: Relief,
+    pub(super) reclaim: Reclaim,
     first_sync: FirstSync,
-    lifetimes: Lifetimes,
     /// Room for the writes of a run.
     buffer: Vec<u8>,
     /// The application is told of changes of keys that begin with one of these. If there are none, it is
@@ -65,9 +64,8 @@ impl SharedMap {
             repair: Repair::default(),
             pushing: Pushing::default(),
             upkeep: Upkeep::default(),
-            relief: Relief::default(),
+            reclaim: Reclaim::default(),
             first_sync: FirstSync::default(),
-            lifetimes: Lifetimes::default(),
             buffer: Vec::new(),
             watched: Vec::new(),
         }
@@ -76,6 +74,11 @@ impl SharedMap {
     /// Whether this node has had the whole map.
     pub(crate) const fn is_synced(&self) -> bool {
         self.first_sync.is_done()
+    }
+
+    /// The number of peers whose writes do not fit into the map.
+    pub(crate) const fn overflow_peers(&self) -> usize {
+        self.receiving.overflow.peers()
     }
 
     /// The replica.
@@ -87,8 +90,13 @@ impl SharedMap {
 /// What outlives the process.
 #[cfg(feature = "store")]
 impl SharedMap {
-    /// Begins with what an earlier life has stored.
-    pub(crate) fn restore(&mut self, stored: StoredReplica) -> Result<(), RestoreError> {
+    /// Loads the stored replica of a node whose cluster had `members` members.
+    pub(crate) fn restore(
+        &mut self,
+        stored: StoredReplica,
+        members: usize,
+    ) -> Result<(), RestoreError> {
+        self.reclaim.restore(members);
         self.map.restore(stored)
     }
 
@@ -121,6 +129,9 @@ impl SharedMap {
 
     /// Asks a member for what a node lacks that is not synced, unless a delta is on its way.
     fn go_on_syncing(&mut self, context: &mut Context) {
+        if self.overflow_peers() > 0 {
+            self.first_sync.extend();
+        }
         if !self.map.is_synced()
             && !self.receiving.is_busy()
             && let Some(member) = self.first_sync.next(context, &mut self.map)
@@ -151,12 +162,9 @@ impl SharedMap {
         self.sending.begin_round(&self.map);
         self.repair.begin_round(&mut self.map);
         self.receiving.urge(context, enough);
-        self.map.tick(context.expiry_time());
-        self.relief.begin_round();
+        self.receiving.overflow.on_round(context.now);
+        self.reclaim.on_round(context, &mut self.map);
         if self.map.logs() > 0 {
-            self.lifetimes.count_down(context, &mut self.map);
-            self.map.collect(context.config.gc_grace);
-            self.relief.keep(context, &mut self.map);
             self.upkeep.tend_logs(context, &mut self.map);
         }
         if self.map.has_unpushed() {
@@ -164,6 +172,15 @@ impl SharedMap {
         }
         self.tell_changes(context);
         self.go_on_syncing(context);
+    }
+
+    /// Continues with expiry and garbage collection.
+    pub(crate) fn on_reclaim_due(&mut self, context: &mut Context) {
+        self.reclaim.step(context, &mut self.map);
+        if self.map.has_unpushed() {
+            context.flush_soon();
+        }
+        self.tell_changes(context);
     }
 
     /// Chunks of the delta that is on its way are late.
@@ -300,12 +317,14 @@ impl SharedMap {
             is_new: false,
         };
         let size = self.map.bytes().saturating_add(run.writes.len());
-        if size > most_with_runs(context) || !room.take(run.overhead()) {
+        // Deletes free space, so they are accepted at any size.
+        let is_too_large = size > most_with_runs(context) && has_values(run);
+        if is_too_large || !room.take(run.overhead()) {
             count(&mut context.metrics.refused_state);
             return REFUSED;
         }
         let taken = self.repair.runs.take(&mut self.map, run, tree);
-        self.relief.keep(context, &mut self.map);
+        self.reclaim.enforce_limit(context, &mut self.map);
         match taken.pushed {
             Pushed::Own => keep_own_log_open(context, &mut self.map, OwnLog::Contested),
             Pushed::Applied => observe(context, run),
@@ -468,7 +487,7 @@ impl SharedMap {
         self.receiving.watch(context, self.repair.asking.patience());
         if self.map.latest_position() != before {
             self.repair.runs.release_all(&mut self.map);
-            self.relief.keep(context, &mut self.map);
+            self.reclaim.enforce_limit(context, &mut self.map);
         }
         self.tell_changes(context);
         self.tell_synced(context);
@@ -491,6 +510,11 @@ fn observe(context: &mut Context, run: &Run<'_>) {
     if let Some(latest) = refused.max() {
         refuse_stamp(context, run.origin.id, latest);
     }
+}
+
+fn has_values(run: &Run<'_>) -> bool {
+    let mut writes = run.writes().filter_map(Write::decode);
+    writes.any(|write| write.value.is_some())
 }
 
 /// The stamps of the writes of a run.

@@ -9,8 +9,9 @@
 //! - `repair` keeps the runs that came by lately, and asks for those that are missing,
 //! - `first_sync` finds out when this node has the whole map for the first time,
 //! - `writing` writes the messages,
-//! - `limits` makes room, and tells when there is none,
-//! - `lifetimes` ends values that were written while a clock was ahead,
+//! - `limits` derives the size limits from the configuration,
+//! - `overflow` reports peers whose writes exceed those limits,
+//! - `reclaim` frees expired values and tombstones,
 //! - `upkeep` looks after the logs of nodes that are gone.
 //!
 //! The conversation:
@@ -29,15 +30,17 @@ mod commands;
 #[cfg(feature = "map")]
 mod first_sync;
 #[cfg(feature = "map")]
-mod lifetimes;
-#[cfg(feature = "map")]
 mod limits;
 #[cfg(feature = "map")]
 mod machine;
 #[cfg(feature = "map")]
+mod overflow;
+#[cfg(feature = "map")]
 mod pushing;
 #[cfg(feature = "map")]
 mod receiving;
+#[cfg(feature = "map")]
+mod reclaim;
 #[cfg(feature = "map")]
 mod repair;
 #[cfg_attr(

@@ -5,6 +5,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::limits::{limits, refuse_stamp};
+use super::overflow::Overflow;
 use super::replica::{
     ChunkEnd, ChunkHead, ChunkOutcome, DeltaReceiver, Map, Origin, Pull, VectorItem, read_chunk,
 };
@@ -64,6 +65,7 @@ pub(super) struct Receiving {
     ahead: Vec<(Origin, ChunkHead, Vec<u8>)>,
     /// The peers whose deltas were too large, each with the time until which nothing is fetched of it. The latest last.
     shunned: Vec<(Origin, Instant)>,
+    pub(super) overflow: Overflow,
 }
 
 impl Receiving {
@@ -127,6 +129,7 @@ impl Receiving {
 
     fn shun(&mut self, context: &mut Context, peer: Origin) {
         count(&mut context.metrics.refused_state);
+        self.overflow.on_refused(context, peer.id);
         if self.shuns(context, peer) {
             return;
         }
@@ -222,6 +225,7 @@ impl Receiving {
             ChunkOutcome::Kept | ChunkOutcome::Ask => {}
             ChunkOutcome::Applied { latest, own } => {
                 self.asked_back = None;
+                self.overflow.on_applied(peer.origin.id);
                 count(&mut context.metrics.map_deltas_applied);
                 let _ = context.clock.observe(context.now, latest);
                 keep_own_log_open(context, map, own);

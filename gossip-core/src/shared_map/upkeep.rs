@@ -42,10 +42,6 @@ impl Upkeep {
             map.close(origin);
         }
         prune(context, map);
-        let limit = context.clock.limit(context.now);
-        if map.has_deaths_after(limit) && is_drawn(context, PRUNE_ROUNDS) {
-            map.supersede_after(limit);
-        }
     }
 }
 

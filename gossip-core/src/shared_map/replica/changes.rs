@@ -97,6 +97,10 @@ impl ChangeQueue {
         }
     }
 
+    pub(super) const fn capacity(&self) -> usize {
+        self.capacity
+    }
+
     /// Whether there is room. Otherwise a change need not be prepared.
     pub(super) fn is_open(&self) -> bool {
         self.queue.len() < self.capacity
@@ -192,7 +196,10 @@ impl Map {
         let mut lost = Latest::default();
         let mut winner: Option<Sibling<'_>> = None;
         let (mut has_value, mut is_conflict) = (false, false);
-        for (origin, write) in self.writes_of(first) {
+        for (origin, mut write) in self.writes_of(first) {
+            if self.is_dead(&write) {
+                write.value = None;
+            }
             has_value |= write.value.is_some();
             is_conflict |= write.policy != Policy::Merge;
             let sibling = Sibling { origin, write };

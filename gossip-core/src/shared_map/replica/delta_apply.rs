@@ -223,9 +223,6 @@ impl Map {
     /// What the application is told of a value that is dropped, though no node is known to have replaced
     /// it.
     fn unseen(&self, origin: Origin, write: &Write<'_>) -> Option<MapChange> {
-        if self.is_dead(write) {
-            return None;
-        }
         Some(MapChange::Dropped(Box::new(DroppedValue {
             key: Key::new(write.key_text()).ok()?,
             dropped: Version {

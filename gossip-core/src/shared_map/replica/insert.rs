@@ -39,14 +39,10 @@ impl Map {
         };
         debug_assert!(write.version > self.frontier(origin), "the write is new");
         let (version, dies) = (write.version, write.dies_at());
-        if dies.is_some() && write.value.is_some() {
-            self.latest_mortal = self.latest_mortal.max(write.stamp);
-        }
-        // A value that has expired before it came is never read, and is not to take room.
-        let is_over = dies.is_some_and(|at| at <= self.wall.as_millis()) && write.value.is_some();
+        let (has_value, size) = (write.value.is_some(), bytes.len());
         let mut replaced: SmallVec<[WriteSlot; 2]> = SmallVec::new();
         let mut collected: SmallVec<[(LogSlot, u64); 2]> = SmallVec::new();
-        let mut concurrent = false;
+        let (mut concurrent, mut has_siblings) = (false, false);
         if let Ok(place) = place {
             for (slot, held) in self.slab.siblings(self.key_index.first(place)) {
                 if Some(slot) == moved {
@@ -74,6 +70,7 @@ impl Map {
                     replaced.push(slot);
                 } else {
                     concurrent |= held.log != log;
+                    has_siblings = true;
                 }
             }
         }
@@ -82,10 +79,6 @@ impl Map {
             let old = place.ok().and_then(|place| self.first_value(place));
             (key, old, write.stamp)
         });
-        let bytes = match is_over {
-            true => write.encode_expired(),
-            false => bytes,
-        };
         let slot = self.slab.insert(bytes, log, version)?;
         self.unstored.note(slot);
         let place = match place {
@@ -106,7 +99,14 @@ impl Map {
         }
         self.logs.hold(log);
         if let Some(at) = dies {
-            self.deaths.insert((at, slot));
+            if has_value {
+                self.expiries.insert((at, slot), size);
+            } else {
+                self.tombstones.insert((at, slot));
+            }
+        }
+        if has_siblings {
+            self.note_if_hiding(slot);
         }
         self.append_applied(Applied::Write(slot));
         if let Some((Some(key), old, stamp)) = told {
@@ -183,14 +183,27 @@ impl Map {
         }
         self.apply_order.vacate(held.position);
         self.logs.release(held.log);
-        if let Some(at) = held.write().dies_at() {
-            let was_due = self.deaths.remove(&(at, slot));
-            debug_assert!(was_due, "every write that dies has its entry");
+        self.hiders.remove(&slot);
+        let write = held.write();
+        match (write.dies_at(), write.value) {
+            (Some(at), Some(_)) => self.expiries.remove((at, slot), held.bytes.len()),
+            (Some(at), None) => {
+                let was_listed = self.tombstones.remove(&(at, slot));
+                debug_assert!(was_listed, "every tombstone is listed");
+            }
+            (None, _) => {}
         }
     }
 
-    /// Replaces the bytes of a held write by others that say less.
+    /// Replaces the encoding of a held write by one with a shorter context.
     pub(super) fn rewrite(&mut self, slot: WriteSlot, bytes: Box<[u8]>) {
+        if let Some(held) = self.slab.get(slot)
+            && let write = held.write()
+            && let (Some(at), Some(_)) = (write.dies_at(), write.value)
+        {
+            self.expiries
+                .resize((at, slot), held.bytes.len(), bytes.len());
+        }
         self.unstored.note(slot);
         self.slab.rewrite(slot, bytes);
     }
@@ -219,6 +232,9 @@ impl Map {
             .get(slot)
             .and_then(|held| Some((self.origin_of(held)?, held.write().stamp)));
         let gone = self.unlink(place, slot);
+        if !gone {
+            self.note_if_hiding(self.key_index.first(place));
+        }
         if let (Some(old), Some((origin, stamp))) = (told, author) {
             let new = if gone { None } else { self.first_value(place) };
             self.tell_change(&key, old, new, origin, stamp);

@@ -63,6 +63,7 @@ mod delta_codec;
 mod delta_receiver;
 mod delta_sender;
 mod died;
+mod expiry;
 mod gc;
 mod insert;
 mod key_index;
@@ -91,12 +92,12 @@ use alloc::collections::BTreeSet;
 
 use smallvec::SmallVec;
 
-use crate::hlc::Stamp;
 use crate::state::table_hash::HashKey;
 use crate::time::UnixTime;
 use apply_order::ApplyOrder;
 use changes::ChangeQueue;
 use died::Died;
+use expiry::Expiries;
 use key_index::KeyIndex;
 use logs::{LogSlot, Logs, OriginLog};
 use pruned_origins::PrunedOrigins;
@@ -122,6 +123,9 @@ pub use stored::StoredReplica;
 pub use version_vector::ReplicaSummary;
 pub use write::{CausalContext, ContextDots, Replaces, Write};
 
+/// The largest number of writes that one call of expiry or garbage collection handles.
+const MAX_WRITES_PER_STEP: usize = 1024;
+
 /// A replica of the map.
 ///
 /// Invariants, outside of its methods:
@@ -129,7 +133,7 @@ pub use write::{CausalContext, ContextDots, Replaces, Write};
 /// - An origin has a log or is a pruned origin, never both.
 /// - Every held write is in the list of its key, at its position in the apply order, and counted by its
 ///   log.
-/// - `deaths` has an entry for each held write that is dead or will die, and no other.
+/// - `tombstones` lists the held writes without a value, and `expiries` those with a value and a TTL.
 #[derive(Clone, Debug)]
 pub struct Map {
     own: Origin,
@@ -137,10 +141,11 @@ pub struct Map {
     slab: Slab,
     key_index: KeyIndex,
     apply_order: ApplyOrder,
-    /// Writes that are dead or will expire: (when it dies, which).
-    deaths: BTreeSet<(u64, WriteSlot)>,
-    /// No value with a lifetime has a later stamp.
-    latest_mortal: Stamp,
+    /// Deletes and erased values, by the Unix millisecond at which their grace period starts.
+    tombstones: BTreeSet<(u64, WriteSlot)>,
+    expiries: Expiries,
+    /// Dead writes that hid a concurrent value when their key last changed: see [`gc`].
+    hiders: BTreeSet<WriteSlot>,
     pruned_origins: PrunedOrigins,
     /// The replica has pruned, or lost, knowledge that no prune marker stands for yet: see
     /// [`pruned_origins`].
@@ -177,8 +182,9 @@ impl Map {
             slab: Slab::new(),
             key_index: KeyIndex::default(),
             apply_order: ApplyOrder::new(),
-            deaths: BTreeSet::new(),
-            latest_mortal: Stamp::ZERO,
+            tombstones: BTreeSet::new(),
+            expiries: Expiries::default(),
+            hiders: BTreeSet::new(),
             pruned_origins: PrunedOrigins::default(),
             owes_marker: false,
             epoch: 0,
@@ -250,7 +256,7 @@ impl Map {
         self.slab.bytes()
     }
 
-    /// Bytes of the writes without a value: tombstones, and what has expired.
+    /// Bytes of the writes without a value: deletes and erased values.
     #[must_use]
     pub const fn dead_bytes(&self) -> usize {
         self.slab.dead_bytes()
@@ -348,7 +354,7 @@ impl Map {
         self.slab.check();
         self.key_index.check(&self.slab);
         let mut held = alloc::collections::BTreeMap::<LogSlot, u32>::new();
-        let mut deaths = BTreeSet::new();
+        let mut tombstones = BTreeSet::new();
         for (slot, write) in self.slab.slots() {
             let log = self.logs.at(write.log).unwrap();
             assert_eq!(
@@ -363,9 +369,12 @@ impl Map {
             let siblings = self.slab.siblings(self.key_index.first(place));
             assert_eq!(siblings.filter(|(other, _)| *other == slot).count(), 1);
             *held.entry(write.log).or_default() += 1;
-            deaths.extend(write.write().dies_at().map(|at| (at, slot)));
+            if write.write().value.is_none() {
+                tombstones.extend(write.write().dies_at().map(|at| (at, slot)));
+            }
         }
-        assert_eq!(deaths, self.deaths);
+        assert_eq!(tombstones, self.tombstones);
+        self.check_expiries();
         let mut risen = 0;
         for log in self.logs.iter() {
             let slot = self.logs.slot(log.origin).unwrap();

@@ -56,6 +56,17 @@ impl<'a> Put<'a> {
     }
 }
 
+/// How a write that replaces live values changes the size of the map.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Overwrite {
+    /// Encoded size of the write.
+    pub(crate) added: usize,
+    /// Encoded size of the writes that it replaces.
+    pub(crate) freed: usize,
+    /// The part of `freed` that their values take.
+    pub(crate) freed_value_bytes: usize,
+}
+
 /// Adds a dot to a version vector.
 fn note(dots: &mut DotList, (origin, version): (Origin, u64)) {
     match dots.iter_mut().find(|(other, _)| *other == origin) {
@@ -81,16 +92,65 @@ impl Map {
     pub fn put_beside(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
         let key = key.as_str().as_bytes();
         let place = self.key_index.find(&self.slab, key);
-        let own = self.own;
         let dots = match place {
-            // What its own last write has replaced stays replaced.
-            Ok(place) => {
-                let first = self.key_index.first(place);
-                self.context_of(first, Replaces::Own, |origin, _| origin == own)
-            }
+            Ok(place) => self.context_beside(self.key_index.first(place)),
             Err(_) => DotList::new(),
         };
         self.append(stamp, (key, place), put, Replaces::Own, &dots, None)
+    }
+
+    /// The context of [`put_beside`](Self::put_beside): what the last own write replaced.
+    fn context_beside(&self, first: WriteSlot) -> DotList {
+        self.context_of(first, Replaces::Own, |origin, _| origin == self.own)
+    }
+
+    /// What [`put`](Self::put) would add and free. `None` if it would replace no live value.
+    pub(crate) fn overwrite(&self, stamp: Stamp, key: &Key, put: Put<'_>) -> Option<Overwrite> {
+        let first = self.first_of(key.as_str().as_bytes())?;
+        self.measure(stamp, first, put, &self.context_to_replace(first, stamp))
+    }
+
+    /// As [`overwrite`](Self::overwrite), for [`put_beside`](Self::put_beside).
+    pub(crate) fn overwrite_beside(
+        &self,
+        stamp: Stamp,
+        key: &Key,
+        put: Put<'_>,
+    ) -> Option<Overwrite> {
+        let first = self.first_of(key.as_str().as_bytes())?;
+        self.measure(stamp, first, put, &self.context_beside(first))
+    }
+
+    fn measure(
+        &self,
+        stamp: Stamp,
+        first: WriteSlot,
+        put: Put<'_>,
+        dots: &DotList,
+    ) -> Option<Overwrite> {
+        let write = Write {
+            key: self.slab.get(first)?.key(),
+            stamp,
+            version: self.known(self.own).saturating_add(1),
+            policy: put.policy,
+            replaces: Replaces::Own,
+            lifetime: put.lifetime,
+            value: put.value,
+            context: &CausalContext::encode(dots),
+        };
+        let (mut freed, mut freed_value_bytes) = (0_usize, 0_usize);
+        for (_, held) in self.slab.siblings(first) {
+            let old = held.write();
+            if !self.is_dead(&old) && write.replaces(self.own, self.origin_of(held)?, old.version) {
+                freed = freed.saturating_add(held.bytes.len());
+                freed_value_bytes = freed_value_bytes.saturating_add(old.value?.len());
+            }
+        }
+        (freed > 0).then(|| Overwrite {
+            added: write.encode().len(),
+            freed,
+            freed_value_bytes,
+        })
     }
 
     /// How many values are read under a key, and the most bytes that a write of this value would take under `stamp`.

@@ -53,6 +53,14 @@ impl Map {
         first.is_some_and(|first| self.latest_of(first).is_none())
     }
 
+    /// The policy of the latest value that is held under a key, whether it is read or not.
+    pub(crate) fn held_policy(&self, key: &[u8]) -> Option<Policy> {
+        let writes = self.writes_of(self.first_of(key)?);
+        let values = writes.filter(|(_, write)| write.value.is_some());
+        let (_, latest) = values.max_by_key(|(origin, write)| (write.stamp, *origin))?;
+        Some(latest.policy)
+    }
+
     /// The first of what [`read`](Self::read) returns. O(siblings), and allocates nothing.
     pub(super) fn latest_of(&self, first: WriteSlot) -> Option<Reading<'_>> {
         let at = |(origin, write): &(Origin, Write<'_>)| (write.stamp, *origin);

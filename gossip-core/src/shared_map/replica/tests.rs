@@ -2,6 +2,7 @@
 //! over the same code.
 
 mod contexts;
+mod expiry;
 mod failures;
 mod laws;
 mod memory;
@@ -202,6 +203,9 @@ fn values_expire_on_every_replica_and_stay_dead() {
     assert_eq!(get(&b, "session").unwrap(), "v");
     b.tick(UnixTime::from_millis(1_100));
     assert_eq!((get(&b, "session"), b.next_death()), (None, None));
+    b.collect(Duration::ZERO);
+    assert_eq!(b.writes(), 1, "one clock erases nothing");
+    b.erase_expired(UnixTime::from_millis(1_100), 0);
     b.collect(Duration::ZERO);
     assert_eq!(b.writes(), 0);
     meet(&mut a, &mut b);
@@ -472,8 +476,8 @@ fn what_a_tombstone_from_the_future_hides_gives_back_its_room() {
     put(&mut a, 10, "k", "hidden");
     delete(&mut b, 1 << 40, "k");
     learn(&mut a, &b);
-    assert!(a.has_deaths_after(at(100)) && a.bytes() > a.dead_bytes());
-    a.supersede_after(at(100));
+    assert!(a.has_hidden_values() && a.bytes() > a.dead_bytes());
+    a.supersede_hiders();
     assert_eq!((get(&a, "k"), a.bytes()), (None, a.dead_bytes()));
 }
 

@@ -457,6 +457,9 @@ impl Line {
                 .saying("this node has a full copy of the shared map"),
             Event::MapLagged => line("map_lagged", "lagged", Tone::Doubt)
                 .saying("map events were dropped because this output was read too slowly"),
+            Event::MapOverflow { .. } => line("map_overflow", "map overflow", Tone::Bad).saying(
+                "has keys that do not fit this node's map: delete keys, or raise max_map on every node",
+            ),
             Event::AttributesNotRestored { attributes, .. } => {
                 let keys: Vec<&str> = attributes.keys().map(|key| key.as_str()).collect();
                 line("attributes_not_restored", "not restored", Tone::Bad).saying(format!(
@@ -510,6 +513,7 @@ fn subject(event: &Event) -> Option<NodeId> {
         | Event::SettingsDiffer { id, .. }
         | Event::ClockSkew { id, .. }
         | Event::TableFull { id, .. }
+        | Event::MapOverflow { id, .. }
         | Event::Refused { id, .. } => Some(*id),
         Event::MapDropped { dropped, .. } => Some(dropped.writer),
         _ => None,

@@ -324,6 +324,7 @@ fn a_value_that_expires_half_way_does_not_halt_its_delta() {
         let me = b.own();
         receiver.accept(&mut b, me, a.own(), &head, pieces, LIMIT);
         a.tick(UnixTime::from_millis(2000));
+        a.erase_expired(UnixTime::from_millis(2000), 0);
     }
     assert_eq!(get(&b, "next").as_deref(), Some("v"));
     assert_eq!(get(&b, "long"), None);

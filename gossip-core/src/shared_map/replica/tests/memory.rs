@@ -75,7 +75,8 @@ fn tombstones_that_have_to_stay_stand_in_no_others_way() {
         delete(&mut a, 201, &format!("other {n}"));
     }
     a.tick(UnixTime::from_millis(300));
-    let before = a.writes();
-    (0..3).for_each(|_| a.relieve(0, 0));
-    assert_eq!(before - a.writes(), 5000);
+    while a.relieve(0, 0) > 0 {
+        assert_eq!(a.prefix(b"").count(), 0, "a hidden value is read");
+    }
+    assert_eq!(a.writes(), 0);
 }

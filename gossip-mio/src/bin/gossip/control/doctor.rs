@@ -91,6 +91,7 @@ impl Control {
             flapping(&metrics),
             clocks(&members, &replies),
             growing(&members, settings.max_state),
+            map_capacity(&metrics, settings.max_map),
             talking(&metrics, self.started.elapsed()),
             self.encrypting()?,
             refusing(&metrics),
@@ -375,6 +376,19 @@ fn growing(members: &[MemberSnapshot], limit: u32) -> Finding {
     )
 }
 
+/// A map beyond `max_map` also warns, since only the nodes next to the missing keys refuse them.
+fn map_capacity(metrics: &Metrics, limit: u32) -> Finding {
+    let (bytes, overflows) = (metrics.map_bytes, metrics.map_overflow_peers > 0);
+    let value = match overflows {
+        true => format!("{bytes} of {limit} bytes, and keys of other members do not fit"),
+        false => format!("{bytes} of {limit} bytes"),
+    };
+    Finding::new("map", !overflows && bytes <= limit.into(), value).advised(
+        "within max_map",
+        "delete keys, or raise max_map on every node; the nodes then converge by themselves",
+    )
+}
+
 fn talking(metrics: &Metrics, uptime: Duration) -> Finding {
     let bytes = metrics.bytes_in + metrics.bytes_out;
     let rate = bytes / uptime.as_secs().max(1);
@@ -404,6 +418,15 @@ mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn the_map_check_fails_beyond_the_limit_and_while_keys_are_refused() {
+        for (bytes, peers, is_fine) in [(100, 0, true), (101, 0, false), (10, 1, false)] {
+            let mut metrics = Metrics::default();
+            (metrics.map_bytes, metrics.map_overflow_peers) = (bytes, peers);
+            assert_eq!(map_capacity(&metrics, 100).is_fine, is_fine);
+        }
+    }
 
     #[test]
     fn the_doctor_recommends_the_same_phi_convict_as_the_library() {

@@ -1,0 +1,174 @@
+//! TTL values under wrong clocks: a clock can hide a value, but it cannot erase one.
+
+use std::time::Duration;
+
+use conformance::sim::Durability;
+use conformance::testkit::{Cluster, MINUTE, SECOND, key, value};
+use gossip_core::{Command, Event, Policy};
+
+const HOUR_MS: i64 = 3_600_000;
+const MAX_MAP: u32 = 16 * 1024;
+
+fn with_stores(nodes: usize) -> Cluster {
+    let options = Cluster::of(nodes).disks(Durability::Synced);
+    options.config(|config| config.max_map = MAX_MAP).form()
+}
+
+fn put_with_ttl(name: &str, bytes: usize, ttl: Duration) -> Command {
+    Command::Put {
+        key: key(name),
+        value: value("v".repeat(bytes)),
+        policy: Policy::LastWriteWins,
+        lifetime: Some(ttl),
+    }
+}
+
+/// Puts TTL values until the map is full, and returns how many fit.
+fn fill(cluster: &mut Cluster, node: usize, prefix: &str, ttl: Duration) -> usize {
+    let put = |n| put_with_ttl(&format!("{prefix}/{n}"), 200, ttl);
+    (0..1000)
+        .take_while(|n| cluster.ask(node, put(*n)).is_ok())
+        .count()
+}
+
+fn keys(cluster: &Cluster, node: usize, prefix: &str) -> usize {
+    cluster.node(node).entries(prefix).count()
+}
+
+fn restart_with_clock(cluster: &mut Cluster, node: usize, ahead_ms: i64) {
+    cluster.crash(node);
+    cluster.set_clock(node, ahead_ms);
+    cluster.start(node);
+}
+
+#[test]
+fn a_restart_with_a_fast_clock_erases_no_value() {
+    for (nodes, isolated) in [(3, false), (3, true), (1, false)] {
+        // The second offset also exceeds `gc_grace`.
+        for ahead in [HOUR_MS, 30 * 24 * HOUR_MS] {
+            let mut cluster = with_stores(nodes);
+            cluster.command(0, put_with_ttl("k", 1, 30 * MINUTE));
+            cluster.pass(5 * SECOND);
+            let wrong = nodes - 1;
+            if isolated {
+                cluster.cut_off([wrong]);
+            }
+            restart_with_clock(&mut cluster, wrong, ahead);
+            cluster.pass(20 * SECOND);
+            cluster.set_clock(wrong, 0);
+            cluster.mend();
+            cluster.pass(MINUTE);
+            cluster.assert_all_read("k", &["v"]);
+            cluster.restart(wrong);
+            cluster.pass(30 * MINUTE);
+            cluster.assert_all_read("k", &[]);
+        }
+    }
+}
+
+#[test]
+fn an_isolated_node_with_a_fast_clock_reports_the_value_gone_and_then_back() {
+    let mut cluster = with_stores(5);
+    cluster.command(0, put_with_ttl("k", 1, 30 * MINUTE));
+    cluster.pass(5 * SECOND);
+    cluster.cut_off([4]);
+    // Long enough for the node to forget the clocks of its peers.
+    cluster.pass(11 * MINUTE);
+    cluster.take_told();
+    cluster.set_clock(4, HOUR_MS);
+    cluster.pass(10 * SECOND);
+    cluster.set_clock(4, 0);
+    cluster.pass(10 * SECOND);
+    let changes = cluster.told().iter().filter_map(|told| match &told.event {
+        Event::MapChanged { old, new, .. } => Some((told.by, old.is_some(), new.is_some())),
+        _ => None,
+    });
+    let changes: Vec<_> = changes.collect();
+    assert_eq!(changes, [(4, true, false), (4, false, true)]);
+    cluster.assert_all_read("k", &["v"]);
+}
+
+#[test]
+fn a_minority_of_fast_clocks_erases_nothing_from_a_full_map() {
+    for restart in [false, true] {
+        let mut cluster = with_stores(5);
+        let count = fill(&mut cluster, 0, "kept", 30 * MINUTE);
+        cluster.pass(10 * SECOND);
+        cluster.cut_off([3, 4]);
+        for node in [3, 4] {
+            match restart {
+                true => restart_with_clock(&mut cluster, node, HOUR_MS),
+                false => cluster.set_clock(node, HOUR_MS),
+            }
+        }
+        cluster.pass(11 * MINUTE);
+        fill(&mut cluster, 3, "more", MINUTE);
+        cluster.pass(MINUTE);
+        for node in [3, 4] {
+            let bytes = cluster.node(node).map().bytes();
+            assert!(
+                bytes <= usize::try_from(MAX_MAP * 3 / 2).unwrap(),
+                "{bytes} bytes"
+            );
+            cluster.set_clock(node, 0);
+        }
+        cluster.mend();
+        cluster.pass(2 * MINUTE);
+        for node in 0..5 {
+            assert_eq!(keys(&cluster, node, "kept"), count, "n{node}");
+        }
+    }
+}
+
+#[test]
+fn a_delete_is_not_undone_when_the_clock_that_hid_the_value_is_corrected() {
+    let mut cluster = with_stores(3);
+    cluster.command(0, put_with_ttl("k", 1, 30 * MINUTE));
+    cluster.pass(5 * SECOND);
+    cluster.cut_off([2]);
+    restart_with_clock(&mut cluster, 2, HOUR_MS);
+    cluster.pass(10 * SECOND);
+    cluster.delete(2, "k");
+    cluster.set_clock(2, 0);
+    cluster.mend();
+    cluster.pass(MINUTE);
+    cluster.assert_all_read("k", &[]);
+}
+
+#[test]
+fn expired_values_are_erased_on_a_single_node_too() {
+    for nodes in [1, 3] {
+        let mut cluster = with_stores(nodes);
+        fill(&mut cluster, 0, "k", 10 * SECOND);
+        cluster.pass(15 * SECOND);
+        for node in 0..nodes {
+            let mut held = cluster.node(node).map().held();
+            assert!(held.all(|(_, write)| write.value.is_none()));
+        }
+    }
+}
+
+/// No process lives for a whole TTL, so only wall clocks can show that the values have expired.
+#[test]
+fn nodes_that_restart_more_often_than_values_expire_still_free_their_space() {
+    for nodes in [1, 3] {
+        let mut cluster = with_stores(nodes);
+        let mut counts = Vec::new();
+        for batch in 0..5 {
+            let prefix = format!("batch{batch}");
+            let mut count = 0;
+            // The space of expired values is freed between rounds.
+            for part in 0..4 {
+                count += fill(&mut cluster, 0, &format!("{prefix}/{part}"), 5 * MINUTE);
+                cluster.pass(2 * SECOND);
+            }
+            counts.push(count);
+            (0..nodes).for_each(|node| cluster.crash(node));
+            cluster.pass(6 * MINUTE);
+            (0..nodes).for_each(|node| cluster.start(node));
+            cluster.pass(30 * SECOND);
+            assert_eq!(cluster.node(0).metrics().map_bytes, 0);
+        }
+        assert!(counts.iter().all(|count| *count >= 65), "{counts:?}");
+    }
+}

@@ -1,0 +1,140 @@
+//! When a node frees the memory of expired values and tombstones.
+//!
+//! Each call handles a bounded number of writes. [`Timer::Reclaim`] continues with the rest.
+
+use core::time::Duration;
+
+use super::limits::max_map;
+use super::replica::{Map, OwnLog};
+use super::upkeep::keep_own_log_open;
+use crate::context::{Context, Timer};
+use crate::rng;
+use crate::time::{Instant, UnixTime};
+
+/// Delay between two steps, in which the node handles other input.
+const STEP_DELAY: Duration = Duration::from_millis(1);
+
+/// A full map keeps `max_map` divided by this in tombstones.
+const TOMBSTONE_RESERVE_DIVISOR: usize = 16;
+
+/// A full map frees `max_map` divided by this beyond what it must, to collect in batches.
+const MARGIN_DIVISOR: usize = 64;
+
+/// The largest number of clocks needed to confirm an expiry. An idle node learns only the clocks of
+/// its ring neighbours, so a majority of a large cluster is out of reach.
+const MAX_CONFIRMING_CLOCKS: usize = 6;
+
+/// Factor by which a node's chance to supersede hiding tombstones grows with each round.
+const SUPERSEDE_GROWTH: usize = 4;
+
+/// Schedules expiry and garbage collection of the replica.
+#[derive(Debug, Default)]
+pub(super) struct Reclaim {
+    /// Origin of the monotonic clock on which the replica measures TTLs.
+    started: Option<Instant>,
+    /// Size of the cluster according to the store.
+    stored_members: usize,
+    /// The map size below which early collection is not tried again in this round.
+    retry_at_bytes: usize,
+    /// Rounds for which the replica has had hidden values.
+    hidden_rounds: u32,
+    is_superseding: bool,
+}
+
+impl Reclaim {
+    /// Records the size of the cluster before the restart.
+    #[cfg(feature = "store")]
+    pub(super) const fn restore(&mut self, members: usize) {
+        self.stored_members = members;
+    }
+
+    /// Hides the values that have expired, and starts this round's work.
+    pub(super) fn on_round(&mut self, context: &mut Context, map: &mut Map) {
+        map.tick(context.expiry_time());
+        self.retry_at_bytes = 0;
+        self.draw_superseding(context, map);
+        self.step(context, map);
+    }
+
+    /// Decides whether this node supersedes the tombstones that hide values. One node is enough,
+    /// and its write reaches the others within a round. So the chance starts at one in the number
+    /// of members, and grows until it is certain.
+    fn draw_superseding(&mut self, context: &mut Context, map: &Map) {
+        if !map.has_hidden_values() {
+            self.hidden_rounds = 0;
+            return;
+        }
+        let odds = SUPERSEDE_GROWTH.saturating_pow(self.hidden_rounds);
+        self.hidden_rounds = self.hidden_rounds.saturating_add(1);
+        if rng::chance(&mut context.rng, odds, context.table.live_len().max(1)) {
+            (self.hidden_rounds, self.is_superseding) = (0, true);
+        }
+    }
+
+    /// Does one step of the work that is due.
+    pub(super) fn step(&mut self, context: &mut Context, map: &mut Map) {
+        let uptime = self.uptime(context);
+        if map.logs() == 0 {
+            return;
+        }
+        if self.is_superseding {
+            keep_own_log_open(context, map, OwnLog::Sound);
+            map.supersede_hiders();
+            self.is_superseding = map.has_hidden_values() && !map.is_outdated();
+        }
+        let is_sweeping = map.sweep(uptime, context.clock.limit(context.now));
+        let is_collecting = map.collect(context.config.gc_grace);
+        if self.is_superseding || is_sweeping || is_collecting {
+            continue_soon(context);
+        }
+        self.enforce_limit(context, map);
+    }
+
+    /// Frees expired values and tombstones early while the map exceeds `max_map`. A peer that has
+    /// missed a collected tombstone is sent the live set instead.
+    pub(super) fn enforce_limit(&mut self, context: &mut Context, map: &mut Map) {
+        let max = max_map(context);
+        if map.bytes() <= max || map.bytes() < self.retry_at_bytes {
+            return;
+        }
+        let margin = max.div_euclid(MARGIN_DIVISOR);
+        let reserve = max.div_euclid(TOMBSTONE_RESERVE_DIVISOR);
+        let target = max.saturating_sub(margin);
+        let confirmed = self.confirmed_time(context);
+        let mut freed = confirmed.map_or(0, |time| map.erase_expired(time, target));
+        if map.bytes() > max && map.dead_bytes() > reserve {
+            freed = freed.saturating_add(map.relieve(target, reserve.saturating_sub(margin)));
+            if freed == 0 {
+                self.retry_at_bytes = map.bytes().saturating_add(margin);
+            }
+        }
+        if freed > 0 && map.bytes() > max {
+            continue_soon(context);
+        }
+    }
+
+    /// A time that a majority of the members' clocks has reached, if enough of them are known.
+    fn confirmed_time(&mut self, context: &Context) -> Option<UnixTime> {
+        let table = &context.table;
+        let mut members = table.live_len().saturating_add(table.down_len());
+        // After a restart, members that this node has not heard of count like members that are
+        // down. A node that is cut off must not mistake itself for the whole cluster.
+        if table.len() == 1 || self.uptime(context) < context.config.remove_after {
+            members = members.max(self.stored_members);
+        }
+        let majority = members.div_euclid(2).saturating_add(1);
+        let is_in_majority = table.live_len() >= majority;
+        let time = context.time_reached_by(majority.min(MAX_CONFIRMING_CLOCKS));
+        time.filter(|_| is_in_majority)
+    }
+
+    fn uptime(&mut self, context: &Context) -> Duration {
+        let started = self.started.get_or_insert(context.now);
+        context.now.saturating_since(*started)
+    }
+}
+
+fn continue_soon(context: &mut Context) {
+    let at = context.now.saturating_add(STEP_DELAY);
+    context.timers.advance(Timer::Reclaim, at);
+}

@@ -1,0 +1,91 @@
+//! Hiding, erasing and superseding of TTL values.
+
+use super::*;
+
+const NEVER: Stamp = Stamp::from_bits(u64::MAX);
+
+fn put_with_ttl(map: &mut Map, time: u64, text: &str, ttl_ms: u64) {
+    let put = Put {
+        lifetime: Some(ttl_ms),
+        ..Put::value(b"v", Policy::LastWriteWins)
+    };
+    map.put(at(time), &key(text), put);
+}
+
+fn tick(map: &mut Map, time: u64) {
+    map.tick(UnixTime::from_millis(time));
+}
+
+/// Sweeps until no work is left, and returns the number of steps.
+fn sweep(map: &mut Map, uptime_s: u64) -> usize {
+    let mut steps = 1;
+    while map.sweep(Duration::from_secs(uptime_s), NEVER) {
+        steps += 1;
+    }
+    map.check();
+    steps
+}
+
+#[test]
+fn a_value_is_erased_only_after_it_was_held_for_its_ttl() {
+    let mut a = map(1);
+    sweep(&mut a, 0);
+    // The process is paused for a long time before the write arrives.
+    put_with_ttl(&mut a, 1_000, "k", 60_000);
+    tick(&mut a, 1 << 40);
+    for uptime_s in [500, 560] {
+        sweep(&mut a, uptime_s);
+        assert_eq!((get(&a, "k"), a.expired_bytes()), (None, a.bytes()));
+    }
+    tick(&mut a, 2_000);
+    sweep(&mut a, 560);
+    assert_eq!((get(&a, "k").as_deref(), a.expired_bytes()), (Some("v"), 0));
+    sweep(&mut a, 561);
+    assert_eq!(a.dead_bytes(), 0, "it has not expired by its stamp");
+    tick(&mut a, 61_000);
+    sweep(&mut a, 561);
+    assert_eq!((a.dead_bytes(), a.expired_bytes()), (a.bytes(), 0));
+}
+
+#[test]
+fn mass_expiry_hides_at_once_and_frees_in_bounded_steps() {
+    const VALUES: usize = 5 * MAX_WRITES_PER_STEP;
+    let mut a = map(1);
+    for n in 0..VALUES {
+        put_with_ttl(&mut a, 1_000, &format!("k{n}"), 1_000);
+    }
+    while a.poll_change().is_some() {}
+    assert!(sweep(&mut a, 0) >= 5);
+    tick(&mut a, 2_000);
+    assert_eq!(a.prefix(b"").count(), 0);
+    assert_eq!(a.poll_change(), Some(MapChange::Lagged));
+    assert!(sweep(&mut a, 2) >= 3);
+    assert_eq!(a.dead_bytes(), a.bytes());
+    assert!(a.collect(Duration::ZERO));
+    assert_eq!(a.writes(), VALUES - MAX_WRITES_PER_STEP);
+    while a.collect(Duration::ZERO) {}
+    assert_eq!(a.writes(), 0);
+}
+
+#[test]
+fn superseding_an_expired_value_removes_the_loser_and_keeps_the_value() {
+    let (mut a, mut b) = (map(1), map(2));
+    put(&mut a, 100, "k", "loser");
+    put_with_ttl(&mut b, 200, "k", 1_000);
+    meet(&mut a, &mut b);
+    assert!(!a.has_hidden_values());
+    tick(&mut a, 1 << 40);
+    sweep(&mut a, 0);
+    a.supersede_hiders();
+    assert!(!a.has_hidden_values());
+    meet(&mut a, &mut b);
+    tick(&mut a, 300);
+    for replica in [&a, &b] {
+        assert_eq!(get(replica, "k").as_deref(), Some("v"));
+        assert!(
+            replica
+                .held()
+                .all(|(_, write)| write.value != Some(b"loser"))
+        );
+    }
+}
