@@ -6,7 +6,7 @@ const at = id => document.getElementById(id);
 const FORMS = 10000;
 const FREE = {
   name: "Free play", nodes: 24, ways: [3], seed: 1, speed: 1, chosen: 0, steps: [],
-  text: "Choose a node by a click or by the arrow keys, and do something to it. Or make the network worse.",
+  text: "Select a node with a click or the arrow keys and apply a fault, or degrade the network.",
 };
 
 const state = {
@@ -39,7 +39,7 @@ function play(scene) {
   for (const button of at("scenes").children) button.toggleAttribute("aria-current", button.textContent.endsWith(scene.name));
   Object.entries({ seed, nodes, speed, way: ways.join("") }).forEach(([id, value]) => { at(id).value = value; });
   at("loss").value = 0;
-  say("The nodes find one another…");
+  say("The cluster is forming…");
 }
 
 function figure(cluster) {
@@ -47,7 +47,7 @@ function figure(cluster) {
   name.textContent = WAYS[cluster.way];
   canvas.tabIndex = 0;
   canvas.setAttribute("role", "img");
-  canvas.setAttribute("aria-label", `A ring of ${cluster.hosts.length} nodes. The arrow keys choose one.`);
+  canvas.setAttribute("aria-label", `A ring of ${cluster.hosts.length} nodes. The arrow keys select one.`);
   canvas.addEventListener("click", event => {
     const { point } = ringOf(canvas, cluster.hosts.length);
     const far = number => Math.hypot(point(number)[0] - event.offsetX, point(number)[1] - event.offsetY);
@@ -71,7 +71,7 @@ function choose(number) {
 function judge() {
   const holds = state.clusters.every(state.scene.holds);
   if (holds) say(state.scene.outcome(state.clusters), "holds");
-  else say("This time it came out otherwise. Play the scene again, and change nothing.", "fails");
+  else say("The outcome differed. Replay the scene without intervening.", "fails");
 }
 
 function runTo(time) {
@@ -96,7 +96,7 @@ function pass(time) {
 function form() {
   const began = performance.now();
   while (state.time < state.formed && performance.now() - began < 40) runTo(state.time + 100);
-  if (state.time === state.formed) say(state.scene.steps.length ? "" : "The nodes have found one another.");
+  if (state.time === state.formed) say(state.scene.steps.length ? "" : "The cluster has formed.");
 }
 
 function sample() {
@@ -120,7 +120,7 @@ function setText(element, text) {
 
 function captionOf(cluster) {
   const { latest, running } = cluster;
-  if (!latest) return "No news yet";
+  if (!latest) return "No writes yet";
   const what = latest.value ? `have “${COLOURS[latest.value]}”` : "have nothing";
   const [rounds, kilobytes] = [(latest.took / INTERVAL).toFixed(1), Math.round(latest.bytes / 1000)];
   return `${latest.known} of ${running.length} ${what} · ${rounds} rounds · ${kilobytes} kB`;
@@ -131,15 +131,15 @@ function describe() {
   const votes = cluster.opinions(state.chosen).filter(opinion => opinion.votes).length;
   state.clusters.forEach((cluster, number) => setText(at("rings").children[number].lastChild, captionOf(cluster)));
   setText(at("chosen"), `Node ${state.chosen + 1}`);
-  const against = `suspected by ${host.suspected} · votes against it: ${votes} · held down by ${host.down}`;
+  const against = `suspected by ${host.suspected} · votes against it: ${votes} · marked down by ${host.down}`;
   setText(at("about"), `It has ${host.value ? `“${COLOURS[host.value]}”` : "nothing"} · ${against}`);
   setText(at("kill"), host.process === OFF ? "Start" : "Kill");
-  setText(at("pause"), host.process === PAUSED ? "Go on" : "Pause");
+  setText(at("pause"), host.process === PAUSED ? "Resume" : "Pause");
   at("pause").disabled = at("write").disabled = at("delete").disabled = host.process === OFF;
-  setText(at("deafen"), cluster.deaf === state.chosen ? "Let hear" : "Deafen");
-  setText(at("split"), cluster.part ? "Make whole" : "Split");
-  setText(at("stop"), state.stopped ? "Go on" : "Stop");
-  setText(at("phi-title"), `Phi of node ${state.chosen + 1}, by its neighbours`);
+  setText(at("deafen"), cluster.deaf === state.chosen ? "Unblock input" : "Block input");
+  setText(at("split"), cluster.part ? "Heal" : "Partition");
+  setText(at("stop"), state.stopped ? "Resume" : "Stop");
+  setText(at("phi-title"), `Phi of node ${state.chosen + 1}, as seen by its neighbours`);
   setText(at("clock"), `${Math.max(0, (state.time - state.formed) / 1000).toFixed(1)} s`);
   setText(at("lost"), `${at("loss").value} %`);
 }
@@ -210,4 +210,4 @@ async function begin() {
 
 const complain = text => { at("trouble").textContent = text; };
 if (typeof MODULE === "undefined") complain("module.js is missing: run conformance/playground/build, then build the book.");
-else begin().catch(error => complain(`The playground does not start: ${error.message}`));
+else begin().catch(error => complain(`The playground failed to start: ${error.message}`));
