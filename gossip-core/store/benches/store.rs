@@ -1,4 +1,4 @@
-//! What a store costs: writes a second, the time until a write is safe, the length of the file, the time of a restart.
+//! Store benchmarks: write throughput, commit latency, file size and restart time.
 //!
 //! ```sh
 //! cargo bench -p gossip-store
@@ -37,8 +37,8 @@ fn put(node: &mut Node, now: Instant, key: u32, value: u32) {
     node.handle_command(now, put).unwrap();
 }
 
-/// Writes `writes` values of 100 bytes under `keys` keys, each followed by the store: so many a second, or as many as it
-/// can. Prints how that went.
+/// Stores `writes` values of 100 bytes under `keys` keys, at `rate` writes per second or as fast as
+/// possible, and prints the throughput and latency.
 fn write(path: &Path, pace: Duration, keys: u32, writes: u32, rate: Option<u32>) {
     let mut store = Store::open(path, pace).unwrap();
     let mut node = node(&mut store);
@@ -60,7 +60,7 @@ fn write(path: &Path, pace: Duration, keys: u32, writes: u32, rate: Option<u32>)
             let now = Instant::from_origin(began.elapsed());
             put(&mut node, now, n % keys, n);
             node.handle_timeout(now);
-            // Where it is not time yet, the write is in the next batch.
+            // If the pace defers the write, it goes into the next batch.
             let waits = store.follow(&mut node).is_some();
             if n % 100 == 0 {
                 let number = store.latest() + u64::from(waits);
@@ -73,20 +73,20 @@ fn write(path: &Path, pace: Duration, keys: u32, writes: u32, rate: Option<u32>)
         (watcher.join().unwrap(), seconds)
     });
     println!(
-        "pace {pace:?}: {:.0} writes a second; on the disk after {}",
+        "pace {pace:?}: {:.0} writes/s; durable after {}",
         f64::from(writes) / seconds,
-        shares(late)
+        percentiles(late)
     );
 }
 
-fn shares(mut times: Vec<Duration>) -> String {
+fn percentiles(mut times: Vec<Duration>) -> String {
     times.sort_unstable();
     let at = |share: usize| times.get(times.len() * share / 100).copied();
-    let [median, most] = [50, 99].map(|share| at(share).unwrap_or_default());
-    format!("{median:.1?} (median), {most:.1?} (p99)")
+    let [p50, p99] = [50, 99].map(|share| at(share).unwrap_or_default());
+    format!("{p50:.1?} (p50), {p99:.1?} (p99)")
 }
 
-/// How long the disk alone takes: no store is faster.
+/// The latency of a plain sync, as a lower bound.
 fn sync(path: &Path) -> String {
     let mut file = fs::File::create(path).unwrap();
     let times = (0..300).map(|_| {
@@ -95,11 +95,11 @@ fn sync(path: &Path) -> String {
         file.sync_data().unwrap();
         began.elapsed()
     });
-    shares(times.collect())
+    percentiles(times.collect())
 }
 
-/// Microseconds of the node's thread that a write takes, with what follows it: the least of several rounds, since the machine
-/// does other work, too.
+/// CPU microseconds per write on the node's thread, including `follow`. The minimum of several
+/// rounds filters out other load on the machine.
 fn cost(mut node: Node, mut follow: impl FnMut(&mut Node)) -> f64 {
     let (rounds, writes) = (20, 50_000);
     let round = |round: u32| {
@@ -120,12 +120,12 @@ fn main() {
     let folder = std::env::temp_dir().join(format!("gossip-store-{}", std::process::id()));
     fs::create_dir_all(&folder).unwrap();
     let file = |name: &str| folder.join(name);
-    println!("the disk alone stores 100 kB after {}", sync(&file("disk")));
+    println!("plain sync of 100 kB: {}", sync(&file("disk")));
     let config = Config::lan();
     let identity = Identity::new("a", "127.0.0.1:1".parse().unwrap()).unwrap();
     let alone = Node::new(config, identity, [1; 32], Instant::ORIGIN, WALL).unwrap();
     println!(
-        "a write takes the node's thread {:.2} µs without a store",
+        "node thread CPU per write, without a store: {:.2} µs",
         cost(alone, |_| {})
     );
     for pace in [Duration::from_millis(100), Duration::ZERO] {
@@ -134,7 +134,7 @@ fn main() {
         let took = cost(node, |node| {
             store.follow(node);
         });
-        println!("with one, pace {pace:?}: {took:.2} µs");
+        println!("with a store, pace {pace:?}: {took:.2} µs");
         drop(store);
         fs::remove_file(file("cost")).unwrap();
     }
@@ -159,7 +159,7 @@ fn main() {
     let opened = began.elapsed();
     let node = node(&mut store);
     println!(
-        "restart with {} keys: {:.0?}, of which {opened:.0?} are for the file",
+        "restart with {} keys: {:.0?}, including {opened:.0?} to open the file",
         node.entries("").count(),
         began.elapsed()
     );
@@ -181,7 +181,7 @@ fn main() {
         .map(|(key, value)| key.len() + value.len())
         .sum();
     println!(
-        "a million writes of 10,000 keys: {before} bytes, {} once it is opened again; {live} of them live",
+        "a million writes of 10,000 keys: {before} bytes, {} after reopening, {live} live",
         length("overwritten")
     );
     drop(store);
