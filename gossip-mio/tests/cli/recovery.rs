@@ -205,7 +205,7 @@ fn a_long_name_has_a_store_and_a_roster_and_reset_removes_both() {
         drop(agent);
         let store = find("redb").unwrap();
         succeeds(&output(&["store", "reset", text(&store), "--yes"]));
-        assert_eq!(files(folder.path()), [] as [PathBuf; 0]);
+        assert_eq!(files(folder.path()), Vec::<PathBuf>::new());
     }
 }
 
