@@ -206,7 +206,8 @@ pub struct Config {
     /// live writes stays in the version vector. A member that returns sooner does not need the full
     /// list of live writes. Range `gc_grace` to 10 years. Default 30 days.
     pub forget_after: Duration,
-    /// The maximum number of tombstones of each of three kinds. The oldest are dropped first.
+    /// The maximum number of tombstones kept for removed members and departed map writers. The
+    /// limit applies to each of three kinds, and the oldest are dropped first:
     ///
     /// 1. Removed members, not counting those removed in the last 64 intervals. See also
     ///    `max_members`.

@@ -377,7 +377,7 @@ pub enum Event {
 }
 
 impl Event {
-    /// Whether it tells of the shared map.
+    /// Whether this is a map event.
     pub(crate) const fn is_of_map(&self) -> bool {
         matches!(
             self,

@@ -55,7 +55,7 @@ use gossip_mio::gossip_core::CommandError;
 #[command(name = "gossip", version, arg_required_else_help = true, max_term_width = 100, after_help = help::overview())]
 struct Cli {
     /// When to use colours: auto, always or never. auto respects NO_COLOR
-    #[arg(long, global = true, value_name = "WHEN", default_value = "auto", value_parser = parse::colour)]
+    #[arg(long, global = true, display_order = 900, value_name = "WHEN", default_value = "auto", value_parser = parse::colour)]
     color: ColorChoice,
 
     #[command(subcommand)]

@@ -208,8 +208,12 @@ pub(crate) fn need(text: &str) -> Result<Need, String> {
 pub(crate) fn sentence(error: &clap::Error) -> String {
     let context = |kind| error.get(kind).map(ToString::to_string);
     let argument = context(ContextKind::InvalidArg).unwrap_or_default();
-    // Such as --bind <IP:PORT> or --bridge[=<BOOL>]
-    let option = argument.split([' ', '[', '=']).next().unwrap_or_default();
+    let option = match argument.starts_with('-') {
+        // Such as --bind <IP:PORT> or --bridge[=<BOOL>]
+        true => argument.split([' ', '[', '=']).next().unwrap_or_default(),
+        // Such as <KEY=VALUE>... or [PREFIX]
+        false => argument.trim_matches(['<', '>', '[', ']', '.']),
+    };
     let option = variables::source(option);
     match error.kind() {
         ErrorKind::ValueValidation => {
@@ -236,6 +240,19 @@ pub(crate) fn sentence(error: &clap::Error) -> String {
                 None => "see --help".to_owned(),
             };
             format!("unknown command {task}: {remedy}")
+        }
+        // A required group, such as <--up <NAME>|--synced>
+        ErrorKind::MissingRequiredArgument if argument.starts_with("<--") => {
+            let choices = argument
+                .split('|')
+                .filter_map(|choice| choice.split(' ').next());
+            let choices: Vec<_> = choices
+                .map(|choice| choice.trim_matches(['<', '>']))
+                .collect();
+            format!(
+                "a required option is missing: add one of {}",
+                choices.join(", ")
+            )
         }
         ErrorKind::MissingRequiredArgument => {
             format!("{argument} is missing: add it, or see --help")
@@ -354,6 +371,17 @@ mod tests {
                 "gossip demo --frobnicate",
                 "unknown option --frobnicate: see --help",
             ),
+            #[cfg(unix)]
+            (
+                "gossip put a",
+                "KEY=VALUE \"a\": missing '=': use key=value, like role=db",
+            ),
+            #[cfg(unix)]
+            (
+                "gossip wait",
+                "a required option is missing: add one of --members, --up, --agree, --synced",
+            ),
+            #[cfg(unix)]
             (
                 "gossip check --live --ready",
                 "--live cannot be used with --ready: remove one of them",

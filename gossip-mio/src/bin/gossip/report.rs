@@ -449,7 +449,7 @@ impl Line {
             Event::LeaveCompleted => line("leave_completed", "left", Tone::Strong)
                 .saying(match names.known.len() {
                     0 | 1 => "this node has left; it knew no other members",
-                    _ => "this node has left and notified its peers",
+                    _ => "this node has left and announced its departure",
                 }),
             Event::Lagged => line("lagged", "lagged", Tone::Doubt)
                 .saying("events were dropped because this output was read too slowly"),

@@ -74,19 +74,21 @@ pub(crate) enum Ask {
     Check(hold::Check),
 }
 
+const CONNECTION: &str = "Connection options";
+
 /// Which agent to ask.
 #[derive(Args, Debug)]
 pub(crate) struct Whom {
     /// The agent to contact, if several run on this host
-    #[arg(short, long, value_name = "NAME")]
+    #[arg(short, long, value_name = "NAME", help_heading = CONNECTION)]
     agent: Option<String>,
 
     /// The agent's control socket, if it is not in a default location. Defaults to $GOSSIP_SOCKET
-    #[arg(long, value_name = "PATH", conflicts_with = "agent")]
+    #[arg(long, value_name = "PATH", conflicts_with = "agent", help_heading = CONNECTION)]
     socket: Option<PathBuf>,
 
     /// The maximum time to wait
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse::duration)]
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse::duration, help_heading = CONNECTION)]
     timeout: Duration,
 }
 

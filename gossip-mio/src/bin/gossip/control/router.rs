@@ -308,7 +308,13 @@ fn command(name: &str, body: &[u8]) -> Result<Command, Refusal> {
 
 fn read(name: &str, mut form: Map<String, Value>) -> Result<Command, Refusal> {
     form.insert("command".to_owned(), name.into());
-    serde_json::from_value(Value::Object(form)).map_err(wrong)
+    serde_json::from_value(Value::Object(form)).map_err(|e| {
+        // The first colon separates the error from the remedy.
+        let problem = e.to_string().replace(": ", ", ");
+        wrong(format!(
+            "{problem}: gossip agent --help lists the fields of each route"
+        ))
+    })
 }
 
 #[cfg(test)]
@@ -356,6 +362,17 @@ mod tests {
         assert_eq!(get("/v1/members/a").1["attributes"]["role"], "db");
         let (_, agreement) = get("/v1/agreement/role");
         assert_eq!(agreement["shown"][0]["value"], "db");
+    }
+
+    #[test]
+    fn a_field_of_the_wrong_type_is_reported_whole_with_a_remedy() {
+        let (status, body) = ask(&control(), "POST", "/v1/put", r#"{"key": 1}"#);
+        assert_eq!(status, 400);
+        assert_eq!(
+            body["error"],
+            "invalid type, integer `1`, expected a string"
+        );
+        assert!(body["remedy"].as_str().unwrap().contains("--help"));
     }
 
     #[test]
