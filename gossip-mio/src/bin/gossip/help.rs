@@ -128,7 +128,8 @@ const RESERVED: &str = "
 
 Query topics that start with gossip/ are reserved. Agents answer them automatically.";
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
+#[cfg(unix)]
 mod tests {
     use super::*;
 

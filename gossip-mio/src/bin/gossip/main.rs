@@ -20,7 +20,8 @@ mod map;
 mod parse;
 mod peers;
 mod printable;
-#[cfg(all(test, unix))]
+#[cfg(test)]
+#[cfg(unix)]
 mod reference;
 #[cfg(unix)]
 mod reload;

@@ -40,7 +40,8 @@ pub(crate) fn events() -> Vec<EventKind> {
     kinds.into_iter().flatten().filter_map(kind).collect()
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
+#[cfg(unix)]
 mod tests {
     use std::collections::BTreeSet;
 
