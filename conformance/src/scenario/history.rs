@@ -237,21 +237,17 @@ impl fmt::Display for History {
 impl fmt::Display for Act {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Mass(victims) => write!(f, "{victims} crash"),
+            Self::Mass(victims) => write!(f, "crash of {victims}"),
             Self::Waves(waves) => {
                 let waves: Vec<String> = waves.iter().map(ToString::to_string).collect();
-                write!(f, "{} crash in waves", waves.join(" + "))
+                write!(f, "crashes in waves of {}", waves.join(" + "))
             }
-            Self::Revival(number) => write!(f, "{number} crashed nodes restart"),
+            Self::Revival(number) => write!(f, "return of {number} crashed"),
             Self::Restart(number, away) => {
-                write!(f, "{number} restart within {:.1} s", away.as_secs_f64())
+                write!(f, "restart of {number} within {:.1} s", away.as_secs_f64())
             }
             Self::Split(number, lasts) => {
-                write!(
-                    f,
-                    "{number} are partitioned for {:.1} s",
-                    lasts.as_secs_f64()
-                )
+                write!(f, "partition of {number} for {:.1} s", lasts.as_secs_f64())
             }
         }
     }
