@@ -79,7 +79,10 @@ fn chunks(map: &Map) -> Vec<Vec<u8>> {
     loop {
         let mut buffer = vec![0; 1350];
         let written = serving.write_chunk(map, session, false, &mut buffer);
-        let (len, extent) = written.unwrap();
+        // `None` means that the live set needs another step.
+        let Some((len, extent)) = written else {
+            continue;
+        };
         buffer.truncate(len);
         chunks.push(buffer);
         if extent == ChunkEnd::Complete {
@@ -102,8 +105,11 @@ fn merged(chunks: &[Vec<u8>]) -> Map {
         let outcome = staging.accept(&mut map, origin(2), origin(1), &head, pieces, limit);
         assert!(matches!(
             outcome,
-            ChunkOutcome::Kept | ChunkOutcome::Applied { .. }
+            ChunkOutcome::Kept | ChunkOutcome::Merging
         ));
+    }
+    while map.has_work() {
+        map.work();
     }
     map
 }

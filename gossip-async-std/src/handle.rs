@@ -155,7 +155,12 @@ impl Handle {
     /// the last key of a page to get the next one, and `""` to get the first. What is written meanwhile may be seen or not.
     #[must_use]
     pub fn page(&self, prefix: &str, after: &str, limit: usize) -> Vec<(Key, Value)> {
-        self.read(|node| adapter::page(node, prefix, after, limit))
+        adapter::read_page(
+            |view| self.read(view),
+            (prefix, after),
+            limit,
+            |_, key, reading| Some((Key::new(key).ok()?, Value::new(reading.value).ok()?)),
+        )
     }
 
     /// From now on, tells of changes of those keys of the shared map only that begin with one of

@@ -8,6 +8,7 @@
 
 mod convergence;
 mod durations;
+mod paging;
 
 use alloc::format;
 use alloc::string::String;
@@ -26,6 +27,7 @@ use crate::time::{Instant, UnixTime};
 
 pub use convergence::Convergence;
 pub use durations::Durations;
+pub use paging::read_page;
 
 /// What an adapter starts a node with. Start from [`Config::new`] and change what differs. The settings of the
 /// protocol itself are in [`Config::node`].

@@ -25,6 +25,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::mem::take;
 use core::ops::Range;
 
 use crate::config::ConfigError;
@@ -39,14 +40,45 @@ pub(crate) const FORMAT: u8 = 1;
 ///
 /// The order of batches counts. A caller that cannot store one at the moment may keep it and
 /// [append](Self::append) the next one. Together they take no more than a few times the room of what the node holds.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct StoreBatch {
-    changes: Vec<Change>,
-    /// The new values, one after the other: a node makes many, and an allocation for each would take the most time.
-    values: Vec<u8>,
+    /// Segments let a batch grow, and join another, without moving its changes.
+    segments: Vec<Segment>,
+    len: usize,
     /// How many changes were left when it was settled last.
     settled: usize,
 }
+
+/// Consecutive changes of a batch.
+#[derive(Clone, Debug, Default)]
+struct Segment {
+    changes: Vec<Change>,
+    /// The new values, one after the other: a node makes many, and an allocation for each would take the most time.
+    values: Vec<u8>,
+}
+
+/// A segment is full when it has this many changes, or this many bytes of values.
+const SEGMENT_CHANGES: usize = 4096;
+const SEGMENT_BYTES: usize = 256 * 1024;
+
+impl Segment {
+    fn iter(&self) -> impl Iterator<Item = (&KeyBytes, Option<&[u8]>)> {
+        let value = |at: &Range<usize>| self.values.get(at.clone()).unwrap_or_default();
+        (self.changes.iter()).map(move |(key, at)| (key, at.as_ref().map(value)))
+    }
+
+    const fn is_full(&self) -> bool {
+        self.changes.len() >= SEGMENT_CHANGES || self.values.len() >= SEGMENT_BYTES
+    }
+}
+
+impl PartialEq for StoreBatch {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+impl Eq for StoreBatch {}
 
 /// A key, and where its new value stands, or `None` if it is gone.
 type Change = (KeyBytes, Option<Range<usize>>);
@@ -61,46 +93,83 @@ impl StoreBatch {
     /// The changes in their order: a key of at most 25 bytes, with its new value, or `None` if it is gone. Of two changes of
     /// one key the later counts.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&[u8], Option<&[u8]>)> {
-        let value = |at: &Range<usize>| self.values.get(at.clone()).unwrap_or_default();
-        let changes = self.changes.iter();
-        changes.map(move |(key, at)| (key.as_slice(), at.as_ref().map(value)))
+        let changes = self.segments.iter().flat_map(Segment::iter);
+        let mut changes = changes.map(|(key, value)| (key.as_slice(), value));
+        (0..self.len).map(move |_| changes.next().unwrap_or_default())
     }
 
     /// How many changes there are.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.changes.len()
+        self.len
     }
 
     /// Whether nothing has changed.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.changes.is_empty()
+        self.len == 0
     }
 
     /// Adds the batch that follows this one, so that both are stored as one.
+    ///
+    /// It [settles](Self::settle) the result whenever that has doubled in length. Where such a pause is
+    /// too long, for example under the node's lock, use [`chain`](Self::chain).
     pub fn append(&mut self, later: Self) {
-        if self.is_empty() {
-            *self = later;
-            return;
-        }
-        self.extend(later);
-        if self.changes.len() > self.settled.saturating_mul(2).saturating_add(SLACK) {
+        let was_empty = self.is_empty();
+        self.chain(later);
+        if !was_empty && self.should_settle() {
             self.settle();
         }
     }
 
+    /// Adds the batch that follows this one without settling the result. It copies a few thousand
+    /// changes at most, and moves a pointer for each few thousand more.
+    ///
+    /// To bound its memory, [settle](Self::settle) the result when it [should be](Self::should_settle).
+    pub fn chain(&mut self, mut later: Self) {
+        if self.is_empty() {
+            *self = later;
+        } else if let [only] = later.segments.as_slice() {
+            only.iter()
+                .for_each(|(key, value)| self.push(key.clone(), value));
+        } else {
+            self.len = self.len.saturating_add(later.len);
+            self.segments.append(&mut later.segments);
+        }
+    }
+
+    /// Whether the batch has grown enough since it was last [settled](Self::settle) to settle it again.
+    #[must_use]
+    pub const fn should_settle(&self) -> bool {
+        self.len > self.settled.saturating_mul(2).saturating_add(SLACK)
+    }
+
     /// Drops the changes that later ones overtake, and sorts the others by key. A store has less to write then. O(n log n).
     pub fn settle(&mut self) {
-        self.changes.sort_by(|(one, _), (other, _)| one.cmp(other));
-        // Of each key the first is kept, and that has to be the last.
-        self.changes.reverse();
-        self.changes.dedup_by(|(one, _), (other, _)| one == other);
-        self.changes.reverse();
-        // The values that are left out take no room any more.
-        let settled = core::mem::take(self);
-        self.extend(settled);
-        self.settled = self.changes.len();
+        self.settle_without(|_| false);
+    }
+
+    /// Settles the batch, and also drops the removals of keys that `is_absent` from the store.
+    pub(crate) fn settle_without(&mut self, is_absent: impl Fn(&[u8]) -> bool) {
+        let unsettled = take(self);
+        let mut changes: Vec<_> = unsettled.segments.iter().flat_map(Segment::iter).collect();
+        changes.sort_by_key(|(key, _)| *key);
+        for of_key in changes.chunk_by(|(one, _), (other, _)| one == other) {
+            match of_key.last() {
+                Some((key, None)) if is_absent(key) => {}
+                Some((key, value)) => self.push((*key).clone(), *value),
+                None => {}
+            }
+        }
+        self.settled = self.len;
+    }
+
+    /// Drops the last few thousand changes. Returns whether there were any.
+    pub(crate) fn drop_segment(&mut self) -> bool {
+        let segment = self.segments.pop();
+        let changes = segment.as_ref().map_or(0, |segment| segment.changes.len());
+        self.len = self.len.saturating_sub(changes);
+        segment.is_some()
     }
 
     pub(crate) fn put(&mut self, key: RecordKey, value: &[u8]) {
@@ -111,25 +180,20 @@ impl StoreBatch {
         self.push(key.encode(), None);
     }
 
-    fn extend(
-        &mut self,
-        Self {
-            changes, values, ..
-        }: Self,
-    ) {
-        self.changes.reserve(changes.len());
-        for (key, at) in changes {
-            self.push(key, at.and_then(|at| values.get(at)));
-        }
-    }
-
     fn push(&mut self, key: KeyBytes, value: Option<&[u8]>) {
+        if self.segments.last().is_none_or(Segment::is_full) {
+            self.segments.push(Segment::default());
+        }
+        let Some(Segment { changes, values }) = self.segments.last_mut() else {
+            return;
+        };
         let at = value.map(|value| {
-            let begin = self.values.len();
-            self.values.extend_from_slice(value);
-            begin..self.values.len()
+            let begin = values.len();
+            values.extend_from_slice(value);
+            begin..values.len()
         });
-        self.changes.push((key, at));
+        changes.push((key, at));
+        self.len = self.len.saturating_add(1);
     }
 }
 

@@ -35,6 +35,7 @@
 //! assert_eq!(bob.read(|node| node.members().count()), 2);
 //!
 //! bob.leave()?;
+//! // Waits for the node to stop, like JoinHandle::join.
 //! bob.join()?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```

@@ -92,6 +92,8 @@ struct Replicas {
     erased_early: bool,
     /// Milliseconds in one tick.
     tick_ms: u64,
+    /// Whether long operations run in steps so small that other actions come in between.
+    has_small_steps: bool,
     /// How many dots a context may have and yet name more than what is replaced.
     max_context: usize,
     /// What replicas heard that are no more.
@@ -124,6 +126,10 @@ pub const STORE: u64 = 1 << 42;
 /// In schedules from this seed on, values also have TTLs, clocks run ahead, and replicas supersede
 /// tombstones that hide values without waiting for their grace period.
 pub const EXPIRY: u64 = 1 << 43;
+
+/// In schedules from this seed on, replicas also merge deltas, build live sets and move their logs in
+/// steps of a few writes at most, with other actions in between.
+pub const STEPS: u64 = 1 << 44;
 
 /// Plays the schedule of a seed, with a rule missing or with all of them.
 #[must_use]
@@ -171,6 +177,7 @@ impl Replicas {
             expires,
             erased_early: false,
             tick_ms,
+            has_small_steps: seed >= STEPS,
             max_context: match seed.rem_euclid(3) {
                 0 if repairs => 0,
                 1 if repairs => 2,
@@ -211,6 +218,9 @@ impl Replicas {
             self.repairs,
         );
         replica.map.limit_contexts(self.max_context);
+        if self.has_small_steps {
+            replica.map.limit_steps(self.rng.random_range(1..64));
+        }
         if self.stores {
             replica.restore(&replica.clone(), 0, self.missing);
         }
@@ -218,8 +228,15 @@ impl Replicas {
     }
 
     fn play(&mut self) -> Option<Flaw> {
-        for _ in 0..self.rng.random_range(5..90) {
+        let most = if self.has_small_steps { 240 } else { 90 };
+        for _ in 0..self.rng.random_range(5..most) {
             self.step();
+            if self.has_small_steps {
+                for _ in 0..self.rng.random_range(0..6) {
+                    let at = self.pick();
+                    self.replicas[at].work(self.time, &mut self.truth);
+                }
+            }
         }
         self.finish()
     }
@@ -484,6 +501,15 @@ impl Replicas {
                 let window = self.rng.random_range(1..4);
                 let room = self.room;
                 let answer = self.replicas[to].on_pull(sender, &bytes, window, room);
+                if answer.is_empty() && self.replicas[to].is_waiting() {
+                    // A node postpones its answer. Here the request arrives again later.
+                    self.flying.push(Flight {
+                        from,
+                        sender,
+                        to,
+                        datagram: Datagram::Pull(bytes),
+                    });
+                }
                 self.send(to, from, answer);
             }
             Datagram::Want(bytes) => {

@@ -13,7 +13,7 @@ use gossip_core::replica::{
 use gossip_core::{Generation, Key, NodeId, Policy, Stamp, StoreBatch, UnixTime};
 
 use super::tamper::{Missing, Tampered};
-use super::truth::{Knowledge, Ledger};
+use super::truth::{Kept, Knowledge, Ledger};
 use crate::sim::Fingerprint;
 
 /// A datagram between two replicas.
@@ -54,6 +54,10 @@ pub(super) struct Replica {
     stored: Vec<Stored>,
     /// A hash over all that others have sent to it.
     pub(super) heard: Fingerprint,
+    /// What the sender of the delta that is being merged knew.
+    merging: Option<Knowledge>,
+    /// The earlier own log whose writes are being moved, and those that it still holds.
+    retiring: Option<(Origin, Vec<Kept>)>,
 }
 
 /// What the store of a replica held at some moment, and what the replica knew then.
@@ -86,6 +90,8 @@ impl Replica {
             known: Rc::default(),
             stored: Vec::new(),
             heard: Fingerprint::default(),
+            merging: None,
+            retiring: None,
         }
     }
 
@@ -140,6 +146,7 @@ impl Replica {
 
     /// Takes note of what it knows now, and of what it tells.
     pub(super) fn note(&mut self, truth: &mut Ledger) {
+        self.note_moved(truth);
         truth.grew(&self.map, self.known.upto(self.id()));
         Rc::make_mut(&mut self.known).note(&self.map);
         while let Some(notice) = self.map.poll_change() {
@@ -260,8 +267,56 @@ impl Replica {
                 truth.reissues_blindly(old, &before);
             }
             self.map.reopen(generation, standing);
-            truth.reissued(&self.map, old, &before);
+            if self.map.is_busy() && standing != OwnLog::Sound {
+                self.retiring = Some((old, before));
+                self.note_moved(truth);
+            } else {
+                truth.reissued(&self.map, old, &before);
+            }
         }
+    }
+
+    /// Records the writes that have left the retiring log since the last call.
+    fn note_moved(&mut self, truth: &mut Ledger) {
+        if let Some((old, before)) = self.retiring.take() {
+            let held = Ledger::of_all(&self.map);
+            let (left, moved): (Vec<_>, Vec<_>) = (before.into_iter())
+                .partition(|write| held.iter().any(|other| other.is_same(write)));
+            truth.reissued(&self.map, old, &moved);
+            self.retiring = self.map.is_busy().then_some((old, left));
+        }
+    }
+
+    /// Does one step of its long operations.
+    pub(super) fn work(&mut self, time: u64, truth: &mut Ledger) {
+        self.serving.work(&self.map);
+        self.staging.work();
+        if !self.map.has_work() {
+            return;
+        }
+        let before = Ledger::values(&self.map);
+        if let Some(outcome) = self.map.work() {
+            let known = self.merging.take().unwrap_or_default();
+            Rc::make_mut(&mut self.known).learn(&known, &self.map);
+            self.learn(time, outcome, truth);
+        } else if self.retiring.is_none() {
+            assert_eq!(Ledger::values(&self.map), before, "a merge is atomic");
+        }
+        if let Some(runs) = &mut self.runs {
+            runs.release_all(&mut self.map);
+        }
+        self.note(truth);
+    }
+
+    fn finish_work(&mut self, time: u64, truth: &mut Ledger) {
+        while self.is_waiting() || self.map.has_work() {
+            self.work(time, truth);
+        }
+    }
+
+    /// Whether it may have to work before it can answer a request.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.map.is_busy() || self.serving.has_work()
     }
 
     /// The request that begins a delta, or goes on with one. Tells the whole table, or recent
@@ -362,6 +417,8 @@ impl Replica {
         );
         if matches!(outcome, ChunkOutcome::Applied { .. }) {
             Rc::make_mut(&mut self.known).learn(known, &self.map);
+        } else if outcome == ChunkOutcome::Merging {
+            self.merging = Some(known.clone());
         }
         self.learn(time, outcome, truth) == ChunkOutcome::Ask
     }
@@ -525,6 +582,8 @@ impl Replica {
         missing: Missing,
         truth: &mut Ledger,
     ) -> bool {
+        self.finish_work(time, truth);
+        from.finish_work(time, truth);
         let (me, it) = (self.id(), from.id());
         if self.staging.peer().is_some_and(|peer| peer != it) {
             // What does not go on is dropped in time.
@@ -536,6 +595,10 @@ impl Replica {
             for datagram in core::mem::take(&mut told) {
                 if let Datagram::Pull(bytes) = datagram {
                     chunks = from.on_pull(me, &bytes, 4, 400);
+                    if chunks.is_empty() && from.is_waiting() {
+                        from.finish_work(time, truth);
+                        chunks = from.on_pull(me, &bytes, 4, 400);
+                    }
                 }
             }
             if chunks.is_empty() {
@@ -566,6 +629,7 @@ impl Replica {
                     Datagram::Pull(_) | Datagram::Want(_) => {}
                 }
             }
+            self.finish_work(time, truth);
             if told.is_empty() {
                 return true;
             }

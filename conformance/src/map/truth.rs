@@ -92,6 +92,10 @@ pub(super) struct Kept {
 }
 
 impl Kept {
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        self.dot == other.dot
+    }
+
     /// Whether the write is in this origin's log.
     pub(super) fn is_of(&self, origin: Origin) -> bool {
         self.dot.0 == origin

@@ -182,3 +182,26 @@ fn a_node_that_cannot_hold_the_map_does_not_report_that_it_is_synced() {
     assert_eq!(cluster.node(newcomer).entries("").count(), 10);
     assert_eq!(cluster.node(newcomer).metrics().map_overflow_peers, 0);
 }
+
+#[test]
+fn an_overfull_cluster_converges_once_one_node_deletes_keys() {
+    // Deletes reach a connected peer as pushes, and a disconnected one in a delta.
+    for is_connected in [true, false] {
+        let (mut cluster, keys) = overfull();
+        if !is_connected {
+            cluster.cut_off([0]);
+        }
+        let entries = cluster.node(0).entries("");
+        let held: Vec<String> = entries.map(|(name, _)| name.to_owned()).collect();
+        let deleted = &held[..held.len() / 2];
+        deleted.iter().for_each(|name| cluster.delete(0, name));
+        cluster.pass(MINUTE);
+        cluster.mend();
+        cluster.pass(3 * MINUTE);
+        cluster.assert_maps_agree();
+        for node in 0..5 {
+            assert_eq!(cluster.node(node).entries("").count(), keys - deleted.len());
+            assert_eq!(cluster.node(node).metrics().map_overflow_peers, 0);
+        }
+    }
+}

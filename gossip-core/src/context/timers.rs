@@ -36,8 +36,6 @@ pub(crate) enum Timer {
     TellRuns,
     /// Writes of the map have been missing for so long that they are asked for.
     Repair,
-    /// Expiry or garbage collection of the map has work left.
-    Reclaim,
     /// The old addresses of members that seem to have moved have had time to answer.
     Relocation,
     /// The next questions of queries are due, or a query is over.
@@ -48,7 +46,7 @@ pub(crate) enum Timer {
     Flush,
 }
 
-const COUNT: usize = 19;
+const COUNT: usize = 18;
 
 impl Timer {
     /// All timers, in the order in which those due at the same time run.
@@ -67,7 +65,6 @@ impl Timer {
         Self::Gap,
         Self::TellRuns,
         Self::Repair,
-        Self::Reclaim,
         Self::Relocation,
         Self::Query,
         Self::Leave,
@@ -143,9 +140,9 @@ mod tests {
                 Some(Instant::from_nanos(100 - u64::try_from(n).unwrap())),
             );
         }
-        assert_eq!(timers.next(), Some(Instant::from_nanos(82)));
+        assert_eq!(timers.next(), Some(Instant::from_nanos(83)));
         timers.advance(Timer::Round, Instant::from_nanos(500));
-        assert_eq!(timers.next(), Some(Instant::from_nanos(82)));
+        assert_eq!(timers.next(), Some(Instant::from_nanos(83)));
         timers.advance(Timer::Round, Instant::from_nanos(3));
         assert!(!timers.take_due(Timer::Round, Instant::from_nanos(2)));
         assert!(timers.take_due(Timer::Round, Instant::from_nanos(3)));

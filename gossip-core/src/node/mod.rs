@@ -112,6 +112,9 @@ pub use view::{Member, Status, Vote};
 /// - **views**: what the node knows of itself and of others, read-only;
 /// - [`Node::new`].
 ///
+/// No input or output does work that grows with the shared map. Long operations, such as merging a
+/// large delta, run in steps: [`Node::poll_timeout`] asks for each of them.
+///
 /// No method blocks, reads a clock or panics on any input. Time never runs backwards: an earlier
 /// `now` counts as the latest one seen. The same seed and the same inputs give the same outputs.
 #[derive(Debug)]
@@ -273,6 +276,10 @@ impl Node {
                 self.on_timer(timer);
             }
         }
+        #[cfg(feature = "map")]
+        if !self.local.has_left() {
+            self.shared_map.work(&mut self.context);
+        }
         self.settle();
         self.carry_out();
         let now = self.context.now;
@@ -306,10 +313,8 @@ impl Node {
             Timer::Gap => self.shared_map.on_gap_due(context),
             #[cfg(feature = "map")]
             Timer::Repair => self.shared_map.on_repair_due(context),
-            #[cfg(feature = "map")]
-            Timer::Reclaim => self.shared_map.on_reclaim_due(context),
             #[cfg(not(feature = "map"))]
-            Timer::Gap | Timer::TellRuns | Timer::Repair | Timer::Reclaim => {}
+            Timer::Gap | Timer::TellRuns | Timer::Repair => {}
             #[cfg(feature = "queries")]
             Timer::Query => self.queries.asking.on_due(context),
             #[cfg(not(feature = "queries"))]
@@ -359,7 +364,12 @@ impl Node {
     /// When to call [`Node::handle_timeout`] next. `None` once the node has left.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        self.context.timers.next()
+        let next = self.context.timers.next();
+        #[cfg(feature = "map")]
+        if let Some(step) = self.shared_map.work_due(self.context.now) {
+            return next.map(|next| next.min(step));
+        }
+        next
     }
 
     /// Moves time on, and never back. Notices that this process stood still.

@@ -7,6 +7,8 @@ mod border;
 mod exchange_cost;
 mod identity;
 mod joining;
+#[cfg(all(feature = "map", feature = "store"))]
+mod large_map;
 mod leaving;
 mod limits;
 mod queries;

@@ -408,6 +408,12 @@ impl Node {
         self.shared_map.map()
     }
 
+    /// Sets the budget of one step of the map's long operations, as [`Map::limit_steps`] does.
+    #[cfg(any(test, feature = "unstable"))]
+    pub fn limit_map_steps(&mut self, units: usize) {
+        self.shared_map.limit_steps(units);
+    }
+
     /// Whether this node has once had the whole shared map since it started: see [`Event::MapSynced`](crate::Event::MapSynced).
     #[must_use]
     pub const fn is_map_synced(&self) -> bool {
@@ -470,5 +476,16 @@ impl Node {
     ) -> impl Iterator<Item = (&'a str, Reading<'a>)> + 'a {
         let map = self.shared_map.map();
         map.prefix_after(prefix.as_bytes(), after.as_bytes())
+    }
+
+    /// As [`Node::entries_after`], and also the keys in between that have no value.
+    #[cfg(feature = "std")]
+    pub(crate) fn scan_after<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+    ) -> impl Iterator<Item = (&'a str, Option<Reading<'a>>)> + 'a {
+        let map = self.shared_map.map();
+        map.scan_after(prefix.as_bytes(), after.as_bytes())
     }
 }

@@ -17,6 +17,7 @@ use super::replica::{
     Ask, Map, Origin, OwnLog, Pull, Pushed, Run, Taken, VectorItem, Write, read_pull, read_wanted,
 };
 use super::sending::{Peer, Sending, summary_of};
+use super::stepping::Stepping;
 use super::upkeep::{Upkeep, keep_own_log_open};
 use crate::command::Key;
 use crate::config::{Config, Mode};
@@ -29,6 +30,7 @@ use crate::identity::{Generation, NodeId};
 use crate::state::room::Room;
 #[cfg(feature = "store")]
 use crate::store::{RestoreError, StoreBatch};
+use crate::time::Instant;
 use crate::wire::datagram::{Encoder, Items};
 use crate::wire::message::{Item, MapSummary, ModeTag, PushHead};
 
@@ -47,6 +49,7 @@ pub(crate) struct SharedMap {
     upkeep: Upkeep,
     pub(super) reclaim: Reclaim,
     first_sync: FirstSync,
+    stepping: Stepping,
     /// Room for the writes of a run.
     buffer: Vec<u8>,
     /// The application is told of changes of keys that begin with one of these. If there are none, it is
@@ -66,6 +69,7 @@ impl SharedMap {
             upkeep: Upkeep::default(),
             reclaim: Reclaim::default(),
             first_sync: FirstSync::default(),
+            stepping: Stepping::default(),
             buffer: Vec::new(),
             watched: Vec::new(),
         }
@@ -134,6 +138,7 @@ impl SharedMap {
         }
         if !self.map.is_synced()
             && !self.receiving.is_busy()
+            && !self.map.is_busy()
             && let Some(member) = self.first_sync.next(context, &mut self.map)
         {
             self.ask_for_delta(context, member);
@@ -143,7 +148,9 @@ impl SharedMap {
 
     /// Asks a member for a delta, if its address is known.
     fn ask_for_delta(&mut self, context: &mut Context, member: NodeId) {
-        if let Some((to, Some(life))) = context.locate(Receiver::Member(member)) {
+        if !self.map.is_busy()
+            && let Some((to, Some(life))) = context.locate(Receiver::Member(member))
+        {
             let recent = self.sending.recent(&self.map, PULL_FRONTIERS);
             self.receiving.ask(context, to, life.into(), recent);
         }
@@ -161,10 +168,13 @@ impl SharedMap {
     pub(crate) fn tend(&mut self, context: &mut Context, enough: Option<u32>) {
         self.sending.begin_round(&self.map);
         self.repair.begin_round(&mut self.map);
-        self.receiving.urge(context, enough);
+        if !self.map.is_busy() {
+            self.receiving.urge(context, enough);
+        }
         self.receiving.overflow.on_round(context.now);
+        self.sending.sessions.follow_deaths(&self.map);
         self.reclaim.on_round(context, &mut self.map);
-        if self.map.logs() > 0 {
+        if self.map.logs() > 0 && !self.map.is_busy() {
             self.upkeep.tend_logs(context, &mut self.map);
         }
         if self.map.has_unpushed() {
@@ -174,19 +184,68 @@ impl SharedMap {
         self.go_on_syncing(context);
     }
 
-    /// Continues with expiry and garbage collection.
-    pub(crate) fn on_reclaim_due(&mut self, context: &mut Context) {
-        self.reclaim.step(context, &mut self.map);
-        if self.map.has_unpushed() {
-            context.flush_soon();
-        }
-        self.tell_changes(context);
-    }
-
     /// Chunks of the delta that is on its way are late.
     pub(crate) fn on_gap_due(&mut self, context: &mut Context) {
         self.receiving
             .on_gap_due(context, self.repair.asking.patience());
+    }
+}
+
+/// Long operations, which run in steps.
+impl SharedMap {
+    fn has_work(&self) -> bool {
+        self.map.has_work()
+            || self.reclaim.has_work()
+            || self.sending.sessions.has_work()
+            || self.receiving.has_work()
+    }
+
+    /// When to call [`work`](Self::work) next. `now` is the time of the last input.
+    pub(crate) fn work_due(&self, now: Instant) -> Option<Instant> {
+        self.has_work().then(|| self.stepping.deadline(now))
+    }
+
+    /// Does the next step, if one is due.
+    pub(crate) fn work(&mut self, context: &mut Context) {
+        if !self.has_work() {
+            self.stepping = Stepping::default();
+            return;
+        }
+        if !self.stepping.is_due(context.now) {
+            return;
+        }
+        if self.receiving.has_work() {
+            self.receiving.work();
+        } else if self.map.has_work() {
+            self.work_on_map(context);
+        } else if self.reclaim.has_work() {
+            // This goes before live sets, since mass collection would keep invalidating them.
+            self.sending.sessions.follow_deaths(&self.map);
+            self.reclaim.step(context, &mut self.map);
+        } else {
+            self.sending.sessions.work(&self.map);
+        }
+        self.sending.resume(context, &self.map);
+        if self.map.has_unpushed() {
+            context.flush_soon();
+        }
+        self.tell_changes(context);
+        self.tell_synced(context);
+    }
+
+    fn work_on_map(&mut self, context: &mut Context) {
+        let was_busy = self.map.is_busy();
+        self.receiving.merge(context, &mut self.map);
+        if was_busy && !self.map.is_busy() {
+            self.repair.runs.release_all(&mut self.map);
+            self.reclaim.step(context, &mut self.map);
+        }
+    }
+
+    /// As [`Map::limit_steps`].
+    #[cfg(any(test, feature = "unstable"))]
+    pub(crate) fn limit_steps(&mut self, units: usize) {
+        self.map.limit_steps(units);
     }
 }
 
@@ -430,6 +489,7 @@ impl SharedMap {
             self.repair
                 .note_told(context, &self.map, *told, peer.origin.id);
         }
+        let may_ask = may_ask && !self.map.is_busy();
         let may_ask = may_ask && !self.receiving.shuns(context, peer.origin);
         let sessions = &mut self.sending.sessions;
         let reply = sessions.on_pull(&self.map, peer.origin, pull, told.iter().copied());
@@ -481,11 +541,14 @@ impl SharedMap {
         if !peer.is_where_it_says {
             return;
         }
+        if self.map.is_busy() {
+            return;
+        }
         let before = self.map.latest_position();
         self.receiving
             .on_chunk(context, &mut self.map, peer, items.bytes());
         self.receiving.watch(context, self.repair.asking.patience());
-        if self.map.latest_position() != before {
+        if self.map.latest_position() != before && !self.map.is_busy() {
             self.repair.runs.release_all(&mut self.map);
             self.reclaim.enforce_limit(context, &mut self.map);
         }

@@ -8,6 +8,7 @@
 //! - `pushing` sends new writes down a tree,
 //! - `repair` keeps the runs that came by lately, and asks for those that are missing,
 //! - `first_sync` finds out when this node has the whole map for the first time,
+//! - `stepping` schedules the steps of long operations, such as merging a large delta,
 //! - `writing` writes the messages,
 //! - `limits` derives the size limits from the configuration,
 //! - `overflow` reports peers whose writes exceed those limits,
@@ -56,6 +57,8 @@ mod repair;
 pub mod replica;
 #[cfg(feature = "map")]
 mod sending;
+#[cfg(feature = "map")]
+mod stepping;
 #[cfg(feature = "map")]
 mod upkeep;
 #[cfg(feature = "map")]

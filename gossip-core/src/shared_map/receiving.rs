@@ -7,12 +7,14 @@ use core::time::Duration;
 use super::limits::{limits, refuse_stamp};
 use super::overflow::Overflow;
 use super::replica::{
-    ChunkEnd, ChunkHead, ChunkOutcome, DeltaReceiver, Map, Origin, Pull, VectorItem, read_chunk,
+    ChunkEnd, ChunkHead, ChunkOutcome, DeltaReceiver, Map, Origin, OwnLog, Pull, VectorItem,
+    read_chunk,
 };
 use super::sending::Peer;
 use super::upkeep::keep_own_log_open;
 use crate::context::{Context, MapOutgoing, Outgoing, Receiver, Timer, count};
 use crate::dissemination::asking::GRACE;
+use crate::hlc::Stamp;
 use crate::membership::{Condition, Record};
 use crate::time::{Instant, nanos, part};
 
@@ -66,6 +68,8 @@ pub(super) struct Receiving {
     /// The peers whose deltas were too large, each with the time until which nothing is fetched of it. The latest last.
     shunned: Vec<(Origin, Instant)>,
     pub(super) overflow: Overflow,
+    /// The sender of the last delta that took several steps to merge.
+    merging: Option<Origin>,
 }
 
 impl Receiving {
@@ -211,10 +215,7 @@ impl Receiving {
         let outcome = self
             .receiver
             .accept(map, me, peer.origin, &head, pieces, limits);
-        debug_assert!(before <= map.merged(), "the count only rises");
-        let merged = map.merged().saturating_sub(before);
-        let applied = &mut context.metrics.entries_applied;
-        *applied = applied.saturating_add(merged);
+        count_merged(context, map, before);
         match outcome {
             ChunkOutcome::Kept if makes_progress => self.note_progress(context, begins),
             ChunkOutcome::Ask if makes_progress => {
@@ -223,17 +224,52 @@ impl Receiving {
             }
             // A peer that says nothing does not keep this node from asking others.
             ChunkOutcome::Kept | ChunkOutcome::Ask => {}
+            ChunkOutcome::Merging => self.merging = Some(peer.origin),
             ChunkOutcome::Applied { latest, own } => {
-                self.asked_back = None;
-                self.overflow.on_applied(peer.origin.id);
-                count(&mut context.metrics.map_deltas_applied);
-                let _ = context.clock.observe(context.now, latest);
-                keep_own_log_open(context, map, own);
+                self.on_applied(context, map, peer.origin, latest, own);
             }
             ChunkOutcome::TooFarAhead(origin, stamp) => refuse_stamp(context, origin.id, stamp),
             ChunkOutcome::TooLarge => self.shun(context, peer.origin),
             ChunkOutcome::Elsewhere | ChunkOutcome::Outdated | ChunkOutcome::Broken => {}
         }
+    }
+
+    /// Does the next step of the map's long operations, such as merging the delta that has arrived.
+    pub(super) fn merge(&mut self, context: &mut Context, map: &mut Map) {
+        let before = map.merged();
+        match (map.work(), self.merging) {
+            (Some(ChunkOutcome::Applied { latest, own }), Some(peer)) => {
+                count_merged(context, map, before);
+                self.on_applied(context, map, peer, latest, own);
+            }
+            (Some(ChunkOutcome::TooLarge), Some(peer)) => self.shun(context, peer),
+            (outcome, _) => debug_assert_eq!(outcome, None, "a merge begins with a chunk"),
+        }
+    }
+
+    fn on_applied(
+        &mut self,
+        context: &mut Context,
+        map: &mut Map,
+        peer: Origin,
+        latest: Stamp,
+        own: OwnLog,
+    ) {
+        self.overflow.on_applied(peer.id);
+        self.asked_back = None;
+        count(&mut context.metrics.map_deltas_applied);
+        let _ = context.clock.observe(context.now, latest);
+        keep_own_log_open(context, map, own);
+    }
+
+    /// Whether dropped deltas wait to be freed.
+    pub(super) const fn has_work(&self) -> bool {
+        self.receiver.has_work()
+    }
+
+    /// Frees a part of the dropped deltas.
+    pub(super) fn work(&mut self) {
+        self.receiver.work();
     }
 
     /// Keeps a chunk that has overtaken others, which may be late or lost.
@@ -351,4 +387,11 @@ impl Receiving {
             _ => self.receiver.discard(),
         }
     }
+}
+
+/// Counts the writes that the map has merged since its count was `before`.
+fn count_merged(context: &mut Context, map: &Map, before: u64) {
+    debug_assert!(before <= map.merged(), "the count only rises");
+    let applied = &mut context.metrics.entries_applied;
+    *applied = applied.saturating_add(map.merged().saturating_sub(before));
 }

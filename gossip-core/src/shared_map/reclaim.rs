@@ -1,18 +1,15 @@
 //! When a node frees the memory of expired values and tombstones.
 //!
-//! Each call handles a bounded number of writes. [`Timer::Reclaim`] continues with the rest.
+//! Each call handles a bounded number of writes. Further [steps](super::stepping) do the rest.
 
 use core::time::Duration;
 
 use super::limits::max_map;
 use super::replica::{Map, OwnLog};
 use super::upkeep::keep_own_log_open;
-use crate::context::{Context, Timer};
+use crate::context::Context;
 use crate::rng;
 use crate::time::{Instant, UnixTime};
-
-/// Delay between two steps, in which the node handles other input.
-const STEP_DELAY: Duration = Duration::from_millis(1);
 
 /// A full map keeps `max_map` divided by this in tombstones.
 const TOMBSTONE_RESERVE_DIVISOR: usize = 16;
@@ -39,6 +36,7 @@ pub(super) struct Reclaim {
     /// Rounds for which the replica has had hidden values.
     hidden_rounds: u32,
     is_superseding: bool,
+    has_work: bool,
 }
 
 impl Reclaim {
@@ -71,10 +69,16 @@ impl Reclaim {
         }
     }
 
+    /// Whether the last step has left work.
+    pub(super) const fn has_work(&self) -> bool {
+        self.has_work
+    }
+
     /// Does one step of the work that is due.
     pub(super) fn step(&mut self, context: &mut Context, map: &mut Map) {
         let uptime = self.uptime(context);
-        if map.logs() == 0 {
+        self.has_work = false;
+        if map.logs() == 0 || map.is_busy() {
             return;
         }
         if self.is_superseding {
@@ -84,17 +88,15 @@ impl Reclaim {
         }
         let is_sweeping = map.sweep(uptime, context.clock.limit(context.now));
         let is_collecting = map.collect(context.config.gc_grace);
-        if self.is_superseding || is_sweeping || is_collecting {
-            continue_soon(context);
-        }
+        self.has_work = self.is_superseding || is_sweeping || is_collecting;
         self.enforce_limit(context, map);
     }
 
     /// Frees expired values and tombstones early while the map exceeds `max_map`. A peer that has
     /// missed a collected tombstone is sent the live set instead.
-    pub(super) fn enforce_limit(&mut self, context: &mut Context, map: &mut Map) {
+    pub(super) fn enforce_limit(&mut self, context: &Context, map: &mut Map) {
         let max = max_map(context);
-        if map.bytes() <= max || map.bytes() < self.retry_at_bytes {
+        if map.bytes() <= max || map.bytes() < self.retry_at_bytes || map.is_busy() {
             return;
         }
         let margin = max.div_euclid(MARGIN_DIVISOR);
@@ -108,9 +110,7 @@ impl Reclaim {
                 self.retry_at_bytes = map.bytes().saturating_add(margin);
             }
         }
-        if freed > 0 && map.bytes() > max {
-            continue_soon(context);
-        }
+        self.has_work |= freed > 0 && map.bytes() > max;
     }
 
     /// A time that a majority of the members' clocks has reached, if enough of them are known.
@@ -132,9 +132,4 @@ impl Reclaim {
         let started = self.started.get_or_insert(context.now);
         context.now.saturating_since(*started)
     }
-}
-
-fn continue_soon(context: &mut Context) {
-    let at = context.now.saturating_add(STEP_DELAY);
-    context.timers.advance(Timer::Reclaim, at);
 }

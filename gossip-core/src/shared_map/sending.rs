@@ -5,7 +5,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::replica::{DeltaSender, Map, Origin, ReplicaSummary, VectorItem};
-use crate::context::{Context, Receiver};
+use crate::context::{Context, MapOutgoing, Outgoing, Receiver};
 use crate::membership::Record;
 use crate::time::{Instant, part};
 use crate::wire::datagram::Encoder;
@@ -68,6 +68,16 @@ pub(super) struct Sending {
     rounds: [u64; RECENT_ROUNDS],
     /// How much each peer is sent at a time, the one that has not asked for the longest time first.
     windows: Vec<(Origin, Window)>,
+    /// The answers that wait for a merge to end or for a live set, at most one for each peer.
+    postponed: Vec<Postponed>,
+}
+
+/// A window of chunks that cannot be written yet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Postponed {
+    pub(super) to: Receiver,
+    pub(super) session: (Origin, u32),
+    pub(super) left: u32,
 }
 
 /// How many datagrams of a delta are sent in answer to one request.
@@ -132,6 +142,30 @@ impl Sending {
         if let Some(first) = self.rounds.first_mut() {
             *first = latest;
         }
+        // A peer that still wants its answer asks again in each round.
+        self.postponed.clear();
+    }
+
+    /// Keeps an answer until its session can send.
+    pub(super) fn postpone(&mut self, answer: Postponed) {
+        let (peer, _) = answer.session;
+        self.postponed.retain(|other| other.session.0 != peer);
+        if self.postponed.len() >= WINDOWS {
+            self.postponed.remove(0);
+        }
+        self.postponed.push(answer);
+    }
+
+    /// Sends the postponed answers whose sessions no longer have to wait.
+    pub(super) fn resume(&mut self, context: &mut Context, map: &Map) {
+        self.postponed.retain(|answer| {
+            let Postponed { to, session, left } = *answer;
+            let waits = self.sessions.must_wait(map, session);
+            if !waits {
+                context.send(Outgoing::Map(MapOutgoing::Chunks { to, session, left }));
+            }
+            waits
+        });
     }
 
     /// Whether a frontier rose within the last rounds.

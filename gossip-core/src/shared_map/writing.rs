@@ -5,6 +5,7 @@ use alloc::sync::Arc;
 use super::machine::SharedMap;
 use super::pushing::TREE;
 use super::replica::{ChunkEnd, write_pull, write_wanted};
+use super::sending::Postponed;
 use crate::context::{Context, MapOutgoing, SharedRun};
 use crate::membership::segment::Segment;
 use crate::wire::datagram::{Encoder, Space};
@@ -24,7 +25,11 @@ impl SharedMap {
                 let (head, room) = Encoder::split(space, sender, Message::MapChunk)?;
                 let last = left <= 1;
                 let sessions = &mut self.sending.sessions;
-                let (len, end) = sessions.write_chunk(&self.map, session, last, room)?;
+                let written = sessions.write_chunk(&self.map, session, last, room);
+                if written.is_none() && sessions.must_wait(&self.map, session) {
+                    self.sending.postpone(Postponed { to, session, left });
+                }
+                let (len, end) = written?;
                 let left = left.saturating_sub(1);
                 let rest = MapOutgoing::Chunks { to, session, left };
                 let rest = (end == ChunkEnd::More).then_some(rest);

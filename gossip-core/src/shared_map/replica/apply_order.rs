@@ -8,9 +8,8 @@
 //! - The entries stand at the positions from `base` on, without a hole between them.
 //! - `gaps` counts the entries that are gaps.
 
-use alloc::collections::VecDeque;
-
 use super::logs::LogSlot;
+use super::paged::Paged;
 use super::slab::WriteSlot;
 
 /// What was applied.
@@ -27,6 +26,12 @@ pub(super) enum Applied {
 struct Packed(u32);
 
 const FRONTIER: u32 = 1 << 31;
+
+/// The maximum number of gaps that one call drops from the front.
+const MAX_DROPPED_GAPS: usize = 64;
+
+/// How many positions, gaps included, count as the latest ones.
+const LATEST: usize = 4096;
 
 impl Packed {
     const GAP: Self = Self(u32::MAX);
@@ -58,7 +63,7 @@ impl Packed {
 pub(super) struct ApplyOrder {
     /// The position of the first entry.
     base: u64,
-    entries: VecDeque<Packed>,
+    entries: Paged<Packed>,
     gaps: usize,
 }
 
@@ -66,7 +71,7 @@ impl ApplyOrder {
     pub(super) const fn new() -> Self {
         Self {
             base: 1,
-            entries: VecDeque::new(),
+            entries: Paged::new(),
             gaps: 0,
         }
     }
@@ -79,11 +84,7 @@ impl ApplyOrder {
 
     /// Adds an entry. Returns its position.
     pub(super) fn push(&mut self, applied: Applied) -> u64 {
-        if self.entries.len() == self.entries.capacity() {
-            let more = self.entries.len().div_euclid(8).max(8);
-            self.entries.reserve_exact(more);
-        }
-        self.entries.push_back(Packed::new(applied));
+        self.entries.push(Packed::new(applied));
         self.latest()
     }
 
@@ -100,10 +101,11 @@ impl ApplyOrder {
         }
     }
 
-    /// Drops the gaps at the front. Where gaps still outnumber the rest, takes out the oldest entry,
+    /// Drops some gaps at the front. Where gaps still outnumber the rest, takes out the oldest entry,
     /// which the caller adds again.
     pub(super) fn turn_over(&mut self) -> Option<Applied> {
-        while let Some(first) = self.entries.front() {
+        for _ in 0..MAX_DROPPED_GAPS {
+            let first = self.entries.get(0)?;
             debug_assert!(self.gaps <= self.entries.len(), "gaps are entries");
             let live = self.entries.len().saturating_sub(self.gaps);
             match first.unpack() {
@@ -111,7 +113,7 @@ impl ApplyOrder {
                 Some(_) if self.gaps <= live.saturating_add(64) => return None,
                 Some(_) => {}
             }
-            let taken = self.entries.pop_front();
+            let taken = self.entries.pop();
             self.base = self.base.saturating_add(1);
             if let Some(applied) = taken.and_then(Packed::unpack) {
                 return Some(applied);
@@ -120,9 +122,9 @@ impl ApplyOrder {
         None
     }
 
-    /// The entries after a position, in order, each with its position. The position may come from a
-    /// peer: none is too large.
-    pub(super) fn after(&self, position: u64) -> impl Iterator<Item = (u64, Applied)> {
+    /// The positions after `position`, in order, each with its entry or `None` for a gap. The
+    /// position may come from a peer: none is too large.
+    pub(super) fn after(&self, position: u64) -> impl Iterator<Item = (u64, Option<Applied>)> {
         let skipped = position.saturating_add(1).saturating_sub(self.base);
         let skipped = usize::try_from(skipped).unwrap_or(usize::MAX);
         let first = self
@@ -130,17 +132,18 @@ impl ApplyOrder {
             .saturating_add(u64::try_from(skipped).unwrap_or(u64::MAX));
         // In this order: `zip` must not ask the range of positions for one after the last number.
         self.entries
-            .range(skipped.min(self.entries.len())..)
+            .iter_from(skipped)
             .zip(first..=u64::MAX)
-            .filter_map(|(packed, position)| Some((position, packed.unpack()?)))
+            .map(|(packed, position)| (position, packed.unpack()))
     }
 
-    /// The entries from the latest back to the first, each with its position.
+    /// The entries at the [`LATEST`] positions, latest first, each with its position.
     pub(super) fn backwards(&self) -> impl Iterator<Item = (u64, Applied)> {
         let latest = self.latest();
         self.entries
-            .iter()
+            .iter_from(0)
             .rev()
+            .take(LATEST)
             .zip(0_u64..)
             .filter_map(move |(packed, n)| Some((latest.saturating_sub(n), packed.unpack()?)))
     }
@@ -155,7 +158,10 @@ impl ApplyOrder {
     /// Checks the count of gaps, and that so many entries are none. O(n).
     #[cfg(test)]
     pub(super) fn check(&self, live: usize) {
-        let gaps = self.entries.iter().filter(|entry| **entry == Packed::GAP);
+        let gaps = self
+            .entries
+            .iter_from(0)
+            .filter(|entry| **entry == Packed::GAP);
         assert_eq!(gaps.count(), self.gaps);
         assert_eq!(self.entries.len() - self.gaps, live);
     }
@@ -185,10 +191,9 @@ mod tests {
             }
             if n % 50 == 0 {
                 for (position, applied) in order.after(reader) {
-                    let Applied::Write(slot) = applied else {
-                        panic!()
-                    };
-                    seen.insert(slot, position);
+                    if let Some(Applied::Write(slot)) = applied {
+                        seen.insert(slot, position);
+                    }
                     reader = position;
                 }
                 assert_eq!(seen, at);

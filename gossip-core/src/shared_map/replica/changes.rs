@@ -4,7 +4,6 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use super::key_index::KeyPlace;
 use super::slab::WriteSlot;
 use super::{Map, Origin, Write};
 use crate::command::{Key, Policy, Value};
@@ -131,18 +130,16 @@ impl Map {
         self.changes.pop()
     }
 
-    /// Tells what a write in this slot has changed. `place` is where its key was before, `old` is what was
-    /// read then, and `concurrent` is whether the write has siblings of other origins.
+    /// Reports what a new write has changed. `first` is the first write of its key, `old` is what was
+    /// read before, and `concurrent` is whether the write has siblings of other origins.
     pub(super) fn tell(
         &mut self,
         key: Key,
-        place: Option<KeyPlace>,
-        slot: WriteSlot,
+        first: WriteSlot,
         old: Option<Value>,
         (origin, stamp): (Origin, Stamp),
         concurrent: bool,
     ) {
-        let first = place.map_or(slot, |place| self.key_index.first(place));
         if concurrent && let Some(conflict) = self.conflict(&key, first) {
             self.changes.push(MapChange::Conflict(Box::new(conflict)));
         }

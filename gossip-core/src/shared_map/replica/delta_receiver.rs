@@ -11,6 +11,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::Map;
+use super::budget::{Budget, STEP};
 use super::chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece};
 use super::delta_apply::{Claim, ReceivedDelta};
 use super::live_set::{LiveSetPart, Says};
@@ -19,7 +20,6 @@ use super::overhead;
 use super::pull::Pull;
 use super::reopen::OwnLog;
 use super::write::Write;
-use crate::growth::make_room;
 use crate::hlc::Stamp;
 
 /// What a chunk has led to.
@@ -29,6 +29,8 @@ pub enum ChunkOutcome {
     Kept,
     /// It is kept, and more has to be asked for.
     Ask,
+    /// The delta is complete, and too large to merge in one step. [`Map::work`] continues.
+    Merging,
     /// The delta was complete, and has been applied.
     Applied {
         /// The latest stamp in it that does not lie in the future. Own writes must have later ones.
@@ -53,7 +55,7 @@ pub enum ChunkOutcome {
 pub struct ApplyLimits {
     /// Later stamps lie in the future. They move no clock, and are refused as prune stamps.
     pub stamp: Stamp,
-    /// The most bytes of a delta, and of the map and a delta together. What it takes beyond its bytes to keep a write
+    /// The most bytes of a delta, and of the values that it may grow the map to. What it takes beyond its bytes to keep a write
     /// while it waits does not count, as in the map itself.
     pub bytes: usize,
     /// What a delta says of so many logs, beside their writes, does not count as its bytes: a map has logs even if it is
@@ -68,6 +70,8 @@ pub struct ApplyLimits {
 #[derive(Clone, Debug, Default)]
 pub struct DeltaReceiver {
     delta: Option<StagedDelta>,
+    /// The contents of dropped deltas that are too large to free at once.
+    dropped: Vec<ReceivedDelta>,
 }
 
 #[derive(Clone, Debug)]
@@ -81,7 +85,7 @@ struct StagedDelta {
     /// The latest stamp in it that does not lie in the future.
     latest: Stamp,
     fragments: Option<Fragments>,
-    /// The bytes of its live set. Until it is applied, `content` counts those of its writes alone.
+    /// The bytes of its live set. `content` counts those of its writes alone.
     of_live_set: usize,
     content: ReceivedDelta,
 }
@@ -138,7 +142,28 @@ impl DeltaReceiver {
 
     /// Drops the delta that waits.
     pub fn discard(&mut self) {
-        self.delta = None;
+        if let Some(delta) = self.delta.take() {
+            self.free(delta.content);
+        }
+    }
+
+    fn free(&mut self, content: ReceivedDelta) {
+        self.dropped.push(content);
+        self.work();
+    }
+
+    /// Whether [`work`](Self::work) has something to do.
+    #[must_use]
+    pub const fn has_work(&self) -> bool {
+        !self.dropped.is_empty()
+    }
+
+    /// Frees a bounded part of the dropped deltas.
+    pub fn work(&mut self) {
+        let mut budget = Budget::new(STEP);
+        self.dropped
+            .retain_mut(|content| !content.free(&mut budget));
+        self.dropped.shrink_to_fit();
     }
 
     /// The request with which a peer's delta goes on, or begins.
@@ -153,7 +178,8 @@ impl DeltaReceiver {
         })
     }
 
-    /// Takes in a peer's chunk. `me` is this node as it is now. What is beyond the limits is refused.
+    /// Takes in a peer's chunk. `me` is this node as it is now. What is beyond the limits is refused,
+    /// and so is every chunk while the map [is busy](Map::is_busy).
     pub fn accept<'a>(
         &mut self,
         map: &mut Map,
@@ -166,6 +192,11 @@ impl DeltaReceiver {
         if head.receiver != me {
             return ChunkOutcome::Elsewhere;
         }
+        if map.is_busy() {
+            return ChunkOutcome::Elsewhere;
+        }
+        // Freeing keeps ahead of staging, even if the caller is late with `work`.
+        self.work();
         // A chunk that is a delta by itself does not disturb the one that waits.
         let may_begin = self.delta.is_none() || head.end.is_complete();
         let is_meant =
@@ -181,18 +212,39 @@ impl DeltaReceiver {
             return ChunkOutcome::Elsewhere;
         }
         if delta.has_new_live_set(head) {
-            delta.drop_live_set();
+            self.free(delta.take_live_set());
         }
         if let Err(refused) = delta.add(head, pieces, limits) {
+            self.free(delta.content);
             return refused;
         }
         let outcome = match head.end {
             ChunkEnd::More => ChunkOutcome::Kept,
             ChunkEnd::Pause => ChunkOutcome::Ask,
-            ChunkEnd::Complete | ChunkEnd::Synced => return delta.apply(map, head.end, limits),
+            ChunkEnd::Complete | ChunkEnd::Synced => {
+                return self.apply(delta, map, head.end, limits);
+            }
         };
         self.delta = Some(delta);
         outcome
+    }
+
+    /// Starts to merge a complete delta.
+    fn apply(
+        &mut self,
+        mut delta: StagedDelta,
+        map: &mut Map,
+        end: ChunkEnd,
+        limits: ApplyLimits,
+    ) -> ChunkOutcome {
+        let latest = delta.latest.max(delta.content.prune_stamp.stamp());
+        delta.content.has_live_set = delta.cursor.live_set > 0;
+        if map.has_outgrown(&delta.content) {
+            self.free(delta.content);
+            return ChunkOutcome::Outdated;
+        }
+        map.begin_merge(delta.content, latest, end, limits.bytes);
+        map.work().unwrap_or(ChunkOutcome::Merging)
     }
 }
 
@@ -223,11 +275,14 @@ impl StagedDelta {
         head.after.live_set > self.cursor.live_set && head.after.segments == 0
     }
 
-    /// Drops the live set, which the sender has made anew.
-    fn drop_live_set(&mut self) {
-        self.content.live_set.clear();
+    /// Removes the live set, which the sender has made anew.
+    fn take_live_set(&mut self) -> ReceivedDelta {
         self.of_live_set = 0;
         self.claim_floors();
+        ReceivedDelta {
+            live_set: core::mem::take(&mut self.content.live_set),
+            ..ReceivedDelta::default()
+        }
     }
 
     /// The sender has collected something since it told the floors. So the frontiers that it has told are
@@ -302,7 +357,6 @@ impl StagedDelta {
 
     fn add_part(&mut self, part: LiveSetPart) -> usize {
         self.of_live_set = self.of_live_set.saturating_add(part.size());
-        make_room(&mut self.content.live_set, 1);
         self.content.live_set.push(part);
         overhead::LIVE_SET_PART
     }
@@ -320,7 +374,6 @@ impl StagedDelta {
             self.latest = self.latest.max(write.stamp);
         }
         let overhead = overhead::of_write(Some(&write));
-        make_room(&mut self.content.writes, 1);
         self.content.writes.push((origin, bytes));
         Ok(overhead)
     }
@@ -359,19 +412,5 @@ impl StagedDelta {
             bytes: read,
         });
         Assembled::Part
-    }
-
-    /// Applies the delta: all of it has arrived.
-    fn apply(mut self, map: &mut Map, end: ChunkEnd, limits: ApplyLimits) -> ChunkOutcome {
-        let latest = self.latest.max(self.content.prune_stamp.stamp());
-        self.content.bytes = self.bytes(limits.logs);
-        self.content.has_live_set = self.cursor.live_set > 0;
-        match map.apply_delta(self.content, limits.bytes) {
-            Ok(own) => {
-                map.is_synced |= end == ChunkEnd::Synced;
-                ChunkOutcome::Applied { latest, own }
-            }
-            Err(refused) => refused,
-        }
     }
 }

@@ -14,9 +14,11 @@ use alloc::vec::Vec;
 
 use super::Map;
 use super::apply_order::Applied;
+use super::budget::{Budget, SCAN};
 use super::chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece};
 use super::delta_codec::DeltaWriter;
-use super::live_set::{LiveSetPart, push_died};
+use super::live_set::push_died;
+use super::live_set_builder::LiveSetBuilder;
 use super::logs::Origin;
 use super::overhead;
 use super::pull::{Ask, Pull, VectorItem};
@@ -50,6 +52,8 @@ pub struct DeltaSender {
     latest: u32,
     /// The number of the latest live set.
     live_sets: u32,
+    /// Obsolete live sets that are too large to free at once.
+    dropped: Vec<LiveSetBuilder>,
 }
 
 #[derive(Clone, Debug)]
@@ -62,7 +66,9 @@ struct Session {
     hash: [u8; 16],
     basis: Basis,
     /// The live set that the peer needs first, and what has died since it was made.
-    segments: Vec<LiveSetPart>,
+    live_set: LiveSetBuilder,
+    /// Whether it has a live set of which no chunk has been written yet.
+    has_unsent_live_set: bool,
     cursor: Cursor,
 }
 
@@ -141,7 +147,8 @@ impl DeltaSender {
             vector: VersionVector::of(map),
             hash: pull.hash,
             basis: Basis::Unknown,
-            segments: Vec::new(),
+            live_set: LiveSetBuilder::default(),
+            has_unsent_live_set: false,
             cursor: pull.cursor,
         };
         if pull.hash == [0; 16] {
@@ -161,22 +168,26 @@ impl DeltaSender {
     }
 
     /// Keeps a session, as the one that was used last.
-    fn keep(&mut self, session: Session) {
-        let is_of_peer = |other: &&Session| other.peer == session.peer;
-        let of_peer = self.sessions.iter().filter(is_of_peer).count();
-        if of_peer >= SESSIONS_OF_ONE {
-            self.take_first_of(session.peer);
-        } else if self.sessions.len() >= SESSIONS {
-            self.sessions.remove(0);
+    fn keep(&mut self, map: &Map, session: Session) {
+        let is_of_peer = |other: &Session| other.peer == session.peer;
+        let of_peer = self.sessions.iter().filter(|other| is_of_peer(other));
+        let evicted = if of_peer.count() >= SESSIONS_OF_ONE {
+            // A peer has one unsent live set at most, and its next session may need that.
+            let is_spare = |other: &Session| is_of_peer(other) && !other.has_unsent_live_set;
+            self.sessions.iter().position(is_spare)
+        } else {
+            (self.sessions.len() >= SESSIONS).then_some(0)
+        };
+        if let Some(evicted) = evicted {
+            self.dropped.push(self.sessions.remove(evicted).live_set);
+            self.free_dropped(&mut map.budget());
         }
         self.sessions.push(session);
     }
 
-    fn take_first_of(&mut self, peer: Origin) {
-        let first = self.sessions.iter().position(|other| other.peer == peer);
-        if let Some(first) = first {
-            self.sessions.remove(first);
-        }
+    fn free_dropped(&mut self, budget: &mut Budget) {
+        self.dropped.retain_mut(|live_set| !live_set.free(budget));
+        self.dropped.shrink_to_fit();
     }
 
     /// Goes on with a session whose peer is known.
@@ -195,7 +206,7 @@ impl DeltaSender {
             unexplained: false,
             goes_on,
         };
-        self.keep(session);
+        self.keep(map, session);
         reply
     }
 
@@ -216,7 +227,7 @@ impl DeltaSender {
             reply.serve = serves.then_some(session.number);
         }
         if reply.serve.is_some() || reply.unexplained {
-            self.keep(session);
+            self.keep(map, session);
         }
         reply
     }
@@ -231,7 +242,8 @@ impl DeltaSender {
     }
 
     /// Writes the next chunk of a session with a peer into `buffer`. After the `last` one the stream pauses until
-    /// the peer asks again. Returns the length and what follows. `None` if there is no such session.
+    /// the peer asks again. Returns the length and what follows. `None` if there is no such session, or if it
+    /// [has to wait](Self::must_wait).
     pub fn write_chunk(
         &mut self,
         map: &Map,
@@ -239,10 +251,99 @@ impl DeltaSender {
         last: bool,
         buffer: &mut [u8],
     ) -> Option<(usize, ChunkEnd)> {
-        let is_it = |session: &&mut Session| session.serves(peer, number);
-        let session = self.sessions.iter_mut().rfind(is_it)?;
-        session.update_live_set(map, &mut self.live_sets);
+        if map.is_busy() {
+            return None;
+        }
+        let at = (self.sessions.iter()).rposition(|session| session.serves(peer, number))?;
+        if self.sessions.get_mut(at)?.needs_new_live_set(map) {
+            self.renew_live_set(map, at);
+        }
+        let session = self.sessions.get_mut(at)?;
+        session.build_live_set(map, &mut map.budget());
+        if session.live_set.is_building() {
+            return None;
+        }
+        session.has_unsent_live_set = false;
         session.write_chunk(map, last, buffer)
+    }
+
+    /// Gives a session a new live set. What was sent of an earlier one does not count any more.
+    ///
+    /// A peer that waits for a live set may open one session after another, for example because it keeps
+    /// writing. Each takes over the unsent live set of the one before, or none might ever be finished.
+    fn renew_live_set(&mut self, map: &Map, at: usize) {
+        let peer = self.sessions.get(at).map(|session| session.peer);
+        let mut inherited = None;
+        for session in &mut self.sessions {
+            if Some(session.peer) == peer && session.has_unsent_live_set {
+                let (is_current, basis) = (session.add_deaths(map), session.basis);
+                let live_set = session.take_live_set();
+                match is_current {
+                    true => inherited = Some((basis, live_set)),
+                    false => self.dropped.push(live_set),
+                }
+            }
+        }
+        let Some(session) = self.sessions.get_mut(at) else {
+            return;
+        };
+        self.dropped.push(session.take_live_set());
+        (session.basis, session.live_set) = inherited.unwrap_or_else(|| {
+            let basis = Basis::LiveSet {
+                parts: 0,
+                unnoted: map.unnoted,
+                died: map.died.count(),
+            };
+            (basis, LiveSetBuilder::new(map))
+        });
+        session.has_unsent_live_set = true;
+        self.live_sets = self.live_sets.wrapping_add(1).max(1);
+        (session.cursor.live_set, session.cursor.segments) = (self.live_sets, 0);
+        self.free_dropped(&mut map.budget());
+    }
+
+    /// Whether a session cannot send before [`Map::work`] or [`work`](Self::work) has done more.
+    #[must_use]
+    pub fn must_wait(&self, map: &Map, (peer, number): (Origin, u32)) -> bool {
+        let session = (self.sessions.iter()).rfind(|session| session.serves(peer, number));
+        session.is_some_and(|session| map.is_busy() || session.live_set.is_building())
+    }
+
+    /// Whether [`work`](Self::work) has something to do.
+    #[must_use]
+    pub fn has_work(&self) -> bool {
+        let is_building = |session: &Session| session.live_set.is_building();
+        !self.dropped.is_empty() || self.sessions.iter().any(is_building)
+    }
+
+    /// Adds the latest deaths to the live sets that are not sent yet. The map remembers few deaths, so
+    /// call this between two steps of collection.
+    pub fn follow_deaths(&mut self, map: &Map) {
+        for session in &mut self.sessions {
+            if session.has_unsent_live_set {
+                session.add_deaths(map);
+            }
+        }
+    }
+
+    /// Does one bounded step of building live sets, and of freeing obsolete ones.
+    pub fn work(&mut self, map: &Map) {
+        if map.is_busy() {
+            return;
+        }
+        let mut budget = map.budget();
+        self.free_dropped(&mut budget);
+        for session in &mut self.sessions {
+            if !session.live_set.is_building() {
+                continue;
+            }
+            if session.add_deaths(map) {
+                session.build_live_set(map, &mut budget);
+            } else {
+                // The next chunk starts another one, if the peer still asks.
+                self.dropped.push(session.take_live_set());
+            }
+        }
     }
 }
 
@@ -267,45 +368,56 @@ impl Session {
         (self.peer, self.number) == (peer, number) && self.is_known()
     }
 
-    /// Makes the live set if the peer needs it and has none, or one that does not tell all that is dead.
-    /// Otherwise adds what has died since the last time. `latest` is the number of the sender's latest live set.
-    fn update_live_set(&mut self, map: &Map, latest: &mut u32) {
+    /// Whether the peer needs a live set, and the session has none, or one that does not list all that is
+    /// dead. Otherwise adds what has died since the last time.
+    fn needs_new_live_set(&mut self, map: &Map) -> bool {
         debug_assert!(self.is_known(), "the vector is the peer's");
-        let died_since = match &self.basis {
-            Basis::Contexts { epoch } if *epoch == map.epoch => return,
-            Basis::LiveSet {
-                parts,
-                unnoted,
-                died,
-            } if *unnoted == map.unnoted
-                && self.segments.len() <= parts.saturating_add(MOST_DIED.max(*parts)) =>
-            {
-                map.died.after(*died)
-            }
-            Basis::Unknown | Basis::Contexts { .. } | Basis::LiveSet { .. } => None,
-        };
-        if let (Some(dots), Basis::LiveSet { died, .. }) = (died_since, &mut self.basis) {
-            push_died(&mut self.segments, dots);
-            *died = map.died.count();
-        } else if self.cursor.live_set > 0 || map.is_below_a_floor(&self.vector) {
-            // A peer that has a part of an earlier live set would take that for the whole.
-            *latest = latest.wrapping_add(1).max(1);
-            self.make_live_set(map, *latest);
-        } else {
+        if self.basis == (Basis::Contexts { epoch: map.epoch }) || self.add_deaths(map) {
+            return false;
+        }
+        // A peer that has a part of an earlier live set would take that for the whole.
+        let is_needed = self.cursor.live_set > 0 || map.is_below_a_floor(&self.vector);
+        if !is_needed {
             self.basis = Basis::Contexts { epoch: map.epoch };
         }
+        is_needed
     }
 
-    /// Makes the live set. What was told of an earlier one does not count any more.
-    fn make_live_set(&mut self, map: &Map, number: u32) {
-        self.segments = map.live_set();
-        self.basis = Basis::LiveSet {
-            parts: self.segments.len(),
-            unnoted: map.unnoted,
-            died: map.died.count(),
+    /// Adds to the live set what has died since the last call. Returns `false` if there is no live set,
+    /// or if it must be made anew.
+    fn add_deaths(&mut self, map: &Map) -> bool {
+        let Basis::LiveSet {
+            parts,
+            unnoted,
+            died,
+        } = &mut self.basis
+        else {
+            return false;
         };
-        self.cursor.live_set = number;
-        self.cursor.segments = 0;
+        let is_short = self.live_set.is_building()
+            || self.live_set.parts.len() <= parts.saturating_add(MOST_DIED.max(*parts));
+        let is_current = *unnoted == map.unnoted && is_short;
+        let Some(dots) = map.died.after(*died).filter(|_| is_current) else {
+            return false;
+        };
+        push_died(&mut self.live_set.parts, dots);
+        *died = map.died.count();
+        true
+    }
+
+    fn take_live_set(&mut self) -> LiveSetBuilder {
+        (self.basis, self.has_unsent_live_set) = (Basis::Unknown, false);
+        core::mem::take(&mut self.live_set)
+    }
+
+    /// Continues the live set, if it is unfinished.
+    fn build_live_set(&mut self, map: &Map, budget: &mut Budget) {
+        if self.live_set.is_building()
+            && let Basis::LiveSet { parts, .. } = &mut self.basis
+        {
+            self.live_set.build(map, budget);
+            *parts = self.live_set.parts.len();
+        }
     }
 
     /// Goes on from a place in the stream, with the live set as it is now. The peer chooses the place.
@@ -356,7 +468,7 @@ impl Session {
     /// Writes what is left of the live set. Tells whether all of it is written.
     fn write_live_set(&self, cursor: &mut Cursor, writer: &mut DeltaWriter<'_>) -> bool {
         let told = usize::try_from(cursor.segments).unwrap_or(usize::MAX);
-        for segment in self.segments.get(told..).unwrap_or_default() {
+        for segment in self.live_set.parts.iter_from(told) {
             if !writer.put_with_overhead(&segment.piece(), overhead::LIVE_SET_PART) {
                 return false;
             }
@@ -366,26 +478,34 @@ impl Session {
     }
 
     /// Writes what is left of the apply order. Tells whether the stream has caught up.
+    ///
+    /// A chunk ends early, and may be empty, where the peer knows a long stretch of the order.
     fn write_changes(&self, map: &Map, cursor: &mut Cursor, writer: &mut DeltaWriter<'_>) -> bool {
         let start = self.start(map).max(cursor.position);
         if start > cursor.position {
             (cursor.position, cursor.offset) = (start, 0);
         }
         let empty = writer.parts.room();
+        let mut budget = map.budget();
         for (position, applied) in map.apply_order.after(cursor.position) {
+            if !budget.is_left() {
+                return false;
+            }
+            budget.spend(SCAN);
             if position > cursor.position.saturating_add(1) {
                 // The write that was told in part is dead, or stands at a later position.
                 cursor.offset = 0;
             }
             let written = match applied {
-                Applied::Frontier(log) => map.logs.at(log).is_none_or(|log| {
+                None => true,
+                Some(Applied::Frontier(log)) => map.logs.at(log).is_none_or(|log| {
                     log.frontier <= self.vector.frontier(log.origin)
                         || writer.put_with_overhead(
                             &DeltaPiece::Frontier(log.to_frontier()),
                             overhead::LOG,
                         )
                 }),
-                Applied::Write(slot) => {
+                Some(Applied::Write(slot)) => {
                     let held = map.slab.get(slot);
                     debug_assert!(held.is_some(), "a dropped write leaves a gap");
                     held.is_none_or(|held| {

@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use super::changes::MapChange;
 use super::slab::{Held, WriteSlot};
-use super::{MAX_WRITES_PER_STEP, Map, Origin};
+use super::{Map, Origin};
 use crate::command::Value;
 use crate::hlc::Stamp;
 use crate::time::{UnixTime, millis};
@@ -118,6 +118,9 @@ impl Map {
     /// A value stamped after `future` is erased after its TTL even though it has not expired.
     /// Otherwise a writer whose clock was a year ahead would leave values that live for a year.
     pub fn sweep(&mut self, uptime: Duration, future: Stamp) -> bool {
+        if self.is_busy() {
+            return false;
+        }
         let is_behind = self.move_cursor(uptime);
         self.pass_deadlines(uptime, future) || is_behind
     }
@@ -125,7 +128,7 @@ impl Map {
     /// Moves the cursor towards the read time. Returns whether it is still short of it.
     fn move_cursor(&mut self, uptime: Duration) -> bool {
         let target = end_of(self.wall);
-        for _ in 0..MAX_WRITES_PER_STEP {
+        for _ in 0..self.writes_per_step() {
             let Expiries {
                 by_expiry, cursor, ..
             } = &self.expiries;
@@ -157,7 +160,7 @@ impl Map {
     /// Gives new values their deadline, and handles those whose deadline has passed. Returns
     /// whether more of them wait.
     fn pass_deadlines(&mut self, uptime: Duration, future: Stamp) -> bool {
-        for _ in 0..MAX_WRITES_PER_STEP {
+        for _ in 0..self.writes_per_step() {
             let first = self.expiries.by_deadline.first().copied();
             let Some((deadline, slot)) = first.filter(|(due, _)| has_passed(*due, uptime)) else {
                 return false;
@@ -183,13 +186,14 @@ impl Map {
     /// `bytes`. Returns how many it has erased.
     pub fn erase_expired(&mut self, confirmed: UnixTime, bytes: usize) -> usize {
         let end = end_of(confirmed.min(self.wall));
-        for erased in 0..MAX_WRITES_PER_STEP {
+        let max = self.writes_per_step();
+        for erased in 0..max {
             match self.expiries.by_expiry.range(..end).next() {
                 Some((&(_, slot), _)) if self.bytes() > bytes => self.erase(slot),
                 _ => return erased,
             }
         }
-        MAX_WRITES_PER_STEP
+        max
     }
 
     /// Turns a TTL value into a tombstone, and reports what that changes.
@@ -209,8 +213,8 @@ impl Map {
         let old = self.first_value(place);
         self.expiries.remove(position, bytes);
         self.tombstones.insert(position);
-        self.unstored.note(slot);
         self.slab.rewrite(slot, erased);
+        self.note_unstored(slot);
         self.note_if_hiding(slot);
         let new = self.first_value(place);
         if let Some(origin) = origin {
@@ -228,7 +232,7 @@ impl Map {
             expired_bytes,
         } = &self.expiries;
         let (mut positions, mut expired) = (BTreeSet::new(), 0);
-        for (slot, held) in self.slab.slots() {
+        for (slot, held) in self.slab.all_slots() {
             let write = held.write();
             if let (Some(at), Some(_)) = (write.dies_at(), write.value) {
                 positions.insert((at, slot));

@@ -8,9 +8,9 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::slab::WriteSlot;
+use super::slab::{Held, WriteSlot};
 use super::write::{Replaces, Write};
-use super::{MAX_WRITES_PER_STEP, Map, Origin, Put};
+use super::{Map, Origin, Put};
 use crate::command::Policy;
 use crate::time::millis;
 
@@ -43,7 +43,7 @@ impl Map {
     /// One step's worth of the tombstones that date from `due` or earlier.
     fn oldest_tombstones(&self, due: u64) -> Vec<(u64, WriteSlot)> {
         let oldest = self.tombstones.range(..=(due, WriteSlot::MAX));
-        oldest.take(MAX_WRITES_PER_STEP).copied().collect()
+        oldest.take(self.writes_per_step()).copied().collect()
     }
 
     /// Collects a tombstone, or supersedes it if it hides a value. Returns whether it did either.
@@ -69,7 +69,7 @@ impl Map {
     /// Supersedes tombstones and expired values that hide concurrent values. Does nothing while the
     /// own log [is outdated](Self::is_outdated).
     pub fn supersede_hiders(&mut self) {
-        for _ in 0..MAX_WRITES_PER_STEP {
+        for _ in 0..self.writes_per_step() {
             if self.is_outdated() {
                 return;
             }
@@ -87,13 +87,26 @@ impl Map {
         self.hiders.extend(self.hider_beside(slot));
     }
 
-    /// The last-write-wins winner among the write in `slot` and its siblings, if that winner is
-    /// dead and a loser still has a value.
+    /// As [`note_if_hiding`](Self::note_if_hiding), for the writes from `first` on as they will be when
+    /// the merge commits.
+    pub(super) fn note_if_hiding_next(&mut self, first: WriteSlot) {
+        let hider = self.hider_among(|| self.slab.next_siblings(first));
+        self.hiders.extend(hider);
+    }
+
+    /// The hider among the write in `slot` and its siblings.
     fn hider_beside(&self, slot: WriteSlot) -> Option<WriteSlot> {
         let first = self.first_of(self.slab.get(slot)?.key())?;
+        self.hider_among(|| self.slab.siblings(first))
+    }
+
+    /// The last-write-wins winner among siblings, if it is dead and a loser still has a value.
+    fn hider_among<'a, I>(&self, siblings: impl Fn() -> I) -> Option<WriteSlot>
+    where
+        I: Iterator<Item = (WriteSlot, &'a Held)>,
+    {
         let candidates = || {
-            let writes = self.slab.siblings(first);
-            let writes = writes.map(|(slot, held)| (slot, self.origin_of(held), held.write()));
+            let writes = siblings().map(|(slot, held)| (slot, self.origin_of(held), held.write()));
             writes.filter(|(.., write)| write.policy == Policy::LastWriteWins)
         };
         let (winner, _, write) = candidates().max_by_key(|(_, by, write)| (write.stamp, *by))?;

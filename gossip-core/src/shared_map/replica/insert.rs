@@ -7,9 +7,22 @@ use smallvec::SmallVec;
 use super::apply_order::Applied;
 use super::key_index::KeyPlace;
 use super::logs::LogSlot;
-use super::slab::WriteSlot;
-use super::{CausalContext, Map, Write, write};
+use super::slab::{Held, WriteSlot};
+use super::{CausalContext, Map, Origin, Write, write};
 use crate::command::Key;
+
+/// What a new write does to the held writes of its key.
+#[derive(Default)]
+pub(super) struct Replaced {
+    /// The writes that it replaces.
+    pub(super) slots: SmallVec<[WriteSlot; 2]>,
+    /// The dots of those whose context is lost with them.
+    pub(super) collected: SmallVec<[(LogSlot, u64); 2]>,
+    /// Whether a write of another origin stays.
+    concurrent: bool,
+    /// Whether any write stays.
+    has_siblings: bool,
+}
 
 impl Map {
     /// Merges a write that is above its log's frontier.
@@ -38,64 +51,104 @@ impl Map {
             return None;
         };
         debug_assert!(write.version > self.frontier(origin), "the write is new");
-        let (version, dies) = (write.version, write.dies_at());
-        let (has_value, size) = (write.value.is_some(), bytes.len());
-        let mut replaced: SmallVec<[WriteSlot; 2]> = SmallVec::new();
-        let mut collected: SmallVec<[(LogSlot, u64); 2]> = SmallVec::new();
-        let (mut concurrent, mut has_siblings) = (false, false);
+        let version = write.version;
+        let mut replaced = Replaced::default();
         if let Ok(place) = place {
-            for (slot, held) in self.slab.siblings(self.key_index.first(place)) {
-                if Some(slot) == moved {
-                    replaced.push(slot);
-                    continue;
-                }
-                let Some(other) = self.origin_of(held) else {
-                    continue;
-                };
-                let same = held.log == log && held.version == version;
-                let held_write = held.write();
-                if same || held_write.replaces(other, origin, version) {
-                    self.died.note(origin, version);
-                    return None;
-                }
-                if write.replaces(origin, other, held.version) {
-                    // If the write does not carry the context of the write that it replaces, that context
-                    // is lost: it was left out as too long, or its writer had dropped the replaced write as
-                    // collected. So the replaced write counts as collected here, too.
-                    let carries =
-                        |(other, upto)| write.replaces(origin, other, upto) || self.refuses(other);
-                    if !CausalContext(held_write.context).into_iter().all(carries) {
-                        collected.push((held.log, held.version));
-                    }
-                    replaced.push(slot);
-                } else {
-                    concurrent |= held.log != log;
-                    has_siblings = true;
-                }
-            }
+            let first = self.key_index.first(place);
+            let siblings = self.slab.siblings(first);
+            let Some(found) = self.replaced_by((origin, log), &write, siblings, moved) else {
+                self.died.note(origin, version);
+                return None;
+            };
+            replaced = found;
+            self.count_revived_key(first);
         }
         let told = self.changes.is_open().then(|| {
             let key = Key::new(write.key_text()).ok();
             let old = place.ok().and_then(|place| self.first_value(place));
             (key, old, write.stamp)
         });
-        let slot = self.slab.insert(bytes, log, version)?;
-        self.unstored.note(slot);
-        let place = match place {
-            Err(place) => {
-                self.key_index.insert(&self.slab, place, slot);
-                None
+        let slot = self.hold(place, log, bytes)?;
+        self.note_unstored(slot);
+        if let Ok(place) = place {
+            for slot in replaced.slots {
+                self.unlink(place, slot);
             }
-            Ok(place) => {
-                self.key_index.add(&mut self.slab, place, slot);
-                for slot in replaced {
-                    self.unlink(place, slot);
-                }
-                Some(place)
-            }
-        };
-        for (log, version) in collected {
+        }
+        for (log, version) in replaced.collected {
             self.note_collected(log, version);
+        }
+        if replaced.has_siblings {
+            self.note_if_hiding(slot);
+        }
+        if self.merge.is_some() {
+            // A new write is the first of its key.
+            self.note_if_hiding_next(slot);
+        }
+        self.append_applied(Applied::Write(slot));
+        if let Some((Some(key), old, stamp)) = told {
+            let first = place.map_or(slot, |place| self.key_index.first(place));
+            self.tell(key, first, old, (origin, stamp), replaced.concurrent);
+        }
+        Some(slot)
+    }
+
+    /// Compares a new write with the `siblings` of its key. `None` if one of them replaces it. The
+    /// write in the slot `moved` counts as replaced.
+    pub(super) fn replaced_by<'a>(
+        &self,
+        (origin, log): (Origin, LogSlot),
+        write: &Write<'_>,
+        siblings: impl Iterator<Item = (WriteSlot, &'a Held)>,
+        moved: Option<WriteSlot>,
+    ) -> Option<Replaced> {
+        let mut replaced = Replaced::default();
+        for (slot, held) in siblings {
+            if Some(slot) == moved {
+                replaced.slots.push(slot);
+                continue;
+            }
+            let Some(other) = self.origin_of(held) else {
+                continue;
+            };
+            let same = held.log == log && held.version == write.version;
+            let held_write = held.write();
+            if same || held_write.replaces(other, origin, write.version) {
+                return None;
+            }
+            if write.replaces(origin, other, held.version) {
+                // If the write does not carry the context of the write that it replaces, that context
+                // is lost: it was left out as too long, or its writer had dropped the replaced write as
+                // collected. So the replaced write counts as collected here, too.
+                let carries =
+                    |(other, upto)| write.replaces(origin, other, upto) || self.refuses(other);
+                if !CausalContext(held_write.context).into_iter().all(carries) {
+                    replaced.collected.push((held.log, held.version));
+                }
+                replaced.slots.push(slot);
+            } else {
+                replaced.concurrent |= held.log != log;
+                replaced.has_siblings = true;
+            }
+        }
+        Some(replaced)
+    }
+
+    /// Adds a write to the slab and the indexes, except for the apply order. `place` is where its key
+    /// is, or would be.
+    pub(super) fn hold(
+        &mut self,
+        place: Result<KeyPlace, KeyPlace>,
+        log: LogSlot,
+        bytes: Box<[u8]>,
+    ) -> Option<WriteSlot> {
+        let write = postcard::from_bytes::<Write<'_>>(&bytes).ok()?;
+        let (version, dies) = (write.version, write.dies_at());
+        let (has_value, size) = (write.value.is_some(), bytes.len());
+        let slot = self.slab.insert(bytes, log, version)?;
+        match place {
+            Ok(place) => self.key_index.add(&mut self.slab, place, slot),
+            Err(place) => self.key_index.insert(&self.slab, place, slot),
         }
         self.logs.hold(log);
         if let Some(at) = dies {
@@ -104,13 +157,6 @@ impl Map {
             } else {
                 self.tombstones.insert((at, slot));
             }
-        }
-        if has_siblings {
-            self.note_if_hiding(slot);
-        }
-        self.append_applied(Applied::Write(slot));
-        if let Some((Some(key), old, stamp)) = told {
-            self.tell(key, place, slot, old, (origin, stamp), concurrent);
         }
         Some(slot)
     }
@@ -173,13 +219,16 @@ impl Map {
     }
 
     fn drop_write(&mut self, slot: WriteSlot) {
+        // Neither peers nor the store need to hear of a hidden write: they never saw it, or the
+        // commit that hid it has accounted for it.
+        let was_visible = !self.slab.is_hidden(slot);
         let Some(held) = self.slab.remove(slot) else {
             debug_assert!(false, "a write is dropped once");
             return;
         };
-        if let Some(log) = self.logs.at(held.log) {
-            self.died.note(log.origin, held.version);
-            self.unstored.drop((log.origin, held.version));
+        if was_visible && let Some(origin) = self.origin_of(&held) {
+            self.died.note(origin, held.version);
+            self.note_gone(origin, held.version);
         }
         self.apply_order.vacate(held.position);
         self.logs.release(held.log);
@@ -204,8 +253,8 @@ impl Map {
             self.expiries
                 .resize((at, slot), held.bytes.len(), bytes.len());
         }
-        self.unstored.note(slot);
         self.slab.rewrite(slot, bytes);
+        self.note_unstored(slot);
     }
 
     /// Drops the write in a slot. What it replaced is told by nothing here any more, so it counts as collected.

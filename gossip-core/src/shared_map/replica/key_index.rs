@@ -244,7 +244,7 @@ impl KeyIndex {
         let next = slab.get(slot).map_or(NONE, |held| held.next);
         let first = self.first(place);
         if first != slot {
-            let before = slab.siblings(first).find(|(_, held)| held.next == slot);
+            let before = slab.linked(first).find(|(_, held)| held.next == slot);
             debug_assert!(before.is_some(), "the write is in the list of its key");
             if let Some((before, _)) = before {
                 slab.link(before, next);

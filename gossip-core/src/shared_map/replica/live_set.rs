@@ -7,9 +7,10 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::Map;
+use super::budget::{Budget, LOOKUP};
 use super::chunk::{DeltaPiece, LiveSegment};
-use super::logs::{LogSlot, Origin};
+use super::logs::Origin;
+use super::paged::Paged;
 use crate::wire::codec;
 
 /// The most bytes of runs in a segment. Together with what surrounds it, a segment fits any datagram.
@@ -86,33 +87,8 @@ impl LiveSetPart {
     }
 }
 
-impl Map {
-    /// The live set of this replica: the logs in the order of their origins, each in one or more
-    /// segments, then the pruned origins. O(n log n).
-    pub(super) fn live_set(&self) -> Vec<LiveSetPart> {
-        let mut dots: Vec<(LogSlot, u64)> = self
-            .slab
-            .slots()
-            .map(|(_, held)| (held.log, held.version))
-            .collect();
-        dots.sort_unstable();
-        let mut parts = Vec::new();
-        for log in self.logs.iter() {
-            let slot = self.logs.slot(log.origin).unwrap_or(LogSlot::MAX);
-            let start = dots.partition_point(|dot| *dot < (slot, 0));
-            let live = dots.get(start..).unwrap_or_default();
-            let live = live.iter().take_while(|(other, _)| *other == slot);
-            let versions = live.map(|(_, version)| *version);
-            push_segments(&mut parts, log.origin, versions, log.frontier, Says::Live);
-        }
-        let pruned = self.pruned_origins.iter();
-        parts.extend(pruned.map(|(origin, upto)| LiveSetPart::pruned(origin, upto)));
-        parts
-    }
-}
-
 /// Adds to the parts of a live set that these writes have died since it was made.
-pub(super) fn push_died(parts: &mut Vec<LiveSetPart>, died: impl Iterator<Item = (Origin, u64)>) {
+pub(super) fn push_died(parts: &mut Paged<LiveSetPart>, died: impl Iterator<Item = (Origin, u64)>) {
     let mut versions: BTreeMap<Origin, BTreeSet<u64>> = BTreeMap::new();
     for (origin, version) in died {
         versions.entry(origin).or_default().insert(version);
@@ -125,46 +101,83 @@ pub(super) fn push_died(parts: &mut Vec<LiveSetPart>, died: impl Iterator<Item =
 
 /// Adds the segments of one log: these versions of `1..=upto` are meant.
 fn push_segments(
-    parts: &mut Vec<LiveSetPart>,
+    parts: &mut Paged<LiveSetPart>,
     origin: Origin,
     versions: impl Iterator<Item = u64>,
     upto: u64,
     says: Says,
 ) {
-    let mut versions = versions.peekable();
-    let (mut after, mut read, mut runs) = (0, 0_u64, Vec::new());
-    while let Some(first) = versions.next() {
-        debug_assert!(first <= upto, "what is held is known");
-        let mut last = first;
-        while let Some(next) = versions.next_if(|next| *next == last.saturating_add(1)) {
-            last = next;
-        }
-        let skipped = first.saturating_sub(read).saturating_sub(1);
-        let meant = last.saturating_sub(first).saturating_add(1);
-        codec::append(&mut runs, &(skipped, meant));
-        read = last;
-        if runs.len() > SEGMENT.saturating_sub(RUN) {
-            parts.push(LiveSetPart {
-                origin,
-                after,
-                upto: read,
-                runs: core::mem::take(&mut runs),
+    let mut writer = SegmentWriter::new(origin, upto, says);
+    versions.for_each(|version| writer.push(parts, version));
+    writer.finish(parts);
+}
+
+/// A run-length encoder for the versions of one log.
+#[derive(Clone, Debug)]
+pub(super) struct SegmentWriter {
+    /// The unfinished segment. Its `upto` is that of the last segment.
+    part: LiveSetPart,
+    /// The last version that is encoded.
+    encoded: u64,
+    /// The first and last version of the run that is not encoded yet.
+    run: Option<(u64, u64)>,
+}
+
+impl SegmentWriter {
+    /// An encoder for versions in `1..=upto`.
+    pub(super) fn new(origin: Origin, upto: u64, says: Says) -> Self {
+        Self {
+            part: LiveSetPart {
                 says,
-            });
-            after = read;
+                ..LiveSetPart::pruned(origin, upto)
+            },
+            encoded: 0,
+            run: None,
         }
     }
-    parts.push(LiveSetPart {
-        origin,
-        after,
-        upto,
-        runs,
-        says,
-    });
+
+    pub(super) const fn origin(&self) -> Origin {
+        self.part.origin
+    }
+
+    /// Adds a version that is greater than all before it. One above `upto` is ignored.
+    pub(super) fn push(&mut self, parts: &mut Paged<LiveSetPart>, version: u64) {
+        match &mut self.run {
+            _ if version > self.part.upto => {}
+            Some((_, last)) if last.checked_add(1) == Some(version) => *last = version,
+            _ => {
+                self.end_run(parts);
+                self.run = Some((version, version));
+            }
+        }
+    }
+
+    fn end_run(&mut self, parts: &mut Paged<LiveSetPart>) {
+        let Some((first, last)) = self.run.take() else {
+            return;
+        };
+        let skipped = first.saturating_sub(self.encoded).saturating_sub(1);
+        let meant = last.saturating_sub(first).saturating_add(1);
+        codec::append(&mut self.part.runs, &(skipped, meant));
+        self.encoded = last;
+        if self.part.runs.len() > SEGMENT.saturating_sub(RUN) {
+            parts.push(LiveSetPart {
+                upto: last,
+                runs: core::mem::take(&mut self.part.runs),
+                ..self.part
+            });
+            self.part.after = last;
+        }
+    }
+
+    pub(super) fn finish(mut self, parts: &mut Paged<LiveSetPart>) {
+        self.end_run(parts);
+        parts.push(self.part);
+    }
 }
 
 /// A live set that has arrived.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct LiveSet {
     origins: BTreeMap<Origin, LiveVersions>,
     /// What has died since the live set was made.
@@ -174,7 +187,7 @@ pub(super) struct LiveSet {
 }
 
 /// Which versions of one origin live.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct LiveVersions {
     /// The last version that the sender knew.
     upto: u64,
@@ -182,43 +195,62 @@ struct LiveVersions {
 }
 
 /// Versions of one origin: the first and the last of each run, in order.
-#[derive(Debug, Default)]
-struct VersionRuns(Vec<(u64, u64)>);
+#[derive(Clone, Debug, Default)]
+struct VersionRuns(BTreeMap<u64, u64>);
 
 impl VersionRuns {
     fn contain(&self, version: u64) -> bool {
-        let at = self.0.partition_point(|(first, _)| *first <= version);
-        let run = at.checked_sub(1).and_then(|at| self.0.get(at));
+        let run = self.0.range(..=version).next_back();
         run.is_some_and(|(_, last)| version <= *last)
+    }
+
+    /// Adds a run, and joins it with those that it overlaps. Forged segments may overlap.
+    fn insert(&mut self, (mut first, mut last): (u64, u64)) {
+        if last < first {
+            return;
+        }
+        while let Some((&start, &end)) = self.0.range(..=last).next_back()
+            && end >= first
+        {
+            self.0.remove(&start);
+            (first, last) = (first.min(start), last.max(end));
+        }
+        self.0.insert(first, last);
+    }
+
+    /// Frees runs. Returns whether all are freed.
+    fn free(&mut self, budget: &mut Budget) -> bool {
+        budget.free(|| self.0.pop_first())
     }
 }
 
 impl LiveSet {
-    /// Lays out what the parts say.
-    pub(super) fn new(parts: &[LiveSetPart]) -> Self {
-        let mut live_set = Self::default();
-        for part in parts {
-            match part.says {
-                Says::Live => {
-                    let versions = live_set.origins.entry(part.origin).or_default();
-                    versions.live.0.extend(part.segment().runs());
-                    versions.upto = versions.upto.max(part.upto);
-                }
-                Says::Died => {
-                    let died = live_set.died.entry(part.origin).or_default();
-                    died.0.extend(part.segment().runs());
-                }
-                Says::Pruned => {
-                    live_set.pruned.insert(part.origin, part.upto);
-                }
+    /// Indexes one part.
+    pub(super) fn add(&mut self, part: &LiveSetPart, budget: &mut Budget) {
+        budget.spend(LOOKUP);
+        let runs = match part.says {
+            Says::Live => {
+                let versions = self.origins.entry(part.origin).or_default();
+                versions.upto = versions.upto.max(part.upto);
+                &mut versions.live
             }
+            Says::Died => self.died.entry(part.origin).or_default(),
+            Says::Pruned => {
+                self.pruned.insert(part.origin, part.upto);
+                return;
+            }
+        };
+        for run in part.segment().runs() {
+            budget.spend(LOOKUP);
+            runs.insert(run);
         }
-        let live = live_set.origins.values_mut().map(|log| &mut log.live);
-        for runs in live.chain(live_set.died.values_mut()) {
-            runs.0.sort_unstable();
-            join_overlaps(&mut runs.0);
-        }
-        live_set
+    }
+
+    /// Frees the runs, of which there may be one for each write. Returns whether all are freed.
+    pub(super) fn free(&mut self, budget: &mut Budget) -> bool {
+        let live = self.origins.values_mut().map(|log| &mut log.live);
+        live.chain(self.died.values_mut())
+            .all(|runs| runs.free(budget))
     }
 
     /// Whether the sender has a log of this origin.
@@ -235,7 +267,10 @@ impl LiveSet {
     /// The version up to which the sender knows an origin, whether or not anything of it lives.
     pub(super) fn known(&self, origin: Origin) -> u64 {
         let log = self.origins.get(&origin).map_or(0, |log| log.upto);
-        let died = self.died.get(&origin).and_then(|died| died.0.last());
+        let died = self
+            .died
+            .get(&origin)
+            .and_then(|died| died.0.last_key_value());
         let died = died.map_or(0, |(_, last)| *last);
         log.max(died).max(self.pruned_upto(origin))
     }
@@ -258,17 +293,6 @@ impl LiveSet {
     }
 }
 
-/// Makes one of runs that overlap. Forged segments may.
-fn join_overlaps(runs: &mut Vec<(u64, u64)>) {
-    runs.dedup_by(|next, run| {
-        let overlaps = next.0 <= run.1;
-        if overlaps {
-            run.1 = run.1.max(next.1);
-        }
-        overlaps
-    });
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -283,6 +307,14 @@ mod tests {
         }
     }
 
+    fn indexed(parts: &Paged<LiveSetPart>) -> LiveSet {
+        let mut set = LiveSet::default();
+        for part in parts.iter_from(0) {
+            set.add(part, &mut Budget::new(1));
+        }
+        set
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
@@ -293,18 +325,18 @@ mod tests {
             died in proptest::collection::btree_set(1..3020_u64, 0..100),
         ) {
             let frontier = live.last().copied().unwrap_or(0) + beyond;
-            let mut parts = Vec::new();
+            let mut parts = Paged::new();
             push_segments(&mut parts, origin(1), live.iter().copied(), frontier, Says::Live);
-            prop_assert!(parts.iter().all(|part| part.size() <= size_of::<LiveSetPart>() + SEGMENT));
+            prop_assert!(parts.iter_from(0).all(|part| part.size() <= size_of::<LiveSetPart>() + SEGMENT));
             parts.push(LiveSetPart::pruned(origin(2), 7));
-            let set = LiveSet::new(&parts);
+            let set = indexed(&parts);
             let dead: BTreeSet<u64> = (1..=frontier + 5)
                 .filter(|version| set.is_dead(origin(1), *version))
                 .collect();
             let expected: BTreeSet<u64> = (1..=frontier).filter(|v| !live.contains(v)).collect();
             prop_assert_eq!(&dead, &expected);
             push_died(&mut parts, died.iter().map(|version| (origin(1), *version)));
-            let later = LiveSet::new(&parts);
+            let later = indexed(&parts);
             let dead: BTreeSet<u64> = (1..=frontier + 5)
                 .filter(|version| later.is_dead(origin(1), *version))
                 .collect();

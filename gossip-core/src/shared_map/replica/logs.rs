@@ -4,7 +4,8 @@
 //! Invariants:
 //! - A log's floor is not above its frontier.
 //! - The hash is the sum over all logs of what their frontiers contribute.
-//! - The index lists every log once, in the order of the origins.
+//! - The index lists every log once, in the order of the origins. The exception is an *unlisted* log:
+//!   it is not part of the version vector, and only names the origin of hidden writes.
 //! - An empty log (`empty_since`) holds no write.
 
 use alloc::collections::BTreeSet;
@@ -49,6 +50,8 @@ pub(super) struct OriginLog {
     pub(super) floor: u64,
     /// How many of its writes are held, tombstones included.
     pub(super) held: u32,
+    /// Whether the index lists it.
+    is_listed: bool,
     /// The position in the apply order at which its frontier last rose. 0 if it has not.
     pub(super) position: u64,
     /// Since when the log is closed and holds nothing: an empty log.
@@ -67,6 +70,7 @@ impl OriginLog {
             frontier: 0,
             floor: 0,
             held: 0,
+            is_listed: false,
             position: 0,
             empty_since: None,
             marks: SmallVec::new(),
@@ -219,10 +223,23 @@ impl Logs {
 
     /// The slot of an origin's log, which is made if there is none. `None` if there are too many logs.
     pub(super) fn ensure(&mut self, origin: Origin) -> Option<LogSlot> {
-        let place = match self.find(origin) {
-            Ok(at) => return self.index.get(at).copied(),
-            Err(place) => place,
-        };
+        if let Some(slot) = self.slot(origin) {
+            return Some(slot);
+        }
+        let slot = self.allocate(origin)?;
+        self.list(slot);
+        Some(slot)
+    }
+
+    /// Makes an unlisted log. The caller [releases](Self::release) it once, whether or not it has
+    /// [listed](Self::list) it. `None` if there are too many logs.
+    pub(super) fn reserve(&mut self, origin: Origin) -> Option<LogSlot> {
+        let slot = self.allocate(origin)?;
+        self.hold(slot);
+        Some(slot)
+    }
+
+    fn allocate(&mut self, origin: Origin) -> Option<LogSlot> {
         let log = OriginLog::new(origin);
         let slot = match self.free.pop() {
             Some(slot) => {
@@ -236,10 +253,21 @@ impl Logs {
                 slot
             }
         };
+        Some(slot)
+    }
+
+    /// Adds an unlisted log to the version vector.
+    pub(super) fn list(&mut self, slot: LogSlot) {
+        let Some(log) = self.at_mut(slot) else { return };
+        log.is_listed = true;
+        let origin = log.origin;
+        let Err(place) = self.find(origin) else {
+            debug_assert!(false, "an origin has one listed log");
+            return;
+        };
         make_room(&mut self.index, 1);
         self.index.insert(place, slot);
         self.touch(origin);
-        Some(slot)
     }
 
     /// Notes that what follows of a log will be applied after this position. To be called before the
@@ -307,11 +335,14 @@ impl Logs {
         }
     }
 
-    /// One write of a log is no longer held.
+    /// One write of a log is no longer held. An unlisted log goes with its last write.
     pub(super) fn release(&mut self, slot: LogSlot) {
         if let Some(log) = self.at_mut(slot) {
             debug_assert!(log.held > 0, "every held write is counted");
             log.held = log.held.saturating_sub(1);
+            if log.held == 0 && !log.is_listed {
+                self.free.push(slot);
+            }
         }
     }
 
@@ -330,11 +361,11 @@ impl Logs {
         }
     }
 
-    /// Takes out a log that holds nothing.
+    /// Takes out a log that holds no visible write.
     pub(super) fn remove(&mut self, origin: Origin) -> Option<OriginLog> {
         let slot = self.index.remove(self.find(origin).ok()?);
+        self.at_mut(slot)?.is_listed = false;
         let log = self.at(slot)?.clone();
-        debug_assert_eq!(log.held, 0, "its writes have been dropped");
         if log.empty_since.is_some() {
             debug_assert!(self.empty > 0, "every empty log is counted");
             self.empty = self.empty.saturating_sub(1);
@@ -342,7 +373,9 @@ impl Logs {
         self.hash = self
             .hash
             .wrapping_sub(self.contribution(origin, log.frontier));
-        self.free.push(slot);
+        if log.held == 0 {
+            self.free.push(slot);
+        }
         self.touch(origin);
         Some(log)
     }
@@ -370,7 +403,12 @@ impl Logs {
         };
         assert_eq!(self.iter().fold(0, sum), self.hash);
         assert!(self.iter().is_sorted_by(|a, b| a.origin < b.origin));
-        assert_eq!(self.index.len() + self.free.len(), self.logs.len());
+        let unlisted = self
+            .logs
+            .iter()
+            .filter(|log| !log.is_listed && log.held > 0);
+        let used = self.index.len() + unlisted.count();
+        assert_eq!(used + self.free.len(), self.logs.len());
         let is_empty = |log: &&OriginLog| log.empty_since.is_some();
         assert_eq!(self.iter().filter(is_empty).count(), self.empty);
         assert!(self.iter().filter(is_empty).all(|log| log.held == 0));

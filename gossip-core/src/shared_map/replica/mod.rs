@@ -16,7 +16,8 @@
 //! # Rules
 //!
 //! 1. *Claims are atomic.* A delta waits in a [`DeltaReceiver`] until all of it has arrived. Then dropped
-//!    writes, new writes, frontiers and floors take effect together. The sender streams a delta in the
+//!    writes, new writes, frontiers and floors take effect together, even if [merging](delta_apply) them
+//!    takes many [steps](work). The sender streams a delta in the
 //!    order in which it applied the writes. The delta ends when the stream has caught up with the sender.
 //!    Only the same sender can continue it.
 //! 2. *Delivery is causal.* A replica applies a pushed run only if the run is adjacent to its frontier and
@@ -56,9 +57,11 @@
 //! [`KeepSiblings`]: crate::Policy::KeepSiblings
 
 mod apply_order;
+mod budget;
 mod changes;
 mod chunk;
 mod delta_apply;
+mod delta_changes;
 mod delta_codec;
 mod delta_receiver;
 mod delta_sender;
@@ -68,8 +71,11 @@ mod gc;
 mod insert;
 mod key_index;
 mod live_set;
+mod live_set_builder;
 mod logs;
+mod marks;
 mod overhead;
+mod paged;
 mod prune;
 mod pruned_origins;
 mod pull;
@@ -83,11 +89,13 @@ mod slab;
 mod stored;
 mod unstored;
 mod version_vector;
+mod work;
 mod write;
 
 #[cfg(test)]
 mod tests;
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 
 use smallvec::SmallVec;
@@ -96,12 +104,14 @@ use crate::state::table_hash::HashKey;
 use crate::time::UnixTime;
 use apply_order::ApplyOrder;
 use changes::ChangeQueue;
+use delta_apply::Merge;
 use died::Died;
 use expiry::Expiries;
 use key_index::KeyIndex;
 use logs::{LogSlot, Logs, OriginLog};
 use pruned_origins::PrunedOrigins;
 use push::Unpushed;
+use reopen::RetiringLog;
 use slab::{Held, Slab, WriteSlot};
 use unstored::Unstored;
 
@@ -111,6 +121,8 @@ pub use delta_codec::EncodedItems;
 pub use delta_receiver::{ApplyLimits, ChunkOutcome, DeltaReceiver};
 pub use delta_sender::{DeltaSender, PullReply};
 pub use logs::{Frontier, Origin};
+#[cfg(all(test, feature = "map", feature = "store"))]
+pub(crate) use paged::accesses;
 pub use prune::PruneLimits;
 pub use pull::{Ask, Pull, VectorItem, read_pull, write_pull};
 pub use push::{Pushed, Run};
@@ -123,13 +135,10 @@ pub use stored::StoredReplica;
 pub use version_vector::ReplicaSummary;
 pub use write::{CausalContext, ContextDots, Replaces, Write};
 
-/// The largest number of writes that one call of expiry or garbage collection handles.
-const MAX_WRITES_PER_STEP: usize = 1024;
-
 /// A replica of the map.
 ///
 /// Invariants, outside of its methods:
-/// - Every held write is at or below its log's frontier.
+/// - Every visible write is at or below its log's frontier.
 /// - An origin has a log or is a pruned origin, never both.
 /// - Every held write is in the list of its key, at its position in the apply order, and counted by its
 ///   log.
@@ -170,6 +179,18 @@ pub struct Map {
     /// How many tombstones have been collected.
     collected: u64,
     is_synced: bool,
+    /// The budget of one [step](work).
+    step: usize,
+    /// The delta that is being merged.
+    merge: Option<Box<Merge>>,
+    /// How many keys in the index have no visible write.
+    hidden_keys: usize,
+    /// How many keys in the index will have no visible write once the merge commits.
+    doomed_keys: usize,
+    /// The earlier own log whose writes are being moved to the current one.
+    retiring: Option<RetiringLog>,
+    /// The slot at which trimming of contexts continues.
+    trim_from: Option<WriteSlot>,
 }
 
 impl Map {
@@ -199,6 +220,12 @@ impl Map {
             merged: 0,
             collected: 0,
             is_synced: false,
+            step: budget::STEP,
+            merge: None,
+            hidden_keys: 0,
+            doomed_keys: 0,
+            retiring: None,
+            trim_from: None,
         }
     }
 
@@ -229,7 +256,7 @@ impl Map {
     /// How many keys it holds, deleted ones included.
     #[must_use]
     pub const fn keys(&self) -> usize {
-        self.key_index.len()
+        self.key_index.len().saturating_sub(self.hidden_keys)
     }
 
     /// How many writes it holds, tombstones included.
@@ -300,14 +327,19 @@ impl Map {
             Some(log) => log,
             None => {
                 let log = self.logs.ensure(origin)?;
-                let upto = self.pruned_origins.remove(origin);
-                self.logs.raise(log, upto);
-                self.logs.raise_floor(log, upto);
+                self.unprune(origin, log);
                 log
             }
         };
         self.logs.mark(log, self.apply_order.latest());
         Some(log)
+    }
+
+    /// Starts the new log of an origin at the version up to which the origin was pruned.
+    fn unprune(&mut self, origin: Origin, log: LogSlot) {
+        let upto = self.pruned_origins.remove(origin);
+        self.logs.raise(log, upto);
+        self.logs.raise_floor(log, upto);
     }
 
     /// How far an origin's log is known; 0 if it has none.
@@ -355,18 +387,17 @@ impl Map {
         self.key_index.check(&self.slab);
         let mut held = alloc::collections::BTreeMap::<LogSlot, u32>::new();
         let mut tombstones = BTreeSet::new();
-        for (slot, write) in self.slab.slots() {
+        for (slot, write) in self.slab.all_slots() {
             let log = self.logs.at(write.log).unwrap();
-            assert_eq!(
-                self.logs.slot(log.origin),
-                Some(write.log),
-                "the log exists"
-            );
-            assert!(write.version <= log.frontier, "what is held is known");
+            if !self.slab.is_hidden(slot) {
+                let listed = self.logs.slot(log.origin);
+                assert_eq!(listed, Some(write.log), "the log exists");
+                assert!(write.version <= log.frontier, "what is held is known");
+            }
             let applied = self.apply_order.at(write.position);
             assert_eq!(applied, Some(apply_order::Applied::Write(slot)));
             let place = self.key_index.find(&self.slab, write.key()).unwrap();
-            let siblings = self.slab.siblings(self.key_index.first(place));
+            let siblings = self.slab.linked(self.key_index.first(place));
             assert_eq!(siblings.filter(|(other, _)| *other == slot).count(), 1);
             *held.entry(write.log).or_default() += 1;
             if write.write().value.is_none() {
@@ -378,7 +409,9 @@ impl Map {
         let mut risen = 0;
         for log in self.logs.iter() {
             let slot = self.logs.slot(log.origin).unwrap();
-            assert_eq!(log.held, held.get(&slot).copied().unwrap_or(0));
+            let is_rising = (self.merge.as_ref()).is_some_and(|merge| merge.holds(log.origin));
+            let writes = held.get(&slot).copied().unwrap_or(0);
+            assert_eq!(log.held, writes + u32::from(is_rising));
             assert_eq!(self.pruned_origins.upto(log.origin), 0, "pruned, or a log");
             if log.position > 0 {
                 risen += 1;
@@ -386,7 +419,10 @@ impl Map {
                 assert_eq!(applied, Some(apply_order::Applied::Frontier(slot)));
             }
         }
-        self.apply_order.check(self.slab.len() + risen);
+        self.apply_order
+            .check(self.slab.all_slots().count() + risen);
+        let keys: BTreeSet<&[u8]> = self.slab.slots().map(|(_, held)| held.key()).collect();
+        assert_eq!(keys.len(), self.keys());
     }
 }
 

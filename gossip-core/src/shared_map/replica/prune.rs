@@ -5,6 +5,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use super::budget::{Budget, LOOKUP, write_cost};
 use super::logs::Origin;
 use super::pruned_origins::is_crowded;
 use super::write::{CausalContext, Write};
@@ -32,7 +33,7 @@ impl Map {
     /// Closes an origin's log: nobody writes it any more. From the moment when it holds nothing, it is an
     /// empty log.
     pub fn close(&mut self, origin: Origin) {
-        if origin != self.own {
+        if origin != self.own && !self.is_busy() {
             self.logs.close(origin, self.wall);
         }
     }
@@ -41,6 +42,9 @@ impl Map {
     /// limit, but none while the own log is outdated. Forgets the earliest pruned origins beyond their
     /// limit. Returns how many logs it has pruned.
     pub fn prune(&mut self, limits: PruneLimits) -> usize {
+        if self.is_busy() {
+            return 0;
+        }
         let pruned = if self.is_outdated() {
             0
         } else {
@@ -49,6 +53,7 @@ impl Map {
         if self.pruned_origins.limit(limits.pruned_origins, limits.now) {
             self.begin_epoch();
         }
+        self.trim_contexts(&mut self.budget());
         pruned
     }
 
@@ -127,15 +132,21 @@ impl Map {
         self.begin_epoch();
         self.pruned_since_trim = self.pruned_since_trim.saturating_add(1);
         if self.pruned_since_trim >= TRIM {
-            self.trim_contexts();
+            self.pruned_since_trim = 0;
+            self.trim_from = Some(0);
         }
     }
 
-    /// Leaves the dots of refused origins out of all contexts. O(writes).
-    fn trim_contexts(&mut self) {
-        self.pruned_since_trim = 0;
-        let mut trimmed = Vec::new();
-        for (slot, held) in self.slab.slots() {
+    /// Continues to remove the dots of refused origins from all contexts.
+    pub(super) fn trim_contexts(&mut self, budget: &mut Budget) {
+        while budget.is_left()
+            && let Some(slot) = self.trim_from
+        {
+            budget.spend(LOOKUP);
+            self.trim_from = slot.checked_add(1).filter(|next| *next < self.slab.end());
+            let Some(held) = self.slab.get(slot) else {
+                continue;
+            };
             let write = held.write();
             let context = CausalContext(write.context);
             if !context.into_iter().any(|(origin, _)| self.refuses(origin)) {
@@ -151,9 +162,7 @@ impl Map {
                 ..write
             }
             .encode();
-            trimmed.push((slot, bytes));
-        }
-        for (slot, bytes) in trimmed {
+            budget.spend(write_cost(bytes.len()));
             self.rewrite(slot, bytes);
         }
     }

@@ -231,6 +231,11 @@ impl Map {
         if run.upto <= known {
             return Pushed::Known;
         }
+        if self.is_busy() {
+            // Frontiers of other origins must not rise under a merge. Waiting for its own last version
+            // keeps the run among the early ones without a repair request for it.
+            return Pushed::Early(run.origin, run.upto);
+        }
         if self.refuses(run.origin) {
             return Pushed::Refused;
         }

@@ -80,6 +80,7 @@ impl Map {
     /// that lose to it and are not among the latest 32. Returns the version.
     pub fn put(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
         let key = key.as_str().as_bytes();
+        self.move_retiring_key(key);
         let place = self.key_index.find(&self.slab, key);
         let dots = match place {
             Ok(place) => self.context_to_replace(self.key_index.first(place), stamp),
@@ -91,6 +92,7 @@ impl Map {
     /// As [`put`](Self::put), but the write replaces only what this replica has written of the key itself.
     pub fn put_beside(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
         let key = key.as_str().as_bytes();
+        self.move_retiring_key(key);
         let place = self.key_index.find(&self.slab, key);
         let dots = match place {
             Ok(place) => self.context_beside(self.key_index.first(place)),

@@ -43,7 +43,8 @@ impl Map {
     /// The first write of a key, if any is held.
     pub(super) fn first_of(&self, key: &[u8]) -> Option<WriteSlot> {
         let place = self.key_index.find(&self.slab, key).ok()?;
-        Some(self.key_index.first(place))
+        let first = self.key_index.first(place);
+        self.slab.siblings(first).next().map(|_| first)
     }
 
     /// Whether nothing is read under a key, but what took its value is still held.
@@ -103,7 +104,9 @@ impl Map {
     #[must_use]
     pub fn counted_here(&self, key: &[u8]) -> i64 {
         let siblings = self.siblings(key);
-        let own = siblings.iter().filter(|reading| reading.writer == self.own);
+        let own = siblings
+            .iter()
+            .filter(|reading| self.is_own(reading.writer));
         own.filter_map(Reading::counted)
             .fold(0, i64::saturating_add)
     }
@@ -122,6 +125,16 @@ impl Map {
         prefix: &'a [u8],
         after: &'a [u8],
     ) -> impl Iterator<Item = (&'a str, Reading<'a>)> + 'a {
+        let keys = self.scan_after(prefix, after);
+        keys.filter_map(|(key, reading)| Some((key, reading?)))
+    }
+
+    /// As [`Map::prefix_after`], and also the keys in between under which nothing is read.
+    pub fn scan_after<'a>(
+        &'a self,
+        prefix: &'a [u8],
+        after: &'a [u8],
+    ) -> impl Iterator<Item = (&'a str, Option<Reading<'a>>)> + 'a {
         let (Ok(start) | Err(start)) = self.key_index.find(&self.slab, prefix.max(after));
         self.key_index
             .from(start)
@@ -132,7 +145,7 @@ impl Map {
             .filter(move |(key, _)| *key != after)
             .filter_map(|(key, first)| {
                 let key = core::str::from_utf8(key).ok()?;
-                Some((key, self.latest_of(first)?))
+                Some((key, self.latest_of(first)))
             })
     }
 

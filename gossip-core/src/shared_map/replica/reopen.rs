@@ -1,7 +1,14 @@
 //! How a replica opens a new own log, under a later generation.
+//!
+//! The writes of a log that is not sound move to the new log in [steps](super::work). Each moved write
+//! says what the old one said, so readers and stores may see any state in between. Peers see none: the
+//! replica serves no delta until the old log has left the vector.
 
 use alloc::vec::Vec;
 
+use smallvec::SmallVec;
+
+use super::budget::{Budget, SCAN, write_cost};
 use super::slab::{Held, WriteSlot};
 use super::write::{CausalContext, Write};
 use super::{DotList, Map, Origin, Put};
@@ -19,6 +26,15 @@ pub enum OwnLog {
     Contested,
 }
 
+/// An earlier own log whose writes are being moved to the current one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RetiringLog {
+    origin: Origin,
+    standing: OwnLog,
+    /// The slot at which the search for its writes continues.
+    next: WriteSlot,
+}
+
 impl Map {
     /// Opens a new log for own writes, under a later generation. Unless the old one is
     /// [`OwnLog::Sound`], the old one leaves the vector, and what it holds is written again.
@@ -27,27 +43,83 @@ impl Map {
         if generation <= old.generation {
             return;
         }
+        self.abort_merge();
+        if standing != OwnLog::Sound {
+            // A busy replica takes no input that could show this, so normally nothing is left to do.
+            self.continue_retiring(&mut Budget::new(usize::MAX));
+        }
         self.own = Origin { generation, ..old };
         self.drop_unpushed();
         let log = self.logs.slot(old).filter(|_| standing != OwnLog::Sound);
         if self.owes_marker || log.is_some() {
             self.write_prune_marker();
         }
-        let Some(log) = log else { return };
-        let mut writes: Vec<(u64, WriteSlot)> = self
-            .slab
-            .slots()
-            .filter(|(_, held)| held.log == log)
+        if log.is_some() {
+            self.retiring = Some(RetiringLog {
+                origin: old,
+                standing,
+                next: 0,
+            });
+            self.continue_retiring(&mut self.budget());
+        }
+    }
+
+    /// Whether an origin is the own log, or an earlier one whose writes are moving there.
+    pub(super) fn is_own(&self, origin: Origin) -> bool {
+        origin == self.own || self.retiring.is_some_and(|old| old.origin == origin)
+    }
+
+    /// Continues to move the writes of the retiring log, and removes the log after the last one.
+    pub(super) fn continue_retiring(&mut self, budget: &mut Budget) {
+        let Some(mut old) = self.retiring else { return };
+        let is_first_step = old.next == 0;
+        let mut found: Vec<(u64, Vec<u8>)> = Vec::new();
+        while budget.is_left() && old.next < self.slab.end() {
+            budget.spend(SCAN);
+            if let Some(held) = self.slab.get_visible(old.next)
+                && self.origin_of(held) == Some(old.origin)
+            {
+                // One write is removed and one is inserted.
+                budget.spend(write_cost(held.bytes.len()).saturating_mul(2));
+                found.push((held.version, held.key().to_vec()));
+            }
+            old.next = old.next.saturating_add(1);
+        }
+        let is_done = old.next >= self.slab.end();
+        found.sort_unstable();
+        for (_, key) in found {
+            self.move_retiring_key(&key);
+        }
+        self.retiring = (!is_done).then_some(old);
+        if !is_done {
+            return;
+        }
+        if !is_first_step {
+            // A store may hold a state with the first marker and the old log. A replica that starts from
+            // it needs a marker that it does not know yet.
+            self.write_prune_marker();
+        }
+        if old.standing == OwnLog::Pruned {
+            self.prune_log(old.origin);
+        } else {
+            self.remove_log(old.origin);
+        }
+    }
+
+    /// Moves the writes of one key out of the retiring log, oldest first. A local write of the key must
+    /// come after them.
+    pub(super) fn move_retiring_key(&mut self, key: &[u8]) {
+        let Some(old) = self.retiring else { return };
+        let Some(first) = self.first_of(key) else {
+            return;
+        };
+        let mut writes: SmallVec<[(u64, WriteSlot); 2]> = (self.slab.siblings(first))
+            .filter(|(_, held)| self.origin_of(held) == Some(old.origin))
             .map(|(slot, held)| (held.version, slot))
             .collect();
         writes.sort_unstable();
         for (version, slot) in writes {
-            self.write_again((old, version), slot, standing);
-        }
-        if standing == OwnLog::Pruned {
-            self.prune_log(old);
-        } else {
-            self.remove_log(old);
+            self.write_again((old.origin, version), slot, old.standing);
         }
     }
 
@@ -89,6 +161,9 @@ impl Map {
     /// Stamps after `limit` have turned out to lie in the future. If the own log began there, the next one begins `now`.
     /// A prune stamp there would refuse all new logs, and is given up. What was written stays as it is.
     pub(crate) fn leave_future(&mut self, limit: Stamp, now: Generation) {
+        if self.own.generation.max(self.summary().prune_stamp).stamp() > limit {
+            self.abort_merge();
+        }
         if self.own.generation.stamp() > limit {
             self.own.generation = now;
             self.drop_unpushed();

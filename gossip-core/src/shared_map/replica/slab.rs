@@ -2,14 +2,18 @@
 //!
 //! A write stays in its slot while it is held. The writes of one key are linked to a list, which the key
 //! index knows by its first write. The other links run through the free slots.
+//!
+//! While a [delta is merged](super::delta_apply), the slab holds two versions of the map. *Hidden*
+//! writes are not part of the current version, and *doomed* writes are not part of the next. Only
+//! [`Slab::get`], [`Slab::linked`] and [`Slab::next_siblings`] return hidden writes.
 
 use alloc::boxed::Box;
-use alloc::vec::Vec;
 
 use super::logs::LogSlot;
+use super::marks::{Marks, Totals};
+use super::paged::Paged;
 use super::write::{Replaces, Write, key_of};
 use crate::command::Policy;
-use crate::growth::make_room;
 use crate::hlc::Stamp;
 
 /// A number for a held write that stays the same while the write is held.
@@ -55,11 +59,13 @@ impl Held {
         key_of(&self.bytes)
     }
 
-    /// Its bytes, if it has no value.
-    fn dead_bytes(&self) -> usize {
-        match self.write().value {
-            None => self.bytes.len(),
-            Some(_) => 0,
+    fn size(&self) -> Totals {
+        let bytes = self.bytes.len();
+        let is_dead = self.write().value.is_none();
+        Totals {
+            writes: 1,
+            bytes,
+            dead: if is_dead { bytes } else { 0 },
         }
     }
 }
@@ -67,37 +73,57 @@ impl Held {
 /// All writes that are held.
 #[derive(Clone, Debug)]
 pub(super) struct Slab {
-    held: Vec<Held>,
+    held: Paged<Held>,
     free: WriteSlot,
-    len: usize,
-    bytes: usize,
-    /// Bytes of the writes without a value.
-    dead: usize,
+    /// Includes the hidden writes.
+    totals: Totals,
+    hidden: Marks,
+    doomed: Marks,
 }
 
 impl Slab {
-    pub(super) const fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
-            held: Vec::new(),
+            held: Paged::new(),
             free: NONE,
-            len: 0,
-            bytes: 0,
-            dead: 0,
+            totals: Totals::default(),
+            hidden: Marks::default(),
+            doomed: Marks::default(),
         }
     }
 
+    const fn visible(&self) -> Totals {
+        self.totals.minus(self.hidden.totals())
+    }
+
     pub(super) const fn len(&self) -> usize {
-        self.len
+        self.visible().writes
     }
 
     /// Bytes of all writes.
     pub(super) const fn bytes(&self) -> usize {
-        self.bytes
+        self.visible().bytes
     }
 
     /// Bytes of the writes without a value.
     pub(super) const fn dead_bytes(&self) -> usize {
-        self.dead
+        self.visible().dead
+    }
+
+    /// Bytes of the writes with a value that will be visible after [`commit`](Self::commit).
+    pub(super) const fn next_value_bytes(&self) -> usize {
+        let next = self.totals.minus(self.doomed.totals());
+        next.bytes.saturating_sub(next.dead)
+    }
+
+    /// The number of slots, used or free. It never falls.
+    pub(super) fn end(&self) -> WriteSlot {
+        WriteSlot::try_from(self.held.len()).unwrap_or(MAX)
+    }
+
+    /// The write in a slot, unless it is hidden.
+    pub(super) fn get_visible(&self, slot: WriteSlot) -> Option<&Held> {
+        self.get(slot).filter(|_| !self.is_hidden(slot))
     }
 
     pub(super) fn get(&self, slot: WriteSlot) -> Option<&Held> {
@@ -112,11 +138,9 @@ impl Slab {
             .filter(|held| !held.bytes.is_empty())
     }
 
-    /// Every slot in use.
+    /// Every visible write.
     pub(super) fn slots(&self) -> impl Iterator<Item = (WriteSlot, &Held)> {
-        (0..NONE)
-            .zip(&self.held)
-            .filter(|(_, held)| !held.bytes.is_empty())
+        (0..self.end()).filter_map(|slot| Some((slot, self.get_visible(slot)?)))
     }
 
     /// Holds a write, which has no position yet. `None` if there are too many.
@@ -134,7 +158,7 @@ impl Slab {
             log,
             next: NONE,
         };
-        let (size, dead) = (held.bytes.len(), held.dead_bytes());
+        let size = held.size();
         let slot = self.free;
         let slot = if let Some(place) = self.held.get_mut(usize::try_from(slot).ok()?) {
             debug_assert!(place.bytes.is_empty(), "a free slot holds nothing");
@@ -145,30 +169,30 @@ impl Slab {
             let slot = WriteSlot::try_from(self.held.len())
                 .ok()
                 .filter(|slot| *slot < MAX)?;
-            make_room(&mut self.held, 1);
             self.held.push(held);
             slot
         };
-        self.len = self.len.saturating_add(1);
-        self.bytes = self.bytes.saturating_add(size);
-        self.dead = self.dead.saturating_add(dead);
+        self.totals = self.totals.plus(size);
         Some(slot)
     }
 
     /// Replaces the bytes of a held write by others of the same write, as when its context is trimmed.
     pub(super) fn rewrite(&mut self, slot: WriteSlot, bytes: Box<[u8]>) {
-        let size = bytes.len();
         let Some(held) = self.get_mut(slot) else {
             debug_assert!(false, "only a held write is rewritten");
             return;
         };
         debug_assert_eq!(held.key(), key_of(&bytes), "a write keeps its key");
-        let dead_before = held.dead_bytes();
-        let old = core::mem::replace(&mut held.bytes, bytes).len();
-        let dead = held.dead_bytes();
-        debug_assert!(old <= self.bytes, "the bytes of every write are counted");
-        self.bytes = self.bytes.saturating_sub(old).saturating_add(size);
-        self.dead = self.dead.saturating_sub(dead_before).saturating_add(dead);
+        let before = held.size();
+        held.bytes = bytes;
+        let after = held.size();
+        self.totals = self.totals.minus(before).plus(after);
+        for marks in [&mut self.hidden, &mut self.doomed] {
+            if marks.contains(slot) {
+                marks.remove(slot, before);
+                marks.insert(slot, after);
+            }
+        }
     }
 
     pub(super) fn remove(&mut self, slot: WriteSlot) -> Option<Held> {
@@ -183,18 +207,30 @@ impl Slab {
         };
         let held = core::mem::replace(place, vacant);
         self.free = slot;
-        debug_assert!(
-            self.len > 0 && held.bytes.len() <= self.bytes,
-            "every held write is counted"
-        );
-        self.len = self.len.saturating_sub(1);
-        self.bytes = self.bytes.saturating_sub(held.bytes.len());
-        self.dead = self.dead.saturating_sub(held.dead_bytes());
+        let size = held.size();
+        self.totals = self.totals.minus(size);
+        self.hidden.remove(slot, size);
+        self.doomed.remove(slot, size);
         Some(held)
     }
 
-    /// The writes of one key, from `first` on.
+    /// The visible writes of one key, from `first` on.
     pub(super) fn siblings(&self, first: WriteSlot) -> impl Iterator<Item = (WriteSlot, &Held)> {
+        self.linked(first)
+            .filter(|(slot, _)| !self.is_hidden(*slot))
+    }
+
+    /// The writes of one key that will be visible after [`commit`](Self::commit).
+    pub(super) fn next_siblings(
+        &self,
+        first: WriteSlot,
+    ) -> impl Iterator<Item = (WriteSlot, &Held)> {
+        self.linked(first)
+            .filter(|(slot, _)| !self.doomed.contains(*slot))
+    }
+
+    /// The writes of one key, visible or hidden, from `first` on.
+    pub(super) fn linked(&self, first: WriteSlot) -> impl Iterator<Item = (WriteSlot, &Held)> {
         let mut next = first;
         core::iter::from_fn(move || {
             let slot = next;
@@ -215,20 +251,57 @@ impl Slab {
         }
     }
 
+    pub(super) fn is_hidden(&self, slot: WriteSlot) -> bool {
+        self.hidden.contains(slot)
+    }
+
+    /// The lowest slot with a hidden write.
+    pub(super) fn first_hidden(&mut self) -> Option<WriteSlot> {
+        self.hidden.first()
+    }
+
+    /// Hides a new write until [`commit`](Self::commit).
+    pub(super) fn hide(&mut self, slot: WriteSlot) {
+        if let Some(size) = self.get(slot).map(Held::size) {
+            self.hidden.insert(slot, size);
+        }
+    }
+
+    /// Marks a visible write to be hidden by [`commit`](Self::commit).
+    pub(super) fn doom(&mut self, slot: WriteSlot) {
+        if let Some(size) = self.get_visible(slot).map(Held::size) {
+            self.doomed.insert(slot, size);
+        }
+    }
+
+    /// Switches to the next version: hidden writes become visible, and doomed ones hidden. O(1).
+    pub(super) fn commit(&mut self) {
+        self.hidden = core::mem::take(&mut self.doomed);
+    }
+
+    /// Abandons the next version. Its new writes stay hidden.
+    pub(super) fn abort(&mut self) {
+        self.doomed = Marks::default();
+    }
+
+    /// Every write, visible or hidden.
+    #[cfg(test)]
+    pub(super) fn all_slots(&self) -> impl Iterator<Item = (WriteSlot, &Held)> {
+        (0..self.end()).filter_map(|slot| Some((slot, self.get(slot)?)))
+    }
+
     /// Checks the counts. O(n).
     #[cfg(test)]
     pub(super) fn check(&self) {
-        assert_eq!(self.slots().count(), self.len);
-        let bytes = self.slots().map(|(_, held)| held.bytes.len());
-        assert_eq!(bytes.sum::<usize>(), self.bytes);
-        let dead = self.slots().map(|(_, held)| held.dead_bytes());
-        assert_eq!(dead.sum::<usize>(), self.dead);
+        let sizes = self.slots().map(|(_, held)| held.size());
+        assert_eq!(sizes.fold(Totals::default(), Totals::plus), self.visible());
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use alloc::vec::Vec;
 
     fn hold(slab: &mut Slab, key: &[u8], version: u64) -> WriteSlot {
         let write = Write {

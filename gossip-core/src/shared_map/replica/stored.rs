@@ -143,18 +143,10 @@ impl Map {
     }
 
     /// Adds to a batch what the store lacks: nothing, unless this replica was [restored](Self::restore).
+    /// O(changed logs): large changes were encoded as they were made.
     pub fn poll_store(&mut self, batch: &mut StoreBatch) {
-        let (gone, slots) = self.unstored.take();
-        for (origin, version) in gone {
-            batch.remove(RecordKey::Write(origin, version));
-        }
-        for slot in slots {
-            if let Some(held) = self.slab.get(slot)
-                && let Some(origin) = self.origin_of(held)
-            {
-                batch.put(RecordKey::Write(origin, held.version), &held.bytes);
-            }
-        }
+        self.encode_unstored();
+        batch.chain(self.unstored.take_encoded());
         let touched = self.logs.take_touched();
         for origin in touched {
             let key = RecordKey::Log(origin);

@@ -7,6 +7,8 @@ mod failures;
 mod laws;
 mod memory;
 mod recent_runs;
+#[cfg(feature = "store")]
+mod steps;
 mod streams;
 
 use super::*;
@@ -95,27 +97,41 @@ fn learn_in(to: &mut Map, from: &Map, room: usize) -> usize {
             return chunks;
         };
         let session = (me, number);
-        let (len, _) = sender
-            .write_chunk(from, session, true, &mut buffer)
-            .unwrap();
+        let len = loop {
+            match sender.write_chunk(from, session, true, &mut buffer) {
+                Some((len, _)) => break len,
+                None => assert!(sender.has_work()),
+            }
+        };
         chunks += 1;
         let (head, pieces) = read_chunk(&buffer[..len]).unwrap();
         let limit = ApplyLimits {
             room: Room::of(len).left(),
             ..LIMIT
         };
-        match receiver.accept(to, me, it, &head, pieces, limit) {
+        let mut outcome = receiver.accept(to, me, it, &head, pieces, limit);
+        while outcome == ChunkOutcome::Merging {
+            outcome = to.work().unwrap_or(outcome);
+        }
+        match outcome {
             ChunkOutcome::Ask => pull = receiver.pull(to, it),
             ChunkOutcome::Applied { own, .. } => {
                 if own != OwnLog::Sound {
                     to.reopen(Generation::new(at(1_000_000)), own);
                 }
-                to.check();
+                finish_work(to);
                 return chunks;
             }
             outcome => panic!("{outcome:?}"),
         }
     }
+}
+
+fn finish_work(map: &mut Map) {
+    while map.has_work() {
+        map.work();
+    }
+    map.check();
 }
 
 pub(super) fn learn(to: &mut Map, from: &Map) {

@@ -49,7 +49,7 @@ fn a_value_is_erased_only_after_it_was_held_for_its_ttl() {
 
 #[test]
 fn mass_expiry_hides_at_once_and_frees_in_bounded_steps() {
-    const VALUES: usize = 5 * MAX_WRITES_PER_STEP;
+    const VALUES: usize = 5 * 1024;
     let mut a = map(1);
     for n in 0..VALUES {
         put_with_ttl(&mut a, 1_000, &format!("k{n}"), 1_000);
@@ -62,7 +62,7 @@ fn mass_expiry_hides_at_once_and_frees_in_bounded_steps() {
     assert!(sweep(&mut a, 2) >= 3);
     assert_eq!(a.dead_bytes(), a.bytes());
     assert!(a.collect(Duration::ZERO));
-    assert_eq!(a.writes(), VALUES - MAX_WRITES_PER_STEP);
+    assert_eq!(a.writes(), VALUES - a.writes_per_step());
     while a.collect(Duration::ZERO) {}
     assert_eq!(a.writes(), 0);
 }

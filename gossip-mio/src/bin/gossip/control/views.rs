@@ -197,12 +197,12 @@ impl Control {
     pub(super) fn map(&self, request: &Request) -> Value {
         let prefix = request.parameter("prefix").unwrap_or_default();
         let after = request.parameter("after").unwrap_or_default();
-        let written: Vec<_> = self.handle.read(|node| {
-            let entries = node.entries_after(prefix, after).take(MAX_KEYS);
-            entries
-                .map(|(key, reading)| Written::of(node, key, &reading))
-                .collect()
-        });
+        let written = gossip_core::adapter::read_page(
+            |view| self.handle.read(view),
+            (prefix, after),
+            MAX_KEYS,
+            |node, key, reading| Some(Written::of(node, key, reading)),
+        );
         written.into_iter().map(Written::form).collect()
     }
 

@@ -1,0 +1,93 @@
+//! Reading a page of the shared map without holding the node's lock for long.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::map::Reading;
+use crate::node::Node;
+
+/// The maximum number of keys without a value that one hold of the lock skips.
+const MAX_SKIPPED: usize = 4096;
+
+/// How often a page starts again because a delta took effect, before it is read in one hold.
+const MAX_RESTARTS: u32 = 4;
+
+/// Reads the first `limit` entries of [`Node::entries_after`], each converted by `convert`.
+///
+/// `read` calls its argument with the node locked. One call is enough unless thousands of deleted or
+/// expired keys, or keys of a delta that is being merged, lie in between. A page never mixes the states
+/// before and after a delta.
+pub fn read_page<T>(
+    mut read: impl FnMut(&mut dyn FnMut(&Node)),
+    (prefix, after): (&str, &str),
+    limit: usize,
+    convert: impl Fn(&Node, &str, &Reading<'_>) -> Option<T>,
+) -> Vec<T> {
+    let mut page = Vec::new();
+    let mut cursor = Some(String::from(after));
+    let (mut deltas, mut restarts) = (None, 0_u32);
+    while let Some(mut from) = cursor.take() {
+        read(&mut |node| {
+            let applied = node.metrics().map_deltas_applied;
+            if deltas
+                .replace(applied)
+                .is_some_and(|before| before != applied)
+            {
+                restarts = restarts.saturating_add(1);
+                page.clear();
+                from = after.into();
+            }
+            let mut skipped = 0_usize;
+            for (key, reading) in node.scan_after(prefix, &from) {
+                if page.len() >= limit {
+                    return;
+                }
+                match reading {
+                    Some(reading) => page.extend(convert(node, key, &reading)),
+                    None => skipped = skipped.saturating_add(1),
+                }
+                if skipped >= MAX_SKIPPED && restarts < MAX_RESTARTS {
+                    cursor = Some(key.into());
+                    return;
+                }
+            }
+        });
+    }
+    page
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::format;
+    use alloc::string::ToString;
+
+    use super::*;
+    use crate::{Command, Config, Identity, Instant, Key, UnixTime, Value};
+
+    #[test]
+    fn a_page_behind_many_tombstones_takes_several_holds_of_the_lock() {
+        let identity = Identity::new("a", "127.0.0.1:1".parse().unwrap()).unwrap();
+        let (now, wall) = (Instant::ORIGIN, UnixTime::from_millis(1 << 40));
+        let mut node = Node::new(Config::lan(), identity, [1; 32], now, wall).unwrap();
+        for n in 0..10_000 {
+            let key = Key::new(&format!("k{n:04}")).unwrap();
+            let put = Command::put(key.clone(), Value::new("v").unwrap());
+            node.handle_command(now, put).unwrap();
+            if n % 4500 != 0 {
+                node.handle_command(now, Command::Delete { key }).unwrap();
+            }
+        }
+        let page = |after, limit| {
+            let mut holds = 0;
+            let read = |view: &mut dyn FnMut(&Node)| {
+                holds += 1;
+                view(&node);
+            };
+            let keys = read_page(read, ("k", after), limit, |_, key, _| Some(key.to_string()));
+            (keys.join(" "), holds)
+        };
+        assert_eq!(page("", 10), ("k0000 k4500 k9000".into(), 3));
+        assert_eq!(page("k0000", 1), ("k4500".into(), 2));
+        assert_eq!(page("", 1), ("k0000".into(), 1));
+    }
+}

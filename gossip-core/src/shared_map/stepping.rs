@@ -1,0 +1,42 @@
+//! When the next step of the map's long operations runs.
+
+use core::time::Duration;
+
+use crate::time::Instant;
+
+/// The rest between two steps, in which an adapter's lock is free for the application.
+const REST: Duration = Duration::from_millis(1);
+
+/// The schedule of steps.
+///
+/// The node reads no clock, so it does not know when a step has ended. It asks to be called again at
+/// once, and counts the rest from that call. Otherwise a step that takes longer than the rest would be
+/// followed by the next without a pause.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum Stepping {
+    /// The last step has just run, or none has.
+    #[default]
+    Ready,
+    /// The next step is due at this time.
+    Resting(Instant),
+}
+
+impl Stepping {
+    /// When to call [`is_due`](Self::is_due) next, if there is work. `now` is the time of the last input.
+    pub(super) fn deadline(self, now: Instant) -> Instant {
+        match self {
+            Self::Ready => now.saturating_add(Duration::from_nanos(1)),
+            Self::Resting(until) => until,
+        }
+    }
+
+    /// Whether a step runs now.
+    pub(super) fn is_due(&mut self, now: Instant) -> bool {
+        match *self {
+            Self::Ready => *self = Self::Resting(now.saturating_add(REST)),
+            Self::Resting(until) if until <= now => *self = Self::Ready,
+            Self::Resting(_) => {}
+        }
+        matches!(self, Self::Ready)
+    }
+}
