@@ -246,7 +246,7 @@ pub enum Command {
         /// How to resolve a concurrent write by another node.
         #[cfg_attr(feature = "serde", serde(default))]
         policy: Policy,
-        /// The TTL, or `None` for no expiry. Each node drops the value this long after it was
+        /// The TTL, or `None` for no expiry. Each node hides the value this long after it was
         /// written, by its own clock and to within one interval.
         #[cfg_attr(
             feature = "serde",

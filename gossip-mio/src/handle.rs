@@ -333,11 +333,14 @@ impl Handle {
         self.0.0.stop();
     }
 
-    /// Waits until the node has stopped. Its socket is closed then, and so is its store. [`Faults::store`] says whether something
-    /// could not be stored: it is lost then.
+    /// Waits until the node has stopped, like [`std::thread::JoinHandle::join`]. It does not join a
+    /// cluster and does not stop the node: call [`Handle::leave`] or [`Handle::shutdown`] first.
+    ///
+    /// When it returns, the socket and the store are closed. [`Faults::store`] shows whether any
+    /// data could not be stored, and is therefore lost.
     ///
     /// # Errors
-    /// What the system said when the node stopped because its socket was lost.
+    /// The I/O error, if the node stopped because its socket failed.
     pub fn join(&self) -> io::Result<()> {
         let shared = &self.0.0;
         let going = |state: &mut State| !state.has_ended();

@@ -194,7 +194,7 @@ pub(crate) enum Item<'a> {
     Split(Split<'a>),
     /// "This datagram names every origin that I hold in this region."
     Complete(Region),
-    /// It says nothing any more. Earlier builds said by it that they had removed the receiver.
+    /// Reserved: never sent, and ignored on receipt.
     Removed(#[serde(with = "fixed")] Generation),
     /// "This is my shared map."
     MapSummary(MapSummary),
