@@ -1,12 +1,12 @@
-//! How an application is tested in virtual time, together with its nodes and with faults.
+//! Tests an application together with its nodes, in virtual time and under faults.
 //!
-//! The application divides jobs among the members: each job is run by the member that owns it on a ring. It is written as
-//! the core is, without input or output: it is given each event of its node and answers with commands. So the simulator can
-//! run seven of them through loss, a split and a crash within milliseconds, again and again, each time by another seed.
-//! Then each job must be run by exactly one member.
+//! The application assigns each job to the member that owns it on a ring. Like the core, it does no
+//! I/O: it takes its node's events and returns commands. The simulator can therefore run seven
+//! instances through packet loss, a partition and a crash in milliseconds, with a different seed
+//! each time. Afterwards, exactly one member must run each job.
 //!
-//! `cargo run -p gossip-conformance --example application` plays a hundred seeds. A seed that fails is printed, and plays the same
-//! each time.
+//! `cargo run -p gossip-conformance --example application` runs 100 seeds. A failing seed is
+//! printed, and reproduces the same run every time.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -21,7 +21,7 @@ const MEMBERS: usize = 7;
 
 /// The application: who runs which job.
 struct Scheduler {
-    /// Jobs are run by the last ring on which all have agreed.
+    /// Jobs are assigned by the last ring on which all members agreed.
     agreed: AgreedRing,
 }
 
@@ -31,9 +31,9 @@ impl Scheduler {
         Ok(Self { agreed })
     }
 
-    /// Takes in an event of the node. Returns what the node is to do.
+    /// Handles a node event and returns the resulting commands.
     fn on_event(&mut self, node: &Node, event: &Event) -> Vec<Command> {
-        // A scheduler that keeps something of its jobs hands it over here: `Ring::moved` tells to whom.
+        // A stateful scheduler hands over its jobs here: `Ring::moved` gives their new owners.
         let _ = self.agreed.settle(node);
         match event {
             Event::Joined { .. }
@@ -69,7 +69,7 @@ fn run(world: &mut World, applications: &mut BTreeMap<HostId, Scheduler>, until:
     }
 }
 
-/// Processes stand still for five seconds: each pair of bytes says which one, and when.
+/// Pauses processes for five seconds. Each pair of bytes selects a process and a time.
 fn pause(world: &mut World, hosts: &[HostId], script: &[u8]) {
     for (host, moment) in script.iter().zip(script.iter().skip(1)).step_by(2).take(10) {
         let host = hosts.iter().cycle().nth(usize::from(*host));
@@ -81,7 +81,8 @@ fn pause(world: &mut World, hosts: &[HostId], script: &[u8]) {
     }
 }
 
-/// Plays one seed, and what a fuzzer adds to it. Returns the jobs that are not run by exactly one member in the end.
+/// Runs one seed with the fuzzer's pauses. Returns the jobs that do not end up on exactly one
+/// member.
 pub(crate) fn play(seed: u64, script: &[u8]) -> Result<Vec<usize>, Box<dyn Error>> {
     let milli = Duration::from_millis(1);
     let mut world = World::new(seed, Delay::uniform(milli, 10 * milli));

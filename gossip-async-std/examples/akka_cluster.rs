@@ -1,8 +1,9 @@
-//! The way of Akka Cluster: roles, a singleton on the oldest member, convergence, and a side that stops itself in a split.
+//! Akka Cluster-style roles, a singleton on the oldest member, convergence and split-brain advice.
 //!
-//! Akka's members have roles. A singleton runs on the oldest member of a role, and moves when that leaves. What all have to
-//! know first waits for convergence, and a split-brain resolver stops the smaller side of a split. Left out are the actors.
-//! A singleton by gossip alone may run twice while a network is split: read `gossip_core::split` before you build on one.
+//! A singleton runs on the oldest member of a role, and moves when that member leaves. Decisions
+//! that all members must see first wait for convergence, and a split-brain resolver stops the
+//! smaller side of a partition. Actors are omitted. A singleton based on gossip alone can run twice
+//! during a partition: read `gossip_core::split` before you rely on one.
 //!
 //! `cargo run -p gossip-async-std --example akka_cluster` starts five members on this machine.
 
@@ -44,7 +45,7 @@ impl Member {
         Ok(Self { handle, events })
     }
 
-    /// Takes events until so many of them are like this.
+    /// Consumes events until the given number have matched.
     async fn see(&mut self, count: usize, is_awaited: impl Fn(&Event) -> bool) -> Outcome<()> {
         for _ in 0..count {
             let seen = self.events.find(|event| is_awaited(event)).await;
@@ -65,7 +66,7 @@ impl Member {
         Ok(name)
     }
 
-    /// Shows whom this member takes for the singleton. Once all show the same, they have converged.
+    /// Advertises this member's choice of singleton. Members have converged when all agree.
     fn show_singleton(&self, role: &str) -> Outcome<()> {
         let (key, name) = (
             Key::new("singleton")?,
@@ -78,7 +79,7 @@ impl Member {
         Ok(())
     }
 
-    /// Asks once in an interval whether this side of a split goes on, until that is clear.
+    /// Asks once per interval whether this side of a partition continues, until that is decided.
     async fn resolve_split(&self, strategy: Strategy) -> Advice {
         let started = Clock::now();
         let mut split = Split::new(strategy, INTERVAL * 10);
@@ -126,7 +127,7 @@ fn main() -> Outcome<()> {
             singletons.join(", then on ")
         );
         println!(
-            "the two that are left are told: {:?}",
+            "advice for the two surviving members: {:?}",
             split(members).await?
         );
         Ok(())
@@ -149,7 +150,7 @@ async fn play(members: &mut Vec<Member>) -> Outcome<Vec<String>> {
         let place = MEMBERS
             .iter()
             .position(|(name, _)| *name == agreed)
-            .ok_or("an unknown member")?;
+            .ok_or("unknown member")?;
         singletons.push(agreed);
         if singletons.len() == 1 {
             let oldest = members.remove(place);
@@ -165,7 +166,7 @@ async fn play(members: &mut Vec<Member>) -> Outcome<Vec<String>> {
     Ok(singletons)
 }
 
-/// Most members vanish at once. Returns what a member that is left is advised to do.
+/// Crashes most members at once. Returns the advice given to a survivor.
 async fn split(mut members: Vec<Member>) -> Outcome<Advice> {
     let lost = members.split_off(1);
     for member in lost {

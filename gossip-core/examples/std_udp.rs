@@ -1,4 +1,4 @@
-//! A complete node over `std::net::UdpSocket`: the drive loop, and nothing else.
+//! A minimal blocking driver for a node, over `std::net::UdpSocket`.
 //!
 //! ```text
 //! cargo run -p gossip-core --features std --example std_udp -- a 127.0.0.1:7946
@@ -29,11 +29,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     let now = || Instant::from_origin(started.elapsed());
     let mut node = Node::new(config, identity, seed(), now(), SystemTime::now().into())?;
     let mut out = vec![0; node.max_datagram()];
-    // One byte more than a node accepts, so that longer datagrams are seen to be longer.
+    // One extra byte, so that oversized datagrams are detected.
     let mut input = vec![0; node.max_datagram() + 1];
 
     loop {
-        // Drain what the last input has led to …
+        // Drain the outputs of the last input.
         while let Some(datagram) = node.poll_transmit(now(), &mut out) {
             // UDP may lose any datagram, so a failed send is one more lost datagram.
             let _ = socket.send_to(datagram.payload, datagram.to);
@@ -41,7 +41,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         while let Some(event) = node.poll_event() {
             println!("{event:?}");
         }
-        // … then wait for the next: a datagram, or the deadline.
+        // Wait for a datagram or the next deadline.
         let Some(deadline) = node.poll_timeout() else {
             return Ok(());
         };
@@ -60,7 +60,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// A timeout is no error, nor is an ICMP message about an earlier datagram.
+/// Timeouts and ICMP errors about earlier datagrams are not fatal.
 fn is_loss_of_the_socket(kind: ErrorKind) -> bool {
     !matches!(
         kind,
@@ -74,7 +74,7 @@ fn is_loss_of_the_socket(kind: ErrorKind) -> bool {
     )
 }
 
-/// Random bytes from the operating system, by way of the standard library's hash keys.
+/// Random bytes from the operating system, through the standard library's hash keys.
 fn seed() -> [u8; 32] {
     let mut seed = [0; 32];
     for chunk in seed.chunks_mut(8) {

@@ -1,4 +1,4 @@
-//! A node inside a tokio program: `tokio_udp NAME BIND [SEED…]`. [`run`] is a whole adapter, which
+//! A node in a tokio program: `tokio_udp NAME BIND [SEED…]`. [`run`] is a complete adapter that
 //! passes the suite in `conformance`.
 
 use std::error::Error;
@@ -9,19 +9,19 @@ use gossip_core::{Command, Config, Event, Identity, Instant, Node, Standing};
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 
-/// What the application does with the node between two datagrams: a command, or a look at it.
+/// A command or read that the application runs on the node between two datagrams.
 pub(crate) type Ask = Box<dyn FnOnce(&mut Node, Instant) + Send>;
 
-/// Where asks and events cross between the application and the node's task.
+/// The channels between the application and the node's task.
 pub(crate) struct Ends {
     pub(crate) asks: mpsc::UnboundedReceiver<Ask>,
-    /// Of the least capacity: until the application takes them, events wait in the node's own
-    /// queue, which knows what to do when there are too many.
+    /// Has minimal capacity, so that pending events stay in the node's own queue, which handles
+    /// overflow.
     pub(crate) events: mpsc::Sender<Event>,
 }
 
-/// A node of this name that receives on this address, and when its time began. [`run`] may begin
-/// later; were that the origin, the node's wall clock would be slow by as much.
+/// Creates a node bound to this address, and returns the origin of its time. Taking the start of
+/// [`run`] as the origin would make the node's wall clock lag.
 pub(crate) async fn bind(
     name: &str,
     address: SocketAddr,
@@ -37,21 +37,21 @@ pub(crate) async fn bind(
     Ok((node, socket, started))
 }
 
-/// Drives a node until it has left, or until nobody can ask it for anything any more.
+/// Drives a node until it has left or all request senders are dropped.
 pub(crate) async fn run(mut node: Node, socket: UdpSocket, started: Clock, mut ends: Ends) {
     let now = || Instant::from_origin(started.elapsed());
-    // Longer than what a node accepts, so that longer datagrams are seen to be longer.
+    // Larger than the node accepts, so that oversized datagrams are detected.
     let (mut input, mut out) = (vec![0; 65_536], vec![0; node.max_datagram()]);
-    // What is on its way out. When the socket is full it waits here, and the rest in the node.
+    // The datagram being sent. While the socket is full, later ones wait in the node.
     let mut parked = None;
     let mut event = None;
     let mut wall_told = Instant::ORIGIN;
     loop {
-        // The wall clock may be set, and goes on while a suspended machine's other clock stands.
+        // The wall clock can be stepped, and keeps running while the machine is suspended.
         if now().saturating_since(wall_told) >= Duration::from_secs(1) {
             wall_told = now();
             let wall = SystemTime::now().into();
-            // Refused by a node that is leaving, which needs no clock.
+            // Fails only if the node is leaving, when it needs no clock.
             let _ = node.handle_command(wall_told, Command::SetWallClock { wall });
         }
         node.handle_timeout(now());
@@ -66,11 +66,11 @@ pub(crate) async fn run(mut node: Node, socket: UdpSocket, started: Clock, mut e
         let wait = node
             .poll_timeout()
             .map_or(Duration::MAX, |due| due.saturating_since(now()));
-        // Every branch may be given up halfway: nothing is lost by that.
+        // Every branch is cancel-safe.
         tokio::select! {
             // UDP may lose any datagram, so a failed send is one more lost datagram.
             _ = send(&socket, parked.as_ref()), if parked.is_some() => parked = None,
-            // An error is the news of what became of an earlier datagram (ICMP).
+            // An error reports the fate of an earlier datagram (ICMP).
             received = socket.recv_from(&mut input) => if let Ok((length, from)) = received {
                 node.handle_datagram(now(), from, input.get(..length).unwrap_or_default());
             },
@@ -86,7 +86,7 @@ pub(crate) async fn run(mut node: Node, socket: UdpSocket, started: Clock, mut e
     }
     drop((socket, ends.asks));
     while let Some(event) = event.take().or_else(|| node.poll_event()) {
-        // Whoever takes no more events wants none.
+        // The application has dropped the event receiver.
         let _ = ends.events.send(event).await;
     }
 }

@@ -1,9 +1,9 @@
-//! The way of Apache Cassandra: schema agreement, replicas on different racks, and phi.
+//! Cassandra-style schema agreement, rack-aware replica placement and phi.
 //!
-//! Each Cassandra node gossips its rack and the version of the schema that it has applied. A change of the schema is
-//! complete when all live nodes show the same version. The replicas of a key stand on different racks, and a phi accrual
-//! detector tells a coordinator whom it can count on. Left out is the database: storage, reads and writes at a
-//! consistency level, repair.
+//! Each node gossips its rack and the schema version that it has applied. A schema change is
+//! complete when all live nodes advertise the same version. The replicas of a key are placed on
+//! different racks, and phi shows a coordinator which nodes are likely to respond. The database
+//! itself is omitted: storage, consistency levels and repair.
 //!
 //! `cargo run -p gossip-mio --example cassandra` starts five nodes on this machine.
 
@@ -20,7 +20,7 @@ type Outcome<T> = Result<T, Box<dyn Error>>;
 /// The nodes, each with its rack.
 const NODES: [(&str, &str); 5] = [("a", "1"), ("b", "1"), ("c", "2"), ("d", "2"), ("e", "3")];
 
-/// How long a change of the schema may take.
+/// The timeout of a schema change.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 fn main() -> Outcome<()> {
@@ -32,7 +32,7 @@ fn main() -> Outcome<()> {
     }
     for key in ["ada", "grace", "edsger"] {
         println!(
-            "{key} is kept by {}",
+            "{key} is stored on {}",
             describe(coordinator, &replicas(coordinator, key)?)
         );
     }
@@ -55,7 +55,7 @@ fn start_all() -> Outcome<[Handle; 5]> {
         config.seeds.clone_from(&seeds);
         config.node.attributes = vec![(Key::new("rack")?, Value::new(rack)?)];
         let (handle, mut events) = spawn(config)?;
-        // Each has to meet those that run already.
+        // Wait until the new node has seen all earlier ones.
         for _ in 0..seeds.len() {
             let met = events.find(|event| matches!(event, Event::MemberUp { .. }));
             met.ok_or("the node has stopped")?;
@@ -68,7 +68,7 @@ fn start_all() -> Outcome<[Handle; 5]> {
     Ok([start(a)?, start(b)?, start(c)?, start(d)?, start(e)?])
 }
 
-/// Has a node apply each schema that the cluster takes.
+/// Makes a node apply every schema that is written to the shared map.
 fn follow_schema(handle: Handle, events: Events) -> Outcome<()> {
     handle.watch_map(vec![Key::new("schema")?])?;
     thread::spawn(move || {
@@ -85,7 +85,7 @@ fn follow_schema(handle: Handle, events: Events) -> Outcome<()> {
     Ok(())
 }
 
-/// Applies the schema that the shared map holds, and shows that to all.
+/// Applies the schema in the shared map, and advertises its version.
 fn apply_schema(handle: &Handle) -> Outcome<()> {
     let key = Key::new("schema")?;
     if let Some(value) = handle.get(&key) {
@@ -95,21 +95,21 @@ fn apply_schema(handle: &Handle) -> Outcome<()> {
     Ok(())
 }
 
-/// Changes the schema, and waits until all live nodes have applied one and the same. It is another one if somebody else has
-/// changed the schema meanwhile.
+/// Changes the schema and waits until all live nodes agree on a version, which differs from this
+/// one if another node changed the schema concurrently.
 fn alter(coordinator: &Handle, schema: &str) -> Outcome<Option<Value>> {
     let key = Key::new("schema")?;
     coordinator.put(key.clone(), Value::new(schema)?)?;
-    // The coordinator must not take the agreement on the schema of before for an answer.
+    // Apply it locally first, so that agreement on the old schema does not end the wait.
     apply_schema(coordinator)?;
     Ok(coordinator.wait_agreement(&key, PATIENCE)?)
 }
 
-/// The three nodes that keep a key, on different racks as far as there are any.
+/// The three replicas of a key, on different racks where possible.
 fn replicas(coordinator: &Handle, key: &str) -> Outcome<Vec<NodeId>> {
     let rack = Key::new("rack")?;
     let ring = coordinator.read(|node| {
-        // Who is down for a while keeps its keys: moving them would cost more.
+        // Down nodes keep their keys, because moving them costs more than a short outage.
         let members = node
             .members()
             .filter(|member| member.status() != Status::Left);
@@ -153,7 +153,7 @@ fn all_agree_on_a_schema_and_replicas_stand_on_three_racks() {
         let rack = |name| NODES.iter().find(|(node, _)| *node == name).unwrap().1;
         let mut racks: Vec<&str> = names.split(", ").map(rack).collect();
         racks.sort_unstable();
-        assert_eq!(racks, ["1", "2", "3"], "{key} is kept by {names}");
+        assert_eq!(racks, ["1", "2", "3"], "{key} is stored on {names}");
     }
     stop(&nodes).unwrap();
 }

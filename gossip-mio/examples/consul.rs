@@ -1,12 +1,13 @@
-//! The way of Consul and Serf: services by tags, events for all, queries, and a change of the key while everything runs.
+//! Consul- and Serf-style service discovery, broadcasts, queries and online key rotation.
 //!
-//! Each Consul agent gossips which services run beside it. Whoever looks for one asks its own agent, which knows them
-//! all; those on dead nodes drop out by themselves. An event reaches every agent once, and a query brings back what each of
-//! them answers. The cluster encrypts, and its key
-//! is replaced without a restart. Left out are the catalogue and the key-value store that Consul keeps by consensus, its
-//! DNS and HTTP interfaces, and health checks of the services themselves.
+//! Each agent gossips the services that run on its host. A client asks its local agent, which knows
+//! all of them and leaves out those on failed nodes. A broadcast notifies the other agents, and a
+//! query collects their answers. Traffic is encrypted, and the key is rotated without a restart.
+//! Omitted: Consul's consensus-backed catalogue and key-value store, its DNS and HTTP interfaces,
+//! and health checks of the services.
 //!
-//! `cargo run -p gossip-mio --features encryption --example consul` starts four agents on this machine.
+//! `cargo run -p gossip-mio --features encryption --example consul` starts four agents on this
+//! machine.
 
 use std::error::Error;
 use std::time::Duration;
@@ -16,14 +17,14 @@ use gossip_mio::{Config, Events, Handle, spawn};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
-/// The agents, each with the service beside it and the port of that.
+/// The agents, each with its service and that service's port.
 const AGENTS: [(&str, &str, &str); 3] = [
     ("web-1", "service/web", "8080"),
     ("web-2", "service/web", "8081"),
     ("db-1", "service/db", "5432"),
 ];
 
-/// How long a change of the cluster may take.
+/// The timeout of a cluster-wide change.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 type Agent = (Handle, Events);
@@ -59,7 +60,7 @@ fn start_all(key: &SecretKey) -> Outcome<Vec<Agent>> {
     Ok(agents)
 }
 
-/// Where a service runs, as one agent knows it, on nodes that are alive.
+/// The instances of a service on live nodes, in one agent's view.
 fn instances(agent: &Handle, service: &str) -> Outcome<Vec<String>> {
     let service = Key::new(service)?;
     let instances = agent.read(|node| {
@@ -79,7 +80,7 @@ fn instances(agent: &Handle, service: &str) -> Outcome<Vec<String>> {
     Ok(instances)
 }
 
-/// Tells all other agents of a deployment. Returns what each of them heard.
+/// Broadcasts a deployment. Returns the payload that each other agent received.
 fn deploy(agents: &mut [Agent], version: &str) -> Outcome<Vec<Value>> {
     let [(first, _), others @ ..] = agents else {
         return Err("no agents".into());
@@ -98,7 +99,7 @@ fn deploy(agents: &mut [Agent], version: &str) -> Outcome<Vec<Value>> {
     heard.collect()
 }
 
-/// Asks all other agents for their load. Returns what they answer.
+/// Queries the load of all other agents.
 fn loads(agents: &mut [Agent]) -> Outcome<Vec<Value>> {
     let [(first, events), others @ ..] = agents else {
         return Err("no agents".into());
@@ -128,8 +129,8 @@ fn loads(agents: &mut [Agent]) -> Outcome<Vec<Value>> {
     Ok(answers.collect())
 }
 
-/// Replaces the key: all agents accept the new one, then all use it, then none accepts the old one. Each step begins when
-/// all have taken the last one, so nobody is ever shut out.
+/// Rotates the key: all agents accept the new key, then use it, then drop the old one. Each step
+/// starts when all have finished the previous one, so no agent is locked out.
 fn rotate(agents: &[Agent], old: &SecretKey, new: &SecretKey) -> Outcome<()> {
     let steps = [
         Command::AddKey { key: new.clone() },
@@ -138,7 +139,7 @@ fn rotate(agents: &[Agent], old: &SecretKey, new: &SecretKey) -> Outcome<()> {
     ];
     let progress = Key::new("key-step")?;
     for (number, step) in steps.into_iter().enumerate() {
-        // On real machines each agent gets its key from its operator, and shows that it has it.
+        // In production, an operator gives each agent the key, and the agent advertises that.
         let value = Value::new(number.to_string())?;
         for (agent, _) in agents {
             agent.command(step.clone())?;
@@ -165,12 +166,12 @@ fn main() -> Outcome<()> {
         );
     }
     println!(
-        "{} agents heard of the deployment",
+        "{} agents received the deployment broadcast",
         deploy(&mut agents, "web 2.0")?.len()
     );
     println!("their loads are {:?}", loads(&mut agents)?);
     rotate(&agents, &old, &new)?;
-    println!("the key has been replaced");
+    println!("the key has been rotated");
     let seeds: Vec<String> = agents
         .iter()
         .map(|(agent, _)| agent.local_addr().to_string())
@@ -182,7 +183,7 @@ fn main() -> Outcome<()> {
         }
     }
     println!(
-        "an agent with the new key alone finds web on {}",
+        "an agent with only the new key finds web on {}",
         instances(&late, "service/web")?.join(", ")
     );
     Ok(())
@@ -215,7 +216,7 @@ fn services_are_found_events_arrive_queries_are_answered_and_keys_are_replaced()
         Event::Joined { members, .. } => Some(members),
         _ => None,
     });
-    assert_eq!(joined, Some(3), "it holds the new key alone");
+    assert_eq!(joined, Some(3), "the new key must be enough to join");
     assert_eq!(
         instances(&late, "service/db").unwrap(),
         ["db-1 at 127.0.0.1:5432"]

@@ -1,11 +1,11 @@
-//! The way of Amazon's Dynamo: writes for a node that is down are kept elsewhere, and handed over on its return.
+//! Dynamo-style hinted handoff: writes for a down node are buffered and delivered when it returns.
 //!
-//! Each key has three owners on a ring. Whoever takes a write sends it to all of them. For an owner that is down it keeps
-//! a *hint* instead, and delivers that when the owner is up again. Membership, failure detection and the addresses come by
-//! gossip; data does not. Left out are versions, quorums, and the comparison of replicas that repairs what hints miss: a
-//! hint is lost with the node that holds it.
+//! Each key has three owners on a ring, and the node that receives a write sends it to all of them.
+//! For an owner that is down, it stores a *hint* and delivers it once the owner is up again. Gossip
+//! provides membership, failure detection and addresses, but does not carry the data. Versions,
+//! quorums and replica repair are omitted, so a hint is lost with the node that holds it.
 //!
-//! `cargo run -p gossip-mio --example dynamo` starts four nodes on this machine, and crashes one.
+//! `cargo run -p gossip-mio --example dynamo` starts four nodes on this machine and crashes one.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -43,14 +43,14 @@ struct Store {
 }
 
 impl Store {
-    /// Starts a node, which finds on its disk what it has kept before.
+    /// Starts a node with the data that is already on its disk.
     fn start(name: &str, disk: &Disk, seeds: &[String]) -> Outcome<Self> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let mut config = Config::new(name, "127.0.0.1:0".parse()?);
         config.node.cluster = "dynamo".to_owned();
         config.seeds = seeds.to_vec();
         config.node.interval = Duration::from_millis(200);
-        // Nobody ever sees this node without the address where it takes writes.
+        // A configured attribute is visible as soon as the node is.
         let address = Value::new(listener.local_addr()?.to_string())?;
         config.node.attributes = vec![(Key::new("store")?, address)];
         let (handle, events) = spawn(config)?;
@@ -61,7 +61,7 @@ impl Store {
                     return; // A crashed process answers nobody.
                 }
                 if let Err(error) = keep(&stream, &kept) {
-                    eprintln!("a write was not understood: {error}");
+                    eprintln!("invalid write: {error}");
                 }
             }
         });
@@ -73,13 +73,13 @@ impl Store {
         })
     }
 
-    /// Takes events until one is like this. Meanwhile, those that return get what was kept for them.
+    /// Processes events until one matches, and delivers hints to owners that return.
     fn run_until(&mut self, is_awaited: impl Fn(&Event) -> bool) -> Outcome<()> {
         loop {
             let event = self.events.next().ok_or("the node has stopped")?;
             match &event {
                 Event::MemberUp { id, .. } => self.hand_over(*id),
-                // What has been missed may be a return.
+                // The dropped events may include an owner's return.
                 Event::Lagged => {
                     let owners: Vec<NodeId> = self.hints.iter().map(|hint| hint.owner).collect();
                     owners.into_iter().for_each(|owner| self.hand_over(owner));
@@ -92,7 +92,7 @@ impl Store {
         }
     }
 
-    /// Sends a write to its owners. Returns how many of them have it; for the others it is kept here.
+    /// Sends a write to its owners and stores hints for the rest. Returns how many stored it.
     fn put(&mut self, key: &str, value: &str) -> usize {
         let owners = self.owners(key);
         let (have, lack): (Vec<NodeId>, Vec<NodeId>) = owners
@@ -118,7 +118,7 @@ impl Store {
         ring.owners(key.as_bytes(), OWNERS)
     }
 
-    /// Sends a write to one owner, which answers when it has kept it.
+    /// Sends a write to one owner and waits for its acknowledgement.
     fn send(&self, owner: NodeId, key: &str, value: &str) -> Outcome<()> {
         let attribute = Key::new("store")?;
         let address = self.handle.read(|node| {
@@ -134,10 +134,10 @@ impl Store {
         BufReader::new(stream).read_line(&mut answer)?;
         (answer == "kept\n")
             .then_some(())
-            .ok_or_else(|| "the owner has not kept it".into())
+            .ok_or_else(|| "the owner did not acknowledge the write".into())
     }
 
-    /// Delivers what was kept for an owner. What it does not take stays.
+    /// Delivers an owner's hints, and keeps those that fail.
     fn hand_over(&mut self, owner: NodeId) {
         let hints = std::mem::take(&mut self.hints);
         let stays =
@@ -146,7 +146,7 @@ impl Store {
         self.hints = hints;
     }
 
-    /// Dies without a word.
+    /// Stops without announcing a departure.
     fn crash(self) -> Outcome<()> {
         let (attribute, own) = (Key::new("store")?, self.handle.read(|node| node.id()));
         let address = self
@@ -154,20 +154,20 @@ impl Store {
             .read(|node| node.member(own)?.attribute(&attribute).map(<[u8]>::to_vec));
         self.handle.shutdown();
         self.handle.join()?;
-        // The thread that takes writes sees that the process is dead.
+        // Makes the listener thread notice the crash.
         TcpStream::connect(String::from_utf8(address.unwrap_or_default())?)?;
         Ok(())
     }
 }
 
-/// Keeps a write that somebody sends, and says so.
+/// Stores an incoming write and acknowledges it.
 fn keep(mut stream: &TcpStream, disk: &Disk) -> Outcome<()> {
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line)?;
     let (key, value) = line
         .trim_end()
         .split_once('=')
-        .ok_or("it is not KEY=VALUE")?;
+        .ok_or("expected KEY=VALUE")?;
     disk.lock()
         .unwrap_or_else(PoisonError::into_inner)
         .insert(key.into(), value.into());
@@ -178,7 +178,7 @@ fn main() -> Outcome<()> {
     let (key, value) = ("cart/7", "a book");
     let disk = play(key, value)?;
     println!(
-        "its owner was down when {key} was written, and has it now: {:?}",
+        "{key} was written while an owner was down; that owner now has: {:?}",
         disk.get(key)
     );
     Ok(())
@@ -200,8 +200,8 @@ fn play(key: &str, value: &str) -> Outcome<BTreeMap<String, String>> {
     let owner = owners
         .into_iter()
         .find(|id| others.contains_key(id))
-        .ok_or("nobody owns the key")?;
-    let (name, store) = others.remove(&owner).ok_or("nobody owns the key")?;
+        .ok_or("the key has no owner")?;
+    let (name, store) = others.remove(&owner).ok_or("the key has no owner")?;
     let disk = Arc::clone(&store.disk);
     store.crash()?;
     println!("{name} has crashed");
@@ -214,7 +214,7 @@ fn play(key: &str, value: &str) -> Outcome<BTreeMap<String, String>> {
     let _back = Store::start(name, &disk, &seeds)?;
     coordinator.run_until(|event| matches!(event, Event::MemberUp { id, .. } if *id == owner))?;
     println!(
-        "{name} is back; writes that still wait for somebody: {}",
+        "{name} is back; undelivered hints: {}",
         coordinator.hints.len()
     );
     let kept = disk.lock().unwrap_or_else(PoisonError::into_inner).clone();

@@ -1,7 +1,7 @@
-//! What an idle node costs: CPU time and wake-ups of this process over half a minute.
+//! Measures the CPU time and wake-ups of idle nodes, for 30 seconds by default.
 //!
-//! `cargo run --release -p gossip-mio --example idle [seconds] [nodes]`: one node by default, or
-//! several that know each other. Reads `/proc`, so it measures on Linux only.
+//! `cargo run --release -p gossip-mio --example idle [seconds] [nodes]` runs one node by default,
+//! or a cluster of several. It reads `/proc`, so it needs Linux.
 
 use std::error::Error;
 use std::fs;
@@ -26,7 +26,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
         running.push((handle, events));
     }
-    // Joining is not idling.
+    // Exclude the join from the measurement.
     thread::sleep(Duration::from_secs(5));
     let met = running
         .iter()
@@ -44,7 +44,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let wake_ups = after.wake_ups.saturating_sub(before.wake_ups);
     let per_node = f64::from(seconds) * f64::from(nodes);
     println!(
-        "{nodes} node(s), {seconds} s: {:.3} ms CPU in all, {:.1} µs per node and second ({:.4} % of a core); {:.1} wake-ups per node and second",
+        "{nodes} node(s), {seconds} s: {:.3} ms CPU in total, {:.1} µs per node per second ({:.4} % of a core); {:.1} wake-ups per node per second",
         cpu.as_secs_f64() * 1e3,
         cpu.as_secs_f64() * 1e6 / per_node,
         cpu.as_secs_f64() * 100.0 / per_node,

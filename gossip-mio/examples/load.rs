@@ -1,12 +1,13 @@
-//! How late writes of the shared map are read on this machine, over real sockets, by real processes.
+//! Measures the replication latency of the shared map between processes, over real sockets.
 //!
-//! `cargo run --release -p gossip-mio --example load -- [seconds] [writes a second] [--json]`: five nodes
-//! write; one of them is killed in the middle, and starts again five seconds later. By default 60 seconds
-//! and 500 writes a second of all nodes together. Every value says when it was written. Each node compares
-//! that with the time at which it tells of the change. A node counts what was written after it had joined.
+//! `cargo run --release -p gossip-mio --example load -- [seconds] [writes per second] [--json]`
+//! runs five writing nodes, kills one halfway and restarts it five seconds later. The defaults are
+//! 60 seconds and 500 writes per second in total. Each value contains its write time, which every
+//! node compares with the time of the change event. Writes made before a node joined are not
+//! counted.
 //!
-//! `… --example load -- newcomer [megabytes] [writes a second] [--json]`: a fifth node comes to a map of 50
-//! megabytes, while the others write. By default nobody writes.
+//! `… --example load -- newcomer [megabytes] [writes per second] [--json]` measures how long a
+//! fifth node takes to fetch the map. The defaults are 50 MB and no concurrent writes.
 
 #[path = "load/child.rs"]
 mod child;
@@ -19,10 +20,10 @@ use std::time::{Duration, Instant};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
-/// How long all nodes may take to read the same.
+/// The timeout for convergence.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// How long the killed node is away.
+/// The downtime of the killed node.
 const AWAY: Duration = Duration::from_secs(5);
 
 fn main() -> ExitCode {
@@ -85,7 +86,7 @@ impl Agent {
     }
 
     fn answer(&mut self) -> Outcome<String> {
-        Ok(self.answers.next().ok_or("a process has ended")??)
+        Ok(self.answers.next().ok_or("a node process exited")??)
     }
 
     fn order(&mut self, order: &str) -> Outcome<()> {
@@ -106,14 +107,14 @@ impl Drop for Agent {
     }
 }
 
-/// Starts so many nodes, and waits until each knows all.
+/// Starts the nodes and waits until each knows all the others.
 fn cluster(nodes: usize) -> Outcome<Vec<Agent>> {
     let mut agents: Vec<Agent> = Vec::new();
     for number in 0..nodes {
         let seeds = seeds(&agents);
         agents.push(Agent::start(&format!("node-{number}"), &seeds)?);
     }
-    wait_until(&mut agents, "all know all", |agents| {
+    wait_until(&mut agents, "all nodes know each other", |agents| {
         for agent in agents {
             if agent.ask("members")? != nodes.to_string() {
                 return Ok(false);
@@ -128,7 +129,7 @@ fn seeds(agents: &[Agent]) -> Vec<String> {
     agents.iter().map(|agent| agent.address.clone()).collect()
 }
 
-/// Asks over and over, and tells how long it took.
+/// Polls until a condition holds, and returns how long that took.
 fn wait_until(
     agents: &mut Vec<Agent>,
     what: &str,
@@ -137,7 +138,7 @@ fn wait_until(
     let began = Instant::now();
     while !done(agents)? {
         if began.elapsed() > PATIENCE {
-            return Err(format!("not within {PATIENCE:?}: {what}").into());
+            return Err(format!("timed out after {PATIENCE:?} waiting until {what}").into());
         }
         thread::sleep(Duration::from_millis(20));
     }
@@ -153,7 +154,7 @@ fn are_equal(agents: &mut Vec<Agent>) -> Outcome<bool> {
     Ok(states.len() == 1)
 }
 
-/// What the nodes have seen: seconds by which writes were late, and counts.
+/// The nodes' latency samples, in seconds, and their counters.
 #[derive(Default)]
 struct Seen {
     late: Vec<f64>,
@@ -187,7 +188,7 @@ impl Seen {
     }
 }
 
-/// The value below which so many of a hundred are.
+/// A percentile of the samples.
 fn percentile(sorted: &[f64], percent: usize) -> f64 {
     let at = (sorted.len() * percent).div_ceil(100).saturating_sub(1);
     sorted.get(at).copied().unwrap_or(f64::NAN)
@@ -269,7 +270,7 @@ fn newcomer(megabytes: u64, rate: u64, is_json: bool) -> Outcome<bool> {
     for agent in &mut agents {
         agent.answer()?;
     }
-    let filled = wait_until(&mut agents, "all hold the map", are_equal)?;
+    let filled = wait_until(&mut agents, "all nodes have the map", are_equal)?;
     if rate > 0 {
         for agent in &mut agents {
             agent.order(&format!("write {} 600", rate.div_ceil(4)))?;
@@ -284,7 +285,7 @@ fn newcomer(megabytes: u64, rate: u64, is_json: bool) -> Outcome<bool> {
     let seeds = seeds(&agents);
     let began = Instant::now();
     agents.push(Agent::start("newcomer", &seeds)?);
-    wait_until(&mut agents, "the newcomer has all", |agents| {
+    wait_until(&mut agents, "the new node has caught up", |agents| {
         let newcomer = agents.last_mut().ok_or("no node")?;
         Ok(newcomer.ask(&format!("has {wanted}"))? == "true")
     })?;

@@ -1,9 +1,9 @@
-//! The way of Redis Cluster: a map of slots that every node knows, and that changes while clients use it.
+//! A Redis Cluster-style slot map that changes while clients use it.
 //!
-//! Redis divides its keys among 16,384 slots, and each slot has one node that serves it. All nodes learn the map of slots
-//! over the cluster bus. A client may ask any node; one that does not serve the slot says which one does. Here the map of
-//! slots is the shared map. Left out are the data and its migration, replicas, and the votes by which Redis replaces a
-//! dead node; a method call stands for the protocol of clients.
+//! Redis divides its keys among 16,384 slots, each served by one node, and all nodes learn the slot
+//! map over the cluster bus. A client may ask any node, which redirects it if necessary. Here the
+//! slot map is stored in the shared map, and a method call stands in for the client protocol.
+//! Omitted: the data and its migration, replicas, and failover.
 //!
 //! `cargo run -p gossip-mio --example redis_cluster` starts three nodes on this machine.
 
@@ -20,8 +20,8 @@ type Outcome<T> = Result<T, Box<dyn Error>>;
 /// Redis has 16,384.
 const SLOTS: u16 = 64;
 
-/// How often a client follows a redirection before it gives up. A slot that moves is served by nobody until its new node
-/// has learned of it, which takes some milliseconds.
+/// The maximum number of redirections per request. A moving slot has no server for the few
+/// milliseconds until its new node learns of the move.
 const REDIRECTIONS: usize = 1000;
 
 /// A node that serves slots.
@@ -31,11 +31,11 @@ struct Server {
     events: Events,
 }
 
-/// What a client gets that asks a node for a slot.
+/// A node's reply to a request for a slot.
 enum Answer {
     /// The node serves the slot.
     Served,
-    /// This one does, as far as the node knows.
+    /// A redirection to the node that serves it, in this node's view.
     Moved(String),
 }
 
@@ -56,7 +56,7 @@ impl Server {
         let server = self
             .handle
             .get(&place(slot)?)
-            .ok_or("nobody serves the slot")?;
+            .ok_or("the slot has no server")?;
         let server = String::from_utf8(server.as_bytes().to_vec())?;
         Ok(if server == self.name {
             Answer::Served
@@ -65,8 +65,8 @@ impl Server {
         })
     }
 
-    /// Gives a slot away. Only the node that serves a slot does so, and it serves the slot no longer from this moment on. So
-    /// no two nodes ever serve one.
+    /// Transfers a slot. Only its current server does this, and stops serving it immediately, so a
+    /// slot never has two servers.
     fn give(&self, slot: u16, to: &str) -> Outcome<()> {
         Ok(self.handle.put(place(slot)?, Value::new(to)?)?)
     }
@@ -82,7 +82,7 @@ impl Server {
     }
 }
 
-/// Where the shared map says who serves a slot.
+/// The map key that names a slot's server.
 fn place(slot: u16) -> Outcome<Key> {
     Ok(Key::new(&format!("slot/{slot:05}"))?)
 }
@@ -97,12 +97,12 @@ fn look_up(servers: &[Server], slot: u16) -> Outcome<usize> {
         server = servers
             .iter()
             .find(|server| server.name == name)
-            .ok_or("an unknown server")?;
+            .ok_or("unknown server")?;
         if redirections > 1 {
             thread::sleep(Duration::from_millis(1)); // The slot moves just now.
         }
     }
-    Err(format!("slot {slot} moves for ever").into())
+    Err(format!("too many redirections for slot {slot}").into())
 }
 
 /// Three nodes, of which the first serves all slots. All know that when this returns.
@@ -111,7 +111,7 @@ fn start_all() -> Outcome<[Server; 3]> {
     let seeds = [a.handle.local_addr().to_string()];
     let mut servers = [a, Server::start("b", &seeds)?, Server::start("c", &seeds)?];
     for server in &mut servers {
-        // The map can be written before anybody is met, but then there is nobody to tell of it.
+        // Writes made before the peers are known would not be pushed to them.
         let met = server
             .events
             .find(|event| matches!(event, Event::MemberUp { .. }));
@@ -154,7 +154,7 @@ fn reshard(servers: &[Server]) -> Outcome<(usize, usize)> {
             None => Ok(()),
         });
         is_done.store(true, Ordering::Relaxed);
-        let found = client.join().map_err(|_| "the client has panicked")?;
+        let found = client.join().map_err(|_| "the client panicked")?;
         moved?;
         Ok(found?)
     })
@@ -164,7 +164,7 @@ fn main() -> Outcome<()> {
     let servers = start_all()?;
     let (asked, redirections) = reshard(&servers)?;
     println!(
-        "a client has asked for {asked} slots while they moved, and was redirected {redirections} times"
+        "a client made {asked} requests while slots moved, and was redirected {redirections} times"
     );
     for server in &servers {
         let served = (0..SLOTS).filter(|slot| matches!(server.ask(*slot), Ok(Answer::Served)));

@@ -1,12 +1,14 @@
-//! A scheduler of jobs with one leader, which holds a lease in a store outside.
+//! A job scheduler with one leader, backed by a lease in an external store.
 //!
-//! Gossip finds the candidate, the oldest member, but cannot make it the only one: while a network is split, each side has an
-//! oldest member. So the candidate takes a lease in a store that decides by majority, such as etcd. The number of the lease
-//! goes along with each job, and whoever takes the results refuses a lower number than it has seen (a fencing token). Jobs wait
-//! in the shared map. The leader asks the member that owns a job to run it, and deletes it once it is done. Left out are that
-//! store, for which a mutex stands here, and the work. A job whose leader crashes may run twice.
+//! Gossip selects a candidate, the oldest member, but cannot make it unique: each side of a
+//! partition has an oldest member. The candidate therefore takes a lease in a consistent store such
+//! as etcd. The lease number accompanies each job as a fencing token, and results with an outdated
+//! number are rejected. Jobs wait in the shared map. The leader asks a job's owner to run it, and
+//! deletes it when it is done. A job may run twice if the leader crashes. A mutex stands in for the
+//! external store, and the jobs do no work.
 //!
-//! `cargo run -p gossip-mio --example scheduler` starts three members on this machine, and crashes the leader.
+//! `cargo run -p gossip-mio --example scheduler` starts three members on this machine and crashes
+//! the leader.
 
 use std::collections::{BTreeSet, HashMap};
 use std::error::Error;
@@ -22,20 +24,20 @@ use gossip_mio::{Config, Events, Handle, NoEvent, spawn};
 
 type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
-/// How long a lease lasts that is not prolonged.
+/// How long a lease lasts unless it is renewed.
 const LEASE: Duration = Duration::from_secs(2);
 
-/// The store outside: it gives the lease, and takes the results.
+/// The external store, which grants the lease and accepts results.
 struct Store {
     holder: Option<(NodeId, Instant)>,
     number: u64,
-    /// The greatest number with which a result has come.
+    /// The highest lease number seen with a result.
     seen: u64,
     results: Sender<String>,
 }
 
 impl Store {
-    /// Gives the lease to a member, or prolongs it. Its number rises each time that it was free.
+    /// Grants or renews the lease. Its number increases with each new grant.
     fn lease(&mut self, member: NodeId) -> Option<u64> {
         let now = Instant::now();
         match self.holder.filter(|(_, until)| *until > now) {
@@ -47,12 +49,12 @@ impl Store {
         Some(self.number)
     }
 
-    /// Takes the result of a job. Refuses that of an earlier leader.
+    /// Accepts a job's result, unless it comes from an earlier leader.
     fn finish(&mut self, number: u64, job: &str) -> bool {
         let is_valid = number >= self.seen;
         if is_valid {
             self.seen = number;
-            // Nobody may want to know any more.
+            // The receiver may be gone.
             let _ = self.results.send(job.into());
         }
         is_valid
@@ -98,7 +100,7 @@ impl Scheduler {
                         .split_once(' ')
                         .ok_or("no job")?;
                     if lock(&self.store).finish(number.parse()?, job) {
-                        // Refused where the leader's patience is over. Then it hands out the job again.
+                        // Fails if the query has timed out. The leader then retries the job.
                         let _ = self.node.command(Command::Answer {
                             token,
                             payload: Value::default(),
@@ -110,7 +112,7 @@ impl Scheduler {
                         self.node.delete(job.clone())?;
                     }
                 }
-                // Where nobody has answered, the job is still there and is handed out again.
+                // An unanswered job stays in the map and is assigned again.
                 Ok(Event::QueryDone { query, .. }) => drop(self.asked.remove(&query)),
                 Ok(_) | Err(NoEvent::Yet) => {}
                 Err(NoEvent::Ended) => return Ok(()),
@@ -121,7 +123,7 @@ impl Scheduler {
         }
     }
 
-    /// Hands out the jobs, if this member is the candidate and has the lease.
+    /// Assigns the jobs, if this member is the candidate and holds the lease.
     fn lead(&mut self) -> Outcome<()> {
         let (own, candidate) = self
             .node
@@ -139,7 +141,7 @@ impl Scheduler {
             }
             let owner = ring.owner(job.as_str().as_bytes()).unwrap_or(own);
             if owner == own {
-                // A query asks others only.
+                // A node cannot query itself.
                 lock(&self.store).finish(number, job.as_str());
                 self.node.delete(job)?;
                 continue;
@@ -154,7 +156,7 @@ impl Scheduler {
                 timeout: Duration::from_secs(2),
             };
             match self.node.command(run) {
-                // The others follow when some are done.
+                // The rest are assigned when some of these finish.
                 Err(CommandError::TooManyQueries) => break,
                 outcome => outcome?,
             }
@@ -214,7 +216,7 @@ fn play() -> Outcome<Arc<Mutex<Store>>> {
 fn main() -> Outcome<()> {
     let store = play()?;
     let is_taken = lock(&store).finish(1, "job/late");
-    println!("a late result of the first leader is taken: {is_taken}");
+    println!("late result from the first leader accepted: {is_taken}");
     Ok(())
 }
 
@@ -222,6 +224,6 @@ fn main() -> Outcome<()> {
 fn another_leader_goes_on_and_the_first_is_refused() {
     let store = play().unwrap();
     let mut store = lock(&store);
-    assert!(store.number > 1, "another has taken the lease");
+    assert!(store.number > 1, "a new leader must hold the lease");
     assert!(!store.finish(1, "job/late"));
 }

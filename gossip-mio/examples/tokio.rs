@@ -1,5 +1,5 @@
-//! A node inside a tokio program: it joins, says something about itself, prints what happens, and
-//! leaves on Ctrl-C. In two terminals:
+//! A node in a tokio program: joins, sets an attribute, prints events and leaves on Ctrl-C. In two
+//! terminals:
 //!
 //! ```sh
 //! cargo run -p gossip-mio --features async --example tokio -- a 127.0.0.1:7946
@@ -29,7 +29,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 Some(event) => println!("{event:?}"),
                 None => break,
             },
-            // The events end when the others know that it leaves.
+            // The stream ends once the node has announced its departure.
             _ = tokio::signal::ctrl_c() => node.leave()?,
         }
     }

@@ -1,12 +1,13 @@
-//! A cache in a tokio service, divided among its members.
+//! A cache sharded across the members of a tokio service.
 //!
-//! Each key is loaded from the database and kept by one member, its owner. The others ask the owner over TCP. When members come
-//! or go, all of them act by another ring as soon as they agree on it, and forget what they own no longer. Whoever changes the
-//! database has all members forget the key, by a broadcast. Left out are bounds on the size and on the age of what is kept. A
-//! real cache needs both: while a network is split, no broadcast crosses it.
+//! One member, the key's owner, loads each key from the database and caches it. The others ask the
+//! owner over TCP. When membership changes, all members switch to a new ring once they agree on it,
+//! and evict the keys that they no longer own. A member that writes to the database invalidates the
+//! key with a broadcast. Size and age limits are omitted. A real cache needs both, because
+//! broadcasts do not cross a partition.
 //!
-//! `cargo run -p gossip-mio --features async --example tokio_cache` starts three members on this machine, adds a fourth, and
-//! crashes it.
+//! `cargo run -p gossip-mio --features async --example tokio_cache` starts three members on this
+//! machine, adds a fourth and crashes it.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -23,7 +24,7 @@ use tokio::sync::watch;
 
 type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
-/// What is slow to ask: values by their keys, and how often it was asked.
+/// The slow backing store: its values, and the number of reads.
 type Database = Arc<Mutex<(BTreeMap<String, String>, usize)>>;
 
 /// One member.
@@ -66,7 +67,7 @@ impl Cache {
     async fn follow(self: Arc<Self>, mut events: Events) {
         while let Some(event) = events.next().await {
             for command in self.on_event(&event) {
-                // Refused only by a node that leaves.
+                // Fails only if the node is leaving.
                 let _ = self.node.command(command);
             }
             self.turn.send_replace(());
@@ -127,7 +128,7 @@ impl Cache {
         }
     }
 
-    /// What this member keeps, or else what the database says.
+    /// Returns the cached value, or loads it from the database.
     fn load(&self, key: &str) -> String {
         let load = || {
             let mut database = lock(&self.database);
@@ -158,7 +159,7 @@ impl Cache {
         Ok(value.trim_end().into())
     }
 
-    /// Writes a key into the database, and has all members forget what they keep of it.
+    /// Writes a key to the database and invalidates it on all members.
     fn put(&self, key: &str, value: &str) -> Outcome<()> {
         lock(&self.database).0.insert(key.into(), value.into());
         lock(&self.kept).remove(key);
@@ -169,7 +170,7 @@ impl Cache {
         })?)
     }
 
-    /// Waits until something is so.
+    /// Waits until a condition holds.
     async fn until(&self, is_so: impl Fn(&Self) -> bool) -> Outcome<()> {
         let mut turns = self.turn.subscribe();
         while !is_so(self) {
@@ -183,7 +184,7 @@ fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
     of.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Waits until all of these act by a ring of so many members.
+/// Waits until all caches use a ring with the given number of members.
 async fn agree(caches: &[Arc<Cache>], members: usize) -> Outcome<()> {
     for cache in caches {
         cache
@@ -193,12 +194,12 @@ async fn agree(caches: &[Arc<Cache>], members: usize) -> Outcome<()> {
     Ok(())
 }
 
-/// Reads all keys at each member. Returns how often the database was asked for that.
+/// Reads all keys on each member. Returns the number of database reads.
 async fn read_all(caches: &[Arc<Cache>]) -> Outcome<usize> {
     let database = caches
         .first()
         .map(|cache| &cache.database)
-        .ok_or("there is no member")?;
+        .ok_or("no members")?;
     let keys: Vec<String> = lock(database).0.keys().cloned().collect();
     let before = lock(database).1;
     for cache in caches {
@@ -212,13 +213,13 @@ async fn read_all(caches: &[Arc<Cache>]) -> Outcome<usize> {
 #[tokio::main]
 async fn main() -> Outcome<()> {
     let [first, grown, shrunk] = play().await?;
-    println!("three members have read 400 keys, and asked the database {first} times");
-    println!("a fourth has come: {grown} times");
-    println!("it has crashed: {shrunk} times");
+    println!("three members read 400 keys: {first} database reads");
+    println!("after a fourth joined: {grown} database reads");
+    println!("after it crashed: {shrunk} database reads");
     Ok(())
 }
 
-/// How often the database is asked by three members, once a fourth has come, and once that has crashed.
+/// The database reads with three members, after a fourth joins, and after it crashes.
 async fn play() -> Outcome<[usize; 3]> {
     let database = Database::default();
     let rows = (0..400).map(|n| (format!("user/{n}"), n.to_string()));
@@ -244,7 +245,7 @@ async fn play() -> Outcome<[usize; 3]> {
     agree(&caches, 4).await?;
     let grown = read_all(&caches).await?;
 
-    let crashed = caches.pop().ok_or("there are four")?;
+    let crashed = caches.pop().ok_or("no fourth member")?;
     crashed.node.shutdown();
     agree(&caches, 3).await?;
     Ok([first, grown, read_all(&caches).await?])
@@ -255,7 +256,7 @@ fn only_what_moves_is_loaded_again() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let [first, grown, shrunk] = runtime.block_on(play()).unwrap();
     assert_eq!(first, 400, "each key is loaded by one member");
-    // The fourth takes a quarter, and the others take that back.
+    // The fourth member takes over a quarter of the keys, which return when it crashes.
     assert!((50..150).contains(&grown), "{grown}");
     assert_eq!(shrunk, grown);
 }

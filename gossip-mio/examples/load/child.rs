@@ -1,4 +1,4 @@
-//! One node in a process of its own. It does what each line of standard input says.
+//! One node in its own process, controlled by commands on standard input.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -11,14 +11,14 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use gossip_mio::gossip_core::{Event, Key, Node, Value};
 use gossip_mio::{Config, Events, Handle, spawn};
 
-/// What the first argument of such a process is. The second is the node's name, perhaps with `@` and the address at
-/// which it listens; the others are its seeds.
+/// The first argument of such a process. The second is the node's name, optionally followed by `@`
+/// and its bind address. The rest are seeds.
 pub(crate) const ARGUMENT: &str = "--as-node";
 
 /// How many keys are written.
 const KEYS: u64 = 2000;
 
-/// Bytes of a value that is written, and of one that fills the map.
+/// The value sizes in bytes, for timed writes and for filling the map.
 const LENGTH: usize = 100;
 const LONG: usize = 1000;
 
@@ -29,7 +29,7 @@ struct Counts {
     suspected: AtomicU64,
     down: AtomicU64,
     lagged: AtomicU64,
-    /// Microseconds by which each change was late.
+    /// The latency of each change, in microseconds.
     late: Mutex<Vec<u32>>,
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Box<dyn Error>> {
             }
             Some("has") => has(&handle, words)?.to_string(),
             Some("seen") => seen(&counts),
-            _ => return Err(format!("not an order: {line}").into()),
+            _ => return Err(format!("unknown command: {line}").into()),
         };
         println!("{answer}");
         io::stdout().flush()?;
@@ -80,7 +80,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// How far each log of the map is known.
+/// The frontier of each map log.
 fn frontiers(node: &Node) -> BTreeMap<String, u64> {
     let logs = node.map().frontiers();
     let named = logs.map(|log| {
