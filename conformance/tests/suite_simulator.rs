@@ -90,9 +90,9 @@ impl Adapter for Simulated {
         vec![
             (Ability::Sockets, "simulated nodes have no sockets"),
             (Ability::FullSocket, "simulated nodes have no sockets"),
-            (Ability::RealTime, "time passes only while somebody waits"),
-            (Ability::Backlog, "the world takes all events at once"),
-            (Ability::Ownership, "the world holds its nodes"),
+            (Ability::RealTime, "virtual time advances only during waits"),
+            (Ability::Backlog, "the simulator drains events immediately"),
+            (Ability::Ownership, "the simulator owns its nodes"),
         ]
     }
 

@@ -49,7 +49,7 @@ pub trait Adapter: Send + Sync + Sized + 'static {
     fn lacks(&self) -> Vec<(Ability, &'static str)> {
         vec![(
             Ability::FullSocket,
-            "over loopback the system takes every datagram at once",
+            "a loopback socket's send buffer never fills",
         )]
     }
 

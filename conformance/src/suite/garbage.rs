@@ -35,14 +35,12 @@ pub(super) fn for_node(name: &str, cluster: &str, to: SocketAddr) -> Check<Vec<G
     Ok(vec![
         garbage("empty", Vec::new(), |dropped| dropped.length),
         garbage("oversize", oversize(&good), |dropped| dropped.length),
-        garbage("of another version", changed(0, 0x40), |dropped| {
-            dropped.version
-        }),
-        garbage("of another cluster", greeting("stranger", "x", to)?, |d| {
+        garbage("wrong-version", changed(0, 0x40), |dropped| dropped.version),
+        garbage("wrong-cluster", greeting("stranger", "x", to)?, |d| {
             d.cluster
         }),
         garbage("damaged", changed(last, 1), |dropped| dropped.checksum),
-        garbage("the node's own", greeting(name, cluster, to)?, |d| d.own),
+        garbage("self-addressed", greeting(name, cluster, to)?, |d| d.own),
     ])
 }
 
@@ -83,6 +81,6 @@ fn greeting(name: &str, cluster: &str, to: SocketAddr) -> Check<Vec<u8>> {
     let mut buffer = vec![0; node.max_datagram()];
     match node.poll_transmit(now, &mut buffer) {
         Some(transmit) => Ok(transmit.payload.to_vec()),
-        None => fail("a newcomer has nothing to say to its seed"),
+        None => fail("a new node sent nothing to its seed"),
     }
 }

@@ -123,11 +123,11 @@ impl<A: Adapter> Case<A> {
         thread::spawn(move || tell.send(run(&stage)));
         match told.recv_timeout(patience.saturating_mul(WAITS)) {
             Ok(check) => check,
-            Err(RecvTimeoutError::Disconnected) => stage::fail("it panicked"),
+            Err(RecvTimeoutError::Disconnected) => stage::fail("the test case panicked"),
             Err(RecvTimeoutError::Timeout) => {
                 let awaited = awaited.lock().unwrap_or_else(PoisonError::into_inner);
                 stage::fail(format!(
-                    "the adapter never returned; last awaited was {awaited}"
+                    "the adapter never returned; the last wait was for {awaited}"
                 ))
             }
         }
@@ -164,7 +164,9 @@ pub fn run_each<A: Adapter, const N: usize>(adapters: [(&str, Make<A>); N]) -> !
         }
         let trial = Trial::test(name, move || match case.ask(make(), PATIENCE) {
             Outcome::Passed => Ok(()),
-            Outcome::Skipped(reason) => Err(Failed::from(format!("cannot be asked: {reason}"))),
+            Outcome::Skipped(reason) => Err(Failed::from(format!(
+                "unsupported by this adapter: {reason}"
+            ))),
             Outcome::Failed(failure) => Err(Failed::from(failure)),
         });
         trial.with_ignored_flag(skipped.is_some())

@@ -42,7 +42,7 @@ pub(super) fn broken(events: &[Event]) -> Option<String> {
                 }
             }
             Event::AttributeChanged { id, .. } if !members.contains_key(id) => {
-                Some("tells of a member before it is up")
+                Some("precedes the member's MemberUp")
             }
             _ => None,
         };
@@ -56,22 +56,22 @@ pub(super) fn broken(events: &[Event]) -> Option<String> {
 fn wrong_up(before: Option<Last>, new: Generation, cause: UpCause) -> Option<&'static str> {
     match (before, cause) {
         (None, UpCause::Joined) => None,
-        (None, _) => Some("comes back, but was never up"),
+        (None, _) => Some("reports the return of a member that was never up"),
         (Some(Last::Up(old) | Last::Down(old) | Last::Left(old)), UpCause::Restarted)
             if new > old =>
         {
             None
         }
         (Some(Last::Down(old)), UpCause::Recovered) if new == old => None,
-        (Some(_), UpCause::Joined) => Some("joins again, but was there before"),
-        (Some(_), _) => Some("does not follow from what was told before"),
+        (Some(_), UpCause::Joined) => Some("reports a known member as newly joined"),
+        (Some(_), _) => Some("is inconsistent with earlier events"),
     }
 }
 
 fn wrong_end(before: Option<Last>, generation: Generation) -> Option<&'static str> {
     match before {
         Some(Last::Up(up)) if up == generation => None,
-        Some(Last::Up(_)) => Some("is about another life than the one that was up"),
-        _ => Some("ends what was not up"),
+        Some(Last::Up(_)) => Some("has a different generation than the last MemberUp"),
+        _ => Some("concerns a member that was not up"),
     }
 }

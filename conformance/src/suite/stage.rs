@@ -132,7 +132,7 @@ impl<A: Adapter> Stage<A> {
         }
         match peers.try_into() {
             Ok(peers) => Ok(peers),
-            Err(_) => fail("the suite has no names for so many nodes"),
+            Err(_) => fail("the suite has too few node names for this case"),
         }
     }
 
@@ -161,7 +161,10 @@ impl<A: Adapter> Stage<A> {
         let start = self.adapter.now();
         while !done() {
             if self.adapter.now().saturating_sub(start) > self.patience {
-                return fail(format!("awaited {what}, in vain for {:?}", self.patience));
+                return fail(format!(
+                    "timed out waiting for {what} after {:?}",
+                    self.patience
+                ));
             }
             self.adapter.pass(every);
         }
@@ -207,7 +210,7 @@ impl<A: Adapter> Peer<A> {
         what: &str,
         mut wanted: impl FnMut(&Event) -> Option<T>,
     ) -> Check<T> {
-        let note = format!("{} to be told {what}", self.name);
+        let note = format!("{} to report {what}", self.name);
         note.clone_into(&mut self.awaited.lock().unwrap_or_else(PoisonError::into_inner));
         let start = self.adapter.now();
         loop {
@@ -223,13 +226,13 @@ impl<A: Adapter> Peer<A> {
                 Err(NoEvent::Yet) if passed < limit => {}
                 Err(NoEvent::Yet) => {
                     return fail(format!(
-                        "awaited {note}, in vain for {limit:?}; {}",
+                        "timed out waiting for {note} after {limit:?}; {}",
                         self.last_told()
                     ));
                 }
                 Err(NoEvent::Ended) => {
                     return fail(format!(
-                        "awaited {note}, but its events ended; {}",
+                        "waited for {note}, but its events ended; {}",
                         self.last_told()
                     ));
                 }
@@ -257,7 +260,10 @@ impl<A: Adapter> Peer<A> {
                 Err(NoEvent::Ended) => return Ok(rest),
                 Err(NoEvent::Yet) if passed < self.patience => {}
                 Err(NoEvent::Yet) => {
-                    return fail(format!("awaited {note}, in vain for {:?}", self.patience));
+                    return fail(format!(
+                        "timed out waiting for {note} after {:?}",
+                        self.patience
+                    ));
                 }
             }
         }
@@ -357,7 +363,7 @@ impl<A: Adapter> Peer<A> {
         let down = |event: &&Event| matches!(event, Event::MemberDown { .. } | Event::Isolated);
         match self.told.iter().find(down) {
             None => Ok(()),
-            Some(event) => fail(format!("{} was told {event:?}", self.name)),
+            Some(event) => fail(format!("{} unexpectedly emitted {event:?}", self.name)),
         }
     }
 }
@@ -387,13 +393,13 @@ pub(super) fn is_over(result: Result<(), CommandError>) -> Check {
     match result {
         Err(CommandError::Stopped) => Ok(()),
         other => fail(format!(
-            "a command to a node that has stopped came to {other:?} instead of Stopped"
+            "a command to a stopped node returned {other:?} instead of Stopped"
         )),
     }
 }
 
 fn refused_by_the_system(error: std::io::Error) -> Failure {
-    Failure(format!("the system refuses what the case needs: {error}"))
+    Failure(format!("a system call in the test case failed: {error}"))
 }
 
 pub(super) fn key(text: &str) -> Check<Key> {

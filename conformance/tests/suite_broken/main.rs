@@ -48,7 +48,7 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
     (
         Defect::LosesCommands,
         "commands_come_from_many_threads",
-        "does not hold it",
+        "a read does not return it",
     ),
     (
         Defect::LosesDeletes,
@@ -83,7 +83,7 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
     (
         Defect::RepeatsEvents,
         "of_keys_that_are_not_watched_nothing_is_told",
-        "b was told",
+        "b reported",
     ),
     (
         Defect::HidesConflicts,
@@ -93,7 +93,7 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
     (
         Defect::SwallowsRefusals,
         "a_refused_command_is_told",
-        "beyond max_state came to Ok",
+        "beyond max_state returned Ok",
     ),
     (
         Defect::LocksWhileItWaits,
@@ -104,7 +104,7 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
     (
         Defect::RepeatsEvents,
         "nodes_find_each_other",
-        "was told of",
+        "wrong MemberUp events",
     ),
     (
         Defect::ForgetsLagged,
@@ -114,12 +114,12 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
     (
         Defect::BlocksOnItsConsumer,
         "a_stalled_consumer_holds_up_nobody",
-        "a to go on with change",
+        "a to apply change",
     ),
     (
         Defect::HoardsEvents,
         "a_stalled_consumer_is_told_that_it_lagged",
-        "where are they",
+        "the adapter buffers events",
     ),
     (
         Defect::LeavesItsConsumerWaiting,
@@ -144,12 +144,12 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
     (
         Defect::CutsOversize,
         "every_useless_datagram_is_counted_by_reason",
-        "oversize to be counted",
+        "oversize datagrams to be counted",
     ),
     (
         Defect::EndsAtAnEmptyDatagram,
         "every_useless_datagram_is_counted_by_reason",
-        "empty to be counted",
+        "empty datagrams to be counted",
     ),
     (
         Defect::DiesOfAFailedSend,
@@ -174,7 +174,7 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
     (
         Defect::HidesItsPauses,
         "a_node_that_was_held_up_blames_nobody",
-        "held others down",
+        "marked others down",
     ),
     (
         Defect::SaysGoodbyeInACrash,
@@ -194,7 +194,7 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
     (
         Defect::RunsForEver,
         "a_node_runs_as_long_as_it_is_held",
-        "that nobody holds to stop",
+        "an unreferenced node to stop",
     ),
 ];
 

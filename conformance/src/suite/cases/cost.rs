@@ -28,24 +28,24 @@ pub(super) fn idle<A: Adapter>(stage: &Stage<A>) -> Check {
     let mut rhythms = peers.iter().zip(beats);
     let mut rhythm = || rhythms.try_for_each(|(peer, then)| peer.kept_its_rhythm(then, MEASURED));
     let Some(spent) = spent else {
-        println!("idle: not measured, because this machine does not tell what a process costs");
+        println!("idle: not measured, because this system does not report process CPU usage");
         return rhythm();
     };
     println!(
-        "idle: 2 nodes, {MEASURED:?}: {:?} of processor time, {} wake-ups, {handled} datagrams sent and received",
+        "idle: 2 nodes, {MEASURED:?}: {:?} of CPU time, {} wake-ups, {handled} datagrams sent and received",
         spent.cpu, spent.wake_ups
     );
     // Several times what is needed, and far from what a loop costs that looks every millisecond.
     let limit = 8 * handled + 500;
     ensure(spent.wake_ups < limit, || {
         format!(
-            "{} wake-ups in {MEASURED:?} for {handled} datagrams: it does not sleep",
+            "{} wake-ups in {MEASURED:?} for {handled} datagrams: the adapter does not sleep",
             spent.wake_ups
         )
     })?;
     ensure(spent.cpu < MEASURED / 8, || {
         format!(
-            "{:?} of processor time in {MEASURED:?}: it does not sleep",
+            "{:?} of CPU time in {MEASURED:?}: the adapter does not sleep",
             spent.cpu
         )
     })?;

@@ -24,7 +24,7 @@ pub(super) fn first_attributes<A: Adapter>(stage: &Stage<A>) -> Check {
     // It may be told later, but has been there before.
     for (name, text) in [("role", "db"), ("zone", "north")] {
         ensure(a.holds(b.id, name, text), || {
-            format!("b is up, and its first {name} is not there")
+            format!("b is up without its initial attribute {name}")
         })?;
         ensure(b.holds(b.id, name, text), || {
             format!("b itself has no {name}")
@@ -71,10 +71,10 @@ pub(super) fn at_one_time<A: Adapter>(stage: &Stage<A>) -> Check {
     let refused = small.handle.command(Command::SetMany { changes: too_much });
     ensure(
         matches!(refused, Err(CommandError::StateFull { .. })),
-        || format!("a state of 1500 bytes took 2 KB: {refused:?}"),
+        || format!("2 KB of attributes did not exceed a max_state of 1500 bytes: {refused:?}"),
     )?;
     ensure(small.value(small.id, "address")?.is_none(), || {
-        "a refused change was made in part".to_owned()
+        "a rejected change was partly applied".to_owned()
     })
 }
 
@@ -86,7 +86,10 @@ pub(super) fn spread<A: Adapter>(stage: &Stage<A>) -> Check {
         for peer in [&mut b, &mut c] {
             peer.hears_value(a.id, "role", Some(wanted))?;
             ensure(peer.holds(a.id, "role", wanted), || {
-                format!("{} was told of {wanted:?}, but does not hold it", peer.name)
+                format!(
+                    "{} reported {wanted:?}, but a read does not return it",
+                    peer.name
+                )
             })?;
         }
     }
@@ -94,7 +97,7 @@ pub(super) fn spread<A: Adapter>(stage: &Stage<A>) -> Check {
     for peer in [&mut b, &mut c] {
         peer.hears_value(a.id, "role", None)?;
         ensure(peer.value(a.id, "role")?.is_none(), || {
-            format!("{} was told of a deletion, but holds the value", peer.name)
+            format!("{} reported a deletion, but still has the value", peer.name)
         })?;
     }
     Ok(())
@@ -126,7 +129,12 @@ pub(super) fn agreement<A: Adapter>(stage: &Stage<A>) -> Check {
         let shown = agreement.shown.as_slice();
         ensure(
             agreement.agreeing() == 5 && matches!(shown, [all] if all.value == v5),
-            || format!("{} was told of agreement and shows {shown:?}", peer.name),
+            || {
+                format!(
+                    "{} reported agreement, but a read returns {shown:?}",
+                    peer.name
+                )
+            },
         )?;
     }
     Ok(())
@@ -169,7 +177,7 @@ pub(super) fn broadcasts<A: Adapter>(stage: &Stage<A>) -> Check {
             .map(|(number, text)| (*number, text.as_bytes()));
         ensure(numbers.clone().eq(right), || {
             let numbers: Vec<_> = numbers.map(|(number, _)| number).collect();
-            format!("{} was told the broadcasts {numbers:?}", peer.name)
+            format!("{} delivered the broadcasts {numbers:?}", peer.name)
         })?;
     }
     Ok(())
@@ -206,7 +214,7 @@ pub(super) fn query<A: Adapter>(stage: &Stage<A>) -> Check {
 
 /// Has a node answer the next question with its name.
 fn answer<A: Adapter>(peer: &mut Peer<A>) -> Check {
-    let token = peer.hears("a question", |event| match event {
+    let token = peer.hears("a query", |event| match event {
         Event::Query { token, name, .. } if name.as_str() == "who" => Some(*token),
         _ => None,
     })?;
@@ -234,7 +242,7 @@ fn gathers<A: Adapter>(peer: &mut Peer<A>, id: u64, expected: &BTreeMap<NodeId, 
         _ => None,
     })?;
     ensure(done == (expected.len(), 0) && told == *expected, || {
-        format!("query {id} was answered by {told:?}, and told to be done with {done:?}")
+        format!("query {id} had the answers {told:?} and completed with {done:?}")
     })
 }
 
@@ -258,7 +266,7 @@ pub(super) fn at_once<A: Adapter>(stage: &Stage<A>) -> Check {
     // Any datagram that comes late wakes a node that sleeps through commands.
     let until_quiet = |peer: &Peer<A>| {
         let (mut before, mut looks) = (None, 0);
-        stage.until("no datagram to come for a moment", || {
+        stage.until("a gap in incoming datagrams", || {
             let arrived = peer.handle.read(|node| node.metrics().datagrams_in);
             let is_quiet = before.replace(arrived) == Some(arrived);
             looks = if is_quiet { looks + 1 } else { 0 };
@@ -291,14 +299,14 @@ pub(super) fn refused<A: Adapter>(stage: &Stage<A>) -> Check {
     };
     match a.handle.command(command) {
         Err(CommandError::StateFull { limit: 256, .. }) => {}
-        other => return fail(format!("a write beyond max_state came to {other:?}")),
+        other => return fail(format!("a write beyond max_state returned {other:?}")),
     }
     ensure(a.value(a.id, "large")?.is_none(), || {
-        "a refused write shows in the view".to_owned()
+        "a rejected write is visible".to_owned()
     })?;
     match a.handle.command(Command::Forget { id: a.id }) {
         Err(CommandError::MemberAlive(id)) if id == a.id => Ok(()),
-        other => fail(format!("forgetting a live member came to {other:?}")),
+        other => fail(format!("forgetting a live member returned {other:?}")),
     }
 }
 
@@ -317,7 +325,7 @@ pub(super) fn many_threads<A: Adapter>(stage: &Stage<A>) -> Check {
                     let text = round.to_string();
                     set(&handle, &name, &text)?;
                     ensure(holds(&handle, id, &name, &text), || {
-                        format!("{name} wrote {round}, and the node does not hold it")
+                        format!("{name} wrote {round}, but a read does not return it")
                     })?;
                 }
                 Ok(())
@@ -326,14 +334,14 @@ pub(super) fn many_threads<A: Adapter>(stage: &Stage<A>) -> Check {
         let threads: Vec<_> = names.iter().map(write).collect();
         let join = |thread: thread::ScopedJoinHandle<'_, Check>| {
             let joined = thread.join();
-            joined.unwrap_or_else(|_| fail("a thread that gave commands panicked"))
+            joined.unwrap_or_else(|_| fail("a command thread panicked"))
         };
         threads.into_iter().map(join).collect()
     });
     checks.into_iter().collect::<Check>()?;
     let last = WRITES.to_string();
     for name in &names {
-        stage.until(&format!("b to hold the last value of {name}"), || {
+        stage.until(&format!("b to have the last value of {name}"), || {
             b.holds(a.id, name, &last)
         })?;
     }

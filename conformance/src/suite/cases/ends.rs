@@ -18,15 +18,18 @@ pub(super) fn crash<A: Adapter>(stage: &Stage<A>) -> Check {
             _ => None,
         })?;
         ensure(down == (c.id, generation), || {
-            format!("{} was told that another is down: {down:?}", peer.name)
+            format!("{} reported the wrong member down: {down:?}", peer.name)
         })?;
         ensure(peer.status(c.id) == Some(Status::Down), || {
-            format!("{} was told, but does not hold c down", peer.name)
+            format!(
+                "{} emitted MemberDown, but does not list c as down",
+                peer.name
+            )
         })?;
     }
     c.hears_the_end()?;
     for (peer, other) in [(&a, &b), (&b, &a)] {
-        stage.until("the survivors to hold each other up", || {
+        stage.until("the survivors to see each other as up", || {
             peer.status(other.id) == Some(Status::Up)
         })?;
     }
@@ -55,7 +58,7 @@ pub(super) fn restart<A: Adapter>(stage: &Stage<A>) -> Check {
         for peer in [&mut a, &mut b] {
             let (cause, generation, address) = peer.meets_again(&c)?;
             ensure(cause == UpCause::Restarted, || {
-                format!("{} was told that c has {cause:?}", peer.name)
+                format!("{} reported c up with cause {cause:?}", peer.name)
             })?;
             ensure(generation > before, || {
                 format!("c was {before:?} and is now {generation:?}")
@@ -64,7 +67,10 @@ pub(super) fn restart<A: Adapter>(stage: &Stage<A>) -> Check {
                 format!("c is at {}, not at {address}", c.address())
             })?;
             ensure(peer.value(c.id, "life")?.is_none(), || {
-                format!("{} remembers what c said in its first life", peer.name)
+                format!(
+                    "{} still has an attribute of c's previous incarnation",
+                    peer.name
+                )
             })?;
         }
     }
@@ -78,7 +84,7 @@ impl<A: Adapter> Peer<A> {
         other: &Self,
     ) -> Check<(UpCause, Generation, core::net::SocketAddr)> {
         let life = other.generation();
-        let what = format!("that {} is up in a new life", other.name);
+        let what = format!("that {} is up with a new generation", other.name);
         self.hears(&what, |event| match event {
             Event::MemberUp {
                 id,
@@ -103,12 +109,15 @@ pub(super) fn leave<A: Adapter>(stage: &Stage<A>) -> Check {
         })?;
         peer.was_told_of_no_failure()?;
         ensure(peer.status(c.id) == Some(Status::Left), || {
-            format!("{} was told, but does not hold c as left", peer.name)
+            format!(
+                "{} emitted MemberLeft, but does not list c as left",
+                peer.name
+            )
         })?;
     }
     let rest = c.hears_the_end()?;
     ensure(rest.last() == Some(&Event::LeaveCompleted), || {
-        format!("the last that a leaving node was told is {rest:?}")
+        format!("the last events of a leaving node were {rest:?}")
     })?;
     is_over(c.handle.command(Command::Unset { key: key("x")? }))?;
     stage.until("the socket of a node that has left to be closed", || {
@@ -152,10 +161,10 @@ pub(super) fn busy<A: Adapter>(stage: &Stage<A>) -> Check {
     handle.shutdown();
     for writer in writers {
         let joined = writer.join();
-        joined.unwrap_or_else(|_| fail("a thread that gave commands panicked"))?;
+        joined.unwrap_or_else(|_| fail("a command thread panicked"))?;
     }
     let joined = consumer.join();
-    joined.unwrap_or_else(|_| fail("the thread that took events panicked"))?;
+    joined.unwrap_or_else(|_| fail("the event consumer thread panicked"))?;
     stage.until(
         "the socket of a node that was shut down to be closed",
         || !stage.adapter.is_taken(address),
@@ -202,11 +211,11 @@ pub(super) fn held<A: Adapter>(stage: &Stage<A>) -> Check {
     };
     let accepted = clone.command(set);
     ensure(accepted.is_ok(), || {
-        format!("a node stopped although it was held: {accepted:?}")
+        format!("a node stopped although it was still referenced: {accepted:?}")
     })?;
     b.hears_value(id, "still", Some("here"))?;
     drop(clone);
-    stage.until("a node that nobody holds to stop", || {
+    stage.until("an unreferenced node to stop", || {
         !stage.adapter.is_taken(address)
     })
 }

@@ -151,7 +151,7 @@ pub(super) fn siblings<A: Adapter>(stage: &Stage<A>) -> Check {
             |event| matches!(event, Event::Conflict { standing, .. } if standing.len() < 2),
         );
         if let Some(event) = conflicts.into_iter().next() {
-            return fail(format!("{} was told of {event:?}", node.name));
+            return fail(format!("{} unexpectedly emitted {event:?}", node.name));
         }
     }
     Ok(())
@@ -169,7 +169,7 @@ pub(super) fn counter<A: Adapter>(stage: &Stage<A>) -> Check {
         node.comes_to_count(stage, "hits", -18_889)?;
         let is_conflict = |event: &&Event| matches!(event, Event::Conflict { .. });
         if let Some(event) = node.told.iter().find(is_conflict) {
-            return fail(format!("{} was told of {event:?}", node.name));
+            return fail(format!("{} unexpectedly emitted {event:?}", node.name));
         }
     }
     Ok(())
@@ -209,7 +209,7 @@ pub(super) fn time_of_day<A: Adapter>(stage: &Stage<A>) -> Check {
     let is_right =
         |at: UnixTime| at.saturating_add(UNEVEN) >= began && at <= ended.saturating_add(UNEVEN);
     ensure(written.is_some_and(is_right), || {
-        format!("X was written at {written:?}, though between {began:?} and {ended:?}")
+        format!("X was written at {written:?}, expected between {began:?} and {ended:?}")
     })
 }
 
@@ -249,7 +249,7 @@ pub(super) fn watched<A: Adapter>(stage: &Stage<A>) -> Check {
         a.puts(name, text, Policy::LastWriteWins)?;
         c.comes_to_read(stage, name, &[text])?;
     }
-    b.hears("of the end", |event| match event {
+    b.hears("the final write", |event| match event {
         Event::MapChanged { key, .. } if key.as_str() == "end" => Some(()),
         _ => None,
     })?;
@@ -281,7 +281,7 @@ pub(super) fn watched<A: Adapter>(stage: &Stage<A>) -> Check {
         "end: nothing to x",
     ];
     ensure(told == right, || {
-        format!("b was told {told:?}, not {right:?}")
+        format!("b reported {told:?}, not {right:?}")
     })
 }
 
@@ -302,13 +302,13 @@ pub(super) fn delete_stays<A: Adapter>(stage: &Stage<A>) -> Check {
     all_come_to_read(stage, &nodes, "after", &["v"])?;
     for node in &nodes {
         ensure(node.reads("user 123")?.is_empty(), || {
-            format!("{} reads what was deleted", node.name)
+            format!("{} reads a deleted value", node.name)
         })?;
         let (deleted, unknown) = (key("user 123")?, key("user 124")?);
         let knows = move |node: &Node| node.is_deleted(&deleted) && !node.is_deleted(&unknown);
         ensure(node.handle.read(knows), || {
             let name = &node.name;
-            format!("{name} does not tell a deleted key from one that never was")
+            format!("{name} does not distinguish a deleted key from one that never existed")
         })?;
     }
     Ok(())

@@ -19,8 +19,8 @@ pub(super) fn find_each_other<A: Adapter>(stage: &Stage<A>) -> Check {
     for peer in &peers {
         for other in peers.iter().filter(|other| other.id != peer.id) {
             up_once(peer, other)?;
-            let (id, about) = (other.id, format!("{} about {}", peer.name, other.name));
-            stage.until(&format!("{about}: up"), || {
+            let (id, about) = (other.id, format!("{}'s view of {}", peer.name, other.name));
+            stage.until(&format!("{about} to be up"), || {
                 peer.status(id) == Some(Status::Up)
             })?;
             let seen = peer.handle.read(move |node| {
@@ -28,16 +28,16 @@ pub(super) fn find_each_other<A: Adapter>(stage: &Stage<A>) -> Check {
                 Some((member.name(), member.address(), member.generation()))
             });
             let Some((name, address, generation)) = seen else {
-                return fail(format!("{about}: has no such member"));
+                return fail(format!("{about}: no such member"));
             };
             ensure(name.as_str() == other.name, || {
-                format!("{about}: is called {name}")
+                format!("{about}: wrong name {name}")
             })?;
             ensure(address == other.address(), || {
-                format!("{about}: is at {address}")
+                format!("{about}: wrong address {address}")
             })?;
             ensure(generation == other.generation(), || {
-                format!("{about}: has generation {generation}")
+                format!("{about}: wrong generation {generation}")
             })?;
         }
     }
@@ -64,7 +64,7 @@ fn up_once<A: Adapter>(peer: &Peer<A>, other: &Peer<A>) -> Check {
             },
         ] if name.as_str() == other.name && *address == other.address() => Ok(()),
         _ => fail(format!(
-            "{} was told of {} at {}: {ups:?}",
+            "{} emitted wrong MemberUp events for {} at {}: {ups:?}",
             peer.name,
             other.name,
             other.address()
@@ -88,7 +88,7 @@ pub(super) fn refuse_what_cannot_work<A: Adapter>(stage: &Stage<A>) -> Check {
     spec.config.fanout = 0;
     let error = stage.refused(spec, "fanout was 0")?.to_string();
     ensure(error.contains("fanout"), || {
-        format!("the refusal of a fanout of 0 does not name it: {error}")
+        format!("the error for a fanout of 0 does not name the setting: {error}")
     })?;
     let spec = stage.spec("", &[]);
     stage.refused(spec, "it had no name")?;
@@ -102,7 +102,7 @@ pub(super) fn refuse_an_address_in_use<A: Adapter>(stage: &Stage<A>) -> Check {
     spec.bind = a.address();
     let error = stage.refused(spec, "its address was in use")?.to_string();
     ensure(error.contains(&a.address().to_string()), || {
-        format!("the refusal does not name the address: {error}")
+        format!("the error does not name the address: {error}")
     })
 }
 
@@ -123,7 +123,10 @@ pub(super) fn fifty<A: Adapter>(stage: &Stage<A>) -> Check {
     for peer in &mut peers {
         peer.meets(&everybody)?;
         if let Some(wrong) = order::broken(&peer.told) {
-            return fail(format!("{} was told out of order: {wrong}", peer.name));
+            return fail(format!(
+                "{} emitted events out of order: {wrong}",
+                peer.name
+            ));
         }
         peer.was_told_of_no_failure()?;
     }

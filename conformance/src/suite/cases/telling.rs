@@ -23,7 +23,7 @@ pub(super) fn in_order<A: Adapter>(stage: &Stage<A>) -> Check {
             let text = round.to_string();
             writer.sets("round", &text)?;
             // One at a time, so that each is an event of its own.
-            stage.until(&format!("a to hold value {round}"), || {
+            stage.until(&format!("a to have value {round}"), || {
                 a.holds(writer.id, "round", &text)
             })?;
         }
@@ -43,7 +43,7 @@ pub(super) fn in_order<A: Adapter>(stage: &Stage<A>) -> Check {
         _ => None,
     })?;
     if let Some(wrong) = order::broken(&a.told) {
-        return fail(format!("a was told out of order: {wrong}"));
+        return fail(format!("a emitted events out of order: {wrong}"));
     }
     for of in [b.id, c.id] {
         rising(&a, of)?;
@@ -62,7 +62,7 @@ fn rising<A: Adapter>(peer: &Peer<A>, of: gossip_core::NodeId) -> Check {
     });
     let told: Vec<u32> = told.collect();
     ensure(told.is_sorted() && told.last() == Some(&ROUNDS), || {
-        format!("the values of a counter were told as {told:?}")
+        format!("the values of a counter were reported as {told:?}")
     })
 }
 
@@ -101,7 +101,7 @@ pub(super) fn wakes<A: Adapter>(stage: &Stage<A>) -> Check {
         (next, adapter.now().saturating_sub(start))
     });
     ensure(took < soon, || {
-        format!("a consumer was told of the end {took:?} late: {ended:?}")
+        format!("the event stream ended {took:?} late: {ended:?}")
     })
 }
 
@@ -124,7 +124,7 @@ pub(super) fn lagged<A: Adapter>(stage: &Stage<A>) -> Check {
     let waiting = a.handle.read(|node| node.metrics().events_lost);
     ensure(waiting > 0, || {
         format!(
-            "{CHANGES} events were not taken, and none was lost of a queue of {QUEUE}: where are they?"
+            "{CHANGES} unread events did not overflow a queue of {QUEUE}: the adapter buffers events"
         )
     })?;
     a.hears("that it has lagged", |event| {
@@ -133,7 +133,9 @@ pub(super) fn lagged<A: Adapter>(stage: &Stage<A>) -> Check {
     b.sets("news", "after the gap")?;
     a.hears_value(b.id, "news", Some("after the gap"))?;
     let lags = a.told.iter().filter(|event| **event == Event::Lagged);
-    ensure(lags.count() == 1, || "one gap was told twice".to_owned())
+    ensure(lags.count() == 1, || {
+        "one gap was reported twice".to_owned()
+    })
 }
 
 /// Two nodes, of which the first's events were not taken while there were far too many.
@@ -147,7 +149,7 @@ fn overwhelmed<A: Adapter>(stage: &Stage<A>) -> Check<(Peer<A>, Peer<A>)> {
         let text = change.to_string();
         b.sets("change", &text)?;
         // One at a time, so that each is an event of its own.
-        stage.until(&format!("a to go on with change {change}"), || {
+        stage.until(&format!("a to apply change {change}"), || {
             a.holds(b.id, "change", &text)
         })?;
     }

@@ -59,7 +59,7 @@ pub(super) fn useless<A: Adapter>(stage: &Stage<A>) -> Check {
         let three = [datagram.clone(), datagram.clone(), datagram];
         stage.throw(&a, &three)?;
         stage.until(
-            &format!("three more datagrams {reason} to be counted"),
+            &format!("three more {reason} datagrams to be counted"),
             || (count(), total()) == (before.0 + 3, before.1 + 3),
         )?;
     }
@@ -91,7 +91,7 @@ pub(super) fn flood<A: Adapter>(stage: &Stage<A>) -> Check {
         stage.throw(&a, &wave)?;
         sent += in_wave;
         waves += 1;
-        stage.until_soon(&format!("{sent} useless datagrams to be counted"), || {
+        stage.until_soon(&format!("{sent} invalid datagrams to be counted"), || {
             dropped() - before >= sent
         })?;
         if waves.is_multiple_of(100) {
@@ -108,7 +108,7 @@ pub(super) fn flood<A: Adapter>(stage: &Stage<A>) -> Check {
         .map(|(then, now)| now.saturating_sub(then));
     ensure(dropped() - before == sent, || {
         format!(
-            "{sent} useless datagrams were counted as {}",
+            "{sent} invalid datagrams were counted as {}",
             dropped() - before
         )
     })?;
@@ -177,12 +177,12 @@ pub(super) fn held_up<A: Adapter>(stage: &Stage<A>) -> Check {
         a.hears_value(peer.id, "after", Some("the pause"))?;
     }
     for (peer, other) in [(&a, &b), (&a, &c), (&b, &a), (&c, &a)] {
-        let what = format!("{} to hold {} up again", peer.name, other.name);
+        let what = format!("{} to see {} up again", peer.name, other.name);
         stage.until(&what, || peer.status(other.id) == Some(Status::Up))?;
     }
     let paused = a.handle.read(|node: &Node| node.metrics().verdicts);
     ensure(paused == 0, || {
-        "a node that was held up held others down".to_owned()
+        "a paused node marked others down".to_owned()
     })?;
     a.was_told_of_no_failure()
 }
