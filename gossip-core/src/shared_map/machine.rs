@@ -17,7 +17,7 @@ use super::replica::{
     Ask, Map, Origin, OwnLog, Pull, Pushed, Run, Taken, VectorItem, Write, read_pull, read_wanted,
 };
 use super::sending::{Peer, Sending, summary_of};
-use super::stepping::Stepping;
+use super::stepping::{Stepping, settle_allocator};
 use super::upkeep::{Upkeep, keep_own_log_open};
 use crate::command::Key;
 use crate::config::{Config, Mode};
@@ -225,6 +225,7 @@ impl SharedMap {
         } else {
             self.sending.sessions.work(&self.map);
         }
+        settle_allocator();
         self.sending.resume(context, &self.map);
         if self.map.has_unpushed() {
             context.flush_soon();

@@ -1,5 +1,7 @@
 //! When the next step of the map's long operations runs.
 
+use alloc::vec::Vec;
+use core::hint::black_box;
 use core::time::Duration;
 
 use crate::time::Instant;
@@ -39,4 +41,12 @@ impl Stepping {
         }
         matches!(self, Self::Ready)
     }
+}
+
+/// Makes the allocator finish the work that a step has left to it.
+///
+/// glibc coalesces small freed blocks only at the next large allocation, all at once. After a million
+/// values have expired, that would take a tenth of a second in some later call.
+pub(super) fn settle_allocator() {
+    drop(black_box(Vec::<u8>::with_capacity(4096)));
 }

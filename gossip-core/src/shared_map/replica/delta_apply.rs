@@ -140,16 +140,12 @@ impl Map {
     /// [`ApplyLimits::bytes`]: super::ApplyLimits::bytes
     pub(super) fn begin_merge(
         &mut self,
-        mut delta: ReceivedDelta,
+        delta: ReceivedDelta,
         latest: Stamp,
         end: ChunkEnd,
         limit: usize,
     ) {
         debug_assert!(!self.is_busy(), "a busy replica accepts no chunk");
-        if !delta.has_live_set {
-            // Only a forged delta has parts of a live set without a number.
-            delta.live_set = Paged::new();
-        }
         self.merge = Some(Box::new(Merge {
             phase: Phase::IndexLiveSet,
             delta,
@@ -176,7 +172,9 @@ impl Map {
         while budget.is_left() {
             match merge.phase {
                 Phase::IndexLiveSet => match merge.delta.live_set.pop() {
-                    Some(part) => merge.live_set.add(&part, budget),
+                    Some(part) if merge.delta.has_live_set => merge.live_set.add(&part, budget),
+                    // Only a forged delta has parts of a live set without a number.
+                    Some(_) => budget.spend(LOOKUP),
                     None => self.accept_claims(&mut merge),
                 },
                 Phase::DoomUnlisted(slot) if slot < self.slab.end() => {
