@@ -16,8 +16,8 @@
 //! # Rules
 //!
 //! 1. *Claims are atomic.* A delta waits in a [`DeltaReceiver`] until all of it has arrived. Then dropped
-//!    writes, new writes, frontiers and floors take effect together, even if [merging](delta_apply) them
-//!    takes many [steps](work). The sender streams a delta in the
+//!    writes, new writes, frontiers and floors take effect together, even if merging them
+//!    takes many [steps](Map::work). The sender streams a delta in the
 //!    order in which it applied the writes. The delta ends when the stream has caught up with the sender.
 //!    Only the same sender can continue it.
 //! 2. *Delivery is causal.* A replica applies a pushed run only if the run is adjacent to its frontier and
