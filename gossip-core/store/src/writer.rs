@@ -2,6 +2,7 @@
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
+use std::thread;
 use std::time::Duration;
 
 use gossip_core::StoreBatch;
@@ -19,6 +20,8 @@ pub(crate) struct Writer {
     called: Condvar,
     /// Wakes those who wait for a batch: a write has ended.
     written: Condvar,
+    /// Wakes the thread that settles: much is waiting, or the writer has ended.
+    crowded: Condvar,
 }
 
 #[derive(Debug, Default)]
@@ -31,7 +34,28 @@ struct State {
     stored: u64,
     failure: Option<String>,
     is_closing: bool,
+    /// Whether the earlier part of `waiting` has been taken out to be settled.
+    is_settling: bool,
+    has_ended: bool,
     tasks: Vec<Waker>,
+}
+
+impl State {
+    /// Puts an earlier batch in front of those that wait.
+    fn put_back(&mut self, batch: StoreBatch) {
+        let later = std::mem::replace(&mut self.waiting, batch);
+        self.waiting.chain(later);
+    }
+}
+
+/// Stops the thread that settles when the one that writes ends, even by a panic.
+struct Ending<'a>(&'a Writer);
+
+impl Drop for Ending<'_> {
+    fn drop(&mut self) {
+        self.0.lock().has_ended = true;
+        self.0.crowded.notify_one();
+    }
 }
 
 impl Writer {
@@ -40,16 +64,21 @@ impl Writer {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Callers hold the lock of a node, so this never settles a batch itself.
     pub(crate) fn append(&self, batch: StoreBatch) -> u64 {
         let mut state = self.lock();
         let is_first = state.waiting.is_empty();
-        state.waiting.append(batch);
+        state.waiting.chain(batch);
+        let is_crowded = !is_first && state.waiting.should_settle();
         state.latest += 1;
         let number = state.latest;
         drop(state);
         // Waking a thread takes longer than all the rest.
         if is_first {
             self.called.notify_one();
+        }
+        if is_crowded {
+            self.crowded.notify_one();
         }
         number
     }
@@ -90,11 +119,47 @@ impl Writer {
     }
 
     /// Writes until the store is closed and all is written, or the last attempt has failed.
-    pub(crate) fn run(&self, mut file: File) {
+    pub(crate) fn run(&self, file: File) {
+        thread::scope(|scope| {
+            // Without this thread, batches are still settled before each attempt to write them.
+            let settler = thread::Builder::new().name("gossip-settle".to_owned());
+            let _ = settler.spawn_scoped(scope, || self.settle_waiting());
+            let _ending = Ending(self);
+            self.write_waiting(file);
+        });
+    }
+
+    /// Settles what waits whenever it has doubled, which bounds its memory while the disk hangs.
+    fn settle_waiting(&self) {
+        loop {
+            let is_idle = |state: &mut State| !state.has_ended && !state.waiting.should_settle();
+            let waited = self.crowded.wait_while(self.lock(), is_idle);
+            let mut state = waited.unwrap_or_else(PoisonError::into_inner);
+            if state.has_ended {
+                return;
+            }
+            let mut batch = std::mem::take(&mut state.waiting);
+            state.is_settling = true;
+            drop(state);
+            batch.settle();
+            let mut state = self.lock();
+            state.put_back(batch);
+            state.is_settling = false;
+            drop(state);
+            self.called.notify_one();
+        }
+    }
+
+    fn write_waiting(&self, mut file: File) {
         while let Some((mut batch, number)) = self.take() {
             batch.settle();
             let written = file.write(&batch);
             let mut state = self.lock();
+            if written.is_err() {
+                // What is being settled follows this batch, so it has to be put back first.
+                let waited = self.called.wait_while(state, |state| state.is_settling);
+                state = waited.unwrap_or_else(PoisonError::into_inner);
+            }
             let was_last = written.is_err() && state.is_closing;
             match written {
                 Ok(()) => {
@@ -102,9 +167,7 @@ impl Writer {
                     state.failure = None;
                 }
                 Err(error) => {
-                    // The later ones go on top of it.
-                    let later = std::mem::replace(&mut state.waiting, batch);
-                    state.waiting.append(later);
+                    state.put_back(batch);
                     state.failure = Some(error.to_string());
                 }
             }
@@ -127,10 +190,46 @@ impl Writer {
             let waited = self.called.wait_timeout_while(state, RETRY, goes_on);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
-        let has_nothing = |state: &mut State| state.waiting.is_empty() && !state.is_closing;
+        let has_nothing =
+            |state: &mut State| state.is_settling || state.waiting.is_empty() && !state.is_closing;
         let waited = self.called.wait_while(state, has_nothing);
         let mut state = waited.unwrap_or_else(PoisonError::into_inner);
         let batch = std::mem::take(&mut state.waiting);
         (!batch.is_empty()).then_some((batch, state.latest))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_core::{Command, Config, Identity, Instant, Key, Node, UnixTime, Value};
+
+    use super::*;
+
+    /// A writer whose disk hangs while the same keys are overwritten until it is time to settle.
+    #[test]
+    fn appending_leaves_the_settling_to_another_thread() {
+        let identity = Identity::new("a", "127.0.0.1:1".parse().unwrap()).unwrap();
+        let (now, wall) = (Instant::ORIGIN, UnixTime::from_millis(1 << 40));
+        let records: [(&[u8], &[u8]); 0] = [];
+        let mut node = Node::restore(Config::lan(), identity, [1; 32], now, wall, records).unwrap();
+        for n in 0..1000 {
+            let key = Key::new(&format!("k{n}")).unwrap();
+            let put = Command::put(key, Value::new("v").unwrap());
+            node.handle_command(now, put).unwrap();
+        }
+        let batch = node.poll_store().unwrap();
+        let writer = Writer::default();
+        for _ in 0..100 {
+            writer.append(batch.clone());
+        }
+        assert_eq!(writer.lock().waiting.len(), 100 * batch.len());
+        thread::scope(|scope| {
+            scope.spawn(|| writer.settle_waiting());
+            let _ending = Ending(&writer);
+            let is_large = |state: &mut State| state.is_settling || state.waiting.should_settle();
+            drop(writer.called.wait_while(writer.lock(), is_large));
+        });
+        let (settled, number) = writer.take().unwrap();
+        assert_eq!((settled.len(), number), (batch.len(), 100));
     }
 }
