@@ -389,6 +389,12 @@ impl Context {
         self.clock.wall(self.now).min(self.common_time())
     }
 
+    /// Whether this node has a recent reading of a peer's clock.
+    pub(crate) fn knows_peer_clock(&self) -> bool {
+        self.peer_clocks
+            .is_any_known(self.now, self.clock.wall(self.now))
+    }
+
     /// The earliest and the latest time that the own wall clock and those of peers show now, as far as this node knows
     /// them.
     pub(crate) fn range_of_clocks(&self) -> [UnixTime; 2] {

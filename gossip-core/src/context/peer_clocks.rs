@@ -150,6 +150,11 @@ impl PeerClocks {
         agree.saturating_mul(2) > known.count().max(peers.min(KEPT))
     }
 
+    /// Whether the clock of any peer is known.
+    pub(super) fn is_any_known(&self, now: Instant, time: UnixTime) -> bool {
+        each_ahead(&self.offsets, now, time).next().is_some()
+    }
+
     /// The earliest and the latest of a time and the clocks of peers that are known. While none is, the latest may be what
     /// the own clock showed before it was set.
     pub(super) fn range(&self, now: Instant, time: UnixTime) -> [UnixTime; 2] {

@@ -33,6 +33,16 @@ pub(crate) struct Broadcasts {
     /// What was told of logs that a log with fewer broadcasts has replaced, the latest last. After clocks have gone back, that may
     /// be an earlier log of the same process, which then writes its broadcasts anew.
     outlived: Vec<(NodeId, BroadcastNumber)>,
+    /// Writers whose broadcasts look expired by the local clock alone, with the delivery position
+    /// before them. The decision waits for the clock of a peer.
+    undecided: Vec<(NodeId, BroadcastNumber)>,
+}
+
+/// What decides whether the broadcasts in a log have expired.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Expiry {
+    ByWriter,
+    ByClocks,
 }
 
 /// A broadcast that has not expired.
@@ -168,12 +178,42 @@ impl Broadcasts {
         // What a live writer has not ended has not expired, whatever the clocks show. A member that
         // is new here may be dead for long.
         let ends_them = record.condition == Condition::Live && old.frontier() > 0;
+        match self.undecided.iter().position(|(id, _)| *id == from) {
+            Some(at) => {
+                let (_, told) = self.undecided.swap_remove(at);
+                self.deliver(context, from, told, Expiry::ByClocks);
+            }
+            None if ends_them => self.deliver(context, from, told, Expiry::ByWriter),
+            None => self.deliver(context, from, told, Expiry::ByClocks),
+        }
+    }
+
+    /// Reconsiders the broadcasts that only the local clock has found expired.
+    pub(crate) fn review_undecided(&mut self, context: &mut Context) {
+        for (from, told) in core::mem::take(&mut self.undecided) {
+            self.deliver(context, from, told, Expiry::ByClocks);
+        }
+    }
+
+    /// Emits a writer's unexpired broadcasts that follow `told`.
+    fn deliver(
+        &mut self,
+        context: &mut Context,
+        from: NodeId,
+        told: BroadcastNumber,
+        expiry: Expiry,
+    ) {
+        let Some(record) = context.table.get(from) else {
+            return;
+        };
+        let mut has_skipped = false;
         // Where a clock is wrong, what is old is told rather than what is new left out.
         let [earliest, _] = context.range_of_clocks();
         let news = held(record).filter_map(|(body, broadcast)| {
             let known = broadcast.incarnation_start == told.incarnation_start
                 && broadcast.number <= told.number;
-            let expired = !ends_them && seems_old(context, &body, earliest);
+            let expired = expiry == Expiry::ByClocks && seems_old(context, &body, earliest);
+            has_skipped |= expired && !known;
             let name = Key::new(broadcast.name).ok()?;
             let payload = Value::new(broadcast.payload).ok()?;
             (!known && !expired).then_some(Event::Broadcast {
@@ -185,6 +225,10 @@ impl Broadcasts {
             })
         });
         let news: Vec<Event> = news.collect();
+        // Once a later broadcast is delivered, the skipped ones would be out of order.
+        if has_skipped && news.is_empty() && !context.knows_peer_clock() {
+            self.undecided.push((from, told));
+        }
         for event in news {
             context.tell(event);
         }

@@ -113,6 +113,7 @@ impl Local {
         debug_assert!(!self.has_left());
         self.broadcasts.end(context);
         self.broadcasts.correct(context);
+        self.broadcasts.review_undecided(context);
     }
 
     /// Whether all live members show the same of an attribute, as far as this node may say so. `None` unless

@@ -4,6 +4,7 @@
 //! or loss; everything beyond that is the simulator's business.
 
 mod border;
+mod broadcasts;
 mod exchange_cost;
 mod identity;
 mod joining;

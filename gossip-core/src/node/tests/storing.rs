@@ -8,6 +8,7 @@ use crate::event::JoinCause;
 use crate::node::Standing;
 use crate::{RestoreError, StoreBatch};
 
+type Change = fn(&mut Config);
 type Records = BTreeMap<Vec<u8>, Vec<u8>>;
 
 fn restore(
@@ -268,7 +269,7 @@ fn stored_attributes_that_no_longer_fit_are_reported_and_do_not_block_the_start(
     set(&mut node, "small", b"1").unwrap();
     keep(&mut records, node.poll_store());
 
-    let cases: [(fn(&mut Config), usize); 4] = [
+    let cases: [(Change, usize); 4] = [
         (|_| (), 0),
         (
             |c| c.attributes = [(Key::new("c").unwrap(), Value::new([0; 1000]).unwrap())].into(),
