@@ -16,7 +16,7 @@ use crate::sim::network::{Bursts, Delay, Effect, Fault, Scope};
 use crate::sim::{
     Answers, Claimed, Durability, HostId, HostSet, Lie, Number, Said, Time, WallClock,
 };
-use crate::swarm::{Episode, Plan, Recording, What, explore};
+use crate::swarm::{Episode, Plan, Recording, Trial, What};
 
 /// Episodes read from one input, at most.
 const MOST: usize = 24;
@@ -46,7 +46,7 @@ const FORGETFUL: [u8; 3] = [203, 207, 235];
 /// Where a node does, or where an invariant does not hold.
 pub fn script(bytes: &[u8]) {
     let plan = read(&mut Bytes(bytes));
-    if let Some(failure) = explore(&plan, Recording::Off).failure {
+    if let Some(failure) = Trial::from(plan.clone()).run(Recording::Off).failure {
         panic!("{plan}\n{}", failure.describe(&plan));
     }
 }

@@ -1,5 +1,6 @@
 //! What was written to the shared map, and what every replica has known and shown of it.
 
+mod ttl;
 mod view;
 
 use core::fmt;
@@ -8,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use gossip_core::replica::{Origin, Version};
 use gossip_core::{Event, Key, NodeId, Policy, Stamp, UnixTime, Value};
 
+pub(crate) use ttl::Clocks;
+use ttl::Ttls;
 pub use view::{Held, MapView};
 
 use super::Violation;
@@ -37,6 +40,7 @@ pub struct Maps {
     dropped: BTreeSet<Said>,
     /// What each living process has known and held.
     replicas: BTreeMap<NodeId, Lifetime>,
+    ttls: Ttls,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -120,7 +124,7 @@ pub enum MapViolation {
         /// Of how many there is a reason.
         limit: usize,
     },
-    /// Once a stream of writes has ended, something else is read than its last write of a key.
+    /// The last write of a key is not read: that of a finished stream, or an unexpired TTL value.
     NotTheLast {
         /// The key.
         key: String,
@@ -155,6 +159,23 @@ fn raise(known: &mut BTreeMap<Origin, u64>, origin: Origin, upto: u64) {
 }
 
 impl Maps {
+    /// Sets the true time for the calls that follow. Without it, a TTL value may end at any time.
+    pub(crate) fn set_clocks(&mut self, clocks: Clocks) {
+        self.ttls.set_clocks(clocks);
+    }
+
+    /// A full map may be erasing TTL values whose expiry wrong clocks confirm.
+    pub(crate) fn allow_early_erasure(&mut self) {
+        self.ttls.allow_early_erasure();
+    }
+
+    /// In a healed network: replicas with equal hashes read the same, except near an expiry.
+    pub(crate) fn compare_reads(&self, view: &MapView, other: &MapView) -> Option<Violation> {
+        let key = self.ttls.first_difference(view, other)?;
+        let other = other.viewer;
+        Some(MapViolation::ReadsDiffer { other, key }.into())
+    }
+
     /// A node has accepted a write of a key, before and after which it held this.
     pub fn wrote(&mut self, key: &Key, before: &[Held], after: &[Held]) {
         let of_key = |held: &&Held| held.key == key.as_str();
@@ -168,16 +189,13 @@ impl Maps {
             return;
         };
         raise(&mut self.origins, write.origin, write.version);
+        self.ttls.on_write(write);
         let at = (write.stamp, write.origin);
         if write.policy == Policy::LastWriteWins {
             let latest = self.latest.entry(write.key.clone()).or_insert(at);
             *latest = at.max(*latest);
         }
-        for replaced in before.iter().filter(of_key) {
-            if let Some(said) = replaced.said() {
-                self.killers.entry(said).or_default().insert(write.dot());
-            }
-        }
+        self.note_replaced(before.iter().filter(of_key), write.dot());
         if let Some(said) = write.said() {
             // What says the same as an earlier one is not told apart from it.
             self.killers.remove(&said);
@@ -190,6 +208,13 @@ impl Maps {
                 dies,
             };
             self.written.insert(said, written);
+        }
+    }
+
+    /// The write with this dot has replaced these.
+    pub(crate) fn note_replaced<'a>(&mut self, old: impl Iterator<Item = &'a Held>, dot: Dot) {
+        for said in old.filter_map(Held::said) {
+            self.killers.entry(said).or_default().insert(dot);
         }
     }
 
@@ -343,7 +368,7 @@ impl Maps {
         let outdone =
             written.policy == Policy::LastWriteWins && latest.is_some_and(|latest| *latest > at);
         outdone
-            || written.dies.is_some()
+            || written.dies.is_some() && !self.ttls.must_live(said)
             || self.dropped.contains(said)
             || self.is_replaced(said, known)
     }
@@ -395,6 +420,7 @@ impl Maps {
                 found.push(MapViolation::Outlived { key, value }.into());
             }
         }
+        found.extend(self.ttls.unreadable(view).into_iter().map(Violation::Map));
         found
     }
 }

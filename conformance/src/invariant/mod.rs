@@ -29,6 +29,7 @@ use gossip_core::{Generation, Instant, NodeId, Standing, Status};
 
 pub use broadcasts::Broadcasts;
 pub use history::History;
+pub(crate) use maps::Clocks;
 pub use maps::{Held as HeldWrite, MapView, MapViolation, Maps};
 pub use queries::{Queries, QueryViolation};
 pub use quiescence::{Fate, Truth};

@@ -10,6 +10,9 @@ use crate::num::count;
 /// own.
 const PER_MESSAGE: usize = 128;
 
+/// The bytes that the protocol's own entries, such as votes, may add to a log.
+const PROTOCOL_RESERVE: u64 = 2048;
+
 /// The limits that a node's configuration sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
@@ -66,7 +69,9 @@ impl Limits {
         let check = |what, held, limit| {
             (held > limit).then_some(Violation::TooMuchHeld { what, held, limit })
         };
-        let state = self.state.saturating_mul(metrics.members.max(1));
+        // Beside full attributes, a log holds a sixteenth of tombstones and the protocol's entries.
+        let log = self.state + self.state / 16 + PROTOCOL_RESERVE;
+        let state = log.saturating_mul(metrics.members.max(1));
         let living = metrics.live.saturating_add(metrics.down);
         let places = self.members.saturating_mul(2);
         check(Held::Members, living, self.members)
@@ -142,7 +147,7 @@ mod tests {
     fn a_table_or_a_store_above_its_limit_is_caught() {
         let mut metrics = Metrics::default();
         metrics.members = 20_000;
-        metrics.state_bytes = 20_000 * 10 * 1024;
+        metrics.state_bytes = 20_000 * (10 * 1024 + 640 + 2048);
         assert_eq!(limits().held(&metrics), None);
         metrics.state_bytes += 1;
         assert!(limits().held(&metrics).is_some());

@@ -41,6 +41,8 @@ pub struct Host {
     pub(crate) site: u32,
     /// Where its node stores what is to outlive the process, if anywhere.
     pub(crate) disk: Option<Disk>,
+    /// The work budget of one step of the map's long operations, if it is not the default.
+    pub(crate) map_step: Option<usize>,
 }
 
 /// What runs on a host.
@@ -205,6 +207,7 @@ impl Host {
             traffic: Traffic::default(),
             site: 0,
             disk: None,
+            map_step: None,
         }
     }
 

@@ -2,15 +2,18 @@
 
 use core::fmt;
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::disk::{Disk, Durability};
-use super::host::Host;
+use super::host::{Host, WallClock};
 use super::hosts::HostId;
 use super::time::Time;
-use gossip_core::{Event, Generation, Key, Node, NodeId, Stamp};
+use gossip_core::{Event, Generation, Key, MAX_VALUE, Node, NodeId, Stamp};
 
-use crate::invariant::{HeldWrite, History, MapView, Maps, Teller, View, Violation, Words, step};
+use crate::invariant::{
+    Clocks, HeldWrite, History, MapView, Maps, Teller, View, Violation, Words, step,
+};
+use crate::num::position;
 
 /// How closely nodes are watched.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,6 +52,9 @@ const LOOK_AGAIN: Duration = Duration::from_secs(1);
 const LARGE_MAP: usize = 24;
 const LOOK_AT_LARGE: Duration = Duration::from_secs(5);
 
+/// The number of clocks that confirms an expiry in a cluster of any size.
+const MAX_CONFIRMING_CLOCKS: usize = 6;
+
 #[derive(Debug, Default)]
 pub(crate) struct Inspector {
     scrutiny: Scrutiny,
@@ -59,6 +65,9 @@ pub(crate) struct Inspector {
     /// Whom the latest word of each node calls suspect or down.
     spoken_against: BTreeMap<NodeId, BTreeMap<NodeId, Word>>,
     findings: Vec<Finding>,
+    /// The hosts whose wall clocks are off by more than half of `max_clock_skew`.
+    wrong_clocks: BTreeSet<HostId>,
+    is_majority_of_clocks_wrong: bool,
 }
 
 /// What a node has told against a member.
@@ -126,8 +135,49 @@ impl Inspector {
     }
 
     /// A node has accepted a write to the shared map.
-    pub(crate) fn wrote(&mut self, key: &Key, before: &[HeldWrite], node: &Node) {
-        self.maps.wrote(key, before, &HeldWrite::of(node, key));
+    pub(crate) fn wrote(&mut self, now: Time, host: &Host, key: &Key, before: &[HeldWrite]) {
+        if let Some(node) = host.node() {
+            self.sync_clocks(now, host);
+            let after = HeldWrite::of(node, key);
+            self.maps.wrote(key, before, &after);
+            if after.is_empty() {
+                // A full map may collect a tombstone in the call that writes it.
+                let own = node.map().own();
+                let dot = (own, node.map().frontier(own));
+                self.maps.note_replaced(before.iter(), dot);
+            }
+        }
+    }
+
+    /// The wall clock of one of `hosts` hosts has been set.
+    pub(crate) fn clock_set(&mut self, now: Time, host: &Host, hosts: usize) {
+        let error = Duration::from_millis(host.wall.ahead_ms.unsigned_abs());
+        if error > host.config().max_clock_skew / 2 {
+            self.wrong_clocks.insert(host.id());
+        } else {
+            self.wrong_clocks.remove(&host.id());
+        }
+        self.is_majority_of_clocks_wrong = self.wrong_clocks.len() * 2 >= hosts;
+        self.sync_clocks(now, host);
+    }
+
+    /// Whether a node's map is full, its clock is ahead, and enough others are wrong (rule M4a).
+    fn may_erase_early(&self, host: &Host, node: &Node) -> bool {
+        let is_ahead = host.wall.ahead_ms > 0 && self.wrong_clocks.contains(&host.id());
+        let is_confirmed =
+            self.is_majority_of_clocks_wrong || self.wrong_clocks.len() >= MAX_CONFIRMING_CLOCKS;
+        // The step that exceeded the limit has already freed a sixty-fourth, rounded up to a write.
+        let max_map = position(host.config().max_map);
+        let is_full = node.map().bytes().saturating_add(MAX_VALUE) >= max_map - max_map / 32;
+        is_ahead && is_confirmed && is_full
+    }
+
+    fn sync_clocks(&mut self, now: Time, host: &Host) {
+        self.maps.set_clocks(Clocks {
+            now: WallClock::default().read(now),
+            max_skew: host.config().max_clock_skew,
+            is_majority_right: !self.is_majority_of_clocks_wrong,
+        });
     }
 
     /// The network loses most of what is sent.
@@ -200,6 +250,10 @@ impl Inspector {
     /// A node has come to rest after an input.
     pub(crate) fn look(&mut self, now: Time, host: &Host) {
         let Some(node) = host.node() else { return };
+        self.sync_clocks(now, host);
+        if self.may_erase_early(host, node) {
+            self.maps.allow_early_erasure();
+        }
         let position = host.id().position();
         if self.looked.len() <= position {
             self.looked

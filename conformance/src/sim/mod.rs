@@ -59,7 +59,7 @@ pub use lie::{Claimed, Lie, Number, Said};
 pub use meter::{Meter, Metering};
 pub use network::Network;
 pub use seeds::{Seeds, Stream};
-pub(crate) use seeds::{between, chance, pick, unit};
+pub(crate) use seeds::{TrialStream, between, chance, pick, unit};
 pub use time::Time;
 pub(crate) use time::nanos;
 pub use trace::{Fingerprint, TraceHash};

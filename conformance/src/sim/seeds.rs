@@ -61,6 +61,18 @@ pub enum Stream {
     Disks,
 }
 
+/// The random streams of the dimensions that a trial adds to a plan. [`Stream`] is exhaustive.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum TrialStream {
+    Settings,
+    Hosts,
+    Capacity,
+    Restarts,
+    #[cfg(feature = "encryption")]
+    Keys,
+    MapSteps,
+}
+
 /// The seed of a whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seeds(u64);
@@ -96,6 +108,23 @@ impl Seeds {
             Stream::Clocks => (18, 0, 0),
             Stream::Limits => (19, 0, 0),
         };
+        self.keyed(purpose, first, second)
+    }
+
+    pub(crate) fn trial_rng(self, stream: TrialStream) -> ChaCha8Rng {
+        let purpose = match stream {
+            TrialStream::Settings => 100,
+            TrialStream::Hosts => 101,
+            TrialStream::Capacity => 102,
+            TrialStream::Restarts => 103,
+            #[cfg(feature = "encryption")]
+            TrialStream::Keys => 104,
+            TrialStream::MapSteps => 105,
+        };
+        self.keyed(purpose, 0, 0)
+    }
+
+    fn keyed(self, purpose: u64, first: u32, second: u32) -> ChaCha8Rng {
         // The purpose is the key, so that any two streams are independent by the cipher's strength.
         let words = [self.0, purpose, u64::from(first), u64::from(second)];
         let mut key = [0; 32];

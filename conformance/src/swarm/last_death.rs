@@ -9,6 +9,7 @@ use core::time::Duration;
 use gossip_core::{Config, Dissemination};
 
 use super::plan::{Episode, What, choose};
+use super::settings::extra_silence;
 use super::sustained::{Sustained, reach};
 use crate::sim::network::Links;
 use crate::sim::{Host, HostId, Seeds, Stream, World, pick};
@@ -36,8 +37,7 @@ const FORGIVEN: u32 = 12;
 /// Intervals after which no loss of before counts.
 const FORGOTTEN: u32 = 130;
 
-/// Draws when a node dies: at once, soon, or so late that no loss of before counts. A cluster was once found blind two
-/// minutes after a mass of deaths.
+/// Draws when a node dies: at once, soon, or so late that no loss of before counts.
 pub(super) fn draw(
     seed: u64,
     config: &Config,
@@ -58,7 +58,10 @@ pub(super) fn draw(
     };
     LastDeath {
         quiet: config.interval * quiet,
-        bound: config.interval * (SILENCE + forgiven) + PINGS + votes_travel(config, places),
+        bound: config.interval * (SILENCE + forgiven)
+            + PINGS
+            + extra_silence(config)
+            + votes_travel(config, places),
     }
 }
 

@@ -1,23 +1,30 @@
 //! Random exploration: clusters, faults and commands drawn from a seed, and every invariant checked.
 //!
-//! A [`Plan`] is drawn, played, and all its faults end. Then the cluster gets time to come to rest:
+//! A [`Trial`] is drawn, played, and all its faults end. Then the cluster gets time to come to rest:
 //! views must agree with one another and with the truth, and stay so. A plan that fails is shrunk
 //! to the episodes that it takes.
 //!
 //! In some plans nodes write in streams and bursts, too. Once all is well, replication must then keep up
 //! with a [stream](Sustained) that goes on. In some, links then go missing for long, and views must come to rest.
 
+mod capacity;
 mod clocks;
 mod disks;
+mod display;
+mod equal_reads;
 mod faults;
 mod last_death;
 mod links;
 mod plan;
 mod queries;
+mod restarts;
+mod settings;
 mod shared_map;
 mod shrink;
 mod sustained;
 mod telling;
+mod timeline;
+mod trial;
 mod writes;
 
 use core::time::Duration;
@@ -28,13 +35,16 @@ use gossip_core::{Command, Key, NodeId, Value};
 pub use clocks::WrongClocks;
 pub use last_death::LastDeath;
 pub use plan::{Episode, Plan, What};
+#[allow(deprecated, reason = "the re-export is the deprecated API")]
 pub use shrink::shrink;
 pub use sustained::Sustained;
+pub use trial::{HostSettings, Liveness, Trial};
 pub use writes::{Target, Writes};
 
+use equal_reads::EqualReads;
 use sustained::Reading;
 
-use crate::invariant::Violation;
+use crate::invariant::{MapViolation, Violation};
 use crate::num::{count, narrow};
 use crate::sim::network::{Effect, Fault, FaultId, Links, Scope};
 use crate::sim::{
@@ -91,15 +101,23 @@ pub enum Recording {
 /// Intervals for which it must then stay well.
 const STAYS: u32 = 5;
 
+/// The intervals for which a trial without liveness checks runs after the last fault.
+const SAFETY_INTERVALS: u32 = 30;
+
 /// How many inputs each node may be given within an interval. A write brings some datagrams, a node that is far behind
 /// some hundred, a storm thousands.
 const MOST_INPUTS: u64 = 5000;
 
 /// Plays a plan and checks everything.
 #[must_use]
+#[deprecated(note = "use `Trial::from(plan).run(recording)`")]
 pub fn explore(plan: &Plan, recording: Recording) -> Exploration {
-    let mut player = Player::new(plan, recording);
-    let panicked = catch_unwind(AssertUnwindSafe(|| player.play(plan)));
+    Trial::from(plan.clone()).run(recording)
+}
+
+fn run(trial: &Trial, recording: Recording) -> Exploration {
+    let mut player = Player::new(trial, recording);
+    let panicked = catch_unwind(AssertUnwindSafe(|| player.play(trial)));
     let failure = match panicked {
         Err(panic) => {
             let text = panic.downcast_ref::<String>().cloned();
@@ -160,14 +178,16 @@ impl Pace {
 }
 
 impl Player {
-    fn new(plan: &Plan, recording: Recording) -> Self {
+    fn new(trial: &Trial, recording: Recording) -> Self {
+        let plan = &trial.plan;
         let mut world = World::new(plan.seed, plan.delay);
         world.set_scrutiny(Scrutiny::Views);
         world.set_answers(Some(plan.answers.clone()));
         for host in 0..plan.hosts {
             let id = world
-                .add(HostId::at(host).name().as_str(), plan.config_of(host))
+                .add(HostId::at(host).name().as_str(), trial.config_of(host))
                 .expect("plans draw configurations that work");
+            world.set_map_step(id, trial.hosts.get(host).and_then(|own| own.map_step));
             if let Some(durability) = plan.disks {
                 world.equip(id, Disk::new(durability));
             }
@@ -183,18 +203,20 @@ impl Player {
         }
     }
 
-    fn play(&mut self, plan: &Plan) {
+    fn play(&mut self, trial: &Trial) {
+        let plan = &trial.plan;
         for (at, action) in plan.script() {
             self.run(at);
-            if self.recording == Recording::On {
-                self.note(at, &action.to_string());
-            }
-            if let Some(step) = self.world.perform(action) {
-                self.note_events(step);
-            }
+            self.perform(action);
         }
         self.run(plan.ends);
+        if trial.liveness == Liveness::None {
+            return self.check_safety();
+        }
         self.come_to_rest(plan.rest());
+        if trial.liveness == Liveness::Eventual {
+            return;
+        }
         if let Some(sustained) = &plan.sustained
             && self.findings.is_empty()
         {
@@ -218,6 +240,24 @@ impl Player {
         }
     }
 
+    /// Runs the healed cluster for a while without expecting it to converge.
+    fn check_safety(&mut self) {
+        let mut equal_reads = EqualReads::default();
+        for elapsed in 0..SAFETY_INTERVALS * 2 {
+            self.findings.extend(equal_reads.check(&self.world));
+            let is_done = elapsed >= SAFETY_INTERVALS && !equal_reads.is_pending();
+            if is_done || !self.findings.is_empty() {
+                break;
+            }
+            self.run(self.world.now() + self.pace.interval);
+        }
+        // This check presumes that every node learns the others' verdicts within a few rounds.
+        let needs_liveness = |one: &Finding| matches!(one.violation, Violation::DeadToldUp { .. });
+        let found = self.world.findings().iter();
+        self.findings
+            .extend(found.filter(|one| !needs_liveness(one)).cloned());
+    }
+
     /// Has one more node die, and checks when that is told.
     fn die(&mut self, plan: &Plan, death: &LastDeath) {
         self.run(self.world.now() + death.quiet);
@@ -227,11 +267,7 @@ impl Player {
         let mut untold = Untold::of(&self.world, victim, Duration::ZERO);
         let bound = death.bound * untold.patience(&self.world);
         let died = self.world.now();
-        let action = Action::Crash(victim);
-        if self.recording == Recording::On {
-            self.note(died, &action.to_string());
-        }
-        self.world.perform(action);
+        self.perform(Action::Crash(victim));
         while !untold.by().is_empty()
             && let Some(step) = self.step(died + bound)
         {
@@ -341,14 +377,44 @@ impl Player {
         }
     }
 
-    /// Gives the cluster so much time until all has to be well.
+    /// Gives the cluster this much time to converge. Maps that together exceed what a node accepts
+    /// have to report that, and to converge once their keys are deleted.
     fn come_to_rest(&mut self, within: Duration) {
+        let mut wrong = self.await_quiescence(within);
+        let differs =
+            |one: &Finding| matches!(one.violation, Violation::Map(MapViolation::Differs { .. }));
+        if wrong.iter().any(differs) && capacity::is_overflow_reported(&self.world) {
+            for action in capacity::delete_all(&self.world) {
+                self.perform(action);
+            }
+            wrong = self.await_quiescence(within);
+        }
+        self.findings.extend_from_slice(self.world.findings());
+        self.findings.extend(wrong);
+    }
+
+    /// Runs until all is well and stays so. Returns what is still wrong after `within`.
+    fn await_quiescence(&mut self, within: Duration) -> Vec<Finding> {
         let interval = self.pace.interval;
         let ended = self.world.now();
         let mut well = 0;
         let mut wrong = Vec::new();
+        let mut equal_reads = EqualReads::default();
         while self.world.now() < ended + within {
             wrong = self.world.check_quiescence();
+            let reads_differ = |one: &Finding| {
+                matches!(
+                    one.violation,
+                    Violation::Map(MapViolation::ReadsDiffer { .. })
+                )
+            };
+            if equal_reads.is_pending() || wrong.iter().any(reads_differ) {
+                let lasting = equal_reads.check(&self.world);
+                if !lasting.is_empty() {
+                    (well, wrong) = (0, lasting);
+                    break;
+                }
+            }
             well = if wrong.is_empty() { well + 1 } else { 0 };
             if well == 1 {
                 self.rest = Some(self.world.now().since(ended));
@@ -358,10 +424,18 @@ impl Player {
             }
             self.run(self.world.now() + interval);
         }
-        self.findings.extend_from_slice(self.world.findings());
         if well <= STAYS {
             self.rest = None;
-            self.findings.extend(wrong);
+        }
+        wrong
+    }
+
+    fn perform(&mut self, action: Action) {
+        if self.recording == Recording::On {
+            self.note(self.world.now(), &action.to_string());
+        }
+        if let Some(step) = self.world.perform(action) {
+            self.note_events(step);
         }
     }
 

@@ -1,6 +1,5 @@
 //! What happens to a cluster in one exploration, drawn from a seed.
 
-use core::fmt;
 use core::time::Duration;
 
 use gossip_core::{Command, Config, Dissemination, Key, Mode, Name, Value};
@@ -11,8 +10,8 @@ use super::clocks::WrongClocks;
 use super::last_death::{self, LastDeath};
 use super::sustained::Sustained;
 use super::writes::{self, Writes};
-use super::{clocks, disks, faults, links, queries, shared_map};
-use crate::num::{count, narrow};
+use super::{capacity, clocks, disks, faults, links, queries, restarts, settings, shared_map};
+use crate::num::narrow;
 use crate::sim::network::{Delay, Effect, Fault, FaultId, Links, Scope};
 use crate::sim::{
     Action, Answers, Durability, HostId, Lie, Seeds, Stream, Time, WallClock, between, chance,
@@ -112,27 +111,32 @@ pub enum What {
     Stream(Writes),
 }
 
-/// What a plan is drawn with.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Hardships {
-    /// Everything that there is.
-    All,
-    /// What there was when [`Plan::draw_milder`] was all.
-    Earlier,
+/// The dimensions that a plan is drawn from. Each level includes the ones before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Dimensions {
+    /// [`Plan::draw_milder`].
+    Mild,
+    /// [`Plan::draw`].
+    Base,
+    /// [`Trial::draw`](super::Trial::draw).
+    Trial,
 }
 
 impl Plan {
-    /// Draws a plan.
+    /// Draws a plan. [`Trial::draw`](super::Trial::draw) draws from more dimensions.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
-        Self::draw_with(seed, Hardships::All)
+        Self::draw_with(seed, Dimensions::Base)
     }
 
-    /// What a seed gave before clocks were wrong together, and before half of all plans had tight limits: for seeds that
-    /// failed then.
+    pub(super) fn draw_for_trial(seed: u64) -> Self {
+        Self::draw_with(seed, Dimensions::Trial)
+    }
+
+    /// Draws a plan without correlated clock errors and without tight limits.
     #[must_use]
     pub fn draw_milder(seed: u64) -> Self {
-        Self::draw_with(seed, Hardships::Earlier)
+        Self::draw_with(seed, Dimensions::Mild)
     }
 
     /// The same plan for nodes that share a key and encrypt.
@@ -153,14 +157,17 @@ impl Plan {
         ""
     }
 
-    fn draw_with(seed: u64, hardships: Hardships) -> Self {
+    fn draw_with(seed: u64, dimensions: Dimensions) -> Self {
         let rng = &mut Seeds::new(seed).rng(Stream::Plan);
         // Small clusters more often: most of what can go wrong goes wrong with few.
         let largest = *choose(rng, &[4, 8, 16, 30]);
         let hosts = usize::try_from(between(rng, 2, largest)).unwrap_or(2);
         let mut config = draw_config(rng, hosts);
-        if hardships == Hardships::All {
+        if dimensions >= Dimensions::Base {
             tighten(seed, &mut config);
+        }
+        if dimensions == Dimensions::Trial {
+            settings::vary(seed, &mut config, hosts);
         }
         let interval = config.interval;
         let delay = draw_delay(rng, interval);
@@ -181,7 +188,7 @@ impl Plan {
         let latest = episodes.iter().map(|episode| episode.ends).max();
         let ends = latest.map_or(late, |latest| latest.max(late));
         let places = draw_datacenters(seed, &mut config, &mut episodes, hosts, ends);
-        let ends = shared_map::draw(seed, &mut config, &mut episodes, hosts, ends);
+        let mut ends = shared_map::draw(seed, &mut config, &mut episodes, hosts, ends);
         if let Some(fault) = faults::draw_narrow(seed, hosts) {
             episodes.push(Episode {
                 number: episodes.len(),
@@ -190,10 +197,17 @@ impl Plan {
                 what: What::Fault(fault),
             });
         }
-        let disks = disks::draw(seed, &mut episodes, hosts, ends);
+        let mut disks = disks::draw(seed, &mut episodes, hosts, ends);
+        if dimensions == Dimensions::Trial {
+            // The draws above overwrite some settings.
+            settings::vary(seed, &mut config, hosts);
+            capacity::draw(seed, &mut config, &mut episodes, (hosts, ends));
+            restarts::draw(seed, &config, &mut episodes, (hosts, ends), &mut disks);
+            ends = episodes.iter().map(|one| one.ends).fold(ends, Time::max);
+        }
         let sustained = writes::draw(seed, &config, &mut episodes, &places, &delay, ends);
         let answers = queries::draw(seed, &mut episodes, hosts, ends);
-        if hardships == Hardships::All {
+        if dimensions >= Dimensions::Base {
             clocks::draw(seed, &mut episodes, hosts, ends);
         }
         let links = links::draw(seed, &config);
@@ -265,22 +279,8 @@ impl Plan {
     }
 
     /// How long after the last fault all must be well.
-    ///
-    /// While clocks are ahead, a value with a lifetime ends early at some nodes. All read the same again once its life is
-    /// over by the right clocks, too.
     pub(super) fn rest(&self) -> Duration {
-        let lives = self
-            .episodes
-            .iter()
-            .filter_map(|episode| match &episode.what {
-                What::Map(_, Command::Put { lifetime, .. }) => *lifetime,
-                _ => None,
-            });
-        let is_clock =
-            |episode: &Episode| matches!(episode.what, What::Clock(..) | What::Clocks(_));
-        let lasts = lives.max().filter(|_| self.episodes.iter().any(is_clock));
-        let lasts = lasts.map(|life| life + self.config.max_clock_skew);
-        self.config.interval * REST + lasts.unwrap_or_default()
+        self.config.interval * REST
     }
 
     /// Everything that is done to the world, in order.
@@ -559,97 +559,6 @@ fn draw_garbage(rng: &mut ChaCha8Rng) -> Vec<u8> {
     let mut bytes = vec![0; pick(rng, 1500)];
     rng.fill_bytes(&mut bytes);
     bytes
-}
-
-impl fmt::Display for Plan {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let config = &self.config;
-        writeln!(
-            f,
-            "seed {}: {} hosts, interval {:?}, fanout {}, {:?}, {:?}, push {} x {}, {} neighbours, \
-             window {}, convict {}, datagram {}, outbox {}, events {}, remove {:?}, {} tombstones, grace {:?}, forget {:?}, delay {}, \
-             datacenters {:?} with {} bridges",
-            self.seed,
-            self.hosts,
-            config.interval,
-            config.fanout,
-            config.mode,
-            config.dissemination,
-            config.push_trees,
-            config.push_fanout,
-            config.neighbours,
-            config.window,
-            config.phi_convict,
-            config.max_datagram,
-            config.outbox,
-            config.event_queue,
-            config.remove_after,
-            config.max_tombstones,
-            config.gc_grace,
-            config.forget_after,
-            self.delay,
-            self.places,
-            config.bridges
-        )?;
-        for episode in &self.episodes {
-            writeln!(
-                f,
-                "  {:>2}: {:>11} to {:>11}  {}",
-                episode.number, episode.begins, episode.ends, episode.what
-            )?;
-        }
-        write!(f, "      all ends at {:>11}", self.ends)?;
-        if let Some(sustained) = &self.sustained {
-            write!(f, "\n      {sustained}")?;
-        }
-        if let Some(links) = self.links {
-            write!(f, "\n      then {links}")?;
-        }
-        let (length, after) = (self.answers.payload.as_bytes().len(), self.answers.after);
-        write!(
-            f,
-            "\n      queries are answered after {after:?} with {length} bytes"
-        )?;
-        if let Some(durability) = self.disks {
-            write!(f, "\n      disks: {durability:?}")?;
-        }
-        match &self.last_death {
-            Some(death) => write!(f, "\n      {death}"),
-            None => Ok(()),
-        }
-    }
-}
-
-impl fmt::Display for What {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Fault(fault) => write!(f, "network: {fault}"),
-            Self::Restart(host) => write!(f, "{host} crashes and starts again"),
-            Self::RestartAll(hosts) => {
-                write!(f, "{} hosts crash and start again", hosts.len())
-            }
-            Self::Crash(host) => write!(f, "{host} crashes for good"),
-            Self::LeaveAndReturn(host) => write!(f, "{host} leaves and starts again"),
-            Self::Leave(host) => write!(f, "{host} leaves for good"),
-            Self::Pause(host) => write!(f, "{host} is paused"),
-            Self::Slow(host, lag) => write!(f, "{host} handles everything {lag:?} late"),
-            Self::Clock(host, wall) => write!(f, "{host}'s clock is {} ms ahead", wall.ahead_ms),
-            Self::Clocks(clocks) => write!(f, "{clocks}"),
-            Self::Write(host, key, value) => {
-                let length = count(value.as_bytes().len());
-                write!(f, "{host} writes {key} ({length} bytes)")
-            }
-            Self::Delete(host, key) => write!(f, "{host} deletes {key}"),
-            Self::Broadcast(host, times) => write!(f, "{host} broadcasts {times} times"),
-            Self::Forget(host, other) => write!(f, "{host} is told to forget {other}"),
-            Self::Garbage(host, bytes) => write!(f, "{host} gets {} random bytes", bytes.len()),
-            Self::Lie(host, lie, times) => write!(f, "{host} gets {lie}, {times} times"),
-            Self::Query(host, command) => write!(f, "{host} {}", queries::words(command)),
-            Self::Map(host, command) => write!(f, "{host} {}", shared_map::words(command)),
-            Self::Burst(host, writes) => write!(f, "{host} makes {writes}"),
-            Self::Stream(writes) => write!(f, "all make {writes}"),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -1,16 +1,18 @@
 //! Smaller plans that still fail.
 
-use super::{Exploration, Failure, Plan, Recording, explore};
+use super::{Exploration, Failure, Plan, Trial};
 
 /// Leaves out one episode after another, as long as the plan still fails in the same way.
 ///
 /// Plays at most `budget` plans. Gives the smallest one found, and what came of it.
 #[must_use]
+#[deprecated(note = "use `Trial::from(plan).shrink(failure, budget)`")]
 pub fn shrink(plan: &Plan, failure: &Failure, budget: usize) -> (Plan, Option<Exploration>) {
-    shrink_with(plan, failure, budget, |plan| explore(plan, Recording::Off))
+    let (smallest, outcome) = Trial::from(plan.clone()).shrink(failure, budget);
+    (smallest.plan, outcome)
 }
 
-fn shrink_with(
+pub(super) fn shrink_with(
     plan: &Plan,
     failure: &Failure,
     budget: usize,

@@ -258,6 +258,11 @@ impl Reading {
         let Some((origin, write)) =
             held.find(|(origin, write)| *origin == own && write.version == version)
         else {
+            // A full map has collected the tombstone in the call that wrote it.
+            let is_deleted = |key: &Key| node.get(key).is_none();
+            for (_, concurrent) in self.last.iter_mut().filter(|(key, _)| is_deleted(key)) {
+                concurrent.retain(|last| !Dot::Map(last.origin, last.version).is_known(node));
+            }
             return;
         };
         let Ok(key) = Key::new(write.key_text()) else {

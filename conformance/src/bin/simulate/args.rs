@@ -331,6 +331,12 @@ pub(crate) struct Swarm {
     /// Run only these comma-separated episodes of the plan, to replay a shrunk failure
     #[arg(long, value_delimiter = ',')]
     pub(crate) only: Option<Vec<usize>>,
+    /// Draw base plans only: no extreme settings, full maps or restarts with wrong clocks
+    #[arg(long)]
+    pub(crate) base: bool,
+    /// Maximum number of runs spent on shrinking each failure
+    #[arg(long, value_name = "RUNS", default_value_t = 200)]
+    pub(crate) shrink: usize,
     /// Encrypt with a shared key
     #[cfg(feature = "encryption")]
     #[arg(long)]

@@ -7,13 +7,10 @@ use std::sync::mpsc;
 use anstream::println;
 use conformance::scenario::Report;
 use conformance::stats::Sample;
-use conformance::swarm::{Exploration, Failure, Plan, Recording, explore as play, shrink};
+use conformance::swarm::{Exploration, Failure, Plan, Recording, Trial};
 
 use super::args::Swarm;
 use super::runs::progress;
-
-/// How many plans are played to find a smaller one that still fails.
-const SHRINKING: usize = 200;
 
 /// How much of a trace is printed: before the first violation, and after it.
 const LINES_BEFORE: usize = 40;
@@ -34,14 +31,14 @@ pub(crate) fn explore(swarm: &Swarm) -> bool {
                     if number >= swarm.seeds {
                         return;
                     }
-                    let plan = plan(swarm, swarm.seed.wrapping_add(number));
+                    let trial = draw(swarm, swarm.seed.wrapping_add(number));
                     let recording = if swarm.trace {
                         Recording::On
                     } else {
                         Recording::Off
                     };
-                    let came = play(&plan, recording);
-                    if sender.send((number, plan, came)).is_err() {
+                    let came = trial.run(recording);
+                    if sender.send((number, trial, came)).is_err() {
                         return;
                     }
                 }
@@ -49,10 +46,10 @@ pub(crate) fn explore(swarm: &Swarm) -> bool {
         }
         drop(sender);
         let mut early = BTreeMap::new();
-        for (number, plan, came) in receiver {
-            early.insert(number, (plan, came));
-            while let Some((plan, came)) = early.remove(&told.seeds) {
-                bar.suspend(|| told.tell(swarm, &plan, &came));
+        for (number, trial, came) in receiver {
+            early.insert(number, (trial, came));
+            while let Some((trial, came)) = early.remove(&told.seeds) {
+                bar.suspend(|| told.tell(swarm, &trial, &came));
                 bar.inc(1);
             }
         }
@@ -61,16 +58,20 @@ pub(crate) fn explore(swarm: &Swarm) -> bool {
     told.finish(swarm)
 }
 
-fn plan(swarm: &Swarm, seed: u64) -> Plan {
-    let plan = Plan::draw(seed);
+fn draw(swarm: &Swarm, seed: u64) -> Trial {
+    let trial = match swarm.base {
+        true => Trial::from(Plan::draw(seed)),
+        false => Trial::draw(seed),
+    };
     #[cfg(feature = "encryption")]
-    let plan = match swarm.encrypt {
-        true => plan.encrypted(),
-        false => plan,
+    let trial = match (swarm.encrypt, swarm.base) {
+        (true, true) => Trial::from(trial.plan.encrypted()),
+        (true, false) => trial.encrypted(),
+        (false, _) => trial,
     };
     match &swarm.only {
-        Some(numbers) => plan.only(numbers),
-        None => plan,
+        Some(numbers) => trial.only(numbers),
+        None => trial,
     }
 }
 
@@ -84,7 +85,8 @@ struct Told {
 }
 
 impl Told {
-    fn tell(&mut self, swarm: &Swarm, plan: &Plan, came: &Exploration) {
+    fn tell(&mut self, swarm: &Swarm, trial: &Trial, came: &Exploration) {
+        let plan = &trial.plan;
         self.seeds = self.seeds.saturating_add(1);
         self.steps = self.steps.saturating_add(came.steps);
         self.virtual_s += came.ended.as_secs_f64();
@@ -93,14 +95,14 @@ impl Told {
             tell_json(swarm, plan, came);
         }
         if swarm.trace {
-            println!("{plan}");
+            println!("{trial}");
             for line in &came.lines {
                 println!("{:>12} {}", line.at, line.text);
             }
         }
         if let Some(failure) = &came.failure {
             self.failed.push(plan.seed);
-            tell_failure(swarm, plan, failure);
+            tell_failure(swarm, trial, failure);
         }
     }
 
@@ -156,16 +158,17 @@ fn tell_json(swarm: &Swarm, plan: &Plan, came: &Exploration) {
     }
 }
 
-fn tell_failure(swarm: &Swarm, plan: &Plan, failure: &Failure) {
+fn tell_failure(swarm: &Swarm, trial: &Trial, failure: &Failure) {
+    let plan = &trial.plan;
     eprintln!("seed {} fails:", plan.seed);
     for line in failure.describe(plan).lines().take(20) {
         eprintln!("  {line}");
     }
-    if swarm.trace {
+    if swarm.trace || swarm.shrink == 0 {
         return;
     }
-    let (smallest, _) = shrink(plan, failure, SHRINKING);
-    let again = play(&smallest, Recording::On);
+    let (smallest, _) = trial.shrink(failure, swarm.shrink);
+    let again = smallest.run(Recording::On);
     eprintln!("{smallest}");
     let seen = again.failure.as_ref().and_then(Failure::first_seen);
     let before = again
@@ -176,18 +179,24 @@ fn tell_failure(swarm: &Swarm, plan: &Plan, failure: &Failure) {
         eprintln!("{:>12} {}", line.at, line.text);
     }
     if let Some(failure) = &again.failure {
-        for line in failure.describe(&smallest).lines().take(20) {
+        for line in failure.describe(plan).lines().take(20) {
             eprintln!("  {line}");
         }
     }
-    let numbers: Vec<String> = smallest.numbers().iter().map(usize::to_string).collect();
+    let numbers: Vec<String> = smallest
+        .plan
+        .numbers()
+        .iter()
+        .map(usize::to_string)
+        .collect();
     let only = if numbers.is_empty() {
         String::new()
     } else {
         format!(" --only {}", numbers.join(","))
     };
+    let base = if swarm.base { " --base" } else { "" };
     eprintln!(
-        "replay: cargo run --release -p gossip-conformance --bin simulate -- swarm --seed {} --seeds 1{only}{} --trace\n",
+        "replay: cargo run --release -p gossip-conformance --bin simulate -- swarm --seed {} --seeds 1{only}{base}{} --trace\n",
         plan.seed,
         plan.option()
     );

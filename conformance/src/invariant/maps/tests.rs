@@ -256,3 +256,67 @@ fn maps_that_differ_in_the_end_are_caught() {
     let found = differ(one.compare(&other));
     assert!(matches!(found, MapViolation::Differs { .. }));
 }
+
+const SKEW: u64 = 1000;
+const TTL: u64 = 10_000;
+
+fn set_clocks(maps: &mut Maps, now: u64, is_majority_right: bool) {
+    maps.set_clocks(Clocks {
+        now: UnixTime::from_millis(now),
+        max_skew: core::time::Duration::from_millis(SKEW),
+        is_majority_right,
+    });
+}
+
+/// A has written a TTL value at the time 1, and B holds it. Returns B's view too.
+fn with_ttl_value() -> (Maps, MapView) {
+    let mut maps = Maps::default();
+    let value = Held {
+        lifetime: Some(TTL),
+        ..write(A, 1, Some("1"))
+    };
+    set_clocks(&mut maps, 1, true);
+    maps.wrote(&key(), &[], core::slice::from_ref(&value));
+    let holds = view(B, [1, 0], [value]);
+    assert_eq!(observe(&mut maps, &holds), []);
+    (maps, holds)
+}
+
+#[test]
+fn a_ttl_value_may_be_erased_early_only_after_most_clocks_were_wrong() {
+    for (now, was_majority_right, is_caught) in [
+        (TTL - SKEW, true, true),
+        (TTL - SKEW + 1, true, false),
+        (2, false, false),
+    ] {
+        let (mut maps, _) = with_ttl_value();
+        set_clocks(&mut maps, 2, was_majority_right);
+        set_clocks(&mut maps, now, true);
+        let found = observe(&mut maps, &view(B, [1, 0], []));
+        let is_lost = matches!(found[..], [Violation::Map(MapViolation::Lost { .. })]);
+        assert_eq!(is_lost, is_caught, "{now}: {found:?}");
+    }
+}
+
+#[test]
+fn an_unexpired_value_that_is_held_but_not_read_is_caught() {
+    let (maps, mut holds) = with_ttl_value();
+    assert_eq!(check(&maps, &holds, 1), []);
+    holds.read.clear();
+    let found = check(&maps, &holds, 1);
+    assert!(matches!(wrong(&found), MapViolation::NotTheLast { .. }));
+}
+
+#[test]
+fn equal_hashes_with_different_reads_are_caught_except_near_the_expiry() {
+    let (mut maps, holds) = with_ttl_value();
+    let erased = view(A, [1, 0], []);
+    for (now, is_caught) in [(2, true), (TTL, false), (TTL + SKEW + 1, true)] {
+        set_clocks(&mut maps, now, true);
+        assert_eq!(maps.compare_reads(&holds, &erased).is_some(), is_caught);
+        assert_eq!(maps.compare_reads(&erased, &holds).is_some(), is_caught);
+    }
+    let mut behind = erased;
+    behind.summary.hash ^= 1;
+    assert_eq!(maps.compare_reads(&holds, &behind), None);
+}

@@ -115,6 +115,12 @@ impl MapView {
         places.len().saturating_mul(2)
     }
 
+    /// The values that are read under a key, the latest first.
+    pub(super) fn reads(&self, key: &str) -> &[Vec<u8>] {
+        let found = self.read.iter().find(|(read, _)| read == key);
+        found.map_or(&[], |(_, values)| values)
+    }
+
     /// Every value that is read, with its key.
     pub(super) fn values(&self) -> impl Iterator<Item = (String, Vec<u8>)> {
         let of_key = |(key, values): &(String, Vec<Vec<u8>>)| {

@@ -33,6 +33,8 @@ impl World {
             }
             Action::SetClock(id, wall) => {
                 self.host_mut(id)?.wall = wall;
+                let host = self.hosts.get(id.position())?;
+                self.inspector.clock_set(self.now, host, self.hosts.len());
                 self.tell_wall(id)
             }
             Action::Move(id) => {
@@ -97,7 +99,11 @@ impl World {
             None => Node::new(config, identity, seed, instant, wall).map_err(RestoreError::from),
             Some(disk) => Node::restore(config, identity, seed, instant, wall, disk.records()),
         };
-        host.process = Process::Running(Box::new(node.expect("checked when the host was added")));
+        let mut node = node.expect("checked when the host was added");
+        if let Some(units) = host.map_step {
+            node.limit_map_steps(units);
+        }
+        host.process = Process::Running(Box::new(node));
         host.timer = Timer::UNSET;
         self.settle(id);
         Some(id)
@@ -218,7 +224,7 @@ impl World {
         };
         let accepted = give(node, instant, Input::Command(command));
         if let (Ok(()), Some((key, before))) = (accepted, of_map) {
-            self.inspector.wrote(&key, &before, node);
+            self.inspector.wrote(now, host, &key, &before);
         }
         if let (Ok(()), Some((key, value))) = (accepted, write) {
             self.writes.insert((node_id, key), value);

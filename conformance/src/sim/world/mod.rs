@@ -156,6 +156,13 @@ impl World {
         }
     }
 
+    /// Sets the work budget of a host's map steps, from its next start on.
+    pub(crate) fn set_map_step(&mut self, id: HostId, units: Option<usize>) {
+        if let Some(host) = self.host_mut(id) {
+            host.map_step = units;
+        }
+    }
+
     /// The virtual time.
     #[must_use]
     pub const fn now(&self) -> Time {
@@ -401,7 +408,10 @@ impl World {
             );
             if let Some((first, first_map)) = &first {
                 wrong.extend(Truth::compare(&view, first));
-                wrong.extend(map.compare(first_map));
+                wrong.extend(match map.summary == first_map.summary {
+                    true => self.inspector.maps().compare_reads(&map, first_map),
+                    false => map.compare(first_map),
+                });
             }
             let now = self.now.since(Time::START);
             let writers = truth.nodes.keys().filter(|writer| truth.lives(**writer));
@@ -416,6 +426,29 @@ impl World {
                 violation,
             }));
             first.get_or_insert((view, map));
+        }
+        found
+    }
+
+    /// Finds the living replicas that read something else than one with the same hash.
+    pub(crate) fn check_equal_reads(&self) -> Vec<Finding> {
+        let mut found = Vec::new();
+        let mut distinct: Vec<MapView> = Vec::new();
+        let lives = |host: &&Host| matches!(fate(host), Some(Fate::Lives(_)));
+        for host in self.hosts.iter().filter(lives) {
+            let Some(map) = host.node().map(MapView::of) else {
+                continue;
+            };
+            let Some(equal) = distinct.iter().find(|other| other.summary == map.summary) else {
+                distinct.push(map);
+                continue;
+            };
+            let violation = self.inspector.maps().compare_reads(&map, equal);
+            found.extend(violation.map(|violation| Finding {
+                at: self.now,
+                host: host.id(),
+                violation,
+            }));
         }
         found
     }

@@ -1,0 +1,98 @@
+//! The text form of plans.
+
+use core::fmt;
+
+use super::plan::{Plan, What};
+use super::{queries, shared_map};
+use crate::num::count;
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let config = &self.config;
+        writeln!(
+            f,
+            "seed {}: {} hosts, interval {:?}, fanout {}, {:?}, {:?}, push {} x {}, {} neighbours, \
+             window {}, convict {}, datagram {}, outbox {}, events {}, remove {:?}, {} tombstones, grace {:?}, forget {:?}, delay {}, \
+             datacenters {:?} with {} bridges",
+            self.seed,
+            self.hosts,
+            config.interval,
+            config.fanout,
+            config.mode,
+            config.dissemination,
+            config.push_trees,
+            config.push_fanout,
+            config.neighbours,
+            config.window,
+            config.phi_convict,
+            config.max_datagram,
+            config.outbox,
+            config.event_queue,
+            config.remove_after,
+            config.max_tombstones,
+            config.gc_grace,
+            config.forget_after,
+            self.delay,
+            self.places,
+            config.bridges
+        )?;
+        for episode in &self.episodes {
+            writeln!(
+                f,
+                "  {:>2}: {:>11} to {:>11}  {}",
+                episode.number, episode.begins, episode.ends, episode.what
+            )?;
+        }
+        write!(f, "      all ends at {:>11}", self.ends)?;
+        if let Some(sustained) = &self.sustained {
+            write!(f, "\n      {sustained}")?;
+        }
+        if let Some(links) = self.links {
+            write!(f, "\n      then {links}")?;
+        }
+        let (length, after) = (self.answers.payload.as_bytes().len(), self.answers.after);
+        write!(
+            f,
+            "\n      queries are answered after {after:?} with {length} bytes"
+        )?;
+        if let Some(durability) = self.disks {
+            write!(f, "\n      disks: {durability:?}")?;
+        }
+        match &self.last_death {
+            Some(death) => write!(f, "\n      {death}"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl fmt::Display for What {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Fault(fault) => write!(f, "network: {fault}"),
+            Self::Restart(host) => write!(f, "{host} crashes and starts again"),
+            Self::RestartAll(hosts) => {
+                write!(f, "{} hosts crash and start again", hosts.len())
+            }
+            Self::Crash(host) => write!(f, "{host} crashes for good"),
+            Self::LeaveAndReturn(host) => write!(f, "{host} leaves and starts again"),
+            Self::Leave(host) => write!(f, "{host} leaves for good"),
+            Self::Pause(host) => write!(f, "{host} is paused"),
+            Self::Slow(host, lag) => write!(f, "{host} handles everything {lag:?} late"),
+            Self::Clock(host, wall) => write!(f, "{host}'s clock is {} ms ahead", wall.ahead_ms),
+            Self::Clocks(clocks) => write!(f, "{clocks}"),
+            Self::Write(host, key, value) => {
+                let length = count(value.as_bytes().len());
+                write!(f, "{host} writes {key} ({length} bytes)")
+            }
+            Self::Delete(host, key) => write!(f, "{host} deletes {key}"),
+            Self::Broadcast(host, times) => write!(f, "{host} broadcasts {times} times"),
+            Self::Forget(host, other) => write!(f, "{host} is told to forget {other}"),
+            Self::Garbage(host, bytes) => write!(f, "{host} gets {} random bytes", bytes.len()),
+            Self::Lie(host, lie, times) => write!(f, "{host} gets {lie}, {times} times"),
+            Self::Query(host, command) => write!(f, "{host} {}", queries::words(command)),
+            Self::Map(host, command) => write!(f, "{host} {}", shared_map::words(command)),
+            Self::Burst(host, writes) => write!(f, "{host} makes {writes}"),
+            Self::Stream(writes) => write!(f, "all make {writes}"),
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! Draws every field of [`Config`] and decides which liveness checks the result supports.
+
+use core::time::Duration;
+
+use gossip_core::{Config, Key, PhiModel, Value};
+use rand_chacha::ChaCha8Rng;
+
+use super::plan::{Plan, What, choose};
+use super::trial::{HostSettings, Liveness};
+use crate::num::{narrow, position};
+use crate::sim::{HostId, Seeds, TrialStream, chance, pick};
+
+const MILLISECOND: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3600);
+const DAY: Duration = Duration::from_secs(24 * 3600);
+const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// Changes each field with one probability, so that some trials differ from the base plan in one
+/// field and others in most.
+struct Varier {
+    rng: ChaCha8Rng,
+    probability: f64,
+}
+
+impl Varier {
+    fn new(seed: u64, stream: TrialStream) -> Self {
+        let mut rng = Seeds::new(seed).trial_rng(stream);
+        let probability = *choose(&mut rng, &[0.0, 0.05, 0.1, 0.1, 0.2, 0.6]);
+        Self { rng, probability }
+    }
+
+    fn vary<T: Clone>(&mut self, field: &mut T, values: &[T]) {
+        let value = choose(&mut self.rng, values);
+        if chance(&mut self.rng, self.probability) {
+            field.clone_from(value);
+        }
+    }
+}
+
+/// Varies the cluster-wide settings. Every list of numbers holds both ends of the valid range.
+/// A second call changes nothing, except fields that were overwritten in between.
+pub(super) fn vary(seed: u64, config: &mut Config, hosts: usize) {
+    let v = &mut Varier::new(seed, TrialStream::Settings);
+    let interval = config.interval;
+    let intervals = [10, 50, 100, 500, 2000, 10_000, 60_000].map(|n| MILLISECOND * n);
+    v.vary(&mut config.interval, &intervals);
+    if config.remove_after == interval * 30 {
+        config.remove_after = config.interval * 30;
+    }
+    let interval = config.interval;
+
+    v.vary(&mut config.cluster, &[String::new(), "c".repeat(255)]);
+    v.vary(&mut config.bridges, &[2, 4, 8]);
+    v.vary(&mut config.fanout, &[1, 4, 16]);
+    v.vary(&mut config.push_fanout, &[2, 3, 32]);
+    v.vary(&mut config.push_trees, &[1, 4]);
+    v.vary(&mut config.neighbours, &[2, 6, 16]);
+
+    let models = [PhiModel::Normal, PhiModel::Exponential];
+    v.vary(&mut config.phi_model, &models);
+    v.vary(&mut config.phi_convict, &[1.0, 6.0, 10.0, 16.0]);
+    v.vary(&mut config.phi_suspect, &[1.0, 5.0, 8.0, 16.0]);
+    config.phi_suspect = config.phi_suspect.min(config.phi_convict);
+    v.vary(&mut config.window, &[4, 32, 64]);
+    v.vary(&mut config.min_deviation, &[0.01, 0.05, 0.3, 1.0]);
+    v.vary(&mut config.acceptable_pause, &[0.0, 1.0, 5.0, 60.0]);
+
+    v.vary(
+        &mut config.max_clock_skew,
+        &[SECOND, SECOND * 20, HOUR, DAY],
+    );
+    v.vary(
+        &mut config.remove_after,
+        &[interval * 10, interval * 100, YEAR],
+    );
+    v.vary(&mut config.gc_grace, &[MINUTE, HOUR, YEAR]);
+    v.vary(&mut config.forget_after, &[config.gc_grace, YEAR * 10]);
+    config.forget_after = config.forget_after.max(config.gc_grace);
+    v.vary(&mut config.broadcast_ttl, &[SECOND, MINUTE, HOUR]);
+
+    v.vary(&mut config.max_tombstones, &[8, 100, 1_000_000]);
+    v.vary(&mut config.max_map, &[4 << 10, 64 << 10, u32::MAX]);
+    v.vary(&mut config.max_state, &[256, 1500, 1 << 20]);
+    v.vary(&mut config.max_datagram, &[512, 900, 8192]);
+    v.vary(&mut config.safe_datagram, &[512, 900, 8192]);
+    let all = narrow(hosts);
+    v.vary(&mut config.max_members, &[2, all, all * 2, 1_000_000]);
+    v.vary(&mut config.event_queue, &[16, 100, u16::MAX]);
+    v.vary(&mut config.outbox, &[64, 200, u16::MAX]);
+
+    let all = u16::try_from(hosts).unwrap_or(u16::MAX);
+    v.vary(&mut config.expect, &[1, 2, all / 2 + 1, all, u16::MAX]);
+    v.vary(&mut config.seeds_to_come, &[true]);
+    let first = |count| (0..count).map(|n| HostId::at(n).address(0)).collect();
+    v.vary(&mut config.seeds, &[0, 1, 1, hosts, hosts].map(first));
+    let admissions = [(0, "10.0.0.0/8"), (hosts, "::/0"), (hosts - 1, "::/0")];
+    let admissions = admissions.map(|(names, range)| {
+        let mut admit = gossip_core::Admission::everybody();
+        (0..names).for_each(|host| admit.allow_name(&name_of(host)));
+        admit.allow_range(range.parse().expect("a valid range"));
+        admit
+    });
+    v.vary(&mut config.admit, &admissions);
+}
+
+fn name_of(host: usize) -> gossip_core::Name {
+    gossip_core::Name::new(HostId::at(host).name().as_str()).expect("a valid name")
+}
+
+/// Gives a cluster between one key and the maximum, and sometimes lets it accept plaintext.
+#[cfg(feature = "encryption")]
+pub(super) fn vary_keys(seed: u64, config: &mut Config) {
+    use gossip_core::{Encryption, MAX_KEYS, SecretKey};
+
+    let v = &mut Varier::new(seed, TrialStream::Keys);
+    let keys = |count| (7..).take(count).map(|n| SecretKey::new([n; 32])).collect();
+    v.vary(&mut config.keys, &[2, MAX_KEYS].map(keys));
+    let levels = [Encryption::Prefer, Encryption::Prefer, Encryption::Accept];
+    v.vary(&mut config.encryption, &levels);
+}
+
+/// Draws the settings that differ from host to host.
+pub(super) fn draw_hosts(plan: &Plan) -> Vec<HostSettings> {
+    let rng = &mut Seeds::new(plan.seed).trial_rng(TrialStream::Hosts);
+    let bridges = *choose(rng, &[0.0, 0.0, 0.0, 0.0, 0.3, 1.0]);
+    let configured = *choose(rng, &[0.0, 0.5]);
+    // The rest is for the entries of the protocol, and one entry has to fit the smallest datagram.
+    let max_len = position(plan.config.max_state / 2).min(250);
+    let steps = &mut Seeds::new(plan.seed).trial_rng(TrialStream::MapSteps);
+    let map_step = *choose(steps, &[None, None, None, None, Some(4), Some(32)]);
+    let draw = |_| {
+        // Plans also set and unset this key, which frees its space for stored attributes.
+        let key = Key::new("a").expect("a valid key");
+        let value = Value::new(vec![b'c'; pick(rng, max_len)]).expect("a valid value");
+        let attribute = chance(rng, configured).then_some((key, value));
+        HostSettings {
+            bridge: chance(rng, bridges),
+            attributes: attribute.into_iter().collect(),
+            map_step,
+        }
+    };
+    (0..plan.hosts).map(draw).collect()
+}
+
+/// The liveness checks that a plan's settings support, given its size and latency.
+pub(super) fn liveness(plan: &Plan) -> Liveness {
+    if !can_form_one_cluster(plan) || !has_stable_verdicts(plan) {
+        return Liveness::None;
+    }
+    // Probe timeouts are fixed times, so the latency bounds hold for the usual intervals only.
+    let interval = plan.config.interval;
+    match (MILLISECOND * 200..=SECOND * 3).contains(&interval) {
+        true => Liveness::Bounded,
+        false => Liveness::Eventual,
+    }
+}
+
+/// Whether every host is admitted, has a seed and a slot in the table, and can finish joining.
+fn can_form_one_cluster(plan: &Plan) -> bool {
+    let config = &plan.config;
+    let stays = |host: &usize| {
+        let ends = |what: &What| matches!(what, What::Crash(gone) | What::Leave(gone) if gone.position() == *host);
+        !plan.episodes.iter().any(|episode| ends(&episode.what))
+    };
+    !config.seeds.is_empty()
+        && (0..plan.hosts).all(|host| config.admit.admits_name(&name_of(host)))
+        && position(config.max_members) >= plan.hosts
+        && usize::from(config.expect) <= (0..plan.hosts).filter(stays).count()
+}
+
+/// Whether the failure detector tolerates the plan's jitter and still finds a crash within the
+/// time that a cluster gets to converge.
+fn has_stable_verdicts(plan: &Plan) -> bool {
+    let config = &plan.config;
+    config.phi_suspect >= 5.0
+        && (1.0..=5.0).contains(&config.acceptable_pause)
+        && (0.05..=0.3).contains(&config.min_deviation)
+        && plan.delay.longest() <= MILLISECOND * 300
+}
+
+/// How much longer than with the defaults a silence may last before it counts (rule F12).
+pub(super) fn extra_silence(config: &Config) -> Duration {
+    let silence = |config: &Config| config.acceptable_pause + 5.0 * config.min_deviation;
+    let extra = silence(config) - silence(&Config::lan());
+    config.interval.mul_f64(extra.max(0.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use gossip_core::{Identity, Instant, Node, UnixTime};
+
+    use super::*;
+    use crate::swarm::Trial;
+
+    fn drawn_configs() -> impl Iterator<Item = Config> {
+        let trials = (0..1000).map(Trial::draw);
+        #[cfg(feature = "encryption")]
+        let trials = trials.map(Trial::encrypted);
+        trials.map(|trial| trial.config_of(1))
+    }
+
+    /// `Config` is non-exhaustive, so its `Debug` output is the only list of its fields.
+    fn fields(config: &Config) -> BTreeMap<String, String> {
+        let mut fields: Vec<(String, String)> = Vec::new();
+        for line in format!("{config:#?}").lines().skip(1) {
+            let top_level = line.strip_prefix("    ").filter(|l| !l.starts_with(' '));
+            match top_level.and_then(|line| line.split_once(": ")) {
+                Some((name, value)) => fields.push((name.to_owned(), value.to_owned())),
+                None => fields.last_mut().unwrap().1.push_str(line),
+            }
+        }
+        fields.into_iter().collect()
+    }
+
+    #[test]
+    fn every_field_of_config_is_drawn() {
+        let mut values: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        for (name, value) in drawn_configs().flat_map(|config| fields(&config)) {
+            values.entry(name).or_default().insert(value);
+        }
+        assert!(values.len() >= 35, "the fields were not parsed: {values:?}");
+        if !cfg!(feature = "encryption") {
+            // Another crate of the build may have enabled these in the core.
+            values.retain(|name, _| name != "keys" && name != "encryption");
+        }
+        values.retain(|_, values| values.len() < 2);
+        assert!(values.is_empty(), "draw these in `vary`: {values:?}");
+    }
+
+    #[test]
+    fn every_drawn_config_is_valid() {
+        for config in drawn_configs() {
+            let identity = Identity::new("n1", HostId::at(1).address(0)).unwrap();
+            let wall = UnixTime::from_millis(1);
+            let node = Node::new(config, identity, [0; 32], Instant::ORIGIN, wall);
+            assert_eq!(node.err(), None);
+        }
+    }
+
+    #[test]
+    fn most_trials_check_latency_and_some_check_safety_only() {
+        let drawn: Vec<Liveness> = (0..500).map(|seed| Trial::draw(seed).liveness).collect();
+        let count = |liveness| drawn.iter().filter(|drawn| **drawn == liveness).count();
+        assert!(count(Liveness::Bounded) > 250);
+        assert!(count(Liveness::Eventual) > 0);
+        assert!(count(Liveness::None) > 50);
+    }
+}

@@ -1,0 +1,142 @@
+//! [`Trial`]: the extensible description of one swarm run.
+
+use core::fmt;
+
+use gossip_core::{Config, Key, Value};
+
+use super::shrink::shrink_with;
+use super::{Exploration, Failure, Plan, Recording, settings};
+
+/// One swarm run: a [`Plan`] of faults and commands, per-host settings, and the checks that apply.
+///
+/// `Plan` is exhaustive and cannot grow, so new dimensions of the simulated world go here. Each is
+/// drawn from a random stream of its own, which keeps [`Plan::draw`] stable for regression seeds.
+///
+/// ```
+/// use conformance::swarm::{Recording, Trial};
+///
+/// assert_eq!(Trial::draw(2).run(Recording::Off).failure, None);
+/// ```
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Trial {
+    /// The cluster, its shared settings, and what happens to it.
+    pub plan: Plan,
+    /// Settings by host number. Hosts beyond the end of the list use those of the plan.
+    pub hosts: Vec<HostSettings>,
+    /// The liveness checks. Safety is always checked.
+    pub liveness: Liveness,
+}
+
+/// The settings in which one host differs from the others.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HostSettings {
+    /// [`Config::bridge`].
+    pub bridge: bool,
+    /// [`Config::attributes`].
+    pub attributes: Vec<(Key, Value)>,
+    /// The work budget of one step of the map's long operations. A small one makes a small map
+    /// apply deltas in several steps, as a large one does.
+    pub map_step: Option<usize>,
+}
+
+/// What a cluster has to achieve once all faults have ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Liveness {
+    /// Nothing: the settings are valid but do not suit the cluster's size or latency.
+    None,
+    /// All views converge to the truth.
+    Eventual,
+    /// Views converge, and writes and crashes are known within their latency bounds.
+    Bounded,
+}
+
+impl From<Plan> for Trial {
+    /// A trial that plays exactly this plan, with every check.
+    fn from(plan: Plan) -> Self {
+        Self {
+            plan,
+            hosts: Vec::new(),
+            liveness: Liveness::Bounded,
+        }
+    }
+}
+
+impl Trial {
+    /// Draws a trial. Beyond [`Plan::draw`], it varies every setting over its valid range, runs
+    /// maps and attribute logs at their limits, and restarts nodes with wrong clocks.
+    #[must_use]
+    pub fn draw(seed: u64) -> Self {
+        let plan = Plan::draw_for_trial(seed);
+        Self {
+            hosts: settings::draw_hosts(&plan),
+            liveness: settings::liveness(&plan),
+            plan,
+        }
+    }
+
+    /// The same trial for nodes that share keys.
+    #[cfg(feature = "encryption")]
+    #[must_use]
+    pub fn encrypted(mut self) -> Self {
+        self.plan = self.plan.encrypted();
+        settings::vary_keys(self.plan.seed, &mut self.plan.config);
+        self
+    }
+
+    /// The same trial with only these episodes.
+    #[must_use]
+    pub fn only(&self, numbers: &[usize]) -> Self {
+        Self {
+            plan: self.plan.only(numbers),
+            ..self.clone()
+        }
+    }
+
+    /// The configuration of a host.
+    #[must_use]
+    pub fn config_of(&self, host: usize) -> Config {
+        let mut config = self.plan.config_of(host);
+        if let Some(own) = self.hosts.get(host) {
+            config.bridge = own.bridge;
+            config.attributes.clone_from(&own.attributes);
+        }
+        config
+    }
+
+    /// Runs the trial and checks its invariants.
+    #[must_use]
+    pub fn run(&self, recording: Recording) -> Exploration {
+        super::run(self, recording)
+    }
+
+    /// Removes episodes as long as the trial still fails in the same way, in at most `budget` runs.
+    /// Returns the smallest trial found, and its outcome if it is smaller than this one.
+    #[must_use]
+    pub fn shrink(&self, failure: &Failure, budget: usize) -> (Self, Option<Exploration>) {
+        let run = |plan: &Plan| self.only(&plan.numbers()).run(Recording::Off);
+        let (plan, outcome) = shrink_with(&self.plan, failure, budget, run);
+        (self.only(&plan.numbers()), outcome)
+    }
+}
+
+impl fmt::Display for Trial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}\n      {:?}", self.plan, self.plan.config)?;
+        for (host, own) in self.hosts.iter().enumerate() {
+            if own.bridge {
+                write!(f, "\n      n{host} is a bridge")?;
+            }
+            if let Some(units) = own.map_step {
+                write!(f, "\n      n{host} works on its map in steps of {units}")?;
+            }
+            for (key, value) in &own.attributes {
+                let len = value.as_bytes().len();
+                write!(f, "\n      n{host} starts with {key} ({len} bytes)")?;
+            }
+        }
+        write!(f, "\n      liveness: {:?}", self.liveness)
+    }
+}
