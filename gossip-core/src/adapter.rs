@@ -224,6 +224,13 @@ pub fn get(node: &Node, key: &Key) -> Option<Value> {
     Value::new(node.get(key)?.value).ok()
 }
 
+/// Whether [`Command::Delete`](crate::Command::Delete) would delete anything. That includes a value
+/// that [`Node::get`] hides because the local clock says that it has expired.
+#[must_use]
+pub fn holds_value(node: &Node, key: &Key) -> bool {
+    node.holds_value(key)
+}
+
 /// A copy of what [`Node::entries`] reads: the keys of the shared map that begin with `prefix`, in order, each
 /// with its value.
 #[must_use]

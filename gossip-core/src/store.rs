@@ -211,7 +211,7 @@ pub enum RestoreError {
     Later(u8),
     /// The store belongs to another node, or to another cluster.
     #[error(
-        "the store belongs to node {name:?} of cluster {cluster:?}: give this node its own store"
+        "the store belongs to node {name:?} of cluster {cluster:?}: check the node and cluster names, or give this node its own store"
     )]
     Foreign {
         /// The node that wrote it.

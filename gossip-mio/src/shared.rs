@@ -155,7 +155,7 @@ impl Shared {
     /// Deletes a key of the shared map. Returns whether the node knew it.
     pub(crate) fn delete(&self, key: Key) -> Result<bool, CommandError> {
         let mut state = self.lock();
-        let is_known = state.node.get(&key).is_some();
+        let is_known = gossip_core::adapter::holds_value(&state.node, &key);
         state.command(self.now(), Command::Delete { key })?;
         drop(state);
         self.wake();

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use gossip_core::{Stamp, UnixTime};
+use gossip_core::UnixTime;
 use rand::RngExt;
 
 use super::truth::{Ledger, Value};
@@ -61,7 +61,7 @@ impl Replicas {
         let before = Ledger::values(&replica.map);
         replica.tick(self.time);
         let uptime = std::time::Duration::from_millis(self.time);
-        while replica.map.sweep(uptime, Stamp::from_bits(u64::MAX)) {}
+        while replica.map.sweep(uptime) {}
         if let Some(confirmed) = confirmed {
             replica.map.erase_expired(confirmed, 0);
         }

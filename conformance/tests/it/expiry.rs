@@ -128,6 +128,10 @@ fn a_delete_is_not_undone_when_the_clock_that_hid_the_value_is_corrected() {
     cluster.cut_off([2]);
     restart_with_clock(&mut cluster, 2, HOUR_MS);
     cluster.pass(10 * SECOND);
+    assert!(gossip_core::adapter::holds_value(
+        cluster.node(2),
+        &key("k")
+    ));
     cluster.delete(2, "k");
     cluster.set_clock(2, 0);
     cluster.mend();
@@ -171,4 +175,30 @@ fn nodes_that_restart_more_often_than_values_expire_still_free_their_space() {
         }
         assert!(counts.iter().all(|count| *count >= 65), "{counts:?}");
     }
+}
+
+#[test]
+fn a_value_stamped_in_the_future_ends_while_its_writers_clock_is_still_ahead() {
+    let mut cluster = with_stores(3);
+    (0..3).for_each(|node| cluster.set_clock(node, 365 * 24 * HOUR_MS));
+    cluster.pass(MINUTE);
+    cluster.command(0, put_with_ttl("k", 1, 100 * SECOND));
+    cluster.pass(SECOND);
+    (1..3).for_each(|node| cluster.set_clock(node, 0));
+    cluster.pass(110 * SECOND);
+    cluster.set_clock(0, 0);
+    cluster.pass(30 * SECOND);
+    cluster.assert_all_read("k", &[]);
+}
+
+#[test]
+fn a_store_full_of_expired_values_accepts_a_write_at_once() {
+    let mut cluster = with_stores(1);
+    fill(&mut cluster, 0, "old", MINUTE);
+    cluster.pass(SECOND);
+    cluster.crash(0);
+    cluster.pass(2 * MINUTE);
+    cluster.start(0);
+    cluster.command(0, put_with_ttl("new", 1000, MINUTE));
+    assert_eq!(keys(&cluster, 0, ""), 1);
 }

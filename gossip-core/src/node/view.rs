@@ -444,6 +444,13 @@ impl Node {
         self.shared_map.map().is_deleted(key.as_str().as_bytes())
     }
 
+    /// Whether any value is held under a key, read or not.
+    #[cfg(feature = "std")]
+    pub(crate) fn holds_value(&self, key: &Key) -> bool {
+        let policy = self.shared_map.map().held_policy(key.as_str().as_bytes());
+        policy.is_some()
+    }
+
     /// The sum of all that was added under a key of the shared map by [`Command::Add`](crate::Command::Add). 0 if nothing
     /// was, or if the key holds something else.
     #[must_use]

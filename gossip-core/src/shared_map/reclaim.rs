@@ -86,7 +86,7 @@ impl Reclaim {
             map.supersede_hiders();
             self.is_superseding = map.has_hidden_values() && !map.is_outdated();
         }
-        let is_sweeping = map.sweep(uptime, context.clock.limit(context.now));
+        let is_sweeping = map.sweep(uptime);
         let is_collecting = map.collect(context.config.gc_grace);
         self.has_work = self.is_superseding || is_sweeping || is_collecting;
         self.enforce_limit(context, map);

@@ -66,9 +66,6 @@ fn the_recommended_command_removes_any_store_that_blocks_a_start() {
     let state = folder.path().join("it's a $dir");
     let file = killed_store(&state);
     let sound = fs::read(&file).unwrap();
-    let other = start("b", &state, &[]);
-    put(&other, "key", "value");
-    drop(other);
     let bin = Path::new(GOSSIP).parent().unwrap();
     for damaged in [
         [&[0; 4096], &sound[4096..]].concat(),
@@ -76,7 +73,6 @@ fn the_recommended_command_removes_any_store_that_blocks_a_start() {
         sound[..5].to_vec(),
         sound[..5000].to_vec(),
         b"overwritten by something else".to_vec(),
-        fs::read(state.join("b.redb")).unwrap(),
     ] {
         fs::write(&file, damaged).unwrap();
         let refused = agent_a(&state).output().unwrap();
@@ -93,6 +89,21 @@ fn the_recommended_command_removes_any_store_that_blocks_a_start() {
         );
         put(&start("a", &state, &[]), "key", "value");
     }
+}
+
+#[test]
+fn a_wrong_cluster_name_is_not_answered_with_advice_to_remove_the_store() {
+    let folder = tempfile::tempdir().unwrap();
+    killed_store(folder.path());
+    let mut mistyped = agent_a(folder.path());
+    let refused = mistyped.env("GOSSIP_CLUSTER", "typo").output().unwrap();
+    let message = stderr(&refused);
+    assert_eq!(refused.status.code(), Some(1), "{message}");
+    assert!(
+        message.contains("check the node and cluster names"),
+        "{message}"
+    );
+    assert!(!message.contains("reset"), "{message}");
 }
 
 #[test]

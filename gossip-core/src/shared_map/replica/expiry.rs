@@ -26,11 +26,13 @@ type Deadline = u32;
 /// the reading of the last sweep is too early if the process was paused since.
 const UNSCHEDULED: Deadline = 0;
 
+/// The monotonic clock may run fast by one part in this without ending a value early.
+const DRIFT_DIVISOR: u64 = 2000;
+
 /// Index of the held writes that have both a TTL and a value.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Expiries {
     by_expiry: BTreeMap<Position, Deadline>,
-    /// The values whose deadline no sweep has passed yet.
     by_deadline: BTreeSet<(Deadline, WriteSlot)>,
     /// Follows the read time in bounded steps. Values before it count as expired.
     cursor: Position,
@@ -80,6 +82,10 @@ impl Map {
     ///
     /// If more values are affected than the change queue holds, it reports [`MapChange::Lagged`].
     pub fn tick(&mut self, wall: UnixTime) {
+        if self.expiries.by_expiry.is_empty() {
+            // Expired values that are restored from a store then count as such at once.
+            self.expiries.cursor = end_of(wall);
+        }
         let range = end_of(wall.min(self.wall))..end_of(wall.max(self.wall));
         let mut crossed = self.expiries.by_expiry.range(range);
         let keys: BTreeSet<WriteSlot> = crossed
@@ -112,21 +118,21 @@ impl Map {
         Some(((reading.stamp, reading.writer), value))
     }
 
-    /// Erases expired values that this replica has held for their whole TTL. `uptime` is the
-    /// monotonic time since any fixed moment. Returns whether work is left.
+    /// Erases the values that this replica has held for their whole TTL. `uptime` is the monotonic
+    /// time since any fixed moment. Returns whether work is left.
     ///
-    /// A value stamped after `future` is erased after its TTL even though it has not expired.
-    /// Otherwise a writer whose clock was a year ahead would leave values that live for a year.
-    pub fn sweep(&mut self, uptime: Duration, future: Stamp) -> bool {
+    /// Stamps play no part, so a writer whose clock was a year ahead does not leave values that
+    /// live for a year.
+    pub fn sweep(&mut self, uptime: Duration) -> bool {
         if self.is_busy() {
             return false;
         }
-        let is_behind = self.move_cursor(uptime);
-        self.pass_deadlines(uptime, future) || is_behind
+        let is_behind = self.move_cursor();
+        self.pass_deadlines(uptime) || is_behind
     }
 
     /// Moves the cursor towards the read time. Returns whether it is still short of it.
-    fn move_cursor(&mut self, uptime: Duration) -> bool {
+    fn move_cursor(&mut self) -> bool {
         let target = end_of(self.wall);
         for _ in 0..self.writes_per_step() {
             let Expiries {
@@ -136,7 +142,7 @@ impl Map {
                 true => by_expiry.range(*cursor..target).next(),
                 false => by_expiry.range(target..*cursor).next_back(),
             };
-            let Some((&(at, slot), &deadline)) = next else {
+            let Some((&(at, slot), _)) = next else {
                 self.expiries.cursor = target;
                 return false;
             };
@@ -148,18 +154,14 @@ impl Map {
             }
             self.expiries.cursor = (at, slot.saturating_add(1));
             self.expiries.resize((at, slot), 0, bytes);
-            if deadline != UNSCHEDULED && has_passed(deadline, uptime) {
-                self.erase(slot);
-            } else {
-                self.note_if_hiding(slot);
-            }
+            self.note_if_hiding(slot);
         }
         true
     }
 
-    /// Gives new values their deadline, and handles those whose deadline has passed. Returns
+    /// Gives new values their deadline, and erases those whose deadline has passed. Returns
     /// whether more of them wait.
-    fn pass_deadlines(&mut self, uptime: Duration, future: Stamp) -> bool {
+    fn pass_deadlines(&mut self, uptime: Duration) -> bool {
         for _ in 0..self.writes_per_step() {
             let first = self.expiries.by_deadline.first().copied();
             let Some((deadline, slot)) = first.filter(|(due, _)| has_passed(*due, uptime)) else {
@@ -175,7 +177,7 @@ impl Map {
                 let deadline = deadline_of(uptime, write.lifetime.unwrap_or(u64::MAX));
                 self.expiries.by_expiry.insert(position, deadline);
                 self.expiries.by_deadline.insert((deadline, slot));
-            } else if position < self.expiries.cursor || write.stamp > future {
+            } else {
                 self.erase(slot);
             }
         }
@@ -242,7 +244,7 @@ impl Map {
         assert!(by_expiry.keys().eq(&positions));
         assert_eq!(expired, *expired_bytes);
         let deadlines = by_expiry.iter().map(|((_, slot), due)| (*due, *slot));
-        assert!(by_deadline.is_subset(&deadlines.collect()));
+        assert_eq!(*by_deadline, deadlines.collect());
     }
 }
 
@@ -253,6 +255,7 @@ const fn end_of(time: UnixTime) -> Position {
 
 /// The first whole second by which `ttl_ms` will have passed. Never [`UNSCHEDULED`].
 fn deadline_of(uptime: Duration, ttl_ms: u64) -> Deadline {
+    let ttl_ms = ttl_ms.saturating_add(ttl_ms.div_euclid(DRIFT_DIVISOR));
     let seconds = millis(uptime).saturating_add(ttl_ms).div_euclid(1000);
     Deadline::try_from(seconds.saturating_add(1)).unwrap_or(Deadline::MAX)
 }

@@ -2,8 +2,8 @@
 //!
 //! Replicas collect tombstones independently, and that does not change their hash. So a tombstone
 //! must not stay the only reason why a concurrent value is unread: a replica that had collected it
-//! before the value arrived would read the value. Such a tombstone is *superseded* by a new one
-//! that covers the value. That is an ordinary write, so it reaches every replica.
+//! before the value arrived would read the value. Such a tombstone is *superseded*: a replica writes
+//! another one that covers the value. That is an ordinary write, so it reaches every replica.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -115,49 +115,32 @@ impl Map {
         hides.then_some(winner)
     }
 
-    /// Writes a tombstone that covers the values which the write in `slot` hides, and the key's
-    /// last-write-wins tombstones. Returns whether it could.
+    /// Writes a tombstone that covers the values which the write in `slot` hides. Returns whether
+    /// it could.
     ///
-    /// The new tombstone must delete no more than the hider did, so it takes the hider's stamp. It
-    /// takes the stamp before if this replica's origin would win a tie that the hider's origin
-    /// loses, or if the hider is an expired value. That value stays, since the clock may be wrong.
+    /// The new tombstone only removes those losers. It leaves the hider, which may be a value that
+    /// has expired by a wrong clock. And it is stamped before all of them, so that it wins over no
+    /// write that they would lose to.
     fn supersede(&mut self, slot: WriteSlot) -> bool {
         let Some(held) = self.slab.get(slot).filter(|_| !self.is_outdated()) else {
             return false;
         };
-        let (hider, hider_origin) = (held.write(), self.origin_of(held));
-        let key = hider.key.to_vec();
-        let mut stamp = hider.stamp;
-        if hider_origin < Some(self.own) || hider.value.is_some() {
-            stamp = stamp.previous();
-        }
+        let (key, hider) = (held.key().to_vec(), (self.origin_of(held), held.version));
         let Ok(place) = self.key_index.find(&self.slab, &key) else {
             return false;
         };
         let first = self.key_index.first(place);
-        let must_stay = |origin: Origin, write: &Write<'_>| {
-            let is_hider = (Some(origin), write.version) == (hider_origin, hider.version);
-            write.policy != Policy::LastWriteWins || is_hider && write.value.is_some()
+        let is_loser = |origin: Origin, write: &Write<'_>| {
+            let competes = write.policy == Policy::LastWriteWins && write.value.is_some();
+            competes && (Some(origin), write.version) != hider
         };
-        let staying: Vec<(Origin, u64)> = self
+        let losers = self
             .writes_of(first)
-            .filter(|(origin, write)| must_stay(*origin, write))
-            .map(|(origin, write)| (origin, write.version))
-            .collect();
-        // A context covers an origin up to a version, so it cannot name a write without the earlier
-        // ones of the same origin.
-        let is_covered = |origin: Origin, write: &Write<'_>| {
-            let mut staying = staying.iter();
-            !staying.any(|(other, version)| *other == origin && *version <= write.version)
-        };
-        // A value replaces the earlier writes of its origin, so only a forged one is left out.
-        let is_left_out = |(origin, write): (Origin, Write<'_>)| {
-            write.value.is_some() && !must_stay(origin, &write) && !is_covered(origin, &write)
-        };
-        if self.writes_of(first).any(is_left_out) {
+            .filter(|(origin, write)| is_loser(*origin, write));
+        let Some(stamp) = losers.map(|(_, write)| write.stamp.previous()).min() else {
             return false;
-        }
-        let dots = self.context_of(first, Replaces::Context, is_covered);
+        };
+        let dots = self.context_of(first, Replaces::Context, is_loser);
         // The grace period of the new tombstone starts now.
         let age = (self.wall.as_millis()).saturating_sub(stamp.time().as_millis());
         let put = Put {

@@ -88,7 +88,9 @@ pub(crate) fn explain(error: SpawnError, file: Option<&Path>) -> Failure {
 fn restore_failure(error: &RestoreError, file: &Path) -> Failure {
     match error {
         RestoreError::Config(_) => Failure::Runtime(error.to_string()),
-        _ => with_reset_hint(format!("{}: {error}", file.display()), file),
+        RestoreError::Damaged => with_reset_hint(format!("{}: {error}", file.display()), file),
+        // The store is sound. A mistyped cluster name must not lead anyone to remove it.
+        _ => Failure::Runtime(format!("{}: {error}", file.display())),
     }
 }
 

@@ -2,8 +2,6 @@
 
 use super::*;
 
-const NEVER: Stamp = Stamp::from_bits(u64::MAX);
-
 fn put_with_ttl(map: &mut Map, time: u64, text: &str, ttl_ms: u64) {
     let put = Put {
         lifetime: Some(ttl_ms),
@@ -19,7 +17,7 @@ fn tick(map: &mut Map, time: u64) {
 /// Sweeps until no work is left, and returns the number of steps.
 fn sweep(map: &mut Map, uptime_s: u64) -> usize {
     let mut steps = 1;
-    while map.sweep(Duration::from_secs(uptime_s), NEVER) {
+    while map.sweep(Duration::from_secs(uptime_s)) {
         steps += 1;
     }
     map.check();
@@ -40,9 +38,6 @@ fn a_value_is_erased_only_after_it_was_held_for_its_ttl() {
     tick(&mut a, 2_000);
     sweep(&mut a, 560);
     assert_eq!((get(&a, "k").as_deref(), a.expired_bytes()), (Some("v"), 0));
-    sweep(&mut a, 561);
-    assert_eq!(a.dead_bytes(), 0, "it has not expired by its stamp");
-    tick(&mut a, 61_000);
     sweep(&mut a, 561);
     assert_eq!((a.dead_bytes(), a.expired_bytes()), (a.bytes(), 0));
 }
@@ -87,5 +82,20 @@ fn superseding_an_expired_value_removes_the_loser_and_keeps_the_value() {
                 .held()
                 .all(|(_, write)| write.value != Some(b"loser"))
         );
+    }
+}
+
+#[test]
+fn superseding_a_tombstone_from_the_future_spares_a_write_that_has_seen_it() {
+    let (mut a, mut b, mut c) = (map(1), map(2), map(3));
+    put(&mut b, 100, "k", "loser");
+    delete(&mut c, 1 << 40, "k");
+    learn(&mut a, &c);
+    learn(&mut b, &c);
+    put(&mut a, 200, "k", "new");
+    b.supersede_hiders();
+    meet(&mut a, &mut b);
+    for replica in [&a, &b] {
+        assert_eq!(get(replica, "k").as_deref(), Some("new"));
     }
 }
