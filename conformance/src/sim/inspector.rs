@@ -52,9 +52,6 @@ const LOOK_AGAIN: Duration = Duration::from_secs(1);
 const LARGE_MAP: usize = 24;
 const LOOK_AT_LARGE: Duration = Duration::from_secs(5);
 
-/// The number of clocks that confirms an expiry in a cluster of any size.
-const MAX_CONFIRMING_CLOCKS: usize = 6;
-
 #[derive(Debug, Default)]
 pub(crate) struct Inspector {
     scrutiny: Scrutiny,
@@ -161,15 +158,13 @@ impl Inspector {
         self.sync_clocks(now, host);
     }
 
-    /// Whether a node's map is full, its clock is ahead, and enough others are wrong (rule M4a).
+    /// Whether a node's map is full, its clock is ahead, and at least half of all are wrong (rule M4a).
     fn may_erase_early(&self, host: &Host, node: &Node) -> bool {
         let is_ahead = host.wall.ahead_ms > 0 && self.wrong_clocks.contains(&host.id());
-        let is_confirmed =
-            self.is_majority_of_clocks_wrong || self.wrong_clocks.len() >= MAX_CONFIRMING_CLOCKS;
         // The step that exceeded the limit has already freed a sixty-fourth, rounded up to a write.
         let max_map = position(host.config().max_map);
         let is_full = node.map().bytes().saturating_add(MAX_VALUE) >= max_map - max_map / 32;
-        is_ahead && is_confirmed && is_full
+        is_ahead && self.is_majority_of_clocks_wrong && is_full
     }
 
     fn sync_clocks(&mut self, now: Time, host: &Host) {

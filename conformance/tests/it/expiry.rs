@@ -90,21 +90,22 @@ fn an_isolated_node_with_a_fast_clock_reports_the_value_gone_and_then_back() {
 
 #[test]
 fn a_minority_of_fast_clocks_erases_nothing_from_a_full_map() {
-    for restart in [false, true] {
-        let mut cluster = with_stores(5);
+    for (nodes, restart) in [(5, false), (5, true), (21, false)] {
+        let mut cluster = with_stores(nodes);
+        let wrong = nodes / 2 + 1..nodes;
         let count = fill(&mut cluster, 0, "kept", 30 * MINUTE);
         cluster.pass(10 * SECOND);
-        cluster.cut_off([3, 4]);
-        for node in [3, 4] {
+        cluster.cut_off(wrong.clone());
+        for node in wrong.clone() {
             match restart {
                 true => restart_with_clock(&mut cluster, node, HOUR_MS),
                 false => cluster.set_clock(node, HOUR_MS),
             }
         }
         cluster.pass(11 * MINUTE);
-        fill(&mut cluster, 3, "more", MINUTE);
+        fill(&mut cluster, wrong.start, "more", MINUTE);
         cluster.pass(MINUTE);
-        for node in [3, 4] {
+        for node in wrong {
             let bytes = cluster.node(node).map().bytes();
             assert!(
                 bytes <= usize::try_from(MAX_MAP * 3 / 2).unwrap(),
@@ -114,7 +115,7 @@ fn a_minority_of_fast_clocks_erases_nothing_from_a_full_map() {
         }
         cluster.mend();
         cluster.pass(2 * MINUTE);
-        for node in 0..5 {
+        for node in 0..nodes {
             assert_eq!(keys(&cluster, node, "kept"), count, "n{node}");
         }
     }
@@ -155,7 +156,7 @@ fn expired_values_are_erased_on_a_single_node_too() {
 /// No process lives for a whole TTL, so only wall clocks can show that the values have expired.
 #[test]
 fn nodes_that_restart_more_often_than_values_expire_still_free_their_space() {
-    for nodes in [1, 3] {
+    for nodes in [1, 3, 25] {
         let mut cluster = with_stores(nodes);
         let mut counts = Vec::new();
         for batch in 0..5 {
@@ -164,7 +165,7 @@ fn nodes_that_restart_more_often_than_values_expire_still_free_their_space() {
             // The space of expired values is freed between rounds.
             for part in 0..4 {
                 count += fill(&mut cluster, 0, &format!("{prefix}/{part}"), 5 * MINUTE);
-                cluster.pass(2 * SECOND);
+                cluster.pass(20 * SECOND);
             }
             counts.push(count);
             (0..nodes).for_each(|node| cluster.crash(node));

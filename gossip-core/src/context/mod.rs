@@ -374,14 +374,6 @@ impl Context {
         UnixTime::from_millis(wall.saturating_add_signed(self.clock_ahead().saturating_neg()))
     }
 
-    /// The latest time that at least `clocks` of the known clocks have reached, the local one
-    /// included. `None` if fewer are known.
-    #[cfg(feature = "map")]
-    pub(crate) fn time_reached_by(&self, clocks: usize) -> Option<UnixTime> {
-        let wall = self.clock.wall(self.now);
-        self.peer_clocks.reached_by(self.now, wall, clocks)
-    }
-
     /// The time by which reads decide expiry: the local wall clock, or the median of the peers'
     /// clocks if that is earlier.
     #[cfg(feature = "map")]

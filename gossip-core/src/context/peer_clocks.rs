@@ -118,24 +118,6 @@ impl PeerClocks {
         middle.unwrap_or_default()
     }
 
-    /// The latest time that at least `clocks` clocks have reached, among the known ones and one
-    /// that shows `own`. An unknown clock confirms nothing.
-    #[cfg(feature = "map")]
-    pub(super) fn reached_by(
-        &self,
-        now: Instant,
-        own: UnixTime,
-        clocks: usize,
-    ) -> Option<UnixTime> {
-        let ahead = each_ahead(&self.offsets, now, own).chain([0]);
-        let mut ahead: heapless::Vec<i64, { KEPT + 1 }> = ahead.collect();
-        ahead.sort_unstable();
-        let behind = ahead.get(clocks.checked_sub(1)?)?.saturating_neg();
-        Some(UnixTime::from_millis(
-            own.as_millis().saturating_add_signed(behind),
-        ))
-    }
-
     /// Whether a time is within `max_skew` of the clocks of most peers.
     pub(super) fn agree(
         &self,
@@ -304,15 +286,6 @@ mod tests {
         assert!(!clocks.agree(Instant::ORIGIN, wall(0), 1, SKEW));
         clocks.forget(|peer| peer == NodeId::from_u64(2));
         assert!(clocks.agree(Instant::ORIGIN, wall(0), 1, SKEW));
-    }
-
-    #[cfg(feature = "map")]
-    #[test]
-    fn a_time_is_confirmed_only_by_clocks_that_are_known_to_have_reached_it() {
-        let clocks = clocks(&[9000, -5000]);
-        let reached = [1, 2, 3, 4].map(|n| clocks.reached_by(Instant::ORIGIN, wall(0), n));
-        let expected = [Some(9000), Some(0), Some(-5000), None];
-        assert_eq!(reached, expected.map(|ahead| ahead.map(wall)));
     }
 
     #[test]

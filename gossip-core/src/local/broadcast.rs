@@ -43,6 +43,8 @@ pub(crate) struct Broadcasts {
 enum Expiry {
     ByWriter,
     ByClocks,
+    /// The clocks decide up to this broadcast, and the writer for later ones.
+    ByWriterAfter(BroadcastNumber),
 }
 
 /// A broadcast that has not expired.
@@ -180,8 +182,12 @@ impl Broadcasts {
         let ends_them = record.condition == Condition::Live && old.frontier() > 0;
         match self.undecided.iter().position(|(id, _)| *id == from) {
             Some(at) => {
-                let (_, told) = self.undecided.swap_remove(at);
-                self.deliver(context, from, told, Expiry::ByClocks);
+                let (_, delivered) = self.undecided.swap_remove(at);
+                let expiry = match ends_them {
+                    true => Expiry::ByWriterAfter(told),
+                    false => Expiry::ByClocks,
+                };
+                self.deliver(context, from, delivered, expiry);
             }
             None if ends_them => self.deliver(context, from, told, Expiry::ByWriter),
             None => self.deliver(context, from, told, Expiry::ByClocks),
@@ -210,9 +216,17 @@ impl Broadcasts {
         // Where a clock is wrong, what is old is told rather than what is new left out.
         let [earliest, _] = context.range_of_clocks();
         let news = held(record).filter_map(|(body, broadcast)| {
-            let known = broadcast.incarnation_start == told.incarnation_start
-                && broadcast.number <= told.number;
-            let expired = expiry == Expiry::ByClocks && seems_old(context, &body, earliest);
+            let is_up_to = |last: BroadcastNumber| {
+                broadcast.incarnation_start == last.incarnation_start
+                    && broadcast.number <= last.number
+            };
+            let known = is_up_to(told);
+            let clocks_decide = match expiry {
+                Expiry::ByWriter => false,
+                Expiry::ByClocks => true,
+                Expiry::ByWriterAfter(last) => is_up_to(last),
+            };
+            let expired = clocks_decide && seems_old(context, &body, earliest);
             has_skipped |= expired && !known;
             let name = Key::new(broadcast.name).ok()?;
             let payload = Value::new(broadcast.payload).ok()?;

@@ -31,6 +31,8 @@ impl Node {
     /// A peer tells what its wall clock shows.
     pub(super) fn on_peer_clock(&mut self, peer: NodeId, wall: UnixTime) {
         self.context.note_peer_clock(peer, wall);
+        #[cfg(feature = "map")]
+        self.shared_map.on_peer_clock(&self.context, peer, wall);
         self.put_right();
     }
 

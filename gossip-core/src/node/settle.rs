@@ -120,5 +120,7 @@ impl Node {
             self.events.push(event);
         }
         self.context.release_lists();
+        #[cfg(feature = "map")]
+        self.shared_map.schedule_work(self.context.now);
     }
 }

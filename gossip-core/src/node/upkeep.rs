@@ -100,7 +100,7 @@ impl Node {
     fn fanout(&self) -> usize {
         let has_news = self.sync.has_news(&self.context);
         #[cfg(feature = "map")]
-        let has_news = has_news || self.shared_map.has_news();
+        let has_news = has_news || self.shared_map.has_news() || self.shared_map.needs_clocks();
         let is_lossy = self.failure.measured_loss_share() > 0.0;
         if has_news || is_lossy || self.context.config.mode != Mode::PushPull {
             usize::from(self.context.config.fanout)

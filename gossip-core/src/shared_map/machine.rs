@@ -30,7 +30,7 @@ use crate::identity::{Generation, NodeId};
 use crate::state::room::Room;
 #[cfg(feature = "store")]
 use crate::store::{RestoreError, StoreBatch};
-use crate::time::Instant;
+use crate::time::{Instant, UnixTime};
 use crate::wire::datagram::{Encoder, Items};
 use crate::wire::message::{Item, MapSummary, ModeTag, PushHead};
 
@@ -125,6 +125,16 @@ impl SharedMap {
         self.map.leave_future(context.clock.limit(context.now), now);
     }
 
+    /// A peer has advertised its wall clock.
+    pub(crate) fn on_peer_clock(&mut self, context: &Context, peer: NodeId, wall: UnixTime) {
+        self.reclaim.quorum.on_peer_clock(context, peer, wall);
+    }
+
+    /// Whether freeing expired values waits for the clocks of more peers.
+    pub(crate) const fn needs_clocks(&self) -> bool {
+        self.reclaim.needs_clocks()
+    }
+
     /// This node has joined.
     pub(crate) fn on_joined(&mut self, context: &mut Context) {
         self.first_sync.begin();
@@ -203,6 +213,13 @@ impl SharedMap {
     /// When to call [`work`](Self::work) next. `now` is the time of the last input.
     pub(crate) fn work_due(&self, now: Instant) -> Option<Instant> {
         self.has_work().then(|| self.stepping.deadline(now))
+    }
+
+    /// Fixes the deadline of the next step at the end of an input, so that later inputs do not move it.
+    pub(crate) fn schedule_work(&mut self, now: Instant) {
+        if self.has_work() {
+            self.stepping.schedule(now);
+        }
     }
 
     /// Does the next step, if one is due.
@@ -542,7 +559,7 @@ impl SharedMap {
         if !peer.is_where_it_says {
             return;
         }
-        if self.map.is_busy() {
+        if self.map.is_busy() || self.sending.sessions.is_rebuilding() {
             return;
         }
         let before = self.map.latest_position();

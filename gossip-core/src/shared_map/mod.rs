@@ -12,7 +12,7 @@
 //! - `writing` writes the messages,
 //! - `limits` derives the size limits from the configuration,
 //! - `overflow` reports peers whose writes exceed those limits,
-//! - `reclaim` frees expired values and tombstones,
+//! - `reclaim` frees expired values and tombstones, and `clock_quorum` confirms expiry for it,
 //! - `upkeep` looks after the logs of nodes that are gone.
 //!
 //! The conversation:
@@ -26,6 +26,8 @@
 //!   arrives.
 //! - New writes go down a push tree. What is missed there is asked for by name.
 
+#[cfg(feature = "map")]
+mod clock_quorum;
 #[cfg(feature = "map")]
 mod commands;
 #[cfg(feature = "map")]

@@ -4,22 +4,19 @@
 
 use core::time::Duration;
 
+use super::clock_quorum::ClockQuorum;
 use super::limits::max_map;
 use super::replica::{Map, OwnLog};
 use super::upkeep::keep_own_log_open;
 use crate::context::Context;
 use crate::rng;
-use crate::time::{Instant, UnixTime};
+use crate::time::Instant;
 
 /// A full map keeps `max_map` divided by this in tombstones.
 const TOMBSTONE_RESERVE_DIVISOR: usize = 16;
 
 /// A full map frees `max_map` divided by this beyond what it must, to collect in batches.
 const MARGIN_DIVISOR: usize = 64;
-
-/// The largest number of clocks needed to confirm an expiry. An idle node learns only the clocks of
-/// its ring neighbours, so a majority of a large cluster is out of reach.
-const MAX_CONFIRMING_CLOCKS: usize = 6;
 
 /// Factor by which a node's chance to supersede hiding tombstones grows with each round.
 const SUPERSEDE_GROWTH: usize = 4;
@@ -31,6 +28,9 @@ pub(super) struct Reclaim {
     started: Option<Instant>,
     /// Size of the cluster according to the store.
     stored_members: usize,
+    pub(super) quorum: ClockQuorum,
+    /// Whether the map is over its limit while it holds expired values.
+    needs_clocks: bool,
     /// The map size below which early collection is not tried again in this round.
     retry_at_bytes: usize,
     /// Rounds for which the replica has had hidden values.
@@ -48,10 +48,24 @@ impl Reclaim {
 
     /// Hides the values that have expired, and starts this round's work.
     pub(super) fn on_round(&mut self, context: &mut Context, map: &mut Map) {
-        map.tick(context.expiry_time());
+        let now = context.expiry_time();
+        map.tick(now);
         self.retry_at_bytes = 0;
+        if map.expired_bytes() > 0 {
+            let majority = self.majority(context);
+            self.quorum.on_round(context, now, majority);
+        } else {
+            self.quorum = ClockQuorum::default();
+        }
         self.draw_superseding(context, map);
         self.step(context, map);
+        self.needs_clocks = map.expired_bytes() > 0 && map.bytes() > max_map(context);
+    }
+
+    /// Whether the node should meet random peers. An idle cluster exchanges clocks only between
+    /// ring neighbours, which are no majority of a large one.
+    pub(super) const fn needs_clocks(&self) -> bool {
+        self.needs_clocks
     }
 
     /// Decides whether this node supersedes the tombstones that hide values. One node is enough,
@@ -102,7 +116,7 @@ impl Reclaim {
         let margin = max.div_euclid(MARGIN_DIVISOR);
         let reserve = max.div_euclid(TOMBSTONE_RESERVE_DIVISOR);
         let target = max.saturating_sub(margin);
-        let confirmed = self.confirmed_time(context);
+        let confirmed = self.quorum.confirmed();
         let mut freed = confirmed.map_or(0, |time| map.erase_expired(time, target));
         if map.bytes() > max && map.dead_bytes() > reserve {
             freed = freed.saturating_add(map.relieve(target, reserve.saturating_sub(margin)));
@@ -113,8 +127,8 @@ impl Reclaim {
         self.has_work |= freed > 0 && map.bytes() > max;
     }
 
-    /// A time that a majority of the members' clocks has reached, if enough of them are known.
-    fn confirmed_time(&mut self, context: &Context) -> Option<UnixTime> {
+    /// The number of members that make a majority.
+    fn majority(&mut self, context: &Context) -> usize {
         let table = &context.table;
         let mut members = table.live_len().saturating_add(table.down_len());
         // After a restart, members that this node has not heard of count like members that are
@@ -122,10 +136,7 @@ impl Reclaim {
         if table.len() == 1 || self.uptime(context) < context.config.remove_after {
             members = members.max(self.stored_members);
         }
-        let majority = members.div_euclid(2).saturating_add(1);
-        let is_in_majority = table.live_len() >= majority;
-        let time = context.time_reached_by(majority.min(MAX_CONFIRMING_CLOCKS));
-        time.filter(|_| is_in_majority)
+        members.div_euclid(2).saturating_add(1)
     }
 
     fn uptime(&mut self, context: &Context) -> Duration {

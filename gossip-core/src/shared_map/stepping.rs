@@ -18,7 +18,9 @@ const REST: Duration = Duration::from_millis(1);
 pub(super) enum Stepping {
     /// The last step has just run, or none has.
     #[default]
-    Ready,
+    Idle,
+    /// The rest starts with the next call, which is due at this time.
+    Ready(Instant),
     /// The next step is due at this time.
     Resting(Instant),
 }
@@ -27,19 +29,26 @@ impl Stepping {
     /// When to call [`is_due`](Self::is_due) next, if there is work. `now` is the time of the last input.
     pub(super) fn deadline(self, now: Instant) -> Instant {
         match self {
-            Self::Ready => now.saturating_add(Duration::from_nanos(1)),
-            Self::Resting(until) => until,
+            Self::Idle => now.saturating_add(Duration::from_nanos(1)),
+            Self::Ready(at) | Self::Resting(at) => at,
+        }
+    }
+
+    /// Fixes the deadline. There is work.
+    pub(super) fn schedule(&mut self, now: Instant) {
+        if let Self::Idle = self {
+            *self = Self::Ready(self.deadline(now));
         }
     }
 
     /// Whether a step runs now.
     pub(super) fn is_due(&mut self, now: Instant) -> bool {
         match *self {
-            Self::Ready => *self = Self::Resting(now.saturating_add(REST)),
-            Self::Resting(until) if until <= now => *self = Self::Ready,
+            Self::Idle | Self::Ready(_) => *self = Self::Resting(now.saturating_add(REST)),
+            Self::Resting(until) if until <= now => *self = Self::Idle,
             Self::Resting(_) => {}
         }
-        matches!(self, Self::Ready)
+        matches!(self, Self::Idle)
     }
 }
 

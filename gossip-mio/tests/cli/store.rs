@@ -329,7 +329,7 @@ fn a_damaged_store_is_removed_and_no_other_file() {
 fn an_agent_that_leaves_keeps_its_store_unless_it_is_to_forget() {
     let folder = tempfile::tempdir().unwrap();
     for (more, stays) in [(&[][..], true), (&["--forget"], false)] {
-        let mut agent = start(folder.path(), 12, None);
+        let mut agent = start(folder.path(), 16, None);
         let left = agent.asked(&[&["leave", "--timeout", "40s"], more].concat());
         assert_eq!(left.status.code(), Some(0), "{}", stderr(&left));
         assert_eq!(folder.path().join("n12.redb").exists(), stays);

@@ -193,3 +193,16 @@ fn a_node_reads_none_or_all_of_a_delta_and_accepts_writes_meanwhile() {
     pair.run_for(5);
     assert_eq!(pair.nodes[0].count(&own), writes);
 }
+
+#[test]
+fn other_input_does_not_postpone_the_next_step() {
+    let mut pair = Pair::filled(STEP, None);
+    pair.start("b");
+    while !pair.nodes[1].map().is_busy() {
+        pair.turn();
+    }
+    let node = &mut pair.nodes[1];
+    let due = node.poll_timeout().unwrap();
+    node.handle_datagram(due, address(9), b"noise");
+    assert_eq!(node.poll_timeout(), Some(due));
+}

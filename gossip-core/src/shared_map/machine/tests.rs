@@ -19,6 +19,7 @@ use crate::wire::message::Message;
 
 mod pushes;
 mod room;
+mod steps;
 
 /// The number of the other node, which is its id and the port of its address.
 const OTHER: u16 = 2;

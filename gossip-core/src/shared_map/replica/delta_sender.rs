@@ -52,6 +52,8 @@ pub struct DeltaSender {
     latest: u32,
     /// The number of the latest live set.
     live_sets: u32,
+    /// Whether a live set was discarded unfinished, and none has been finished since.
+    was_interrupted: bool,
     /// Obsolete live sets that are too large to free at once.
     dropped: Vec<LiveSetBuilder>,
 }
@@ -280,7 +282,10 @@ impl DeltaSender {
                 let live_set = session.take_live_set();
                 match is_current {
                     true => inherited = Some((basis, live_set)),
-                    false => self.dropped.push(live_set),
+                    false => {
+                        self.was_interrupted |= live_set.is_building();
+                        self.dropped.push(live_set);
+                    }
                 }
             }
         }
@@ -307,6 +312,14 @@ impl DeltaSender {
     pub fn must_wait(&self, map: &Map, (peer, number): (Origin, u32)) -> bool {
         let session = (self.sessions.iter()).rfind(|session| session.serves(peer, number));
         session.is_some_and(|session| map.is_busy() || session.live_set.is_building())
+    }
+
+    /// Whether a live set is being built after an earlier attempt was discarded. Merging a delta
+    /// would discard this one too, and a node that merges often would never finish one.
+    #[must_use]
+    pub fn is_rebuilding(&self) -> bool {
+        let is_building = |session: &Session| session.live_set.is_building();
+        self.was_interrupted && self.sessions.iter().any(is_building)
     }
 
     /// Whether [`work`](Self::work) has something to do.
@@ -339,7 +352,9 @@ impl DeltaSender {
             }
             if session.add_deaths(map) {
                 session.build_live_set(map, &mut budget);
+                self.was_interrupted &= session.live_set.is_building();
             } else {
+                self.was_interrupted = true;
                 // The next chunk starts another one, if the peer still asks.
                 self.dropped.push(session.take_live_set());
             }

@@ -161,9 +161,8 @@ impl Map {
     /// Stamps after `limit` have turned out to lie in the future. If the own log began there, the next one begins `now`.
     /// A prune stamp there would refuse all new logs, and is given up. What was written stays as it is.
     pub(crate) fn leave_future(&mut self, limit: Stamp, now: Generation) {
-        if self.own.generation.max(self.summary().prune_stamp).stamp() > limit {
-            self.abort_merge();
-        }
+        // The delta was checked against the wrong clock, and may carry a future prune stamp.
+        self.abort_merge();
         if self.own.generation.stamp() > limit {
             self.own.generation = now;
             self.drop_unpushed();

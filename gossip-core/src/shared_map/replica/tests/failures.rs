@@ -278,7 +278,7 @@ fn a_node_whose_log_another_process_has_written_opens_a_new_one() {
     assert_eq!(a.summary(), b.summary());
 }
 
-/// A tombstone that hides a value is replaced when it is old: by one that deletes no more than it did.
+/// A tombstone that hides a value is superseded by one that deletes no more than it did.
 #[test]
 fn a_write_after_a_delete_outlives_the_collection_of_that_delete() {
     let (mut a, mut b) = (map(1), map(2));
@@ -289,7 +289,7 @@ fn a_write_after_a_delete_outlives_the_collection_of_that_delete() {
     // a writes it again, which b has not heard of when it collects its delete.
     put(&mut a, 900, "k", "news");
     collect(&mut b, 1_000);
-    assert_eq!(b.writes(), 1, "a tombstone that has seen what is hidden");
+    assert_eq!(b.dead_bytes(), b.bytes(), "the hidden value is gone");
     for _ in 0..2 {
         meet(&mut a, &mut b);
         for replica in [&mut a, &mut b] {

@@ -1,0 +1,55 @@
+//! A time that the wall clocks of a majority of the members have passed.
+//!
+//! The node picks a target time and counts the members that advertise a clock beyond it. A correct
+//! clock never takes that back, so the count can span as many rounds as a large cluster needs.
+
+use alloc::collections::BTreeSet;
+
+use crate::context::Context;
+use crate::identity::NodeId;
+use crate::membership::Condition;
+use crate::time::UnixTime;
+
+/// Collects confirmations of one target time after another.
+#[derive(Debug, Default)]
+pub(super) struct ClockQuorum {
+    /// `None` while no confirmation is needed.
+    target: Option<UnixTime>,
+    /// The peers whose clocks have passed `target`.
+    passed: BTreeSet<NodeId>,
+    confirmed: Option<UnixTime>,
+}
+
+impl ClockQuorum {
+    /// The latest time that a majority has passed.
+    pub(super) const fn confirmed(&self) -> Option<UnixTime> {
+        self.confirmed
+    }
+
+    pub(super) fn on_peer_clock(&mut self, context: &Context, peer: NodeId, wall: UnixTime) {
+        if self.target.is_some_and(|target| wall >= target) && is_member(context, peer) {
+            self.passed.insert(peer);
+        }
+    }
+
+    /// Confirms the target once `majority` clocks, the local one included, have passed it. `now` is
+    /// the local time, which becomes the next target.
+    pub(super) fn on_round(&mut self, context: &Context, now: UnixTime, majority: usize) {
+        // A time in the future came from a clock that has been set back since.
+        self.confirmed = self.confirmed.map(|time| time.min(now));
+        let target = self.target.map_or(now, |target| target.min(now));
+        self.target = Some(target);
+        if self.passed.len().saturating_add(1) >= majority {
+            self.passed.retain(|peer| is_member(context, *peer));
+        }
+        if self.passed.len().saturating_add(1) >= majority {
+            (self.confirmed, self.target) = (Some(target), Some(now));
+            self.passed.clear();
+        }
+    }
+}
+
+fn is_member(context: &Context, id: NodeId) -> bool {
+    let condition = context.table.condition(id);
+    id != context.own && matches!(condition, Some(Condition::Live | Condition::Down))
+}
