@@ -16,29 +16,33 @@ fn nothing_comes_back_nothing_is_lost_and_all_agree() {
     }
 }
 
-/// Seeds that once failed.
+/// Rare schedules, grouped by the rule that they exercise.
 #[test]
 fn schedules_that_once_failed_pass() {
-    // Half of a write was told as half of another: 23_466. What a forgotten log had killed lived on
-    // elsewhere: 116_598, 145_937, 290_403. A refused log's writes escaped their deletes: 4_399.
-    // A write hid that its writer had collected a delete: 2_632_623. Lists made anew killed what was
-    // collected since the floors were told: 3_348_307. Collecting a delete deleted what was written since:
-    // 50_000_083; what was written in the same millisecond: 60_345_673; and what its origin keeps beside:
-    // 400_332_479.
     for seed in [
-        4_399,
+        // Fragments of different writes are not combined.
         23_466,
+        // What a forgotten log had replaced stays dead everywhere.
         116_598,
         145_937,
-        151_410,
         290_403,
-        606_308,
-        979_703,
+        // The writes of a refused log do not escape their deletes.
+        4_399,
+        // A write does not conceal that its writer has collected a delete.
         2_632_623,
+        // A rebuilt live set raises the GC watermarks that the delta has already sent.
         3_348_307,
+        // Superseding a tombstone deletes neither later writes, nor writes of the same millisecond,
+        // nor kept siblings.
         50_000_083,
         60_345_673,
         400_332_479,
+        // Unpushed writes are dropped with the own log when a peer has pruned it.
+        EXPIRY + 71_140,
+        // Other rare interleavings.
+        151_410,
+        606_308,
+        979_703,
         REPAIR + 2_343,
         REPAIR + 2_968,
         REPAIR + 10_001_964,

@@ -128,6 +128,10 @@ impl Map {
             debug_assert!(false, "a log is removed once");
             return;
         };
+        if origin == self.own {
+            // A merge frees these writes later, when they no longer count as the own log's.
+            self.drop_unpushed();
+        }
         self.apply_order.vacate(log.position);
         self.begin_epoch();
         self.pruned_since_trim = self.pruned_since_trim.saturating_add(1);
