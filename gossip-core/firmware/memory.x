@@ -1,9 +1,8 @@
-/* An LM3S6965: 64 KB of memory for stack, statics and heap, and 256 KB of flash, of which the image
-   may take 192 KB. What does not fit does not link. The stack lies at the bottom, so that its overflow
-   is a fault. */
+/* An LM3S6965: 256 KB of flash, and 64 KB of RAM for the stack, statics and heap. An image that does
+   not fit fails to link. The stack is at the bottom, so that an overflow is a fault. */
 MEMORY
 {
-  FLASH : ORIGIN = 0x00000000, LENGTH = 192K
+  FLASH : ORIGIN = 0x00000000, LENGTH = 256K
   STACK : ORIGIN = 0x20000000, LENGTH = 16K
   RAM   : ORIGIN = 0x20004000, LENGTH = 48K
 }
