@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use conformance::sim::Durability;
 use conformance::testkit::{Cluster, MINUTE, SECOND, key, value};
-use gossip_core::{Command, Event, Policy};
+use gossip_core::{Command, Config, Event, Policy};
 
 const HOUR_MS: i64 = 3_600_000;
 const MAX_MAP: u32 = 16 * 1024;
@@ -91,7 +91,11 @@ fn an_isolated_node_with_a_fast_clock_reports_the_value_gone_and_then_back() {
 #[test]
 fn a_minority_of_fast_clocks_erases_nothing_from_a_full_map() {
     for (nodes, restart) in [(5, false), (5, true), (21, false)] {
-        let mut cluster = with_stores(nodes);
+        let options = Cluster::of(nodes).disks(Durability::Synced);
+        // The minority removes the other members while it is cut off.
+        let settings =
+            |config: &mut Config| (config.max_map, config.remove_after) = (MAX_MAP, MINUTE);
+        let mut cluster = options.config(settings).form();
         let wrong = nodes / 2 + 1..nodes;
         let count = fill(&mut cluster, 0, "kept", 30 * MINUTE);
         cluster.pass(10 * SECOND);

@@ -39,6 +39,8 @@ fn schedules_that_once_failed_pass() {
         400_332_479,
         // Unpushed writes are dropped with the own log when a peer has pruned it.
         EXPIRY + 71_140,
+        // A forgotten origin is not accepted again through a peer's older record of it.
+        STEPS + 92_806,
         // Other rare interleavings.
         151_410,
         606_308,

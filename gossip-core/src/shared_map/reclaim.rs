@@ -26,8 +26,9 @@ const SUPERSEDE_GROWTH: usize = 4;
 pub(super) struct Reclaim {
     /// Origin of the monotonic clock on which the replica measures TTLs.
     started: Option<Instant>,
-    /// Size of the cluster according to the store.
-    stored_members: usize,
+    /// The largest size of the cluster that this process or its store has seen. Nodes that are cut
+    /// off remove the others in time, and must not mistake themselves for a majority then.
+    peak_members: usize,
     pub(super) quorum: ClockQuorum,
     /// Whether the map is over its limit while it holds expired values.
     needs_clocks: bool,
@@ -43,7 +44,7 @@ impl Reclaim {
     /// Records the size of the cluster before the restart.
     #[cfg(feature = "store")]
     pub(super) const fn restore(&mut self, members: usize) {
-        self.stored_members = members;
+        self.peak_members = members;
     }
 
     /// Hides the values that have expired, and starts this round's work.
@@ -51,8 +52,10 @@ impl Reclaim {
         let now = context.expiry_time();
         map.tick(now);
         self.retry_at_bytes = 0;
+        let members = (context.table.live_len()).saturating_add(context.table.down_len());
+        self.peak_members = self.peak_members.max(members);
         if map.expired_bytes() > 0 {
-            let majority = self.majority(context);
+            let majority = self.peak_members.div_euclid(2).saturating_add(1);
             self.quorum.on_round(context, now, majority);
         } else {
             self.quorum = ClockQuorum::default();
@@ -125,18 +128,6 @@ impl Reclaim {
             }
         }
         self.has_work |= freed > 0 && map.bytes() > max;
-    }
-
-    /// The number of members that make a majority.
-    fn majority(&mut self, context: &Context) -> usize {
-        let table = &context.table;
-        let mut members = table.live_len().saturating_add(table.down_len());
-        // After a restart, members that this node has not heard of count like members that are
-        // down. A node that is cut off must not mistake itself for the whole cluster.
-        if table.len() == 1 || self.uptime(context) < context.config.remove_after {
-            members = members.max(self.stored_members);
-        }
-        members.div_euclid(2).saturating_add(1)
     }
 
     fn uptime(&mut self, context: &Context) -> Duration {

@@ -441,7 +441,9 @@ impl Map {
             }
         }
         for (origin, upto) in merge.live_set.pruned_origins() {
-            if self.logs.slot(origin).is_none() && !is_spared(origin) {
+            // This replica may have forgotten a later record of a refused origin. With the peer's, it
+            // would accept the versions in between again, although they are dead.
+            if self.logs.slot(origin).is_none() && !is_spared(origin) && !self.refuses(origin) {
                 self.pruned_origins.insert(origin, upto);
             }
         }
