@@ -40,11 +40,11 @@ pub(crate) struct Broadcasts {
 
 /// What decides whether the broadcasts in a log have expired.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Expiry {
-    ByWriter,
-    ByClocks,
+enum Judge {
+    Writer,
+    Clocks,
     /// The clocks decide up to this broadcast, and the writer for later ones.
-    ByWriterAfter(BroadcastNumber),
+    WriterAfter(BroadcastNumber),
 }
 
 /// A broadcast that has not expired.
@@ -183,21 +183,21 @@ impl Broadcasts {
         match self.undecided.iter().position(|(id, _)| *id == from) {
             Some(at) => {
                 let (_, delivered) = self.undecided.swap_remove(at);
-                let expiry = match ends_them {
-                    true => Expiry::ByWriterAfter(told),
-                    false => Expiry::ByClocks,
+                let judge = match ends_them {
+                    true => Judge::WriterAfter(told),
+                    false => Judge::Clocks,
                 };
-                self.deliver(context, from, delivered, expiry);
+                self.deliver(context, from, delivered, judge);
             }
-            None if ends_them => self.deliver(context, from, told, Expiry::ByWriter),
-            None => self.deliver(context, from, told, Expiry::ByClocks),
+            None if ends_them => self.deliver(context, from, told, Judge::Writer),
+            None => self.deliver(context, from, told, Judge::Clocks),
         }
     }
 
     /// Reconsiders the broadcasts that only the local clock has found expired.
     pub(crate) fn review_undecided(&mut self, context: &mut Context) {
         for (from, told) in core::mem::take(&mut self.undecided) {
-            self.deliver(context, from, told, Expiry::ByClocks);
+            self.deliver(context, from, told, Judge::Clocks);
         }
     }
 
@@ -207,7 +207,7 @@ impl Broadcasts {
         context: &mut Context,
         from: NodeId,
         told: BroadcastNumber,
-        expiry: Expiry,
+        judge: Judge,
     ) {
         let Some(record) = context.table.get(from) else {
             return;
@@ -221,10 +221,10 @@ impl Broadcasts {
                     && broadcast.number <= last.number
             };
             let known = is_up_to(told);
-            let clocks_decide = match expiry {
-                Expiry::ByWriter => false,
-                Expiry::ByClocks => true,
-                Expiry::ByWriterAfter(last) => is_up_to(last),
+            let clocks_decide = match judge {
+                Judge::Writer => false,
+                Judge::Clocks => true,
+                Judge::WriterAfter(last) => is_up_to(last),
             };
             let expired = clocks_decide && seems_old(context, &body, earliest);
             has_skipped |= expired && !known;
