@@ -47,7 +47,7 @@ pub(crate) struct Wait {
 /// Run a health check: OK, WARN or CRIT
 ///
 /// Exits with 4 on CRIT. By default the agent is healthy once it has joined and synced the shared
-/// map. Other members count only with --max-down, --unsettled or the [ready] section of the config
+/// map. Other members count only with --max-down, --unsettled or the ready section of the config
 /// file, so that a healthy agent is not restarted because a peer is down. /livez and /readyz serve
 /// the same checks over HTTP.
 #[derive(Args, Debug)]
