@@ -332,7 +332,7 @@ fn an_agent_that_leaves_keeps_its_store_unless_it_is_to_forget() {
         let mut agent = start(folder.path(), 16, None);
         let left = agent.asked(&[&["leave", "--timeout", "40s"], more].concat());
         assert_eq!(left.status.code(), Some(0), "{}", stderr(&left));
-        assert_eq!(folder.path().join("n12.redb").exists(), stays);
+        assert_eq!(folder.path().join("n16.redb").exists(), stays);
         assert_eq!(agent.child.wait().unwrap().code(), Some(0));
     }
 }
