@@ -46,7 +46,7 @@
 //! decides ties. The others stay, unread, until a write that has seen them replaces them. Siblings written
 //! with [`KeepSiblings`] are all read. Which siblings there are depends only on what is known, so replicas
 //! that know the same read the same. A tombstone that hides unread siblings is not collected, since they
-//! would be read again. It is replaced by a tombstone that has seen them.
+//! would be read again. A replica first writes another tombstone that covers them.
 //!
 //! # Parts
 //!
