@@ -1,19 +1,20 @@
-//! What `tcpdump -x` prints: a line about each packet, and then its bytes from the header of IP on.
+//! Parses the output of `tcpdump -x`: a summary line per packet, followed by a hex dump that starts
+//! at the IP header.
 
-/// The length of the header of UDP.
+/// The length of a UDP header.
 const HEADER: usize = 8;
 
-/// The number that IP gives to UDP.
+/// The IP protocol number of UDP.
 const UDP: u8 = 17;
 
-/// The digits of a line such as `0x0010:  7f00 0001  ....`. `None` if it is none.
+/// The hex digits of a dump line such as `0x0010:  7f00 0001  ....`, or `None` for other lines.
 pub(crate) fn digits(line: &str) -> Option<&str> {
     let (_, rest) = line.trim_start().strip_prefix("0x")?.split_once(':')?;
-    // With -X the bytes stand there as text, too.
+    // With -X, an ASCII column follows.
     rest.trim_start().split("  ").next()
 }
 
-/// What a packet of UDP carries. `None` if that is not all there.
+/// The UDP payload of an IP packet, or `None` if the packet is incomplete or not UDP.
 pub(crate) fn payload(packet: &[u8]) -> Option<&[u8]> {
     let number = |at: usize| {
         let bytes = packet.get(at..at + 2)?.try_into().ok()?;

@@ -1,4 +1,4 @@
-//! `gossip demo`: a cluster of real nodes on this machine, and what happens to it.
+//! `gossip demo`: runs a scripted scenario on a cluster of real nodes on this host.
 
 use std::env;
 use std::fs;
@@ -57,25 +57,26 @@ fn nodes(text: &str) -> Result<usize, String> {
     }
 }
 
-/// How often views are looked at while nothing is heard of.
+/// The interval at which the nodes' views are polled while no events arrive.
 const TICK: Duration = Duration::from_millis(20);
 
-/// The attribute whose change is followed, before and after.
+/// The attribute that the demo changes, and its old and new values.
 const SCHEMA: &str = "schema";
 const OLD: &str = "v4";
 const NEW: &str = "v5";
 
-/// Silence that a busy machine may cause. At a second's interval the usual patience covers it.
+/// The scheduling delay to tolerate on a busy host. With a 1 s interval, the default
+/// `acceptable_pause` already covers it.
 const HICCUP: Duration = Duration::from_millis(500);
 
-/// Heartbeats that make a rhythm: a silence is judged by the intervals between earlier ones.
+/// The number of heartbeats to wait for, so that the failure detectors have interval samples.
 const HEARTBEATS: u64 = 6;
 
-/// The node that is killed and comes back, and the one that leaves.
+/// The node that is killed and restarted, and the node that leaves.
 const VICTIM: &str = "node-4";
 const LEAVER: &str = "node-3";
 
-/// The steps of the story.
+/// A step of the demo.
 #[derive(Clone, Copy)]
 enum Act {
     Meet,
@@ -88,7 +89,7 @@ enum Act {
 }
 
 impl Act {
-    /// The last one takes nodes with stores.
+    /// All steps in order. The last one runs only with `--store`.
     const ALL: [Self; 7] = [
         Self::Meet,
         Self::Schema,
@@ -123,7 +124,7 @@ impl Act {
         }
     }
 
-    /// The time limit in intervals; their sum is what the demo may take.
+    /// The step's time limit, in intervals.
     fn limit(self) -> u32 {
         match self {
             Self::Schema | Self::Leave => 4,
@@ -133,14 +134,14 @@ impl Act {
     }
 }
 
-/// What a node's listener tells.
+/// A message from a node's event thread.
 enum News {
     Event(Event),
-    /// It has heard of a newer schema and changed its own.
+    /// The node saw a newer schema and adopted it.
     Adopted,
 }
 
-/// What must not happen, or is shown, while a step's end is awaited.
+/// What to display or to guard against while waiting for a step to finish.
 #[derive(Clone, Copy)]
 enum Watch {
     Nothing,
@@ -166,7 +167,7 @@ impl Peer {
             .read(|node| node.member(id).map(|member| member.generation()))
     }
 
-    /// Whether it counts on this many members, itself included.
+    /// Whether this node sees exactly `nodes` members up or suspect, including itself.
     fn knows(&self, nodes: usize) -> bool {
         self.handle.read(|node| {
             let up = |status| matches!(status, Status::Up | Status::Suspect);
@@ -174,7 +175,7 @@ impl Peer {
         })
     }
 
-    /// Whether it has heard enough heartbeats of all that it observes to tell late from lost.
+    /// Whether this node has received `HEARTBEATS` heartbeats from each neighbour.
     fn knows_the_rhythm(&self) -> bool {
         self.handle.read(|node| {
             let mut heard = node.members().filter_map(|member| member.heartbeat());
@@ -182,7 +183,7 @@ impl Peer {
         })
     }
 
-    /// Whether it has the new schema and sees that all others have it, too.
+    /// Whether this node has the new schema and sees that all others have it.
     fn sees_agreement(&self, key: &Key) -> bool {
         self.handle
             .read(|node| own(node, key) == Some(NEW.as_bytes()) && node.agreement(key).is_reached())
@@ -199,9 +200,9 @@ struct Demo {
     interval: Duration,
     schema: Key,
     peers: Vec<Peer>,
-    /// The generation that was killed.
+    /// The generation of the node that was killed.
     killed: Option<Generation>,
-    /// The folder in which the nodes store what outlives them, if they do.
+    /// The directory of the nodes' stores, with `--store`.
     stores: Option<Folder>,
     story: Story,
     tell: Sender<(String, News)>,
@@ -239,7 +240,7 @@ impl Demo {
         let acts = Act::ALL.into_iter();
         for act in acts.filter(|act| has_stores || !matches!(act, Act::Survive)) {
             let asked = act.asked(self.nodes);
-            // Below a certain interval the machine's own delays set the pace.
+            // With very short intervals, the host's own delays dominate.
             let limit = self
                 .interval
                 .saturating_mul(act.limit())
@@ -254,7 +255,7 @@ impl Demo {
         Ok(())
     }
 
-    /// Does what the step asks and waits for its effect; how long that took, if in time.
+    /// Runs a step and waits for its effect. Returns the time taken, or `None` if it failed.
     fn perform(&mut self, act: Act, limit: Duration) -> Result<Option<Duration>, Failure> {
         let begun = Instant::now();
         let (nodes, schema) = (self.nodes, self.schema.clone());
@@ -313,7 +314,7 @@ impl Demo {
         }
     }
 
-    /// Writes to the shared map, kills all nodes and starts them again.
+    /// Writes to the shared map, kills all nodes and restarts them.
     fn survive(&mut self, limit: Duration) -> Result<Option<Duration>, Failure> {
         let illegal = |e: KeyError| Failure::Usage(e.to_string());
         let (kept, deleted) = (
@@ -356,12 +357,12 @@ impl Demo {
         })
     }
 
-    /// Starts a node on a port that the system chooses; or where it was before, with what it has stored, and without seeds.
+    /// Starts a node on a free port, or restarts it at `former` from its store and without seeds.
     fn start(&mut self, name: String, former: Option<SocketAddr>) -> Result<NodeId, Failure> {
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let mut config = Config::new(&name, former.unwrap_or(any));
         config.node.interval = self.interval;
-        // A machine's hiccups do not shrink with the interval.
+        // Scheduling delays do not shrink with the interval.
         let hiccup = HICCUP.as_secs_f64() / self.interval.as_secs_f64();
         config.node.acceptable_pause = config.node.acceptable_pause.max(hiccup);
         config.node.cluster = "gossip demo".to_owned();
@@ -389,14 +390,15 @@ impl Demo {
         Ok(id)
     }
 
-    /// Takes a node out of those whose views are awaited.
+    /// Removes a node from the set that `wait` checks.
     fn take(&mut self, name: &str) -> Result<Peer, Failure> {
         let at = self.peers.iter().position(|peer| peer.name == name);
         at.map(|at| self.peers.remove(at))
             .ok_or_else(|| Failure::Runtime(format!("{name} is not running")))
     }
 
-    /// Tells what happens until every node's view is as wanted; `None` when it takes too long.
+    /// Prints events until `wanted` holds for every node. Returns the time taken, or `None` on a
+    /// timeout or a violation of `watch`.
     fn wait(
         &mut self,
         begun: Instant,
@@ -408,7 +410,7 @@ impl Demo {
             let took = begun.elapsed();
             let done = self.peers.iter().all(&wanted);
             if done || took > limit {
-                // News of what was seen may still be on its way.
+                // Events for the state just observed may still be in the channel.
                 while let Ok((observer, news)) = self.news.recv_timeout(TICK) {
                     self.hear(&observer, &news)?;
                 }
@@ -443,7 +445,7 @@ impl Demo {
         Ok(())
     }
 
-    /// How each node sees one of them.
+    /// Each node's view of member `id`.
     fn levels(&self, id: NodeId) -> Vec<Level> {
         let level = |peer: &Peer| {
             peer.handle.read(|node| Level {
@@ -469,7 +471,7 @@ fn legal(name: &str) -> Result<Name, Failure> {
     Name::new(name).map_err(|e| Failure::Usage(e.to_string()))
 }
 
-/// A folder that goes with the demo.
+/// A temporary directory that is removed on drop.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -483,13 +485,13 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        // It lies among temporary files.
+        // A leftover temporary directory is harmless.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
-/// Does what an application would: takes over a newer schema as soon as it hears of one. Ends with
-/// its node.
+/// Spawns a thread that forwards a node's events and, like an application, adopts any newer schema.
+/// It ends when the node stops.
 fn listen(name: String, schema: Key, handle: Handle, events: Events, tell: Sender<(String, News)>) {
     thread::spawn(move || {
         for event in events {
@@ -502,7 +504,7 @@ fn listen(name: String, schema: Key, handle: Handle, events: Events, tell: Sende
                     .read(|node| own(node, &schema).is_some_and(|mine| value.as_bytes() > mine)),
                 _ => false,
             };
-            // The story may have ended meanwhile; then nobody listens.
+            // The receiver is gone once the demo has ended.
             let _ = tell.send((name.clone(), News::Event(event)));
             if newer && set(&handle, &schema, NEW).is_ok() {
                 let _ = tell.send((name.clone(), News::Adopted));

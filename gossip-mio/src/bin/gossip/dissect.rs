@@ -1,4 +1,4 @@
-//! `gossip dissect`: tells what datagrams say.
+//! `gossip dissect`: decodes captured datagrams.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, ErrorKind, Write};
@@ -61,7 +61,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
         match told {
             Ok(None) => {}
             Ok(Some(text)) => match writeln!(out, "{}", named(&text, &names)) {
-                // As when it is piped into `head`.
+                // For example, when piped into `head`.
                 Err(e) if e.kind() == ErrorKind::BrokenPipe => return Ok(all_read),
                 result => result?,
             },
@@ -74,7 +74,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
     Ok(all_read)
 }
 
-/// A text with names in place of ids. An id has 16 hexadecimal digits.
+/// Replaces node ids (16 hexadecimal digits) with names.
 fn named(text: &str, names: &BTreeMap<String, String>) -> String {
     let pieces = text.split_inclusive(|letter: char| !letter.is_ascii_alphanumeric());
     let replaced = pieces.map(|piece| {
@@ -87,12 +87,12 @@ fn named(text: &str, names: &BTreeMap<String, String>) -> String {
     replaced.collect()
 }
 
-/// What a line says. It may be a part of a packet that tcpdump prints: `packet` has what is there of it, and nothing once it
-/// was told.
+/// Decodes one input line. For tcpdump output, `packet` accumulates the bytes of the current
+/// packet, and is `None` once that has been decoded.
 fn tell_line(line: &str, packet: &mut Option<Vec<u8>>) -> Result<Option<String>, String> {
     if let Some(digits) = capture::digits(line) {
         let Some(bytes) = packet else {
-            // Short packets are filled up.
+            // Link-layer padding of a short packet.
             return Ok(None);
         };
         bytes.extend(read(digits)?);
@@ -106,7 +106,7 @@ fn tell_line(line: &str, packet: &mut Option<Vec<u8>>) -> Result<Option<String>,
     if line.contains(" > ") {
         let before = packet.replace(Vec::new());
         return match before.is_none_or(|bytes| bytes.is_empty()) {
-            // It says who sends to whom.
+            // The summary line, with the source and destination.
             true => Ok(Some(line.to_owned())),
             false => Err("the previous packet is not a complete UDP datagram".to_owned()),
         };
@@ -117,7 +117,7 @@ fn tell_line(line: &str, packet: &mut Option<Vec<u8>>) -> Result<Option<String>,
     }
 }
 
-/// What the datagram with these digits says, or why it cannot be told.
+/// Decodes a datagram from hexadecimal digits.
 fn tell(digits: &str) -> Result<String, String> {
     tell_datagram(&read(digits)?)
 }

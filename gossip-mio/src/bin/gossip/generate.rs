@@ -1,4 +1,4 @@
-//! `gossip completions` and `gossip man`: what packages of the program bring along, made from its own help.
+//! `gossip completions` and `gossip man`: files for packagers, generated from the clap definitions.
 
 use std::fs;
 use std::path::PathBuf;
@@ -53,7 +53,7 @@ mod tests {
 
     use super::*;
 
-    /// The command lines in `ops`, which nobody else would try before an operator does.
+    /// Parses the command lines in `ops`, which no other test runs.
     #[test]
     fn what_operators_are_given_uses_options_that_there_are() {
         let unit = include_str!("../../../ops/gossip.service").lines();

@@ -1,7 +1,7 @@
-//! Programs that an agent starts when something happens: `[[on]]` in its file.
+//! Event handlers: the programs configured in `[[on]]` sections.
 //!
-//! The thread that tells events only compares them with the rules and puts what is to be done into a queue. Others start the
-//! programs and wait for them. So a program that fails or hangs delays nobody but those behind it.
+//! The event thread only matches events against the rules and queues jobs. Worker threads run the
+//! programs, so a program that fails or hangs delays only other handlers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::env;
@@ -25,27 +25,28 @@ use crate::control::journal::Entry;
 use crate::parse;
 use crate::report::complain;
 
-/// How many programs run at a time.
+/// The maximum number of programs running at once.
 const AT_ONCE: usize = 4;
 
-/// How many may wait for their turn.
+/// The maximum number of queued jobs.
 const WAITING: usize = 256;
 
-/// How long a program may run.
+/// The time after which a program is killed.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// How often it is looked whether a program has ended.
+/// The interval at which a running program is polled for exit.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// The longest field that becomes a variable, in bytes: systems refuse to start a program with too much in its environment.
+/// The longest field that is passed as an environment variable, in bytes. The OS refuses to start a
+/// program whose environment is too large.
 const LONGEST: usize = 4096;
 
-/// What to start, and when.
+/// A program, and the events that trigger it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Rule {
     event: EventName,
-    /// Patterns that fields of the event have to match.
+    /// Patterns that the event's fields must match.
     #[serde(rename = "where", default, skip_serializing_if = "BTreeMap::is_empty")]
     filter: BTreeMap<String, Pattern>,
     run: Program,
@@ -63,7 +64,7 @@ impl TryFrom<String> for EventName {
     }
 }
 
-/// Text in which `*` and `?` stand for any other.
+/// A pattern with the wildcards `*` and `?`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(try_from = "toml::Value")]
 struct Pattern(String);
@@ -82,7 +83,7 @@ impl TryFrom<toml::Value> for Pattern {
     }
 }
 
-/// A program and its arguments. No shell reads them.
+/// A program and its arguments, which are not interpreted by a shell.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(try_from = "Vec<String>")]
 struct Program(Vec<String>);
@@ -98,11 +99,11 @@ impl TryFrom<Vec<String>> for Program {
     }
 }
 
-/// A rule that an agent follows.
+/// An active rule.
 #[derive(Debug)]
 struct Handler {
     rule: Rule,
-    /// Whether it was said that the rule asks for a field that there is not.
+    /// Whether the warning about a filter on an unknown field has been printed.
     has_complained: AtomicBool,
 }
 
@@ -126,7 +127,7 @@ impl Handler {
         })
     }
 
-    /// Runs the program. Says in what way it has failed, if it has.
+    /// Runs the program for an event, and kills it after `patience`.
     fn run(
         &self,
         event: &Value,
@@ -136,9 +137,9 @@ impl Handler {
         let mut words = self.rule.run.0.iter();
         let program = words.next().map_or("", String::as_str);
         let mut command = Command::new(program);
-        // Its output must not mix with the events that this agent prints.
+        // Keep its output separate from the events on the agent's standard output.
         command.args(words).stdout(io::stderr());
-        // What it starts in turn can be ended with it.
+        // A process group lets a timeout kill its children too.
         command.stdin(Stdio::piped()).process_group(0);
         let is_own = |name: &OsStr| name.as_encoded_bytes().starts_with(b"GOSSIP_");
         let own = env::vars_os().filter(|(name, _)| is_own(name));
@@ -158,14 +159,14 @@ impl Handler {
                 Err(e) => return Err(Failed::Status(e.to_string())),
             }
         }
-        // It may have ended in this moment.
+        // It may have exited just now.
         let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
         let _ = child.wait();
         Err(Failed::Late)
     }
 }
 
-/// Writes the event to a program that may not read it.
+/// Writes the event to the program's standard input, on a thread because it may never be read.
 fn feed(child: &mut Child, event: &Value) {
     let Some(mut input) = child.stdin.take() else {
         return;
@@ -174,15 +175,15 @@ fn feed(child: &mut Child, event: &Value) {
     let write = move || {
         let _ = input.write_all(line.as_bytes());
     };
-    // Without a thread the program reads nothing.
+    // If spawning fails, the program reads an empty input.
     let _ = thread::Builder::new().name("event".to_owned()).spawn(write);
 }
 
-/// The fields of an event as variables: `GOSSIP_EVENT`, `GOSSIP_NAME` and so on.
+/// The event's fields as environment variables: `GOSSIP_EVENT`, `GOSSIP_NAME` and so on.
 fn variables(event: &Value) -> Vec<(String, String)> {
     let fields = event.as_object().into_iter().flatten();
     let named = fields.map(|(field, value)| {
-        // Others choose values, and none may hold a zero byte here.
+        // Values come from other nodes, and a variable cannot contain a NUL byte.
         let value = text(value).replace('\0', "");
         (format!("GOSSIP_{}", field.to_uppercase()), value)
     });
@@ -198,7 +199,7 @@ fn text(value: &Value) -> String {
     }
 }
 
-/// Why a program has not done its work.
+/// Why a handler failed.
 #[derive(Debug)]
 enum Failed {
     Start(io::Error),
@@ -206,7 +207,7 @@ enum Failed {
     Late,
 }
 
-/// What has become of events for which there was a handler.
+/// Counters of handler outcomes.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) done: AtomicU64,
@@ -218,19 +219,19 @@ pub(crate) struct Counts {
 #[derive(Debug, Default)]
 struct Work {
     waiting: VecDeque<(Arc<Handler>, Arc<Entry>)>,
-    /// How many threads run programs.
+    /// The number of worker threads.
     threads: usize,
-    /// How many events found no room since that was last said.
+    /// The number of jobs dropped because the queue was full, since the last warning.
     skipped: usize,
 }
 
-/// The handlers of an agent.
+/// An agent's handlers and their job queue.
 #[derive(Debug, Default)]
 pub(crate) struct Handlers {
     all: Mutex<Vec<Arc<Handler>>>,
     work: Mutex<Work>,
     idle: Condvar,
-    /// Where programs can ask the agent.
+    /// The control socket, which programs receive as `GOSSIP_SOCKET`.
     socket: Option<PathBuf>,
     pub(crate) counts: Counts,
 }
@@ -245,7 +246,7 @@ impl Handlers {
         handlers
     }
 
-    /// From now on follows these rules. What waits already is still done.
+    /// Replaces the rules. Jobs that are already queued still run.
     pub(crate) fn replace(&self, rules: &[Rule]) {
         let handler = |rule: &Rule| {
             Arc::new(Handler {
@@ -261,7 +262,7 @@ impl Handlers {
         self.work.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has all programs started that want this event, as soon as it is their turn.
+    /// Queues a job for every handler that matches the event.
     pub(crate) fn take(self: &Arc<Self>, entry: &Arc<Entry>) {
         let all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
         let wanting = all.iter().filter(|one| one.wants(&entry.object));
@@ -278,7 +279,7 @@ impl Handlers {
             if work.threads < AT_ONCE {
                 let handlers = Arc::clone(self);
                 let thread = thread::Builder::new().name("handler".to_owned());
-                // Without a thread it waits for the next event.
+                // If spawning fails, the next event tries again.
                 if thread.spawn(move || handlers.run()).is_ok() {
                     work.threads += 1;
                 }
@@ -286,7 +287,7 @@ impl Handlers {
         }
     }
 
-    /// Runs programs until none waits.
+    /// A worker thread's loop, which ends when the queue is empty.
     fn run(&self) {
         loop {
             let mut work = self.work();
@@ -325,7 +326,7 @@ impl Handlers {
         }
     }
 
-    /// Waits until nothing is left to do, but no longer than this. Programs that run then go on without the agent.
+    /// Waits at most `patience` for all jobs. Programs still running then outlive the agent.
     pub(crate) fn finish(&self, patience: Duration) {
         let busy = |work: &mut Work| work.threads > 0;
         let _ = self.idle.wait_timeout_while(self.work(), patience, busy);
@@ -386,7 +387,7 @@ mod tests {
         let started = std::fs::read_to_string(&file).unwrap();
         std::fs::remove_file(file).unwrap();
         let started = Pid::from_raw(started.trim().parse().unwrap()).unwrap();
-        // Whoever takes in orphans may take a moment to do so.
+        // The init process may take a moment to reap the orphan.
         let begun = Instant::now();
         while rustix::process::test_kill_process(started).is_ok() && begun.elapsed() < PATIENCE {
             let stat = std::fs::read_to_string(format!("/proc/{}/stat", started.as_raw_nonzero()));

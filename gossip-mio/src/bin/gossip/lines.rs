@@ -1,4 +1,4 @@
-//! What the lines of standard input ask for, and the answers.
+//! The commands that `gossip agent --stdin` reads.
 
 use std::error::Error;
 use std::io::{self, BufRead, Read};
@@ -10,7 +10,7 @@ use gossip_mio::gossip_core::{Command, CommandError, Key, Policy, Value};
 use crate::report::{Line, Report, complain};
 use crate::{map, parse};
 
-/// The words that a line may begin with.
+/// The help text that lists the commands.
 pub(crate) const LINES: &str = "\
 Commands for --stdin, one per line:
   set KEY=VALUE         Set an attribute of this node
@@ -24,7 +24,7 @@ Commands for --stdin, one per line:
   broadcast TOPIC=TEXT  Send a message to all members
   leave                 Leave the cluster and exit";
 
-/// What a line asks for.
+/// A parsed input line.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Asked {
     Command(Command),
@@ -34,7 +34,7 @@ pub(crate) enum Asked {
 type Refusal = Box<dyn Error + Send + Sync>;
 
 impl Asked {
-    /// Reads a line.
+    /// Parses a line.
     pub(crate) fn by(line: &str) -> Result<Self, Refusal> {
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         let pair = |usage: &str| pair(rest, usage);
@@ -85,7 +85,7 @@ impl Asked {
         }))
     }
 
-    /// Does it. What is asked for is printed.
+    /// Executes the command, and prints the result of a `get`.
     fn act(self, handle: &Handle, agent: &str, report: &Mutex<Report>) -> Result<(), Refusal> {
         let key = match self {
             Self::Command(Command::Delete { key }) => {
@@ -119,11 +119,11 @@ fn named(text: &str, usage: &str) -> Result<Key, Refusal> {
     Ok(Key::new(text)?)
 }
 
-/// The longest line that is read, in bytes: more than a key and a value take.
+/// The maximum line length in bytes, which exceeds the largest key plus the largest value.
 const LONGEST: usize = 128 * 1024;
 
-/// Reads the next line, without its end. `None`: there is no further one. Of a longer line than [`LONGEST`] the rest is
-/// passed over.
+/// Reads a line without its terminator, or returns `None` at the end of the input. A line that
+/// exceeds [`LONGEST`] is skipped and yields an error.
 fn next_line(input: &mut impl BufRead) -> io::Result<Option<Result<String, &'static str>>> {
     let most = u64::try_from(LONGEST).unwrap_or(u64::MAX);
     let mut line = Vec::new();
@@ -141,7 +141,7 @@ fn next_line(input: &mut impl BufRead) -> io::Result<Option<Result<String, &'sta
     Ok(Some(text.map_err(|_| "the line is not valid UTF-8")))
 }
 
-/// Does what each line of standard input asks for, until it ends.
+/// Executes the commands on standard input until it is closed.
 pub(crate) fn obey(handle: &Handle, agent: &str, report: &Mutex<Report>) {
     let mut input = io::stdin().lock();
     loop {
@@ -226,7 +226,7 @@ mod tests {
         ] {
             assert_eq!(Asked::by(line).unwrap_err().to_string(), expected, "{line}");
         }
-        // A slip of the pen is told to nobody.
+        // A typo must not be sent to the cluster.
         for line in ["hello", "", "role=db", "sett a=b"] {
             let refused = Asked::by(line).unwrap_err().to_string();
             assert!(

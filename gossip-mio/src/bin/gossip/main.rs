@@ -1,4 +1,4 @@
-//! The `gossip` command-line agent: runs a node, or shows what a cluster does.
+//! The `gossip` binary: the agent, and the commands that inspect and manage a cluster.
 
 mod agent;
 mod capture;
@@ -82,7 +82,7 @@ fn main() -> ExitCode {
     let cli = command.try_get_matches();
     let cli = match cli.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
-        // Help and version are errors to clap.
+        // clap reports `--help` and `--version` as errors.
         Err(e) if !e.use_stderr() => e.exit(),
         Err(e) if e.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => e.exit(),
         Err(e) => return fail(&Failure::Usage(parse::sentence(&e))),
@@ -121,23 +121,23 @@ fn fail(failure: &Failure) -> ExitCode {
     ExitCode::from(code)
 }
 
-/// Why the program gives up, each as a sentence that says what to do.
+/// Why the program exits unsuccessfully. Each message says how to fix the problem.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// The command line is at fault: exit code 2.
+    /// A usage or configuration error: exit code 2.
     Usage(String),
-    /// Something outside is at fault: exit code 1.
+    /// A runtime error: exit code 1.
     Runtime(String),
-    /// No agent answers: exit code 3.
+    /// No agent is reachable: exit code 3.
     #[cfg(unix)]
     NoAgent(String),
-    /// What was asked for does not hold: exit code 4.
+    /// The requested condition is not met: exit code 4.
     #[cfg(unix)]
     Unmet(String),
-    /// The same, and it has been said.
+    /// Like `Unmet`, but the result has already been printed.
     #[cfg(unix)]
     Told,
-    /// Nobody reads the output any more, as behind `head`. No word about it.
+    /// Standard output was closed, for example by `head`. No error is printed.
     Unread,
 }
 
@@ -172,7 +172,7 @@ impl From<CommandError> for Failure {
 }
 
 impl From<io::Error> for Failure {
-    /// Only writing the output fails with one.
+    /// A bare I/O error always comes from writing to standard output.
     fn from(error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Self::Unread,

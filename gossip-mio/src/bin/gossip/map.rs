@@ -1,4 +1,4 @@
-//! The shared map in words.
+//! Text for shared map events and reads.
 
 use gossip_mio::gossip_core::map::{Reading, Version};
 use gossip_mio::gossip_core::{Key, Node, NodeId, Value};
@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::printable::readable;
 use crate::report::{Line, Names, Tone};
 
-/// What is read under a key has changed.
+/// Describes a change to a key's value.
 pub(crate) fn changing(key: &Key, old: Option<&Value>, new: Option<&Value>) -> String {
     let says = match new {
         Some(new) => format!("{key} = {}", readable(new)),
@@ -19,7 +19,7 @@ pub(crate) fn changing(key: &Key, old: Option<&Value>, new: Option<&Value>) -> S
     }
 }
 
-/// Writes of a key did not know each other.
+/// Describes a conflict between concurrent writes.
 pub(crate) fn colliding(
     key: &Key,
     standing: &[Version],
@@ -39,13 +39,13 @@ pub(crate) fn colliding(
     format!("{key}: {}; {fate}", words(standing))
 }
 
-/// A value was dropped that nobody had replaced.
+/// Describes a value that was dropped without having been replaced.
 pub(crate) fn dropping(key: &Key, dropped: &Version) -> String {
     let value = said(dropped.value.as_ref());
     format!("{key} = {value} was dropped: peers have pruned its writer")
 }
 
-/// Why a node does not delete a key that it does not know, and what to do.
+/// The error for deleting a key that the node does not know, with its remedy.
 pub(crate) const fn unknown_key(node: &Node) -> &'static str {
     if node.is_map_synced() {
         "this agent has no such key, so nothing was deleted: list the keys with gossip ls"
@@ -54,7 +54,7 @@ pub(crate) const fn unknown_key(node: &Node) -> &'static str {
     }
 }
 
-/// Why nothing is read under a key.
+/// Explains why a key has no value.
 pub(crate) fn nothing_under(node: &Node, key: &Key) -> String {
     match node.is_deleted(key) {
         true => format!("{key} was deleted or has expired"),
@@ -63,7 +63,7 @@ pub(crate) fn nothing_under(node: &Node, key: &Key) -> String {
 }
 
 impl Line {
-    /// What a node reads under a key, each value in a line about its writer.
+    /// The output of `get`: one line per sibling, each with its writer.
     pub(crate) fn values(node: &Node, key: &Key) -> Vec<Self> {
         let readings = node.siblings(key);
         let line = || Self::new("value", "value", Tone::Plain);

@@ -1,7 +1,7 @@
-//! What agents ask one another, and answer by themselves.
+//! Queries between agents, which they answer automatically.
 //!
-//! The names of these questions begin with `gossip/`. Neither they nor their answers are printed or kept in the journal:
-//! one look at a thousand members would drown what else happens.
+//! Their topics start with `gossip/`. Neither the queries nor the answers are printed or added to
+//! the journal, because one query to a thousand members would drown out all other events.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,40 +21,41 @@ use crate::report::complain;
 use crate::roster::Roster;
 use crate::since::Since;
 
-/// How long members have to answer a question that takes no time.
+/// The timeout for queries that are answered immediately.
 pub(crate) const AT_ONCE: Duration = Duration::from_secs(1);
 
-/// What was heard within this time counts as heard now. Members ask one another at about the same time.
+/// How long a received query counts as proof that the path from its sender works. During a
+/// connectivity test, members query each other at about the same time.
 const LATELY: Duration = Duration::from_secs(6);
 
-/// How much later than it should the end of a survey may be heard of.
+/// How long to wait for `QueryDone` beyond the query's timeout.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// The most members that are named in an answer: it has 1024 bytes.
+/// The maximum number of member ids in a payload, which is limited to 1024 bytes.
 const NAMED: usize = 40;
 
-/// So many members are asked what was before this agent joined.
+/// The number of longest-running members that are asked about changes before this agent joined.
 const OLDEST: usize = 3;
 
-/// The numbers from here on are those of surveys. The control socket numbers its queries from one upwards.
+/// The first id for these queries. Those from the control socket are numbered from 1.
 const FIRST: u64 = 1 << 63;
 
-/// What an agent asks others.
+/// A query from one agent to others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Question {
-    /// Are you there? The answer is empty.
+    /// Tests reachability. The answer is empty.
     Ping,
-    /// Whom do you not reach? Whoever is asked asks all others first.
+    /// Asks which members the receiver cannot reach. It pings all others to find out.
     Reach,
-    /// Which keys do you hold? The answer has their fingerprints.
+    /// Asks for the fingerprints of the receiver's keys.
     Keys,
-    /// What do you know, and what does your clock show?
+    /// Asks for the receiver's table hash, wall-clock time and version.
     Health,
-    /// Will you leave? The answer is empty, and then the agent leaves.
+    /// Asks the receiver to leave. It sends an empty answer first.
     Leave,
-    /// Do you forget this member, too?
+    /// Asks the receiver to forget a member.
     Forget,
-    /// How long ago have these members changed their status?
+    /// Asks how long ago the given members changed status.
     Since,
 }
 
@@ -87,7 +88,7 @@ impl Question {
     }
 }
 
-/// An answer of another agent.
+/// Another agent's answer.
 #[derive(Debug)]
 #[cfg_attr(
     not(unix),
@@ -95,20 +96,20 @@ impl Question {
 )]
 pub(crate) struct Reply {
     pub(crate) from: NodeId,
-    /// The time from the question to the answer.
+    /// The round-trip time.
     pub(crate) took: Duration,
-    /// What the clock showed here when it came.
+    /// The local wall-clock time of arrival.
     pub(crate) wall: SystemTime,
-    /// What it says. Null if it is no agent of this kind.
+    /// The payload, or null if it is not JSON, as from a member that is not an agent.
     pub(crate) says: Value,
 }
 
-/// Whom a member does not reach.
+/// The members that one member cannot reach.
 #[derive(Debug, Default)]
 pub(crate) struct Unreached {
-    /// How many others it knows.
+    /// The number of other members that it knows.
     pub(crate) knows: usize,
-    /// Those whose questions arrive nevertheless: what is cut is the way to them.
+    /// Unreachable members whose own queries do arrive, so only the path to them is broken.
     pub(crate) heard: Vec<NodeId>,
     pub(crate) unheard: Vec<NodeId>,
 }
@@ -118,7 +119,7 @@ impl Unreached {
         json!({ "knows": self.knows, "heard": self.heard, "unheard": self.unheard })
     }
 
-    /// Reads an answer. `None` if it says something else.
+    /// Parses an answer, or returns `None` if it is malformed.
     #[cfg(unix)]
     pub(crate) fn of(says: &Value) -> Option<Self> {
         let ids = |field: &str| serde_json::from_value(says.get(field)?.clone()).ok();
@@ -134,14 +135,14 @@ impl Unreached {
         self.heard.contains(&id) || self.unheard.contains(&id)
     }
 
-    /// Whether there may be more, for which there was no room.
+    /// Whether the lists may have been truncated at `NAMED`.
     #[cfg(unix)]
     pub(crate) fn is_partial(&self) -> bool {
         self.heard.len() + self.unheard.len() >= NAMED
     }
 }
 
-/// A question that is being answered.
+/// A query in progress.
 #[derive(Debug)]
 struct Survey {
     begun: Instant,
@@ -155,17 +156,17 @@ struct Surveys {
     open: HashMap<QueryId, Survey>,
 }
 
-/// The other agents, as this one talks to them.
+/// Sends and answers the queries between agents.
 #[derive(Debug)]
 pub(crate) struct Peers {
     handle: Handle,
     keys: Option<Arc<Mutex<KeyFile>>>,
     surveys: Mutex<Surveys>,
-    /// When other agents have asked last whether this one is there.
+    /// When each member's latest query arrived.
     heard: Mutex<HashMap<NodeId, Instant>>,
     news: Condvar,
     since: Mutex<Since>,
-    /// Whether others are being asked since when members are gone.
+    /// Whether a `look_back` thread is running.
     looks_back: AtomicBool,
     roster: Option<Roster>,
 }
@@ -188,7 +189,7 @@ impl Peers {
         }
     }
 
-    /// Who was in the cluster when this agent ran last, if it has a store.
+    /// The members of the previous run, if this agent has a store.
     pub(crate) const fn roster(&self) -> Option<&Roster> {
         self.roster.as_ref()
     }
@@ -197,7 +198,7 @@ impl Peers {
         self.since.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// When the status of a member has changed last, where the member does not tell it itself.
+    /// When a member's status last changed, for changes that the member does not publish itself.
     #[cfg(unix)]
     pub(crate) fn changed(&self, id: NodeId) -> Option<SystemTime> {
         self.since().get(id)
@@ -213,17 +214,17 @@ impl Peers {
         self.surveys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whose questions have arrived lately.
+    /// The members whose queries arrived within `LATELY`.
     fn heard(&self) -> MutexGuard<'_, HashMap<NodeId, Instant>> {
         let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
         heard.retain(|_, at| at.elapsed() < LATELY);
         heard
     }
 
-    /// Asks members something, and waits until all have answered or the time is over.
+    /// Queries members, and blocks until all have answered or `timeout` has passed.
     ///
     /// # Errors
-    /// A sentence for whoever wanted to know.
+    /// A message for the client.
     pub(crate) fn ask(
         &self,
         question: Question,
@@ -233,7 +234,7 @@ impl Peers {
         self.ask_about(question, &Value::Null, targets, timeout)
     }
 
-    /// The same about something.
+    /// Like `ask`, with a JSON payload.
     pub(crate) fn ask_about(
         &self,
         question: Question,
@@ -281,7 +282,7 @@ impl Peers {
         })
     }
 
-    /// Takes an event that is about such a question. Returns whether it was one.
+    /// Handles an event. Returns whether it belonged to a query between agents.
     pub(crate) fn take(self: &Arc<Self>, event: &Event) -> bool {
         match event {
             Event::Query {
@@ -295,7 +296,7 @@ impl Peers {
                     self.heard().insert(*from, Instant::now());
                     self.answer(question, *from, *token, payload);
                 }
-                // A later version asks more.
+                // A query from a newer version.
                 None if name.as_str().starts_with("gossip/") => {
                     self.reply(*token, gossip_core::Value::default());
                 }
@@ -346,7 +347,7 @@ impl Peers {
                     &format!("leaving the cluster at the request of {by}"),
                 );
                 self.reply(token, gossip_core::Value::default());
-                // It may leave already.
+                // The node may already be leaving.
                 let _ = self.handle.command(Command::Leave);
                 return;
             }
@@ -372,7 +373,7 @@ impl Peers {
             Question::Reach => {
                 let peers = Arc::clone(self);
                 let look = move || {
-                    // Without an answer the asker finds this agent missing.
+                    // On an error, the requester lists this agent as missing.
                     if let Ok(unreached) = peers.unreached() {
                         peers.reply(token, encoded(&unreached.form()));
                     }
@@ -386,17 +387,17 @@ impl Peers {
     }
 
     fn reply(&self, token: AnswerToken, payload: gossip_core::Value) {
-        // Too late: the asker finds it missing.
+        // If the answer is too late, the requester lists this agent as missing.
         let _ = self.handle.command(Command::Answer { token, payload });
     }
 
-    /// The fingerprints of the keys that this agent holds, the one in use first.
+    /// The fingerprints of this agent's keys, primary key first.
     pub(crate) fn keys(&self) -> Value {
         let held = self.key_file().map(|file| file.fingerprints());
         json!({ "keys": held.unwrap_or_default() })
     }
 
-    /// What shows whether members know the same, and whether their clocks agree.
+    /// The answer to `Question::Health`, which reveals diverged member tables and clock skew.
     pub(crate) fn health(&self) -> Value {
         let table = self.handle.read(|node| node.table_hash());
         json!({
@@ -406,11 +407,12 @@ impl Peers {
         })
     }
 
-    /// Asks others since when those members are gone that were so before this agent joined, on a thread of its own.
+    /// Asks other agents, on a background thread, for the times at which members went down or left
+    /// before this agent joined.
     pub(crate) fn look_back(self: &Arc<Self>) {
         let gone = self.handle.read(|node| {
             let metrics = node.metrics();
-            // Mostly there is none.
+            // Skip the scan in the common case that all members are live.
             let members = match metrics.members > metrics.live {
                 true => Some(node.members()),
                 false => None,
@@ -429,7 +431,7 @@ impl Peers {
             }
             peers.looks_back.store(false, Ordering::Relaxed);
         };
-        // Without a thread the next look tries again.
+        // If spawning fails, the next call tries again.
         if thread::Builder::new()
             .name("since".to_owned())
             .spawn(ask)
@@ -439,7 +441,7 @@ impl Peers {
         }
     }
 
-    /// Asks the members that have been up for the longest since when others are gone.
+    /// Asks the longest-running members when the members in `gone` went down or left.
     fn learn_since(&self, gone: &[NodeId]) {
         let mut oldest: Vec<_> = self.handle.read(|node| {
             let others = node.members().filter(|one| one.id() != node.id());
@@ -462,14 +464,14 @@ impl Peers {
             let is_gone = |node: &Node| node.member(*id).is_some_and(|one| is_gone(&one));
             let ages = replies.iter().filter_map(|reply| reply.says.get("ages_s"));
             let ages = ages.filter_map(|ages| ages.get(place)?.as_u64());
-            // It may have come back meanwhile.
+            // The member may have recovered in the meantime.
             if self.handle.read(is_gone) {
                 self.since().learn(*id, ages, now);
             }
         }
     }
 
-    /// Whom this agent does not reach: it asks all others.
+    /// Pings all other members, and returns those that did not answer.
     pub(crate) fn unreached(&self) -> Result<Unreached, String> {
         let others: Vec<NodeId> = self.handle.read(|node| {
             let others = node.members().filter(|one| one.id() != node.id());
@@ -478,7 +480,7 @@ impl Peers {
         let replies = self.ask(Question::Ping, Targets::All, AT_ONCE)?;
         let mut answered: HashSet<_> = replies.iter().map(|reply| reply.from).collect();
         if answered.len() < others.len() {
-            // So many questions at once may have been too much for somebody.
+            // Retry once, in case the burst of queries caused packet loss.
             let silent = others.iter().copied().filter(|id| !answered.contains(id));
             let silent = Targets::Members(silent.collect());
             let late = self.ask(Question::Ping, silent, AT_ONCE)?;
@@ -500,19 +502,19 @@ fn is_gone(member: &Member<'_>) -> bool {
     matches!(member.status(), Status::Down | Status::Left)
 }
 
-/// Whether a member should answer: it is not joining and has not left.
+/// Whether a member is expected to answer: it is not joining, leaving or left.
 pub(crate) fn takes_part(member: &Member<'_>) -> bool {
     matches!(member.status(), Status::Up | Status::Suspect | Status::Down)
 }
 
-/// A time of the clock in milliseconds since 1970.
+/// The Unix time in milliseconds.
 pub(crate) fn millis(time: SystemTime) -> i64 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 fn encoded(says: &Value) -> gossip_core::Value {
-    // What is too long says nothing. None is.
+    // An oversized payload would be sent empty, but `NAMED` keeps all within the limit.
     gossip_core::Value::new(says.to_string()).unwrap_or_default()
 }
 

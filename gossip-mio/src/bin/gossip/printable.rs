@@ -1,12 +1,12 @@
-//! Text of others, as it may be printed.
+//! Escapes untrusted text for printing.
 //!
-//! Names, keys and values may hold characters that print nothing and change how the rest is shown or read: ends of lines
-//! that are no line feeds, and marks that turn the direction of writing. A reader of lines would see more lines than there
-//! are, and a name could look like another one. So they are written as escapes.
+//! Names, keys and values may contain invisible characters that change how a line is displayed or
+//! parsed: Unicode line separators and bidirectional controls. They could forge extra lines or make
+//! one name look like another.
 
 use gossip_mio::gossip_core::Value;
 
-/// A value as people read it: as text, or escaped where that is not printable.
+/// A value as text if it is printable UTF-8, and with its bytes escaped otherwise.
 pub(crate) fn readable(value: &Value) -> String {
     let misleads = |c: char| c.is_control() || is_invisible(c);
     match std::str::from_utf8(value.as_bytes()) {
@@ -15,7 +15,7 @@ pub(crate) fn readable(value: &Value) -> String {
     }
 }
 
-/// A text with all characters escaped that are not printed, ends of lines included.
+/// Escapes all control and invisible characters, including line breaks.
 #[cfg(unix)]
 pub(crate) fn plain(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
@@ -28,8 +28,8 @@ pub(crate) fn plain(text: &str) -> String {
     plain
 }
 
-/// Whether a character prints nothing and changes how others are shown: line and paragraph separators, and the marks of
-/// the Unicode bidirectional algorithm (UAX #9, table 4).
+/// Whether a character is a line or paragraph separator, or a control of the Unicode bidirectional
+/// algorithm (UAX #9, table 4).
 fn is_invisible(c: char) -> bool {
     matches!(
         c,
@@ -37,7 +37,7 @@ fn is_invisible(c: char) -> bool {
     )
 }
 
-/// A line with such characters written as `\u202e`. So JSON has them in its strings, too.
+/// Escapes invisible characters in the form `\u202e`, which is also valid in JSON strings.
 pub(crate) fn escaped(line: &str) -> String {
     if !line.contains(is_invisible) {
         return line.to_owned();

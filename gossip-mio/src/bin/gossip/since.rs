@@ -1,22 +1,23 @@
-//! Since when members are what they are, where they do not say it themselves.
+//! The times of status changes that members do not publish themselves.
 //!
-//! An agent remembers what it has seen. Members that were down before it joined are known to those that are up for longer.
+//! An agent records the changes that it sees. For members that went down before it joined, it asks
+//! agents that have been up for longer.
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, SystemTime};
 
 use gossip_mio::gossip_core::{Event, NodeId, UpCause};
 
-/// When members have changed their status.
+/// When each member last changed status.
 #[derive(Debug, Default)]
 pub(crate) struct Since {
     times: HashMap<NodeId, SystemTime>,
-    /// Those about which others were asked.
+    /// The members that other agents have already been asked about.
     asked: HashSet<NodeId>,
 }
 
 impl Since {
-    /// Hears what happens.
+    /// Updates the times from an event.
     pub(crate) fn follow(&mut self, event: &Event, now: SystemTime) {
         match event {
             Event::MemberDown { id, .. }
@@ -28,12 +29,12 @@ impl Since {
             } => {
                 self.times.insert(*id, now);
             }
-            // From here on, what the member says of itself counts.
+            // From now on, the time that the member publishes applies.
             Event::MemberUp { id, .. } | Event::MemberRemoved { id, .. } => {
                 self.times.remove(id);
                 self.asked.remove(id);
             }
-            // Who has been removed meanwhile would never be forgotten.
+            // A dropped `MemberRemoved` would otherwise leak its entry.
             Event::Lagged => *self = Self::default(),
             _ => {}
         }
@@ -43,20 +44,20 @@ impl Since {
         self.times.get(&id).copied()
     }
 
-    /// How long ago a member has changed its status, in seconds.
+    /// The seconds since a member's last status change.
     pub(crate) fn age(&self, id: NodeId, now: SystemTime) -> Option<u64> {
         let age = now.duration_since(self.get(id)?);
         Some(age.unwrap_or_default().as_secs())
     }
 
-    /// Those of these members about which others are to be asked.
+    /// The members in `gone` that other agents still need to be asked about.
     pub(crate) fn unknown(&self, gone: Vec<NodeId>) -> Vec<NodeId> {
         let is_open = |id: &NodeId| !self.times.contains_key(id) && !self.asked.contains(id);
         gone.into_iter().filter(is_open).collect()
     }
 
-    /// Learns what others say of a member that is still gone: how many seconds ago each has seen it go. Who has seen it first
-    /// counts.
+    /// Records other agents' reports of how many seconds ago a member went down or left. The
+    /// earliest time wins.
     pub(crate) fn learn(&mut self, id: NodeId, ages: impl Iterator<Item = u64>, now: SystemTime) {
         self.asked.insert(id);
         let first = ages.max().map(Duration::from_secs);

@@ -1,4 +1,4 @@
-//! How the demo is told: a time line of sentences, a table of phi, and a summary; or JSON lines.
+//! The demo's output: a timeline, a table of phi and a summary, as text or as JSON lines.
 
 use std::collections::HashMap;
 use std::io;
@@ -10,10 +10,10 @@ use serde_json::{Map, Value, json};
 
 use crate::report::{Format, Line, Names, Report, Tone, rounded};
 
-/// In a large cluster, the first nodes speak for all.
+/// The number of nodes whose views are printed as text.
 const SPEAKERS: usize = 8;
 
-/// How one node sees another.
+/// One node's view of another.
 pub(crate) struct Level {
     pub(crate) observer: String,
     pub(crate) phi: Option<f64>,
@@ -21,7 +21,7 @@ pub(crate) struct Level {
     pub(crate) votes: usize,
 }
 
-/// What became of a step.
+/// The result of a step.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Took(Duration),
@@ -30,7 +30,7 @@ enum Outcome {
 }
 
 impl Outcome {
-    /// Its name in JSON, the same for people, and its colour.
+    /// The JSON name, the display text and the colour.
     fn words(self) -> (&'static str, &'static str, Tone) {
         match self {
             Self::Took(_) => ("ok", "ok", Tone::Good),
@@ -51,10 +51,10 @@ pub(crate) struct Story {
     report: Report,
     nodes: usize,
     names: Names,
-    /// How many others each node has seen come up.
+    /// The number of members that each node has seen join.
     met: HashMap<String, usize>,
     steps: Vec<Step>,
-    /// When the next table of phi is due, and the time between two.
+    /// When the next table of phi is due. `pace` is the interval between tables.
     next_levels: Instant,
     pace: Duration,
 }
@@ -87,7 +87,7 @@ impl Story {
         }
     }
 
-    /// A step begins, or would.
+    /// Adds a step, which counts as not run until `end` is called.
     pub(crate) fn begin(
         &mut self,
         name: &'static str,
@@ -104,7 +104,7 @@ impl Story {
         Ok(())
     }
 
-    /// The step begun last has ended, in time or not.
+    /// Ends the current step. `None` means that it failed.
     pub(crate) fn end(&mut self, took: Option<Duration>) -> io::Result<()> {
         let Some(step) = self.steps.last_mut() else {
             return Ok(());
@@ -157,13 +157,13 @@ impl Story {
         }
     }
 
-    /// Whether this node is one of the first.
+    /// Whether this node is among the first `SPEAKERS`.
     fn speaks(&self, observer: &str) -> bool {
         let number = observer.rsplit('-').next().and_then(|n| n.parse().ok());
         number.is_none_or(|n: usize| n <= SPEAKERS)
     }
 
-    /// What is worth telling of an event.
+    /// The timeline entry for an event, if it is worth printing.
     fn sentence(&mut self, observer: &str, event: &Event) -> Option<(Tone, String)> {
         Some(match event {
             Event::MemberUp {
@@ -220,7 +220,7 @@ impl Story {
         })
     }
 
-    /// Whether it is time for another table of phi.
+    /// Whether the next table of phi is due.
     pub(crate) fn wants_levels(&self) -> bool {
         Instant::now() >= self.next_levels
     }
@@ -254,14 +254,14 @@ impl Story {
         }
     }
 
-    /// The table as it is at the end, which stays.
+    /// Prints the final table of phi, which stays on the screen.
     pub(crate) fn last_levels(&mut self, id: NodeId, levels: &[Level]) -> io::Result<()> {
         self.levels(id, levels)?;
         self.report.settle();
         Ok(())
     }
 
-    /// Prints the summary; whether all went well.
+    /// Prints the summary. Returns whether every step succeeded.
     pub(crate) fn finish(mut self) -> io::Result<bool> {
         let ok = self
             .steps

@@ -2,13 +2,13 @@
 
 use crate::report::Tone;
 
-/// Space between two columns.
+/// The space between two columns.
 const GAP: usize = 2;
 
-/// The narrowest that a column is made to fit the screen.
+/// The width below which a column is not shrunk.
 const NARROW: usize = 8;
 
-/// What stands in one place. Without text it shows a dash.
+/// A table cell. An empty one is shown as a dash.
 #[derive(Clone, Debug)]
 pub(crate) struct Cell {
     pub(crate) text: String,
@@ -32,8 +32,8 @@ impl<T: Into<String>> From<T> for Cell {
     }
 }
 
-/// The lines of a table no wider than this, if its columns can be made so narrow. A column without any text is left out,
-/// unless it is the first.
+/// Renders a table, shrunk to `screen` characters if possible. Empty columns other than the first
+/// are omitted.
 pub(crate) fn lines(titles: &[&str], rows: &[Vec<Cell>], screen: usize) -> Vec<String> {
     let is_used = |at: usize| {
         let mut cells = rows.iter().filter_map(|row| row.get(at));
@@ -60,7 +60,7 @@ pub(crate) fn lines(titles: &[&str], rows: &[Vec<Cell>], screen: usize) -> Vec<S
     all().map(line).collect()
 }
 
-/// Takes from the widest column until all fit. Says whether they do.
+/// Shrinks the widest columns until all fit. Returns whether they do.
 pub(crate) fn fit(widths: &mut [usize], screen: usize) -> bool {
     let gaps = GAP * widths.len().saturating_sub(1);
     while widths.iter().sum::<usize>() + gaps > screen {
@@ -72,7 +72,7 @@ pub(crate) fn fit(widths: &mut [usize], screen: usize) -> bool {
     true
 }
 
-/// A text that takes at most this many characters; a dash where there is none.
+/// Truncates text to `width` characters with an ellipsis. Empty text becomes a dash.
 pub(crate) fn shortened(text: &str, width: usize) -> String {
     match text.chars().count() {
         0 => "-".to_owned(),
@@ -85,7 +85,7 @@ pub(crate) fn shortened(text: &str, width: usize) -> String {
     }
 }
 
-/// A time span in its greatest unit, as `12s`, `3m`, `5h` or `2d`.
+/// Formats a duration with a single unit, such as `12s`, `3m`, `5h` or `2d`.
 pub(crate) fn span(seconds: u64) -> String {
     match seconds {
         0..=119 => format!("{seconds}s"),
@@ -95,7 +95,7 @@ pub(crate) fn span(seconds: u64) -> String {
     }
 }
 
-/// Bytes in their greatest unit.
+/// Formats a byte count in B, kB or MB.
 pub(crate) fn amount(bytes: f64) -> String {
     match bytes {
         ..1000.0 => format!("{bytes:.0} B"),

@@ -63,13 +63,13 @@ impl Agree {
     }
 }
 
-/// What the live members show of an attribute.
+/// Fetches the live members' values of an attribute.
 pub(super) fn agreement(link: &Link, key: &Key) -> Result<Value, Failure> {
     link.get(&format!("/v1/agreement/{}", encoded(key.as_str())))
 }
 
-/// Why the live members do not show one value. That nobody has any is no agreement here: most likely the key is
-/// misspelt, or has yet to be set.
+/// The reason why the live members do not agree, if any. An attribute that no member has does not
+/// count as agreement, because the key is probably misspelt or not set yet.
 pub(super) fn apart(agreement: &Value) -> Option<String> {
     let key = text(agreement, "key");
     let shown = items(part(agreement, "shown"));
@@ -83,7 +83,7 @@ pub(super) fn apart(agreement: &Value) -> Option<String> {
     })
 }
 
-/// A row for each value, the most frequent first.
+/// One row per value, the most frequent first.
 fn rows(agreement: &Value) -> Vec<Vec<Cell>> {
     let mut shown: Vec<_> = items(part(agreement, "shown")).iter().collect();
     let count = |one: &Value| items(part(one, "members")).len();

@@ -21,13 +21,13 @@ use super::print::{items, part, text};
 use crate::report::{Format, Report, wall};
 use crate::{Failure, parse};
 
-/// How often the metrics are read.
+/// The interval between metrics samples.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// How soon an interrupt is noticed.
+/// The interval at which the interrupt flag is polled.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// What is asked for once, and the file that it becomes.
+/// The routes that are fetched once, each with its file name in the bundle.
 const ONCE: [(&str, &str); 4] = [
     ("/v1/status", "status.json"),
     ("/v1/members", "members.json"),
@@ -70,7 +70,7 @@ impl Debug {
 
         let is_over = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM] {
-            // The second one ends the program at once.
+            // A second signal exits immediately.
             flag::register_conditional_shutdown(signal, 130, Arc::clone(&is_over))
                 .and_then(|_| flag::register(signal, Arc::clone(&is_over)))
                 .map_err(|e| Failure::Runtime(format!("cannot listen for Ctrl-C: {e}")))?;
@@ -104,7 +104,8 @@ impl Debug {
         ended
     }
 
-    /// Reads the metrics again and again. Returns them as JSON lines, the last ones whole, and how it has ended.
+    /// Samples the metrics until the time is up. Returns the samples as JSON lines, the last full
+    /// response, and the error that ended sampling, if any.
     fn watch(
         &self,
         link: &Link,
@@ -125,9 +126,9 @@ impl Debug {
                         lines += &format!("{}\n", values(&all));
                         last = Some(all);
                     }
-                    // The signal has interrupted the question.
+                    // The signal interrupted the request.
                     Err(_) if is_over.load(Ordering::Relaxed) => return (lines, last, Ok(())),
-                    // What it has told is worth the more.
+                    // Keep the samples so far: they matter most when the agent has failed.
                     Err(failure) => return (lines, last, Err(failure)),
                 }
             }
@@ -139,7 +140,7 @@ impl Debug {
     }
 }
 
-/// The events that an agent tells meanwhile.
+/// The events collected in the background, as JSON lines, and their count.
 struct Events(Arc<Mutex<(String, usize)>>);
 
 impl Events {
@@ -169,7 +170,7 @@ impl Events {
     }
 }
 
-/// A line that is written anew, where somebody looks at it.
+/// A progress line, shown only if standard error is a terminal.
 struct Progress {
     length: Duration,
     is_seen: bool,
@@ -186,7 +187,7 @@ impl Progress {
             let (elapsed, length) = (elapsed.as_secs(), self.length.as_secs());
             let line =
                 format!("\r{elapsed} of {length} s, {events} events. Ctrl-C finishes early\x1b[K");
-            // It is of use to nobody where it cannot be written.
+            // Progress output is best effort.
             let _ = io::stderr().write_all(line.as_bytes());
         }
     }
@@ -200,7 +201,7 @@ impl Drop for Progress {
     }
 }
 
-/// The metrics in one line: their names with labels, and their values.
+/// One metrics sample: the time, and the value of each labelled series.
 fn values(metrics: &Value) -> Value {
     let all = items(metrics).iter();
     let all = all.map(|one| (name_of(one), part(one, "value").clone()));
@@ -213,7 +214,7 @@ fn version(metrics: &Value) -> Option<Value> {
     Some(part(part(build, "labels"), "version").clone())
 }
 
-/// Makes a file that only its owner reads.
+/// Creates a new file that only its owner can read.
 fn create(path: &Path) -> Result<File, Failure> {
     let mut options = OpenOptions::new();
     let made = options.write(true).create_new(true).mode(0o600).open(path);

@@ -26,7 +26,7 @@ pub(crate) struct Events {
     reach: Reach,
 }
 
-/// Where to begin, and when to end.
+/// The start and end of an event stream.
 #[derive(Args, Debug)]
 pub(super) struct Span {
     /// Start this far in the past. The agent keeps its last 1024 events
@@ -45,7 +45,7 @@ impl Events {
     }
 }
 
-/// Prints events of these kinds, or of all, as far as they are wanted.
+/// Prints the events that `wants` accepts, restricted to `kinds` unless that is empty.
 pub(super) fn follow(
     reach: &Reach,
     kinds: &[&str],
@@ -79,7 +79,7 @@ pub(super) fn follow(
     Ok(())
 }
 
-/// How a kind of event is meant.
+/// The colour of an event kind.
 pub(super) fn tone_of(kind: &str) -> Tone {
     match kind {
         "member_up" | "rejoined" => Tone::Good,
@@ -89,7 +89,7 @@ pub(super) fn tone_of(kind: &str) -> Tone {
     }
 }
 
-/// An event for people: its time in UTC, its kind, whom it is about, and what has happened.
+/// Formats an event as text: UTC time, kind, member name and description.
 fn line(event: &Value) -> String {
     let time = text(event, "time");
     let time = time.get(11..19).unwrap_or(&time);

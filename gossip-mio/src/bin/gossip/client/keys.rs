@@ -15,16 +15,16 @@ use crate::report::{Report, Tone};
 use crate::table::Cell;
 use crate::{Failure, keys, parse};
 
-/// How often it is looked whether the others have followed, in a small cluster.
+/// The base interval at which a rotation polls the other members.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// How much longer that takes for each member.
+/// The time added to the polling interval per member.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// How often it is said for whom a rotation waits.
+/// The interval at which a rotation prints the members that it is waiting for.
 const REMIND: Duration = Duration::from_secs(30);
 
-/// What is done with keys. Nobody is shown more than fingerprints.
+/// The key subcommands. They print only fingerprints, never keys.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Keys {
     List(List),
@@ -195,7 +195,7 @@ impl Rotate {
             let mut told: Option<Instant> = None;
             loop {
                 let found = match all(&link) {
-                    // The agent may be busy with what others ask.
+                    // The agent may be busy with other members' queries.
                     Err(_) if link.is_alive() && begun.elapsed() < self.wait => {
                         thread::sleep(AGAIN);
                         continue;
@@ -218,7 +218,7 @@ impl Rotate {
                     ))?;
                     told = Some(Instant::now());
                 }
-                // In a large cluster many wait, and each asks all members.
+                // Every waiting host queries all members, so poll less often in a large cluster.
                 thread::sleep(AGAIN + size(&found) * PAUSE);
             }
         };
@@ -254,12 +254,12 @@ impl Reach {
     }
 }
 
-/// The keys of the cluster.
+/// Fetches the key fingerprints of all members.
 fn all(link: &Link) -> Result<Value, Failure> {
     link.post("/v1/keys", &json!({}))
 }
 
-/// Gives the agent the key in a file. Returns its fingerprint, too.
+/// Installs the key from a file on the agent. Returns its fingerprint and the response.
 fn add(link: &Link, path: &Path) -> Result<(String, Value), Failure> {
     let (fingerprint, digits) = keys::single(path).map_err(Failure::Usage)?;
     let answer = link.post("/v1/keys/add", &json!({ "key": digits.as_str() }))?;
@@ -303,7 +303,7 @@ fn show(report: &mut Report, found: &Value) -> Result<(), Failure> {
     Ok(())
 }
 
-/// How many members hold the key that most have.
+/// The number of members that hold the most common key, as an estimate of the cluster size.
 fn size(found: &Value) -> u32 {
     let keys = items(part(found, "keys")).iter();
     let holders = keys.map(|key| items(part(key, "held_by")).len()).max();
@@ -317,21 +317,21 @@ fn names(object: &Value, field: &str) -> Vec<String> {
     names.map(super::print::said).collect()
 }
 
-/// A key of the cluster; null if nobody holds it.
+/// The entry for a fingerprint, or null if no member holds that key.
 fn key_of<'a>(found: &'a Value, fingerprint: &str) -> &'a Value {
     let mut keys = items(part(found, "keys")).iter();
     let key = keys.find(|key| part(key, "fingerprint") == fingerprint);
     key.unwrap_or(&Value::Null)
 }
 
-/// The live members that do not accept a key, as far as is known.
+/// The live members that lack a key or did not report their keys.
 fn lacking(found: &Value, fingerprint: &str) -> Vec<String> {
     let mut lacking = names(key_of(found, fingerprint), "missing");
     lacking.extend(names(found, "unknown"));
     lacking
 }
 
-/// The live members that encrypt with another key, as far as is known.
+/// The live members that encrypt with another key or did not report their keys.
 fn using_others(found: &Value, fingerprint: &str) -> Vec<String> {
     let others = items(part(found, "keys")).iter();
     let others = others.filter(|key| part(key, "fingerprint") != fingerprint);
@@ -340,9 +340,9 @@ fn using_others(found: &Value, fingerprint: &str) -> Vec<String> {
     using
 }
 
-/// Why members do not hear one another, or would not if the keys that nobody uses yet were used.
+/// An error message if any member may lack a key, whether or not that key is in use yet.
 fn found_lacking(found: &Value) -> Option<String> {
-    // Those that most members use come first.
+    // Keys are sorted by use, so the most widely used key is reported first.
     items(part(found, "keys")).iter().find_map(|key| {
         let fingerprint = text(key, "fingerprint");
         let lacking = lacking(found, &fingerprint);

@@ -1,4 +1,4 @@
-//! Reaches an agent at its control socket, once for each question.
+//! The HTTP client for an agent's control socket. It opens one connection per request.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::os::unix::net::UnixStream;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::Failure;
 use crate::control::{http, socket};
 
-/// An agent that has answered.
+/// The control socket of a running agent, and the request timeout.
 #[derive(Clone)]
 pub(crate) struct Link {
     path: PathBuf,
@@ -29,22 +29,22 @@ impl Link {
         Ok(Self { path, patience })
     }
 
-    /// The same for an answer that takes longer.
+    /// Replaces the timeout, for slow requests.
     pub(crate) fn with_patience(self, patience: Duration) -> Self {
         Self { patience, ..self }
     }
 
-    /// Whether the agent still answers.
+    /// Whether the agent still accepts connections.
     pub(crate) fn is_alive(&self) -> bool {
         UnixStream::connect(&self.path).is_ok()
     }
 
-    /// Asks for something.
+    /// Sends a `GET` request and parses the JSON response.
     pub(crate) fn get(&self, target: &str) -> Result<Value, Failure> {
         whole(&mut self.ask("GET", target, &[])?).map_err(|e| self.broken(&e))
     }
 
-    /// Asks whether all is well. If it is not, that is an answer, too.
+    /// Fetches a health check. A failing verdict is returned as a response, not as an error.
     pub(crate) fn probe(&self, target: &str) -> Result<Value, Failure> {
         let sent = self.send("GET", target, &[]);
         let (status, mut stream) = sent.map_err(|e| self.broken(&e))?;
@@ -55,7 +55,7 @@ impl Link {
         }
     }
 
-    /// Asks for something that is no JSON.
+    /// Sends a `GET` request and returns the response as text.
     pub(crate) fn text(&self, target: &str) -> Result<String, Failure> {
         let mut text = String::new();
         let read = self.ask("GET", target, &[])?.read_to_string(&mut text);
@@ -63,7 +63,7 @@ impl Link {
         Ok(text)
     }
 
-    /// Has the node do something.
+    /// Submits a command to the node.
     pub(crate) fn command(&self, command: &Command) -> Result<Value, Failure> {
         let (target, body) = form(command);
         self.post(&target, &body)
@@ -75,13 +75,13 @@ impl Link {
         whole(&mut answer).map_err(|e| self.broken(&e))
     }
 
-    /// What follows from a command, one object after the other.
+    /// Submits a command and returns the stream of resulting events.
     pub(crate) fn follow(&self, command: &Command) -> Result<Stream, Failure> {
         let (target, body) = form(command);
         self.ask("POST", &target, body.to_string().as_bytes())
     }
 
-    /// What happens, one object after the other, for as long as it takes.
+    /// Opens an event stream that has no read timeout.
     pub(crate) fn listen(&self, target: &str) -> Result<Stream, Failure> {
         let stream = self.ask("GET", target, &[])?;
         let socket = &stream.get_ref().get_ref().1;
@@ -110,7 +110,7 @@ impl Link {
         Ok((status, BufReader::new(Cursor::new(begun).chain(stream))))
     }
 
-    /// Why an answer ends too early.
+    /// Converts an I/O error on the connection into a failure with a remedy.
     pub(crate) fn broken(&self, error: &io::Error) -> Failure {
         let path = self.path.display();
         Failure::NoAgent(match http::is_late(error) {
@@ -125,7 +125,7 @@ impl Link {
     }
 }
 
-/// What an agent says that refuses something.
+/// Converts an error response into a failure.
 fn refused(status: u16, refusal: &Value) -> Failure {
     let part = |name: &str| refusal.get(name).and_then(Value::as_str);
     let error = part("error").unwrap_or("the agent rejected the request");
@@ -139,7 +139,7 @@ fn refused(status: u16, refusal: &Value) -> Failure {
     }
 }
 
-/// An answer that is being read.
+/// A response body that is being read.
 pub(crate) type Stream = BufReader<io::Chain<Cursor<Vec<u8>>, UnixStream>>;
 
 fn whole(stream: &mut Stream) -> io::Result<Value> {
@@ -148,7 +148,7 @@ fn whole(stream: &mut Stream) -> io::Result<Value> {
     serde_json::from_slice(&body).map_err(io::Error::from)
 }
 
-/// The next object of a stream, if there is one.
+/// Reads the next JSON line, or returns `None` at the end of the stream.
 pub(crate) fn next(stream: &mut Stream) -> io::Result<Option<Value>> {
     let mut line = String::new();
     match stream.read_line(&mut line)? {
@@ -157,7 +157,7 @@ pub(crate) fn next(stream: &mut Stream) -> io::Result<Option<Value>> {
     }
 }
 
-/// Where a command is sent, and what. Its name stands in the path.
+/// The request path and body for a command. The command's name is part of the path.
 fn form(command: &Command) -> (String, Value) {
     let mut form = json!(command);
     let name = form.as_object_mut().and_then(|form| form.remove("command"));
@@ -165,7 +165,7 @@ fn form(command: &Command) -> (String, Value) {
     (format!("/v1/{name}"), form)
 }
 
-/// A text as a part of a path or a parameter.
+/// Percent-encodes a path segment or a query parameter.
 pub(crate) fn encoded(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }

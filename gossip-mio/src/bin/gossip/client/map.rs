@@ -54,7 +54,7 @@ pub(crate) struct Watch {
     reach: Reach,
 }
 
-// What it does stands at the commands `put` and `keep`.
+// The help text is on the `put` and `keep` subcommands.
 #[derive(Args, Debug)]
 pub(crate) struct Write {
     /// The key and its new value
@@ -145,7 +145,7 @@ impl Ls {
 impl Watch {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let kinds = ["map_changed", "map_conflict", "map_dropped", "map_lagged"];
-        // What has no key says that some changes are missing.
+        // An event without a key is `map_lagged`, which applies to every prefix.
         let wants = |event: &Value| {
             let key = part(event, "key").as_str();
             key.is_none_or(|key| key.starts_with(&self.prefix))

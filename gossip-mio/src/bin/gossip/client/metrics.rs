@@ -38,7 +38,7 @@ impl Metrics {
     }
 }
 
-/// A metric as queries name it, and its value.
+/// A table row: the series name as written in PromQL, and its value.
 fn row(metric: &Value) -> Vec<Cell> {
     let value = part(metric, "value").as_f64().map(rounded);
     let value = value.map_or_else(String::new, |value| value.to_string());

@@ -1,6 +1,7 @@
-//! The commands that ask a running agent.
+//! The subcommands that call a running agent.
 //!
-//! [`link`] reaches it, and [`mod@print`] shows its answers. Each other module is one command, or a few that are alike.
+//! [`link`] sends the requests and [`mod@print`] formats the responses. Every other module
+//! implements one subcommand or a related group.
 
 mod agree;
 mod change;
@@ -31,7 +32,7 @@ use self::link::Link;
 use crate::report::{Format, Output, Report};
 use crate::{Failure, parse};
 
-/// Each asks the agent that runs on this machine.
+/// The subcommands that contact an agent on this host.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Ask {
     Status(status::Status),
@@ -76,7 +77,7 @@ pub(crate) enum Ask {
 
 const CONNECTION: &str = "Connection options";
 
-/// Which agent to ask.
+/// The options that select an agent.
 #[derive(Args, Debug)]
 pub(crate) struct Whom {
     /// The agent to contact, if several run on this host
@@ -98,7 +99,7 @@ impl Whom {
     }
 }
 
-/// Which agent to ask, and how to print what it says.
+/// The options that select an agent and an output format.
 #[derive(Args, Debug)]
 pub(crate) struct Reach {
     #[command(flatten)]
@@ -121,7 +122,7 @@ impl Reach {
         Report::new(self.output.format())
     }
 
-    /// Has the agent do it. Success is silent; with `--json` the answer is printed.
+    /// Submits a command. Prints nothing on success, except the response with `--json`.
     fn command(&self, command: &Command) -> Result<(), Failure> {
         let answer = self.link()?.command(command)?;
         if self.is_json() {
@@ -131,7 +132,7 @@ impl Reach {
     }
 }
 
-/// The names of the members that an agent knows, by their ids.
+/// Fetches an agent's member names, keyed by id.
 pub(crate) fn names(agent: Option<&str>) -> Result<BTreeMap<String, String>, Failure> {
     let members = Link::find(agent, None, Duration::from_secs(5))?.get("/v1/members")?;
     let named = |member| (print::text(member, "id"), print::text(member, "name"));

@@ -1,4 +1,4 @@
-//! How the JSON of an answer is printed for people.
+//! Formats JSON responses as text.
 
 use std::io::IsTerminal;
 use std::thread;
@@ -12,20 +12,20 @@ use crate::printable::plain;
 use crate::report::{Format, Report, Tone};
 use crate::table::{self, Cell, span};
 
-/// How often what is watched is looked at.
+/// The refresh interval of `--watch`.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// A field of an object; null where there is none.
+/// A field of an object, or null if it is absent.
 pub(super) fn part<'a>(object: &'a Value, field: &str) -> &'a Value {
     object.get(field).unwrap_or(&Value::Null)
 }
 
-/// A field as people read it; nothing where there is none.
+/// A field as display text, or an empty string if it is absent.
 pub(super) fn text(object: &Value, field: &str) -> String {
     said(part(object, field))
 }
 
-/// A value as people read it. Bytes that are no text are shown as hexadecimal digits.
+/// A value as display text. Binary data is shown in hexadecimal.
 pub(super) fn said(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
@@ -36,12 +36,12 @@ pub(super) fn said(value: &Value) -> String {
     }
 }
 
-/// The elements of a list; none if it is no list.
+/// The elements of an array, or an empty slice for any other value.
 pub(super) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// The names of members, or the ids where no name is known: all where they are few.
+/// Lists the first few members by name, or by id if the name is unknown, and counts the rest.
 pub(super) fn names(members: &Value) -> String {
     const SHOWN: usize = 10;
     let members = items(members);
@@ -57,7 +57,7 @@ pub(super) fn names(members: &Value) -> String {
     }
 }
 
-/// How a status is meant.
+/// The colour of a member status.
 pub(super) fn tone_of(status: &str) -> Tone {
     match status {
         "up" => Tone::Good,
@@ -67,18 +67,18 @@ pub(super) fn tone_of(status: &str) -> Tone {
     }
 }
 
-/// How long ago a time of the clock was.
+/// The time elapsed since the Unix timestamp in `field`.
 pub(super) fn age(object: &Value, field: &str) -> String {
     let Some(then) = object.get(field).and_then(Value::as_u64) else {
         return String::new();
     };
     let since = UNIX_EPOCH + Duration::from_millis(then);
     let since = SystemTime::now().duration_since(since);
-    // Another clock may be ahead.
+    // The timestamp may come from a clock that is ahead.
     span(since.unwrap_or_default().as_secs())
 }
 
-/// For how long a member has its status, where that is known.
+/// A suffix such as " for 3m" with the age of a member's status, or an empty string if unknown.
 pub(super) fn lasting(member: &Value) -> String {
     match age(member, "since_ms") {
         age if age.is_empty() => age,
@@ -86,7 +86,7 @@ pub(super) fn lasting(member: &Value) -> String {
     }
 }
 
-/// How many characters of a table are seen at once.
+/// The width available to a table, in characters.
 pub(super) fn screen() -> usize {
     let out = std::io::stdout();
     let size = out
@@ -95,7 +95,7 @@ pub(super) fn screen() -> usize {
     match size {
         Some(Ok(size)) if size.ws_col > 0 => size.ws_col.into(),
         Some(_) => 80,
-        // Programs want it whole.
+        // Piped output is never truncated.
         None => usize::MAX,
     }
 }
@@ -111,7 +111,7 @@ pub(super) fn print(
     Ok(())
 }
 
-/// Shows a table once, or again and again.
+/// Prints a table once, or repeatedly if `watch` is set.
 pub(super) fn show(
     reach: &Reach,
     watch: bool,

@@ -61,14 +61,14 @@ impl Query {
         };
         let payload = Bytes::new(self.text).map_err(|e| Failure::Usage(e.to_string()))?;
         let query = gossip_core::Command::Query {
-            // The agent numbers them.
+            // The agent assigns the id.
             id: QueryId(0),
             targets,
             name: self.topic,
             payload,
             timeout: self.reach.whom.timeout,
         };
-        // The last word comes when the time is over.
+        // The final event may not arrive until the query times out.
         let patience = self.reach.whom.timeout.saturating_add(PATIENCE);
         let link = self.reach.link()?.with_patience(patience);
         let begun = Instant::now();
@@ -103,7 +103,7 @@ impl Query {
     }
 }
 
-/// Prints the answers, and who has given none.
+/// Prints the answers, and the members that did not answer.
 fn show(report: &mut Report, answers: &[Vec<Cell>], done: &Value) -> Result<(), Failure> {
     print(report, &["FROM", "TIME", "ANSWER"], answers)?;
     let answered = answers.len();

@@ -12,7 +12,7 @@ use crate::Failure;
 use crate::report::Tone;
 use crate::table::Cell;
 
-/// A cluster in which many members do not answer takes its time.
+/// The request timeout. The test is slow if many members do not answer.
 const PATIENCE: Duration = Duration::from_secs(600);
 
 /// Test connectivity between all members
@@ -33,7 +33,7 @@ pub(crate) struct Connections {
 impl Connections {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let link = self.reach.link()?;
-        // An agent that hangs is found out at once.
+        // A request with the normal timeout detects a hung agent early.
         let status = link.get("/v1/status")?;
         let link = link.with_patience(PATIENCE.max(self.reach.whom.timeout));
         let found = link.post("/v1/reach", &json!({ "count": self.count }))?;
@@ -75,7 +75,7 @@ impl Connections {
     }
 }
 
-/// Why an agent finds nobody, if it does not.
+/// The reasons why the agent has not found its cluster, if any.
 fn silent(status: &Value) -> Vec<String> {
     let seeds = items(part(status, "silent_seeds")).iter();
     let says = |one: &Value| {
@@ -119,12 +119,12 @@ fn row(member: &Value) -> Vec<Cell> {
     ]
 }
 
-/// What is wrong, each with what to do about it.
+/// The problems found, each with a remedy.
 fn troubles(found: &Value) -> Vec<String> {
     let members = items(part(found, "members"));
     let cuts = items(part(found, "cut"));
     let own = text(found, "name");
-    // This agent is described like the others.
+    // The top-level object has this agent's name and address, like a member entry.
     let all = || members.iter().chain([found]);
     let addresses: HashMap<_, _> = all()
         .map(|one| (text(one, "name"), text(one, "address")))
@@ -228,7 +228,7 @@ mod tests {
         }
         let one_way = json!([{ "from": "b", "to": "c", "one_way": true }]);
         assert!(told(well, one_way)[0].ends_with("allow UDP from b:1 to c:1"));
-        // It is told once.
+        // The problem is reported only once.
         let here = json!([{ "from": "b", "to": "a", "one_way": false }]);
         let told = told(json!([member("b", "up", 0, 1)]), here);
         assert!(

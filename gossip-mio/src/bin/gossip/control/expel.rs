@@ -1,4 +1,4 @@
-//! A member that lives is removed: its agent is asked to leave first.
+//! Removes members from the cluster. A live member is asked to leave first.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,14 +11,14 @@ use super::router::{Refusal, object, wrong};
 use super::{Control, timed};
 use crate::peers::{AT_ONCE, Question};
 
-/// A member that leaves says so within an interval.
+/// How long to wait for a member to leave. It normally announces that within one interval.
 const LEAVES_WITHIN: Duration = Duration::from_secs(10);
 
-/// How often it is looked whether it has.
+/// The interval at which the member's status is polled.
 const SOON: Duration = Duration::from_millis(50);
 
 impl Control {
-    /// Asks a member to leave if it lives, and removes it.
+    /// Asks a member to leave if it is alive, then removes it.
     pub(super) fn expel(&self, request: &Request) -> Result<Value, Refusal> {
         let form = object(&request.body)?;
         let name = form.get("name").and_then(Value::as_str).unwrap_or_default();
@@ -54,13 +54,14 @@ impl Control {
                 }
                 thread::sleep(SOON);
             }
-            // It says goodbye for an interval, and would take back that it was removed meanwhile.
+            // It announces its departure for one interval, and would refute an earlier removal.
             thread::sleep(self.config.node.interval);
         }
         self.forget(id)
     }
 
-    /// Removes a member that is down or has left, here and at all other agents: else these would tell of it again.
+    /// Removes a member that is down or has left, on all agents. Any agent that kept it would
+    /// spread it again.
     pub(super) fn forget(&self, id: NodeId) -> Result<Value, Refusal> {
         let name = self.handle.read(|node| Some(node.member(id)?.name()));
         let was_missing = self.peers.roster().is_some_and(|one| one.forget(id));

@@ -1,4 +1,4 @@
-//! HTTP/1.1, as much of it as a control socket needs: one request on a connection, and its answer.
+//! The subset of HTTP/1.1 that the API needs: one request and one response per connection.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -7,16 +7,16 @@ use std::time::{Duration, Instant};
 
 use percent_encoding::percent_decode_str;
 
-/// The most bytes of a request before its body.
+/// The maximum size of the request line and headers, in bytes.
 const MAX_HEAD: usize = 8 * 1024;
 
-/// The most bytes of a request's body.
+/// The maximum size of a request body, in bytes.
 const MAX_BODY: usize = 64 * 1024;
 
-/// The most lines of a message's head.
+/// The maximum number of headers in a request or response.
 const MAX_HEADERS: usize = 64;
 
-/// What a request comes over: the control socket, or TCP.
+/// A Unix or TCP stream.
 pub(crate) trait Connection: Read + Write + Send {
     fn set_read_timeout(&self, timeout: Option<Duration>) -> io::Result<()>;
     fn set_write_timeout(&self, timeout: Option<Duration>) -> io::Result<()>;
@@ -51,18 +51,18 @@ impl Connection for TcpStream {
     }
 }
 
-/// What somebody asks.
+/// A parsed HTTP request.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Request {
     pub(crate) method: String,
-    /// The parts of the path, decoded.
+    /// The percent-decoded path segments.
     pub(crate) path: Vec<String>,
-    /// What stands behind the question mark, decoded.
+    /// The percent-decoded query parameters.
     pub(crate) parameters: Vec<(String, String)>,
     pub(crate) body: Vec<u8>,
-    /// The name under which the agent is asked; empty where none is told.
+    /// The `Host` header, or an empty string.
     pub(crate) host: String,
-    /// The header of this name; empty where there is none.
+    /// The `Authorization` header, or an empty string.
     pub(crate) authorization: String,
 }
 
@@ -81,7 +81,7 @@ impl Request {
         }
     }
 
-    /// The token that whoever asks has, as RFC 6750 wants it sent.
+    /// The bearer token (RFC 6750), or an empty slice.
     pub(crate) fn token(&self) -> &[u8] {
         match self.authorization.split_once(' ') {
             Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => token.trim(),
@@ -90,7 +90,7 @@ impl Request {
         .as_bytes()
     }
 
-    /// The value of a parameter.
+    /// The first value of a query parameter.
     pub(crate) fn parameter(&self, name: &str) -> Option<&str> {
         let mut found = self.parameters.iter().filter(|(key, _)| key == name);
         found.next().map(|(_, value)| value.as_str())
@@ -101,10 +101,10 @@ fn decoded(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
-/// Reads a request that has to be there by the deadline.
+/// Reads a request, which must arrive completely before `deadline`.
 ///
 /// # Errors
-/// A sentence for whoever has sent it.
+/// A message for the client.
 pub(crate) fn read(stream: &mut dyn Connection, deadline: Instant) -> Result<Request, String> {
     let mut received = Vec::new();
     receive(stream, deadline, &mut received)?;
@@ -124,7 +124,7 @@ pub(crate) fn read(stream: &mut dyn Connection, deadline: Instant) -> Result<Req
                 ..Request::new(method, target, body)
             };
             if waits(head.headers) && request.body.len() < expected {
-                // Who has gone meanwhile is found out at the next read.
+                // The next read detects a client that has disconnected.
                 let _ = stream.write_all(b"HTTP/1.1 100 Continue\r\n\r\n");
             }
             while request.body.len() < expected {
@@ -133,7 +133,7 @@ pub(crate) fn read(stream: &mut dyn Connection, deadline: Instant) -> Result<Req
             request.body.truncate(expected);
             return Ok(request);
         }
-        // Whoever sends it byte by byte would else have it parsed as often.
+        // Parse again only at a blank line, or a client could force one parse per byte.
         let mut may_end = false;
         while !may_end {
             if received.len() >= MAX_HEAD {
@@ -146,7 +146,7 @@ pub(crate) fn read(stream: &mut dyn Connection, deadline: Instant) -> Result<Req
     }
 }
 
-/// Whether the head of a request may end in these bytes.
+/// Whether the bytes contain a blank line, which may end the headers.
 fn has_blank_line(bytes: &[u8]) -> bool {
     bytes.windows(2).any(|end| end == b"\n\n") || bytes.windows(3).any(|end| end == b"\n\r\n")
 }
@@ -173,7 +173,7 @@ fn receive(stream: &mut dyn Connection, deadline: Instant, to: &mut Vec<u8>) -> 
     }
 }
 
-/// Whether a read took longer than it may. Systems have two names for it.
+/// Whether an error is a socket timeout. The error kind depends on the platform.
 pub(crate) fn is_late(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
@@ -187,7 +187,7 @@ fn waits(headers: &[httparse::Header<'_>]) -> bool {
     header(headers, "expect").is_some_and(|what| what.eq_ignore_ascii_case("100-continue"))
 }
 
-/// The length of the body, within the limit.
+/// The `Content-Length` of a request, checked against `MAX_BODY`.
 fn length_of(headers: &[httparse::Header<'_>]) -> Result<usize, String> {
     if header(headers, "transfer-encoding").is_some() {
         return Err("chunked bodies are not supported: send Content-Length".to_owned());
@@ -201,14 +201,15 @@ fn length_of(headers: &[httparse::Header<'_>]) -> Result<usize, String> {
         .ok_or_else(|| format!("the body is {text} bytes long: send at most {MAX_BODY}"))
 }
 
-/// Writes the head of an answer of this type, behind which further headers may stand. Without a length the answer goes on until the connection ends.
+/// Writes the status line and headers. `kind` is the content type, optionally followed by more
+/// header lines. Without a length, the body lasts until the connection closes.
 pub(crate) fn answer(
     to: &mut dyn Connection,
     status: u16,
     kind: &str,
     length: Option<usize>,
 ) -> io::Result<()> {
-    // Two of them have to be followed by what would be right.
+    // Statuses 401 and 405 each require an additional header.
     let reason = match status {
         200 => "OK",
         400 => "Bad Request",
@@ -238,7 +239,7 @@ pub(crate) fn ask(to: &mut impl Write, method: &str, target: &str, body: &[u8]) 
     to.write_all(&[head.as_bytes(), body].concat())
 }
 
-/// Reads the head of an answer: its status, and what came of the body already.
+/// Reads the response headers. Returns the status and the body bytes received so far.
 pub(crate) fn answered(from: &mut impl Read) -> io::Result<(u16, Vec<u8>)> {
     let mut received = Vec::new();
     let mut buffer = [0; 4096];
@@ -252,7 +253,7 @@ pub(crate) fn answered(from: &mut impl Read) -> io::Result<(u16, Vec<u8>)> {
             return Ok((head.code.unwrap_or(0), body));
         }
         match from.read(&mut buffer) {
-            // By a signal, which means something to others.
+            // Signals are handled elsewhere.
             Err(e) if e.kind() == ErrorKind::Interrupted => {}
             Err(e) => return Err(e),
             Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
@@ -261,7 +262,7 @@ pub(crate) fn answered(from: &mut impl Read) -> io::Result<(u16, Vec<u8>)> {
     }
 }
 
-/// How long a request may take to arrive, and an answer to be taken.
+/// The timeout for reading a request and for writing a response.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
@@ -270,7 +271,7 @@ mod tests {
 
     use super::*;
 
-    /// What is read of these bytes if nothing follows.
+    /// Parses these bytes as the entire input of a connection.
     fn read_of(bytes: &[u8]) -> Result<Request, String> {
         let (mut from, mut to) = UnixStream::pair().unwrap();
         to.write_all(bytes).unwrap();

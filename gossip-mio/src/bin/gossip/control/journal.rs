@@ -1,4 +1,4 @@
-//! What has happened lately, for all who want to hear of it. Nobody who listens holds up those who tell.
+//! A bounded log of recent events for the event streams. Slow readers never block the writer.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -12,10 +12,10 @@ use super::joined;
 use super::propagation::Propagation;
 use crate::report::{Line, wall};
 
-/// How many events are kept.
+/// The number of events kept.
 const KEPT: usize = 1024;
 
-/// An event with its number, as it is shown.
+/// An event in JSON form, with its sequence number.
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) seq: u64,
@@ -23,7 +23,7 @@ pub(crate) struct Entry {
     pub(crate) object: Value,
 }
 
-/// The last events.
+/// The most recent events.
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
     past: Mutex<Past>,
@@ -33,29 +33,30 @@ pub(crate) struct Journal {
 #[derive(Debug, Default)]
 struct Past {
     entries: VecDeque<Arc<Entry>>,
-    /// The number before that of the first event.
+    /// The sequence number before that of the first event.
     begin: u64,
-    /// The number of the latest event.
+    /// The sequence number of the latest event.
     latest: u64,
     propagation: Propagation,
-    /// Whether no further event will come.
+    /// Whether the node has stopped, so that no more events will follow.
     is_over: bool,
 }
 
-/// What comes after an event.
+/// The result of waiting for the next event.
 #[derive(Debug)]
 pub(crate) enum Next {
     Entry(Arc<Entry>),
-    /// That is no longer there, and the one before this number neither.
+    /// Events were evicted. Holds the oldest sequence number still available.
     Lagged(u64),
     Nothing,
-    /// Nothing, for ever.
+    /// The journal has ended.
     Over,
 }
 
 impl Journal {
-    /// A journal that numbers its events from the microseconds since 1970 on. So the numbers of a process are greater than
-    /// those of the same agent before, and whoever names one of these gets all that has happened since the new start.
+    /// Creates a journal whose sequence numbers start at the Unix time in microseconds. They thus
+    /// keep increasing across restarts, and a client that resumes from an earlier process's number
+    /// receives every event since the restart.
     pub(crate) fn new() -> Self {
         let since = SystemTime::now().duration_since(UNIX_EPOCH);
         let micros = since.unwrap_or_default().as_micros();
@@ -78,7 +79,7 @@ impl Journal {
         self.past.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes down what is printed.
+    /// Appends an event and wakes the readers.
     pub(crate) fn note(&self, line: &Line) -> Arc<Entry> {
         let time = SystemTime::now();
         let mut past = self.lock();
@@ -96,20 +97,20 @@ impl Journal {
         entry
     }
 
-    /// Hears what the node with this id tells, and how long writes took. An event of an attribute does not say when the attribute
-    /// was written.
+    /// Updates the propagation latency from an event of node `own`. For an attribute, `written`
+    /// supplies the write time, which the event lacks.
     pub(crate) fn follow(&self, own: NodeId, event: &Event, written: Option<UnixTime>) {
         let now = SystemTime::now().into();
         self.lock().propagation.follow(own, event, written, now);
     }
 
-    /// Lets go all who wait: the node has stopped.
+    /// Marks the node as stopped and wakes all readers.
     pub(super) fn end(&self) {
         self.lock().is_over = true;
         self.news.notify_all();
     }
 
-    /// How long writes of other nodes took to get here: to the shared map, and of attributes.
+    /// The propagation latency of other nodes' map and attribute writes.
     pub(crate) fn propagation(&self) -> [(&'static str, Durations); 2] {
         let propagation = &self.lock().propagation;
         [
@@ -118,24 +119,24 @@ impl Journal {
         ]
     }
 
-    /// The number of the latest event.
+    /// The sequence number of the latest event.
     pub(crate) fn latest(&self) -> u64 {
         self.lock().latest
     }
 
-    /// The number from which on somebody misses events who has heard of this one last.
+    /// The sequence number after which to resume a client whose last event was `heard`.
     pub(crate) fn resumed(&self, heard: u64) -> u64 {
         let past = self.lock();
         match heard {
-            // Whoever has heard of none asks for those that are still there.
+            // Zero requests all events that are still available.
             0 => 0,
-            // The clock was set back since an earlier process.
+            // The clock has been set back since an earlier process issued that number.
             heard if heard > past.latest => past.begin,
             heard => heard.max(past.begin),
         }
     }
 
-    /// What comes after the event of this number, for which it waits at most this long.
+    /// Returns the event after `seq`, and waits at most `patience` for it.
     pub(crate) fn after(&self, seq: u64, patience: Duration) -> Next {
         let past = self.lock();
         let seq = seq.max(past.begin);
@@ -159,16 +160,16 @@ impl Journal {
     }
 }
 
-/// Which events somebody wants to hear of.
+/// The filter of an event stream.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Wanted {
-    /// All after the event of this number.
+    /// Only events after this sequence number.
     pub(crate) after: u64,
-    /// None that is older.
+    /// Only events at or after this time.
     pub(crate) since: Option<SystemTime>,
-    /// Of these kinds only, if there are any.
+    /// Only events of these kinds, unless the list is empty.
     pub(crate) kinds: Vec<String>,
-    /// Of this query only, until it is over.
+    /// Only events of this query. The stream ends with the query.
     pub(crate) query: Option<u64>,
 }
 
@@ -183,7 +184,7 @@ impl Wanted {
             && (self.query.is_none() || self.query == of_query)
     }
 
-    /// Whether nothing follows this one.
+    /// Whether this entry ends the stream.
     pub(crate) fn ends_with(&self, entry: &Entry) -> bool {
         let kind = entry.object.get("event").and_then(Value::as_str);
         self.query.is_some() && kind == Some("query_done")
@@ -241,7 +242,7 @@ mod tests {
         assert!(earlier.latest() <= later.latest() && earlier.latest() > 1 << 50);
     }
 
-    /// `gossip-core` lists an event of each kind.
+    /// The listing in `gossip-core` has one event of each kind.
     #[test]
     fn the_schema_knows_every_event() {
         let listing = "../gossip-core/src/public_form/listing.jsonl";

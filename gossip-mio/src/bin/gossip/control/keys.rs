@@ -1,4 +1,5 @@
-//! Which keys the members hold, and what becomes of those of this agent. Nothing but fingerprints is told.
+//! The key routes: list the members' keys, and change this agent's. Responses contain only
+//! fingerprints.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -12,7 +13,7 @@ use super::{Control, timed};
 use crate::keys::Change;
 use crate::peers::{AT_ONCE, Question};
 
-/// Who has a key.
+/// The members that use or accept a key.
 #[derive(Default)]
 struct Holders<'a> {
     using: Vec<&'a Name>,
@@ -20,10 +21,10 @@ struct Holders<'a> {
 }
 
 impl Control {
-    /// Every key of the cluster, those that most members use first.
+    /// Lists every key in the cluster, the most widely used first.
     ///
-    /// The members are asked. An attribute would show the same without a question, but it would have to follow the key file
-    /// on each node, and what it shows would outlive a node that has lost its keys.
+    /// Members are queried on demand. An attribute would avoid the query, but it would have to
+    /// track each node's key file, and would go stale when a node loses its keys.
     pub(super) fn keys(&self) -> Result<Value, Refusal> {
         let replies = self.peers.ask(Question::Keys, Targets::All, AT_ONCE);
         let replies = replies.map_err(|e| Refusal::new(503, e))?;
@@ -71,7 +72,7 @@ impl Control {
         ))
     }
 
-    /// Changes the key file of this agent. Answers with the keys that it holds then.
+    /// Edits this agent's key file, and returns the resulting fingerprints.
     pub(super) fn change_keys(&self, change: &str, request: &Request) -> Result<Value, Refusal> {
         let mut form = object(&request.body)?;
         let mut field = |name: &str| match form.remove(name) {

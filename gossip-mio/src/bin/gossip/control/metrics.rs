@@ -1,7 +1,7 @@
-//! The numbers of an agent: those of its node, and what only the agent knows. Prometheus reads them as text, others as JSON.
+//! The metrics of the node and the agent, in the Prometheus text format and as JSON.
 //!
-//! No label holds the name of a member: if each node told of each other one, a monitor would keep the square of their
-//! number.
+//! No label holds a member name, because the number of series would grow quadratically with the
+//! cluster.
 
 use std::fmt::Write;
 use std::sync::atomic::Ordering;
@@ -12,11 +12,11 @@ use serde_json::{Map, Value, json};
 
 use super::{Control, timed};
 
-/// A number, and what it says.
+/// One sample with its metadata.
 #[derive(Debug)]
 pub(super) struct Metric {
     name: &'static str,
-    /// Which of the series of a histogram it is, if it is one.
+    /// The suffix of a histogram series, such as `_bucket`. Empty for other kinds.
     series: &'static str,
     help: &'static str,
     kind: &'static str,
@@ -43,7 +43,7 @@ impl Metric {
         }
     }
 
-    /// How often something took how long.
+    /// The bucket, sum and count series of a latency histogram.
     fn histogram(name: &'static str, help: &'static str, times: Durations) -> Vec<Self> {
         let series = |series, value| Self {
             series,
@@ -86,7 +86,7 @@ impl From<Sample> for Metric {
     }
 }
 
-/// What the members give that the node does not count itself.
+/// Aggregates over the member table that the node does not maintain itself.
 #[derive(Default)]
 struct Survey {
     unreachable: usize,
@@ -105,7 +105,7 @@ impl Survey {
             }
             if let Some(phi) = node.phi(member.id()) {
                 survey.neighbours += 1;
-                // That of a member that is down rises for ever.
+                // The phi of a down member grows without bound.
                 if status != Status::Down {
                     survey.phi_max = survey.phi_max.max(phi);
                 }
@@ -117,7 +117,7 @@ impl Survey {
 }
 
 impl Control {
-    /// All numbers. Those of one name follow one another.
+    /// All samples. Those with the same name are adjacent.
     pub(super) fn metrics(&self) -> Vec<Metric> {
         let gauge = Metric::gauge;
         let truth = |name, help, holds: bool| gauge(name, help, f64::from(u8::from(holds)));
@@ -215,12 +215,12 @@ fn count(number: usize) -> f64 {
     float(u64::try_from(number).unwrap_or(u64::MAX))
 }
 
-/// As much as a floating-point number holds without loss.
+/// The top 48 bits of a hash, which an `f64` represents exactly.
 fn first_48_bits(hash: u128) -> f64 {
     float(u64::try_from(hash >> 80).unwrap_or(u64::MAX))
 }
 
-/// The text format of Prometheus, version 0.0.4.
+/// Renders the Prometheus text format, version 0.0.4.
 pub(super) fn exposition(metrics: &[Metric]) -> String {
     let (mut text, mut described) = (String::new(), "");
     for metric in metrics {
@@ -255,7 +255,7 @@ fn quoted(value: &str) -> String {
     value.replace('\n', "\\n")
 }
 
-/// The same for other programs.
+/// Renders the samples as a JSON array.
 pub(super) fn list(metrics: &[Metric]) -> Value {
     let object = |metric: &Metric| {
         let labels = metric.labels.iter();

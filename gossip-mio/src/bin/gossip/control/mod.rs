@@ -1,9 +1,10 @@
-//! What a running agent is asked, over HTTP/1.1 and JSON: at its control socket, or only to read over TCP.
+//! The agent's HTTP/1.1 and JSON API, served on the control socket and read-only over TCP.
 //!
-//! [`socket`] says where the socket is, and [`tcp`] who may read over TCP. [`server`] hears those who connect, and [`http`]
-//! reads what they send. [`router`] turns a request into an answer and needs no socket for it; [`views`], [`metrics`] and
-//! [`health`] say what an answer shows. [`page`] shows it to people. The [`journal`] keeps what has happened lately, and has [`propagation`] measure it. All of them look at the node through
-//! its [`Handle`], so the node waits for nobody.
+//! [`socket`] locates the control socket, and [`tcp`] authorises TCP clients. [`server`] accepts
+//! connections, and [`http`] parses requests. [`router`] maps a request to a response without any
+//! I/O, using [`views`], [`metrics`] and [`health`]. [`page`] serves the status page. The
+//! [`journal`] keeps recent events and feeds them to [`propagation`]. All of them access the node
+//! through its [`Handle`], so the node never waits for a client.
 
 mod doctor;
 mod expel;
@@ -35,7 +36,7 @@ use crate::peers::Peers;
 use crate::reload::Reload;
 use crate::report::wall;
 
-/// The node that answers, and what was said of it at its start.
+/// The state shared by all requests: the node's handle and its configuration at startup.
 #[derive(Debug)]
 pub(crate) struct Control {
     handle: Handle,
@@ -44,15 +45,15 @@ pub(crate) struct Control {
     config: Config,
     encrypts: bool,
     started: Instant,
-    /// The number of the latest query.
+    /// The id of the latest query.
     queries: AtomicU64,
-    /// Whoever holds it works out an answer.
+    /// Held while a response is computed.
     turn: Mutex<()>,
-    /// Where it can be read over TCP.
+    /// The address of the TCP listener.
     http: Option<SocketAddr>,
-    /// Reads the agent's file again.
+    /// Reloads the configuration file.
     reload: Option<Arc<Reload>>,
-    /// Whether the agent removes what it keeps on disk once it has left.
+    /// Whether the agent removes its store after leaving.
     forgets: AtomicBool,
 }
 
@@ -64,7 +65,7 @@ impl Control {
         mut config: Config,
     ) -> Self {
         let encrypts = !config.node.keys.is_empty();
-        // Nobody can show what is not there.
+        // Drop the keys, so that no response can leak them.
         config.node.keys.clear();
         Self {
             handle,
@@ -81,7 +82,7 @@ impl Control {
         }
     }
 
-    /// Whether the agent removes what it keeps on disk once it has left.
+    /// Whether the agent removes its store after leaving.
     pub(crate) fn forgets(&self) -> bool {
         self.forgets.load(Ordering::Relaxed)
     }
@@ -94,12 +95,12 @@ impl Control {
     }
 }
 
-/// An object of an answer: each begins with the wall time.
+/// Prepends the wall-clock `time` field that every response object starts with.
 pub(crate) fn timed(fields: Value) -> Value {
     joined(json!({ "time": wall(SystemTime::now()) }), fields)
 }
 
-/// An object with the fields of both.
+/// Merges the fields of two objects.
 fn joined(first: Value, second: Value) -> Value {
     let objects = [first, second].into_iter();
     let fields = objects.filter_map(|one| match one {

@@ -1,15 +1,16 @@
-//! The page on which a browser shows the cluster. It asks for the same answers as any other program.
+//! The status page for browsers, which uses the same API as any other client.
 //!
-//! It holds nothing of the cluster itself, so everybody may have it. Where a token is asked for, it asks its reader.
+//! The page itself contains no cluster data, so it is served without authentication. It prompts for
+//! the token if the API requires one.
 
 use std::io;
 
 use super::http::{self, Connection};
 
-/// Scripts and styles have to bear a word that nobody can know before. What others put into names could not run.
+/// The page's HTML. Scripts and styles need a random nonce, so injected markup cannot run.
 const PAGE: &str = include_str!("page.html");
 
-/// Where that word stands.
+/// The placeholder for the nonce.
 const PLACE: &str = "NONCE";
 
 pub(super) fn write(to: &mut dyn Connection) -> io::Result<()> {
@@ -33,7 +34,7 @@ pub(super) fn write(to: &mut dyn Connection) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    /// Text of others would be markup there.
+    /// These DOM APIs would interpret untrusted text as markup.
     #[test]
     fn the_page_makes_no_markup_of_text_and_loads_nothing() {
         for word in [

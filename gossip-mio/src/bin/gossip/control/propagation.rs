@@ -1,22 +1,21 @@
-//! How long writes of other nodes take to get here.
+//! The propagation latency of other nodes' writes.
 
 use std::time::Duration;
 
 use gossip_mio::Durations;
 use gossip_mio::gossip_core::{Event, NodeId, UnixTime};
 
-/// Measures the time from a write of another node until this agent hears of it, by the clocks of both.
+/// Histograms of the time from a remote write to its local event. They include clock skew.
 #[derive(Debug, Default)]
 pub(super) struct Propagation {
-    /// When this node has joined. It is told all older writes then, whatever their age.
+    /// When this node joined. Older writes arrive with the initial sync and are not measured.
     joined: Option<UnixTime>,
-    /// Of writes to the shared map.
     pub(super) map: Durations,
     pub(super) attributes: Durations,
 }
 
 impl Propagation {
-    /// Hears what the node with this id tells at this time. `written` says when an attribute was, if the event is of one.
+    /// Records an event of node `own`. `written` is the write time, for attribute events.
     pub(super) fn follow(
         &mut self,
         own: NodeId,
@@ -25,7 +24,7 @@ impl Propagation {
         now: UnixTime,
     ) {
         let (writer, written, times) = match event {
-            // That it has joined may be among the events that were lost.
+            // `Joined` may be among the dropped events.
             Event::Joined { .. } | Event::Lagged => {
                 self.joined.get_or_insert(now);
                 return;
@@ -38,7 +37,7 @@ impl Propagation {
         if let Some(written) = written.filter(counts)
             && *writer != own
         {
-            // A clock that is ahead would have it heard before it was written.
+            // The difference is negative if the writer's clock is ahead.
             let millis = now.as_millis().saturating_sub(written.as_millis());
             times.note(Duration::from_millis(millis));
         }
@@ -72,7 +71,7 @@ mod tests {
             (1100, write(other, 999), (0, 0)),
             (1100, write(own, 1050), (0, 0)),
             (1100, write(other, 1050), (1, 50)),
-            // The clocks differ.
+            // The writer's clock is ahead.
             (1100, write(other, 9000), (2, 50)),
         ] {
             propagation.follow(own, &event, None, UnixTime::from_millis(now));

@@ -1,4 +1,4 @@
-//! Whether every member reaches every other one.
+//! The connectivity test between all members.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
@@ -14,23 +14,23 @@ use super::{Control, timed};
 use crate::peers::{AT_ONCE, Peers, Question, Reply, Unreached, takes_part};
 use crate::report::rounded;
 
-/// So many members are asked at a time. A node sends as many questions at once, and lets the next ones wait: that would
-/// count as a longer way.
+/// The number of members pinged at once. A node sends this many queries in one burst and delays the
+/// rest, which would inflate their RTT.
 const BATCH: usize = 40;
 
-/// So many members ask all others at a time: each of these is asked by all of them.
+/// The number of members that ping all others at once, which bounds the load on each target.
 const AT_A_TIME: usize = 10;
 
-/// A node that has sent questions sends no others for 2 ms.
+/// The pause between batches. A node sends no queries for 2 ms after a burst.
 const PAUSE: Duration = Duration::from_millis(3);
 
-/// Between two rounds, so that one moment does not stand for all.
+/// The pause between rounds, so that they sample different moments.
 const BETWEEN: Duration = Duration::from_millis(100);
 
-/// In a larger cluster members are not asked whom they reach: each would ask all others.
+/// The largest cluster in which all pairs are tested, because the cost is quadratic.
 const MAX_PAIRS: usize = 500;
 
-/// Another member, and how long its answers took.
+/// Another member and its measured RTTs.
 struct Other {
     id: NodeId,
     name: Name,
@@ -39,18 +39,18 @@ struct Other {
     trips: Vec<Duration>,
 }
 
-/// Datagrams do not pass from one member to another.
+/// A broken path from one member to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Cut {
     from: NodeId,
     to: NodeId,
-    /// Whether they pass the other way.
+    /// Whether the reverse path works.
     is_one_way: bool,
 }
 
 impl Control {
-    /// Asks all other members some times, and then each of them whom it reaches. If members are named, it asks these alone, and
-    /// nothing but how long the way is.
+    /// Pings all other members `count` times, then asks each which members it cannot reach. If the
+    /// request names members, only their RTTs are measured.
     pub(super) fn reach(&self, request: &Request) -> Result<Value, Refusal> {
         let form = object(&request.body)?;
         let rounds = form.get("count").map_or(Some(3), Value::as_u64);
@@ -107,7 +107,7 @@ impl Control {
             let replies = ask(&self.peers, Question::Reach, &present, AT_A_TIME, patience);
             let read = |reply: &Reply| Some((reply.from, Unreached::of(&reply.says)?));
             reports.extend(replies.map_err(refused)?.iter().filter_map(read));
-            // By now this agent has heard the others, if it can.
+            // By now, this agent has received the pings of every member that can reach it.
             reports.insert(own, self.peers.unreached().map_err(refused)?);
         }
         let cuts = cuts(&reports);
@@ -148,7 +148,7 @@ impl Control {
     }
 }
 
-/// Asks members, some at a time.
+/// Queries members in batches of `at_a_time`.
 fn ask(
     peers: &Peers,
     question: Question,
@@ -164,7 +164,7 @@ fn ask(
     Ok(replies)
 }
 
-/// The shortest, the mean and the longest time, in milliseconds.
+/// The minimum, mean and maximum RTT, in milliseconds.
 fn trip(trips: &[Duration]) -> Value {
     let millis = |trip: &Duration| rounded(trip.as_secs_f64() * 1000.0);
     let (Some(min), Some(max)) = (trips.iter().min(), trips.iter().max()) else {
@@ -175,14 +175,14 @@ fn trip(trips: &[Duration]) -> Value {
     json!({ "min": millis(min), "avg": millis(&mean), "max": millis(max) })
 }
 
-/// Between which members datagrams do not pass, by what each says of the others. A member that nobody reaches is cut from
-/// nobody in particular: it hangs or is gone.
+/// Derives the broken paths from the members' reports. A member that nobody reaches is hung or
+/// gone, so its paths are not listed.
 fn cuts(reports: &HashMap<NodeId, Unreached>) -> Vec<Cut> {
     let is_reached = |id: NodeId| {
         let mut others = reports.iter().filter(|(from, _)| **from != id);
         others.any(|(_, report)| !report.has(id) && !report.is_partial())
     };
-    // For each pair, whether the first hears the second one, and the other way round.
+    // For each pair: whether the first receives from the second, and the reverse.
     let mut pairs: BTreeMap<(NodeId, NodeId), (bool, bool)> = BTreeMap::new();
     for (from, report) in reports {
         let heard = report.heard.iter().map(|to| (*to, true));
@@ -218,7 +218,7 @@ mod tests {
         NodeId::of(&Name::new(name).unwrap())
     }
 
-    /// What members report: whose questions arrive without answers, and whose do not.
+    /// Builds reports from each member's name and its `heard` and `unheard` lists.
     fn reports(said: &[(&str, &[&str], &[&str])]) -> HashMap<NodeId, Unreached> {
         let ids = |names: &[&str]| names.iter().map(|name| id(name)).collect();
         let report = |(from, heard, unheard): &(&str, &[&str], &[&str])| {
@@ -240,7 +240,7 @@ mod tests {
         let found = cuts(&both);
         assert_eq!((found.len(), found[0].is_one_way), (1, false));
 
-        // Nobody reaches it: it is gone.
+        // No member reaches c, so it is gone rather than cut off.
         let gone = reports(&[("a", &[], &["c"]), ("b", &["c"], &[])]);
         assert_eq!(cuts(&gone), []);
     }

@@ -1,4 +1,4 @@
-//! Hears those who connect, each on a thread of its own.
+//! The HTTP server, with one thread per connection.
 
 use std::io;
 use std::net::TcpListener;
@@ -16,35 +16,35 @@ use super::tcp::{self, Guard};
 use super::{Control, page, timed};
 use crate::printable::escaped;
 
-/// The most connections at a time, for each listener: who reads over TCP takes no place at the control socket.
+/// The connection limit. It is per listener, so TCP clients cannot exhaust the control socket.
 const MAX_CONNECTIONS: usize = 32;
 
-/// The most of them that follow events, which they may do for ever. So there is always a place for probes and commands.
+/// The limit on event streams, which can last forever. It leaves slots for probes and commands.
 const MAX_FOLLOWERS: usize = 24;
 
-/// The most connections beyond those whose requests are read before they are refused. Who is refused unread finds the
-/// connection reset, and seldom the reason.
+/// The number of excess connections whose request is read before it is refused. A client that is
+/// refused without that usually sees a connection reset instead of the reason.
 const MAX_REFUSED: usize = 8;
 
-/// How long a connection over TCP stays open over which no request has come. So nobody who sends floods of nonsense has this
-/// process do nothing but begin threads.
+/// How long a TCP connection keeps its slot after a malformed request. This limits the rate at
+/// which a flood of garbage spawns threads.
 const PENANCE: Duration = Duration::from_millis(250);
 
-/// How often it is looked whether somebody who waits for events is still there.
+/// The interval at which an idle event stream checks for a disconnect, and `accept` is retried.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// How many hold the places of a listener while nobody is connected: the server, and the thread that listens.
+/// The reference count of an idle listener's slots: the server and the accepting thread.
 const IDLE: usize = 2;
 
-/// How long those who are connected may take to hear the last word.
+/// How long shutdown waits for clients to receive their remaining output.
 const FAREWELL: Duration = Duration::from_millis(500);
 
-/// Where others connect.
+/// A listening socket.
 #[derive(Debug)]
 pub(crate) enum Listener {
-    /// The control socket. Whoever can open it may do everything.
+    /// The control socket. Any client that can open it has full access.
     Socket(UnixListener),
-    /// An address that can only be read.
+    /// The read-only TCP listener.
     Http(TcpListener, Guard),
 }
 
@@ -68,24 +68,26 @@ impl Listener {
     }
 }
 
-/// A listener, and who is connected there. Each connection holds a clone of a place.
+/// A listener and its connection counts. Each count is the reference count of an `Arc`, of which
+/// every connection holds a clone.
 struct Door {
     listener: Listener,
     places: Arc<()>,
-    /// Those who follow events have one of these, too.
+    /// Event streams hold one of these as well.
     followers: Arc<()>,
-    /// Those for whom there was no place have one of these instead.
+    /// Connections over the limit hold one of these instead.
     refused: Arc<()>,
 }
 
 impl Door {
-    /// A place among those who follow events, for as long as it is held. The answers to a query need none: they end.
+    /// Reserves an event stream slot until the result is dropped. A query's stream is finite, so it
+    /// needs none.
     fn follow(&self, wanted: &Wanted) -> Result<Option<Arc<()>>, Refusal> {
         if wanted.query.is_some() {
             return Ok(None);
         }
         let place = Arc::clone(&self.followers);
-        // The door itself holds one.
+        // `self` holds one reference.
         if Arc::strong_count(&place) > MAX_FOLLOWERS + 1 {
             let sentence = "too many event streams: close one, or retry later";
             return Err(Refusal::new(503, sentence));
@@ -94,16 +96,16 @@ impl Door {
     }
 }
 
-/// A server that runs. Drop it once the node has stopped: it lets those who are connected hear the rest.
+/// A running server. Drop it after the node has stopped, to let clients read the last events.
 #[derive(Debug)]
 pub(crate) struct Server {
     control: Arc<Control>,
-    /// Those of each listener.
+    /// The connection count of each listener.
     places: Vec<Arc<()>>,
 }
 
 impl Server {
-    /// What answers.
+    /// The state shared by all requests.
     pub(crate) fn control(&self) -> &Arc<Control> {
         &self.control
     }
@@ -121,7 +123,7 @@ impl Drop for Server {
 }
 
 impl Control {
-    /// Answers those who connect.
+    /// Starts an accepting thread for each listener.
     pub(crate) fn serve(mut self, listeners: Vec<Listener>) -> io::Result<Server> {
         for listener in &listeners {
             if let Listener::Http(listener, _) = listener {
@@ -153,7 +155,7 @@ impl Control {
     fn listen(self: &Arc<Self>, door: &Arc<Door>) {
         loop {
             let Ok(mut stream) = door.listener.accept() else {
-                // The process has too many open files. They become fewer, or they do not.
+                // The process is out of file descriptors. Retry in case some are released.
                 thread::sleep(LOOK);
                 continue;
             };
@@ -164,19 +166,19 @@ impl Control {
                 true => Arc::clone(&door.refused),
                 false => place,
             };
-            // The door itself holds one.
+            // `door` holds one reference.
             if is_refused && Arc::strong_count(&place) > MAX_REFUSED + 1 {
                 let _ = Text::of(busy().into()).write(&mut *stream);
                 continue;
             }
             let (control, door) = (Arc::clone(self), Arc::clone(door));
             let hear = move || {
-                // Who asks may go at any time.
+                // The client may disconnect at any time.
                 let _ = control.hear(&door, &mut *stream, is_refused);
-                // Before the connection ends: whoever waits for that may come again at once.
+                // Free the slot before closing, so that the client can reconnect at once.
                 drop(place);
             };
-            // Without a thread the connection ends, and whoever asks is told so.
+            // If spawning fails, the client sees the connection close.
             let _ = thread::Builder::new().name("asked".to_owned()).spawn(hear);
         }
     }
@@ -202,7 +204,7 @@ impl Control {
             Answer::Page => return page::write(stream),
             whole => Text::of(whole),
         };
-        // Whoever asks may take it slowly.
+        // Do not hold the lock while writing to a slow client.
         drop(turn);
         let written = text.write(stream);
         if is_nonsense {
@@ -211,17 +213,18 @@ impl Control {
         written
     }
 
-    /// Waits until no other answer is worked out. If all were at the same time, they would take the node's thread the
-    /// processor, and the lock of the node. Probes need little and do not wait, nor does what asks other members.
+    /// Serialises expensive requests, which would otherwise compete with the node's thread for the
+    /// CPU and the node's lock. Probes are cheap and requests that query other members are slow, so
+    /// neither takes the lock.
     fn turn(&self, request: &Request) -> Option<MutexGuard<'_, ()>> {
         let is_long = request.method == "GET" && request.path.first().is_some_and(|at| at == "v1");
         is_long.then(|| self.turn.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Writes events as they come, until nobody reads them any more.
+    /// Streams events until the client disconnects or the stream ends.
     fn tell(&self, stream: &mut dyn Connection, mut wanted: Wanted) -> io::Result<()> {
         http::answer(stream, 200, "application/x-ndjson", None)?;
-        // Whoever looks at them page by page may take an hour.
+        // A client such as a pager may stop reading for a long time.
         stream.set_write_timeout(None)?;
         loop {
             match self.journal.after(wanted.after, LOOK) {
@@ -235,7 +238,7 @@ impl Control {
                     }
                 }
                 Next::Lagged(first) => {
-                    // Who asks for all that is still there has missed nothing.
+                    // A client that asked for all available events has missed none.
                     if wanted.after > 0 {
                         let lost = first - 1 - wanted.after;
                         let text = "events were dropped because they were read too slowly";
@@ -243,7 +246,7 @@ impl Control {
                         line(stream, &timed(lagged))?;
                     }
                     wanted.after = first - 1;
-                    // The end of a query may have been among them.
+                    // The query's final event may have been dropped.
                     if wanted.query.is_some() {
                         return Ok(());
                     }
@@ -265,7 +268,7 @@ fn line(to: &mut dyn Connection, object: &Value) -> io::Result<()> {
     to.write_all(format!("{line}\n").as_bytes())
 }
 
-/// Whether the other side has closed the connection.
+/// Whether the client has closed the connection.
 fn has_gone(stream: &mut dyn Connection) -> bool {
     let read = stream
         .set_nonblocking(true)
@@ -274,7 +277,7 @@ fn has_gone(stream: &mut dyn Connection) -> bool {
     matches!(read, Ok(0)) || restored.is_err()
 }
 
-/// An answer as it is sent.
+/// A serialised response.
 struct Text {
     status: u16,
     kind: &'static str,
@@ -297,7 +300,7 @@ impl Text {
                 kind: "text/plain; version=0.0.4; charset=utf-8",
                 body,
             },
-            // They are written as they come.
+            // Unreachable in practice: the caller writes these itself.
             Answer::Events(_) | Answer::Page => json(200, &Value::Null),
         }
     }

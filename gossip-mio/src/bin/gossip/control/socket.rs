@@ -1,4 +1,4 @@
-//! Where control sockets are: for the agent that makes one, and for the commands that look for it.
+//! Creates the agent's control socket, and finds it for client commands.
 
 use std::env;
 use std::ffi::OsStr;
@@ -19,13 +19,13 @@ use crate::printable::plain;
 use crate::report::complain;
 use crate::settings::Control;
 
-/// Names the socket where no option does.
+/// The environment variable that sets the socket path if no flag does.
 const VARIABLE: &str = "GOSSIP_SOCKET";
 
-/// What a name may hold and a file name may not.
+/// Characters of a node name that are percent-encoded in a file name.
 const UNFIT: &AsciiSet = &CONTROLS.add(b'/').add(b'%');
 
-/// The folders in which agents have their sockets, the preferred one first.
+/// The default socket directories, in order of preference.
 fn folders() -> Vec<PathBuf> {
     let runtime = env::var_os("XDG_RUNTIME_DIR").filter(|folder| !folder.is_empty());
     let runtime = runtime.map(|folder| Path::new(&folder).join("gossip"));
@@ -36,10 +36,10 @@ fn folders() -> Vec<PathBuf> {
     folders
 }
 
-/// The longest name of an agent that its socket bears. The path of a socket has at most 103 bytes.
+/// The longest encoded name used as a file name. A socket path has at most 103 bytes.
 const LONGEST: usize = 63;
 
-/// The file of an agent's socket. An agent whose name is too long for a path is found by its id as well.
+/// The file name of an agent's socket. The node id replaces a name that is too long.
 fn file_of(name: &str) -> String {
     let mut file = utf8_percent_encode(name, UNFIT).to_string();
     if file.len() > LONGEST
@@ -56,21 +56,21 @@ fn name_of(file: &OsStr) -> Option<String> {
     Some(name.into_owned())
 }
 
-/// The socket that is asked for by option or variable.
+/// The socket path from the flag or the environment, if any.
 fn chosen(option: Option<&Path>) -> Option<PathBuf> {
     let variable = env::var_os(VARIABLE).filter(|path| !path.is_empty());
     option.map(Path::to_owned).or(variable.map(PathBuf::from))
 }
 
-/// An agent's socket. Its file stays until the agent removes it.
+/// An agent's control socket. Dropping it does not remove the file.
 #[derive(Debug)]
 pub(crate) struct Socket {
     pub(crate) listener: UnixListener,
     pub(crate) path: PathBuf,
 }
 
-/// Makes the socket of an agent, before the process has a second thread. `None` where there is no place for it: the agent
-/// can do without, and says so.
+/// Creates the control socket. Call it before spawning threads, because it changes the umask. Warns
+/// and returns `None` if no default directory is usable.
 pub(crate) fn open(name: &Name, control: &Control) -> Result<Option<Socket>, Failure> {
     let group = group(control.group.as_deref())?;
     if let Some(path) = chosen(control.socket.as_deref()) {
@@ -98,7 +98,7 @@ pub(crate) fn open(name: &Name, control: &Control) -> Result<Option<Socket>, Fai
     Ok(None)
 }
 
-/// The number of a group, which may be given instead of its name.
+/// Resolves a group name or number to a group id.
 pub(crate) fn group(name: Option<&str>) -> Result<Option<u32>, Failure> {
     let Some(name) = name else {
         return Ok(None);
@@ -113,16 +113,16 @@ pub(crate) fn group(name: Option<&str>) -> Result<Option<u32>, Failure> {
     })
 }
 
-/// Gives a file, which only its owner may use, to a group as well.
+/// Sets a file's group, if one is given, and its mode.
 fn share(path: &Path, group: Option<u32>, mode: u32) -> io::Result<()> {
     if group.is_some() {
-        // Before the permissions: they are never those of another group.
+        // Change the group first, so that the old group never gains access.
         chown(path, None, group)?;
     }
     fs::set_permissions(path, fs::Permissions::from_mode(mode))
 }
 
-/// Makes sure that a folder is there in which nobody else can put or replace anything. A group may look into it.
+/// Ensures that a directory exists and that only this user can write to it. `group` may read it.
 fn prepare(folder: &Path, group: Option<u32>) -> io::Result<()> {
     match DirBuilder::new().mode(0o700).create(folder) {
         Err(e) if e.kind() != ErrorKind::AlreadyExists => return Err(e),
@@ -131,11 +131,11 @@ fn prepare(folder: &Path, group: Option<u32>) -> io::Result<()> {
     if !is_own(folder)? {
         return Err(io::Error::other("owned by another user"));
     }
-    // Somebody may have made it with other permissions.
+    // An existing directory may have other permissions.
     share(folder, group, if group.is_some() { 0o750 } else { 0o700 })
 }
 
-/// Whether it is a folder of this user, and no link to one.
+/// Whether the path is a directory owned by this user, and not a symlink.
 fn is_own(folder: &Path) -> io::Result<bool> {
     let found = fs::symlink_metadata(folder)?;
     Ok(found.is_dir() && found.uid() == geteuid().as_raw())
@@ -149,14 +149,14 @@ fn listen(path: &Path, name: &Name, group: Option<u32>) -> Result<UnixListener, 
                 "agent {name} is already running at {shown}: stop it, or choose another --name or --socket"
             )));
         }
-        // Its agent was killed.
+        // A stale socket of a killed agent.
         Err(e) if e.kind() == ErrorKind::ConnectionRefused && is_socket(path) => {
-            // If that fails, binding fails and says why.
+            // If this fails, `bind` reports the problem.
             let _ = fs::remove_file(path);
         }
         Err(_) => {}
     }
-    // From its first moment on the socket is nobody else's.
+    // The umask makes the socket private from the moment it exists.
     let before = umask(Mode::from_raw_mode(0o177));
     let listener = UnixListener::bind(path);
     umask(before);
@@ -185,9 +185,9 @@ fn is_socket(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket())
 }
 
-/// Finds the agent that a command is for, and the path at which it answers.
+/// Finds the control socket that a client command should use.
 pub(crate) fn find(agent: Option<&str>, option: Option<&Path>) -> Result<PathBuf, Failure> {
-    // A name on the command line says more than a variable that was set once for all.
+    // `--agent` overrides the environment variable.
     let chosen = agent.map_or_else(|| chosen(option), |_| None);
     let folders = folders().into_iter().filter(|folder| is_trusted(folder));
     let paths: Vec<_> = match (chosen, agent) {
@@ -206,7 +206,7 @@ pub(crate) fn find(agent: Option<&str>, option: Option<&Path>) -> Result<PathBuf
     Err(nobody(&paths, denied, agent))
 }
 
-/// Finds the agent that runs on this machine, if there is one only.
+/// Finds the only running agent in these directories.
 fn find_only(folders: &[PathBuf]) -> Result<PathBuf, Failure> {
     let mut found = running_in(folders);
     if found.len() > 1 {
@@ -225,12 +225,12 @@ fn find_only(folders: &[PathBuf]) -> Result<PathBuf, Failure> {
     })
 }
 
-/// Whether those who could have made this folder may be believed. Everybody can make one in `/tmp`.
+/// Whether a socket directory is safe to use. Any user could have created one in `/tmp`.
 fn is_trusted(folder: &Path) -> bool {
     !folder.starts_with("/tmp") || is_own(folder).unwrap_or(true)
 }
 
-/// The agents that answer in these folders, by name.
+/// The names and sockets of the running agents in these directories, sorted by name.
 fn running_in(folders: &[PathBuf]) -> Vec<(String, PathBuf)> {
     let files = folders
         .iter()
@@ -244,7 +244,7 @@ fn running_in(folders: &[PathBuf]) -> Vec<(String, PathBuf)> {
     found
 }
 
-/// Nobody answers at these paths, and one of them, or what it holds, may be another user's.
+/// The error for when no agent accepts at `paths`. `denied` is a path that was not accessible.
 fn nobody(paths: &[PathBuf], denied: Option<&Path>, agent: Option<&str>) -> Failure {
     if let Some(path) = denied {
         return Failure::NoAgent(format!(
@@ -287,7 +287,7 @@ mod tests {
         fs::create_dir(&folder).unwrap();
         let listen = |name: &str| UnixListener::bind(folder.join(file_of(name))).unwrap();
         let _running = [listen("b"), listen("a/1")];
-        // The file of one that was killed stays.
+        // A killed agent leaves its socket file behind.
         drop(listen("killed"));
         let found = running_in(std::slice::from_ref(&folder));
         let names: Vec<_> = found.iter().map(|(name, _)| name.as_str()).collect();

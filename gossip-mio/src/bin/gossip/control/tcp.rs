@@ -1,7 +1,7 @@
-//! The address at which others read an agent over TCP: monitors, probes and browsers.
+//! The read-only TCP listener for monitoring, probes and browsers.
 //!
-//! Nothing can be changed there. Who may read is another question, for TCP has no owner as a file has. So by itself the
-//! address is one of this machine, and a token can be asked for.
+//! Unlike a Unix socket, TCP has no file permissions. The listener is therefore restricted to
+//! loopback by default, and can require a bearer token.
 
 use std::fs;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -19,7 +19,7 @@ use super::http::Request;
 use super::router::Refusal;
 use crate::{Failure, parse};
 
-/// The same words are the options of the command line and the section `[http]` of a file.
+/// The HTTP flags, which are also the `[http]` section of the configuration file.
 #[derive(Args, Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Http {
@@ -43,7 +43,7 @@ pub(crate) struct Http {
     token_file: Option<PathBuf>,
 }
 
-/// What a file says that says nothing.
+/// The defaults for keys that the file omits.
 impl Default for Http {
     fn default() -> Self {
         Self {
@@ -55,7 +55,7 @@ impl Default for Http {
 }
 
 impl Http {
-    /// These options, and what a file says where they say nothing.
+    /// Merges the flags with the file's settings. Flags take precedence.
     pub(crate) fn over(self, file: Self) -> Self {
         Self {
             listen: self.listen.or(file.listen),
@@ -68,7 +68,7 @@ impl Http {
         self.listen.is_some()
     }
 
-    /// Whether there is more than an address.
+    /// Whether an access option is set.
     pub(crate) fn says_how(&self) -> bool {
         self.is_public() || self.token_file.is_some()
     }
@@ -77,7 +77,7 @@ impl Http {
         self.public.unwrap_or(false)
     }
 
-    /// Who may read, and at which address, if there is one.
+    /// Validates the options. Returns the address and its access policy, if HTTP is enabled.
     pub(crate) fn check(&self) -> Result<Option<(SocketAddr, Guard)>, Failure> {
         let Some(address) = self.listen else {
             return Ok(None);
@@ -95,7 +95,7 @@ impl Http {
         Ok(Some((address, guard)))
     }
 
-    /// Listens at the address, if there is one.
+    /// Binds the listener, if HTTP is enabled.
     pub(crate) fn open(&self) -> Result<Option<(TcpListener, Guard)>, Failure> {
         let Some((address, guard)) = self.check()? else {
             return Ok(None);
@@ -122,10 +122,10 @@ fn read_token(path: &Path) -> Result<Zeroizing<String>, Failure> {
     }
 }
 
-/// Finds out in two minutes that the other side has vanished without a word. By themselves systems wait for two hours, and it
-/// would keep its place. Where something was on its way to it, they give up after a quarter of an hour.
+/// Enables TCP keepalive, so that a vanished client frees its slot in two minutes instead of the
+/// default two hours. With unacknowledged data, the OS gives up after about 15 minutes.
 pub(super) fn look_after(stream: &TcpStream) {
-    // A system that cannot do it serves all the same.
+    // Keepalive is best effort.
     let _ = sockopt::set_socket_keepalive(stream, true);
     #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
     {
@@ -135,7 +135,7 @@ pub(super) fn look_after(stream: &TcpStream) {
     }
 }
 
-/// Who may read over TCP, and what.
+/// The access policy of the TCP listener.
 #[derive(Debug)]
 pub(crate) struct Guard {
     token: Option<Zeroizing<String>>,
@@ -151,7 +151,7 @@ impl Guard {
                 "this address is read-only: send changes to the control socket",
             );
         }
-        // Those who restart agents and send them work have no secrets, and the page has none.
+        // Orchestrators and load balancers have no token, and the page contains no data.
         if matches!(request.path.as_slice(), [one] if ["livez", "readyz", ""].contains(&one.as_str()))
         {
             return Ok(());
@@ -171,8 +171,8 @@ impl Guard {
     }
 }
 
-/// Whether a browser means this machine by it. A page from elsewhere can have its own name stand for 127.0.0.1, and would
-/// then read what the user's machine tells.
+/// Whether a `Host` header is absent, `localhost` or an IP address. This prevents DNS rebinding, in
+/// which a foreign web page resolves its own name to 127.0.0.1 to read the API.
 fn is_local(host: &str) -> bool {
     let is_address = |text: &str| text.parse::<SocketAddr>().is_ok();
     let name = host.split(':').next().unwrap_or_default();
@@ -186,7 +186,7 @@ fn is_local(host: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// The status with which a request is refused; 200 if it is not.
+    /// The status of the refusal, or 200 if the request is admitted.
     fn status(guard: &Guard, method: &str, target: &str, host: &str, authorization: &str) -> u16 {
         let request = Request {
             host: host.to_owned(),
@@ -244,7 +244,7 @@ mod tests {
             assert_eq!(get("/v1/map", wrong), 401, "{wrong}");
         }
         assert_eq!((get("/livez", ""), get("/readyz?verbose", "")), (200, 200));
-        // The page asks its reader for the token.
+        // The page prompts for the token.
         assert_eq!(get("/", ""), 200);
         assert_eq!(get("/livez/../v1/map", ""), 401);
     }

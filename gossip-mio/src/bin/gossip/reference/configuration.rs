@@ -1,4 +1,4 @@
-//! `configuration.md`, from the settings, their flags, their validation and the rustdoc of `Config`.
+//! `configuration.md`, from the settings, their flags and validation, and the rustdoc of `Config`.
 
 use std::collections::BTreeMap;
 

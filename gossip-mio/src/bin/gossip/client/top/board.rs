@@ -1,4 +1,4 @@
-//! What the dashboard shows, and what the keys do to it. It asks nobody and draws nothing.
+//! The dashboard's state and key handling. It does no I/O and no drawing.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -11,37 +11,37 @@ use super::super::members::{TITLES, row};
 use super::super::print::{age, items, part, text};
 use crate::table::Cell;
 
-/// How many events are kept: more than a screen has lines.
+/// The number of events kept, which exceeds the height of a screen.
 const EVENTS: usize = 256;
 
-/// How far a page key goes.
+/// The number of rows that a page key moves the cursor.
 const PAGE: isize = 10;
 
-/// The statuses, those first of which an operator has to know.
+/// The member statuses, the most urgent first.
 pub(super) const STATUSES: [&str; 6] = ["down", "suspect", "leaving", "joining", "up", "left"];
 
-/// What an agent has said at one look.
+/// The responses from one poll of the agent.
 #[derive(Debug, Default)]
 pub(super) struct Look {
     pub(super) status: Value,
-    /// All of them, where they were asked for.
+    /// All members, if this poll fetched them.
     pub(super) members: Option<Value>,
     pub(super) neighbours: Value,
     pub(super) metrics: Value,
-    /// The member that is opened, with those who vote against it.
+    /// The member in the details pane, including the votes against it.
     pub(super) member: Option<Value>,
 }
 
-/// What follows from some news.
+/// What the main loop must do after an input.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Act {
     Draw,
-    /// Another member is opened, or none: the agent has to be asked of it.
+    /// The details pane changed its member or closed, so poll the agent now.
     Ask,
     End,
 }
 
-/// What members are ordered by.
+/// The sort order of the member table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Order {
     #[default]
@@ -78,9 +78,9 @@ pub(super) struct Row {
     pub(super) cells: [Cell; TITLES.len()],
     id: String,
     status: String,
-    /// Where its status is among all [`STATUSES`].
+    /// The index of the status in [`STATUSES`].
     rank: Option<usize>,
-    /// What it can be found by, in small letters.
+    /// The searchable text, in lower case.
     words: String,
 }
 
@@ -99,7 +99,7 @@ impl Row {
         }
     }
 
-    /// Says anew for how long the member has its status.
+    /// Refreshes the age of the member's status.
     fn grow_older(&mut self) {
         let since = TITLES.iter().position(|title| *title == "SINCE");
         if let Some(cell) = since.and_then(|at| self.cells.get_mut(at)) {
@@ -116,7 +116,7 @@ impl Row {
     }
 }
 
-/// The elements of a list; none if it is no list.
+/// The elements of an array, or nothing for any other value.
 fn listed(value: Value) -> impl Iterator<Item = Value> {
     let items = match value {
         Value::Array(items) => items,
@@ -125,14 +125,14 @@ fn listed(value: Value) -> impl Iterator<Item = Value> {
     items.into_iter()
 }
 
-/// Bytes in a second, in and out.
+/// Traffic in bytes per second.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Traffic {
     pub(super) received: f64,
     pub(super) sent: f64,
 }
 
-/// What the agent's counters say at a time.
+/// A sample of the agent's counters.
 #[derive(Clone, Copy, Debug)]
 struct Counters {
     uptime: f64,
@@ -155,7 +155,7 @@ impl Counters {
         }
     }
 
-    /// Nothing where the agent has started again meanwhile.
+    /// The rates since an earlier sample, or `None` if the agent has restarted in between.
     fn since(&self, before: &Self) -> Option<Traffic> {
         let time = self.uptime - before.uptime;
         (time > 0.0).then(|| Traffic {
@@ -165,7 +165,7 @@ impl Counters {
     }
 }
 
-/// All that is shown.
+/// The dashboard's state.
 #[derive(Debug, Default)]
 pub(super) struct Board {
     pub(super) status: Value,
@@ -173,16 +173,16 @@ pub(super) struct Board {
     pub(super) traffic: Option<Traffic>,
     pub(super) events: VecDeque<Value>,
     pub(super) order: Order,
-    /// Only members that have this text are shown.
+    /// The search text. Only members that contain it are shown.
     pub(super) find: String,
-    /// Whether that text is being typed.
+    /// Whether the search text is being edited.
     pub(super) is_typing: bool,
-    /// Only members of this status are shown.
+    /// The status filter.
     pub(super) only: Option<&'static str>,
     counters: Option<Counters>,
-    /// When the agent was first found silent, and when last.
+    /// The times of the first and the latest failed poll, while the agent is unresponsive.
     silent: Option<(Instant, Instant)>,
-    /// The id of the member at which the cursor is. Without one it is at the top, whoever stands there.
+    /// The id of the selected member. `None` keeps the cursor on the top row, whoever is in it.
     chosen: Option<String>,
     is_open: bool,
     member: Option<Value>,
@@ -215,7 +215,7 @@ impl Board {
         Act::Draw
     }
 
-    /// For how long the agent has not answered, if it does not.
+    /// How long the agent has been unresponsive, if it is.
     pub(super) fn silence(&self) -> Option<Duration> {
         let (begun, last) = self.silent?;
         Some(last.saturating_duration_since(begun))
@@ -270,7 +270,7 @@ impl Board {
         }
     }
 
-    /// The next status of which there are members; none after the last.
+    /// The next status that any member has, or `None` after the last.
     fn next_status(&self) -> Option<&'static str> {
         let current = STATUSES.iter().position(|one| Some(*one) == self.only);
         let mut rest = STATUSES.iter().skip(current.map_or(0, |at| at + 1));
@@ -283,7 +283,7 @@ impl Board {
         of_status.count()
     }
 
-    /// The members that are wanted, in their order.
+    /// The filtered and sorted rows.
     pub(super) fn shown(&self) -> Vec<&Row> {
         let find = self.find.to_lowercase();
         let is_wanted = |row: &&Row| {
@@ -291,7 +291,7 @@ impl Board {
         };
         let mut rows: Vec<&Row> = self.rows.iter().filter(is_wanted).collect();
         match self.order {
-            // They come in this order.
+            // The agent already sorts by name.
             Order::Name => {}
             Order::Status => rows.sort_by_key(|row| row.rank),
             Order::Phi => {
@@ -303,7 +303,7 @@ impl Board {
         rows
     }
 
-    /// Where the cursor is among these.
+    /// The index of the selected row in `shown`.
     pub(super) fn cursor(&self, shown: &[&Row]) -> usize {
         let chosen = |row: &&Row| Some(&row.id) == self.chosen.as_ref();
         shown.iter().position(chosen).unwrap_or(0)
@@ -317,14 +317,14 @@ impl Board {
         self.chosen = chosen.map(|row| row.id.clone());
     }
 
-    /// The id of the member that is opened.
+    /// The id of the member in the details pane.
     pub(super) fn opened(&self) -> Option<String> {
         let shown = self.shown();
         let row = shown.get(self.cursor(&shown)).filter(|_| self.is_open);
         row.map(|row| row.id.clone())
     }
 
-    /// The member that is opened, as far as it is known.
+    /// The member in the details pane. Its table row is used until the details arrive.
     pub(super) fn member(&self) -> Option<&Value> {
         let id = self.opened()?;
         let same = |one: &&Value| text(one, "id") == id;
@@ -333,7 +333,7 @@ impl Board {
         self.member.as_ref().filter(same).or(row)
     }
 
-    /// For how long no member has changed its status. Nothing while one is about to.
+    /// The time since the last status change, or `None` while a member is in transition.
     pub(super) fn settled(&self) -> Option<String> {
         let is_moving = ["suspect", "joining", "leaving"].map(|status| self.count(status) > 0);
         if is_moving.contains(&true) {
@@ -400,7 +400,7 @@ mod tests {
             press(&mut board, "f");
             assert_eq!(names(&board), expected);
         }
-        // While a text is typed the keys have no other meaning.
+        // Shortcuts are disabled while the search text is being edited.
         press(&mut board, "/DBq");
         assert_eq!((names(&board).as_str(), board.is_typing), ("", true));
         board.on_key(KeyCode::Backspace.into());
@@ -446,7 +446,7 @@ mod tests {
         board.on_look(look(12, 300));
         let (received, sent) = (100.0, 100.0);
         assert_eq!(board.traffic, Some(Traffic { received, sent }));
-        // Another process counts from the start.
+        // A restarted agent's counters start from zero.
         board.on_look(look(1, 10));
         assert_eq!(board.traffic, None);
     }

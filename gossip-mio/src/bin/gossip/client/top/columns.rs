@@ -1,4 +1,4 @@
-//! The table of members, as wide as the screen allows.
+//! Lays out and draws the member table to fit the screen width.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -11,15 +11,14 @@ use super::view::{GAP, NARROW, lines, split, style};
 use crate::report::Tone;
 use crate::table::{fit, shortened};
 
-/// The width of a bar of phi.
+/// The width of a phi bar.
 const BAR: u16 = 8;
 
-/// The columns that are left out first where the screen is narrow.
+/// The columns to drop on a narrow screen, in that order.
 const SPARE: [&str; 6] = ["FLAPS", "DC", "ADDRESS", "ROLE", "VOTES", "SINCE"];
 
-/// A column of the table.
 struct Column {
-    /// Which of the [`TITLES`] it has.
+    /// The column's index in [`TITLES`].
     at: usize,
     width: u16,
     has_bars: bool,
@@ -34,7 +33,7 @@ impl Column {
     }
 }
 
-/// The columns that anybody needs and that have room.
+/// The non-empty columns that fit the screen.
 pub(super) struct Columns(Vec<Column>);
 
 impl Columns {
@@ -77,7 +76,7 @@ impl Columns {
         let shown = board.shown();
         let height = usize::from(body.height);
         let cursor = board.cursor(&shown);
-        // The cursor stays in the middle, but for the ends.
+        // Keep the cursor centred, except near the ends of the list.
         let last = shown.len().saturating_sub(height);
         let first = cursor.saturating_sub(height / 2).min(last);
         let seen = shown.get(first..).unwrap_or_default();
@@ -127,7 +126,7 @@ impl Column {
     }
 }
 
-/// Prints where there is room.
+/// Draws text clipped to `area`.
 fn put(buffer: &mut Buffer, area: Rect, x: u16, text: &str, style: Style) {
     let room = area.right().saturating_sub(x);
     if room > 0 && !area.is_empty() {
@@ -135,7 +134,7 @@ fn put(buffer: &mut Buffer, area: Rect, x: u16, text: &str, style: Style) {
     }
 }
 
-/// A bar that is full where the member is suspected.
+/// Draws a phi bar, which is full at the suspicion threshold.
 fn draw_bar(share: f64, area: Rect, x: u16, buffer: &mut Buffer) {
     const PARTS: [&str; 8] = ["", "▏", "▎", "▍", "▌", "▋", "▊", "▉"];
     let tone = match share {

@@ -1,8 +1,7 @@
-//! `gossip top`: the cluster on one screen, as it changes.
+//! `gossip top`: a live dashboard of the cluster.
 //!
-//! [`board`] holds what is shown and what the keys do. [`view`] draws it, and [`columns`] the members. None of them needs a
-//! terminal or an agent.
-//! [`watch`] has a thread for each of those who bring news.
+//! [`board`] holds the state and handles keys. [`view`] draws it, and [`columns`] draws the member
+//! table. None of them needs a terminal or an agent. [`watch`] runs one thread per input source.
 
 mod board;
 mod columns;
@@ -25,7 +24,7 @@ use self::watch::News;
 use super::Whom;
 use crate::{Failure, parse};
 
-/// The screen is drawn no more often than this, however much happens.
+/// The minimum interval between redraws.
 const PACE: Duration = Duration::from_millis(50);
 
 /// Show a live dashboard of members, phi and events
@@ -53,7 +52,7 @@ impl Top {
             ));
         }
         let link = self.whom.link()?;
-        // Who has no agent is told so before the screen changes.
+        // Report a missing agent before switching to the alternate screen.
         link.get("/v1/status")?;
         match ColorChoice::global() {
             ColorChoice::Auto => {}
@@ -87,7 +86,7 @@ impl Top {
             };
             match act {
                 Act::End => return Ok(()),
-                // It ends with this function, and not before.
+                // The polling thread runs until this function returns.
                 Act::Ask => drop(wanted.send(board.opened())),
                 Act::Draw => {}
             }
@@ -96,22 +95,22 @@ impl Top {
     }
 }
 
-/// The terminal while the dashboard has it. However this ends, the terminal is as it was.
+/// The terminal in dashboard mode. It is restored on drop and on panic.
 struct Screen {
     terminal: DefaultTerminal,
-    /// Held by the thread that draws, and by one that tells of its panic.
+    /// Serialises drawing with the panic messages of other threads.
     pen: Arc<Mutex<()>>,
 }
 
 impl Screen {
     fn open() -> io::Result<Self> {
-        // This has a panic restore the terminal before it is told.
+        // This installs a hook that restores the terminal before a panic is printed.
         let terminal = ratatui::try_init()?;
         let pen = Arc::new(Mutex::new(()));
         let (restore, pen_of_draw, draws) =
             (panic::take_hook(), Arc::clone(&pen), thread::current().id());
         panic::set_hook(Box::new(move |info| {
-            // Another thread would be drawn over.
+            // Stop the drawing thread from overwriting another thread's panic message.
             let _pen = (thread::current().id() != draws).then(|| pen_of_draw.lock());
             restore(info);
             process::exit(101);
@@ -128,7 +127,7 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        // A terminal that has gone needs nothing.
+        // This fails only if the terminal is gone.
         let _ = ratatui::try_restore();
     }
 }

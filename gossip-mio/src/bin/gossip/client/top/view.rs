@@ -1,7 +1,7 @@
-//! Draws the dashboard, on any size of screen.
+//! Draws the dashboard at any screen size.
 //!
-//! From top to bottom: the agent and its cluster, the members, the pane, and the keys. The pane has the member that is opened
-//! and the latest events. It stands beside the members where there is room.
+//! From top to bottom: the header, the member table, the pane and the key help. The pane shows the
+//! selected member's details and recent events. On a wide screen it is beside the table.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -17,13 +17,13 @@ use super::columns::Columns;
 use crate::report::Tone;
 use crate::table::{amount, span};
 
-/// From this width on the pane stands beside the members.
+/// The minimum screen width at which the pane is beside the member table.
 const WIDE: u16 = 140;
 
-/// Space between two columns, or two statements.
+/// The space between columns or header items.
 pub(super) const GAP: u16 = 2;
 
-/// Below this width there are no bars, and few words.
+/// Below this width, phi bars are omitted and texts are shortened.
 pub(super) const NARROW: u16 = 70;
 
 pub(super) fn style(tone: Tone) -> Style {
@@ -40,7 +40,7 @@ fn said(text: impl Into<String>, tone: Tone) -> Span<'static> {
     Span::styled(text.into(), style(tone))
 }
 
-/// The upper lines of an area, and the rest.
+/// Splits an area into its top `height` lines and the rest.
 pub(super) fn split(area: Rect, height: u16) -> (Rect, Rect) {
     let height = height.min(area.height);
     let rest = Rect {
@@ -51,7 +51,7 @@ pub(super) fn split(area: Rect, height: u16) -> (Rect, Rect) {
     (Rect { height, ..area }, rest)
 }
 
-/// Statements as lines that are no wider than the screen.
+/// Wraps header items into lines of at most `width` columns.
 fn flowed(statements: Vec<Span<'static>>, width: u16) -> Vec<Line<'static>> {
     let mut lines = vec![Line::default()];
     for statement in statements {
@@ -86,7 +86,7 @@ impl Widget for &Board {
         print(&header, top, buffer);
         let (body, keys) = split(rest, rest.height.saturating_sub(1));
         self.draw_keys(keys, buffer);
-        // A small screen has no lines to spare.
+        // A small screen omits the blank line.
         let (_, body) = split(body, u16::from(area.height >= 20));
         if area.width >= WIDE {
             let columns = Columns::of(self, body.width * 3 / 5);
@@ -106,7 +106,7 @@ impl Widget for &Board {
         };
         let needed = lines(self.shown().len() + 1);
         let height = wanted.max(body.height.saturating_sub(needed));
-        // One event and its title tell less than two members.
+        // Omit a pane that would show at most one event: member rows are more useful.
         let height = if height < 3 { 0 } else { height };
         let (table, pane) = split(body, body.height - height);
         Columns::of(self, table.width).draw(self, table, buffer);
@@ -133,7 +133,7 @@ impl Board {
                 tone_of(&standing),
             ),
         }
-        // Those who are up are what the others are compared with.
+        // The number of members that are up comes first, as the baseline for the others.
         let (up, others): (Vec<_>, Vec<_>) = STATUSES.iter().partition(|one| **one == "up");
         for status in up.into_iter().chain(others) {
             match self.count(status) {
@@ -224,7 +224,7 @@ impl Board {
         line.render(area, buffer);
     }
 
-    /// The member that is opened, and below it as many events as there is room for.
+    /// Draws the selected member's details, and below them as many events as fit.
     fn draw_pane(&self, area: Rect, buffer: &mut Buffer) {
         let mut rest = area;
         if let Some(member) = self.member() {
@@ -279,7 +279,7 @@ mod tests {
     use super::super::board::Look;
     use super::*;
 
-    /// What a terminal of this size shows.
+    /// Renders the board on a terminal of this size.
     fn screen(board: &Board, width: u16, height: u16) -> String {
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
         let draw = |frame: &mut ratatui::Frame<'_>| frame.render_widget(board, frame.area());
@@ -293,7 +293,7 @@ mod tests {
         rows.map(line).collect()
     }
 
-    /// An hour ago.
+    /// The Unix time an hour ago, in milliseconds.
     fn then() -> u64 {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
         u64::try_from(now.as_millis()).unwrap() - 3_600_500

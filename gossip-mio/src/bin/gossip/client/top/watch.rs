@@ -1,4 +1,5 @@
-//! Those who bring news, each on a thread of its own: the agent, its events, the keyboard and signals.
+//! The dashboard's input sources, each on its own thread: agent polls, agent events, the keyboard
+//! and signals.
 
 use std::io;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
@@ -14,31 +15,32 @@ use super::super::link::{Link, encoded, next};
 use super::board::Look;
 use crate::Failure;
 
-/// The agent is not asked more often than this.
+/// The minimum polling interval.
 const SHORTEST: Duration = Duration::from_millis(100);
 
-/// Of a large cluster all members are asked for less often than the rest: for them goes no more than this part of the time.
+/// Fetching the full member list takes at most `1 / SHARE` of the time, so in a large cluster it is
+/// polled less often than the rest.
 const SHARE: u32 = 60;
 
-/// How long it takes until an agent is asked again that tells no events.
+/// The delay before reconnecting to the event stream.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// The events of this time are told first.
+/// How far back the first event stream starts.
 const PAST: Duration = Duration::from_secs(3600);
 
-/// What the dashboard hears of.
+/// An input to the dashboard.
 pub(super) enum News {
     Look(Box<Look>),
-    /// The agent does not answer.
+    /// A poll failed.
     Silence,
     Event(Value),
     Key(KeyEvent),
     Resized,
-    /// Somebody wants it to end.
+    /// A signal arrived, or the terminal closed.
     End,
 }
 
-/// Starts to watch. Whatever is sent to the channel names the member of which all is asked.
+/// Starts the threads. The returned channel selects the member whose details are polled.
 pub(super) fn start(
     link: &Link,
     interval: Duration,
@@ -64,7 +66,7 @@ fn spawn(news: &Sender<News>, watch: impl FnOnce(&Sender<News>) + Send + 'static
     thread::spawn(move || watch(&news));
 }
 
-/// Asks the agent in every interval, and at once where another member is wanted.
+/// Polls the agent once per interval, and immediately when the selected member changes.
 fn look(link: &Link, interval: Duration, wanted: &Receiver<Option<String>>, news: &Sender<News>) {
     let mut member: Option<String> = None;
     let mut all_due = Instant::now();
@@ -73,7 +75,7 @@ fn look(link: &Link, interval: Duration, wanted: &Receiver<Option<String>>, news
         let told = match ask(link, member.as_deref(), &mut all_due) {
             Ok(look) => News::Look(Box::new(look)),
             Err(_) => {
-                // Another agent may come, and has other members.
+                // A restarted agent may have different members.
                 all_due = begun;
                 News::Silence
             }
@@ -96,7 +98,7 @@ fn ask(link: &Link, member: Option<&str>, all_due: &mut Instant) -> Result<Look,
         members = Some(link.get("/v1/members")?);
         *all_due = begun + begun.elapsed() * SHARE;
     }
-    // It may have been removed meanwhile.
+    // The member may have been removed.
     let one = |id| link.get(&format!("/v1/members/{}", encoded(id))).ok();
     Ok(Look {
         status: link.get("/v1/status")?,
@@ -107,8 +109,8 @@ fn ask(link: &Link, member: Option<&str>, all_due: &mut Instant) -> Result<Look,
     })
 }
 
-/// Hears the agent's events, also those of one that was started again. Such a one counts them anew, so time says which are
-/// missed.
+/// Forwards the agent's events, and reconnects if the stream ends. It resumes by time, because a
+/// restarted agent uses new sequence numbers.
 fn listen(link: &Link, news: &Sender<News>) {
     let mut broken: Option<Instant> = None;
     loop {
@@ -132,7 +134,7 @@ fn read_keys(news: &Sender<News>) {
             Ok(Event::Key(key)) if key.kind != KeyEventKind::Release => News::Key(key),
             Ok(Event::Resize(..)) => News::Resized,
             Ok(_) => continue,
-            // The terminal has gone.
+            // The terminal is closed.
             Err(_) => News::End,
         };
         let is_over = matches!(told, News::End);
