@@ -1,71 +1,64 @@
-//! How suspicious is this silence?
+//! The phi accrual failure detector.
 //!
-//! A fixed timeout is wrong for every link but one. The phi accrual detector (Hayashibara, Défago,
-//! Yared and Katayama, "The phi accrual failure detector", SRDS 2004) learns from the past
-//! intervals between heartbeats how the next interval is distributed. It says how improbable it is
-//! that the next heartbeat comes even later than now:
+//! No fixed timeout suits every link. The detector (Hayashibara, Défago, Yared and Katayama, "The
+//! phi accrual failure detector", SRDS 2004) estimates the distribution of heartbeat inter-arrival
+//! times, and measures how unlikely it is that the next heartbeat is still to come:
 //!
 //! ```text
 //! phi(elapsed) = -log10 P(next heartbeat later than elapsed)
 //! ```
 //!
-//! Phi 8 is a chance of one in a hundred million. A threshold on phi means the same on every link,
-//! and the deadline that it amounts to follows the link.
+//! Phi 8 is a probability of one in a hundred million. A phi threshold means the same on every
+//! link, while the resulting deadline adapts to the link.
 //!
-//! **Why Student's t.** The paper takes the mean and the deviation of the intervals as known. But
-//! they are estimated from `n` intervals. The thresholds lie far out in the tail, where the error
-//! of the estimate is what matters. Given `n` normal intervals, the distribution of the *next* one
-//! is Student's t with `n - 1` degrees of freedom. This is the predictive distribution (Gelman et
-//! al., "Bayesian Data Analysis", 3.2), and also the classical prediction interval:
+//! **Student's t.** The paper treats the mean and standard deviation as known, but they are
+//! estimated from `n` samples, and the thresholds lie far out in the tail, where the estimation
+//! error dominates. Given `n` normal samples, the *next* one follows Student's t with `n - 1`
+//! degrees of freedom. This is the predictive distribution (Gelman et al., "Bayesian Data
+//! Analysis", 3.2), and also the classical prediction interval:
 //!
 //! ```text
 //! t = (elapsed - pause - mean) / (s * sqrt(1 + 1/n))
 //! ```
 //!
-//! Here `s` is the sample deviation (over `n - 1`). The distribution is honest with few intervals,
-//! and normal with many.
+//! Here `s` is the sample standard deviation (divided by `n - 1`). The distribution is wide with
+//! few samples and approaches the normal distribution with many.
 //!
-//! **The floor.** `s` counts as at least `min_deviation`: eight equal intervals do not prove that a
-//! link never jitters.
+//! **Minimum deviation.** `s` is at least `min_deviation`, because eight equal samples do not prove
+//! that a link has no jitter.
 //!
-//! **The pause.** The first `acceptable_pause` of every silence is forgiven. A lost heartbeat is no
-//! sample of the link's jitter, and the distribution need not explain it.
+//! **Acceptable pause.** The first `acceptable_pause` of every silence is ignored. A lost heartbeat
+//! is not jitter, so the distribution does not have to account for it.
 //!
-//! **Loss.** Heartbeats are counted, so loss is seen and not mistaken for jitter. If heartbeats are
-//! missing between two that arrived, the interval counts as the mean of as many intervals. In
-//! return, the share that is lost decides how long a run of missing heartbeats is forgiven beyond
-//! the pause.
+//! **Loss.** Heartbeats are numbered, so loss is not mistaken for jitter: a gap that spans lost
+//! heartbeats is divided by the number of intervals it covers. The loss rate instead determines how
+//! many consecutive missing heartbeats are tolerated beyond the pause.
 //!
-//! **The prior.** Before the first heartbeat, this node knows only what the peer has promised: one
-//! heartbeat in each interval. So every link starts with eight pseudo-samples of one interval, and
-//! each of the first eight real samples replaces one of them. From eight samples on, only real
-//! samples count. Because one is replaced at a time, a deadline moves because of a sample, and
-//! never because a counter reached eight.
+//! **Prior.** Every link starts with eight pseudo-samples of one interval, the nominal heartbeat
+//! period, and each of the first eight real samples replaces one of them. Replacing them one at a
+//! time keeps the deadline from jumping at the eighth sample.
 //!
-//! How far the pseudo-samples deviate depends on the model:
+//! The deviation of the pseudo-samples depends on the model:
 //!
-//! - Student's t takes eight equal samples for "known from a few", and keeps a wide margin by
-//!   itself: with the defaults, 3.9 intervals to suspicion.
-//! - The normal model would take them at their word, so its pseudo-samples deviate by half an
-//!   interval.
-//! - The exponential model knows no deviation.
+//! - Student's t uses none, since eight samples already give a wide margin: 3.9 intervals until
+//!   suspicion with the defaults.
+//! - The normal model has no such margin, so it uses half an interval.
+//! - The exponential model has no deviation parameter.
 //!
-//! **Deadlines.** For a given model, threshold and `n`, the quantile is a constant. So the time at
-//! which phi crosses the threshold is `pause + mean + quantile * s`, and nothing has to poll phi. A
-//! deadline is never later than `pause + 2.5 intervals + 5 deviations`, of which
-//! the deviations count for twelve intervals at most. The
-//! [observation](super::observation) puts it off further, for the loss of the link and for its patience with
-//! the member.
+//! **Deadlines.** For a given model, threshold and `n`, the quantile is a constant. Phi therefore
+//! crosses the threshold at `pause + mean + quantile * s` and never has to be polled. A deadline is
+//! at most `pause + 2.5 intervals + 5 deviations`, with the deviations capped at twelve intervals.
+//! The [observation](super::observation) extends it for packet loss and flap damping.
 //!
 //! # Invariants
 //!
-//! - Phi is finite, not negative, and rises with the silence.
-//! - Phi is `suspect` and `convict` at the [`Thresholds`] of these names, up to rounding, unless the
-//!   longest silence granted comes first.
-//! - With eight or more samples, phi is a function of the window and the silence alone.
+//! - Phi is finite, non-negative and increases with the silence.
+//! - Phi equals `suspect` and `convict` at the corresponding [`Thresholds`], up to rounding, unless
+//!   the upper bound on silence is reached first.
+//! - With eight or more samples, phi depends only on the window and the silence.
 //!
-//! The caller says what is a sample. An interval across a death, a restart or a pause of this
-//! process is no sample, and must not be pushed.
+//! The caller decides what is a sample. It must not push a gap that spans a failure, a restart or a
+//! pause of this process.
 
 use core::time::Duration;
 
@@ -74,42 +67,43 @@ pub(super) use super::window::Window;
 use super::window::{Moments, micros};
 use crate::config::PhiModel;
 
-/// With fewer samples than this, pseudo-samples fill the gap.
+/// Below this sample count, pseudo-samples make up the difference.
 const FEWEST_SAMPLES: u8 = 8;
 
-/// What all links of a node have in common: the model, the prior and the thresholds.
+/// The parameters shared by all links of a node: the model, the prior and the thresholds.
 #[derive(Clone, Debug)]
 pub(super) struct Detector {
     model: PhiModel,
     prior: Prior,
-    /// Seconds.
+    /// The minimum standard deviation, in seconds.
     floor: f64,
-    /// Seconds.
+    /// The acceptable pause, in seconds.
     pause: f64,
-    /// Seconds.
+    /// The heartbeat interval, in seconds.
     interval: f64,
     suspect: Quantiles,
     convict: Quantiles,
 }
 
-/// The longest silence granted beyond the acceptable pause, whatever the model says: so many
-/// intervals, and [so many deviations](GRANTED_DEVIATIONS).
+/// The upper bound on silence beyond the acceptable pause is this number of intervals plus
+/// [`GRANTED_DEVIATIONS`] standard deviations, whatever the model predicts (F12).
 ///
-/// With few samples, or with an outage in the window, the model would grant seconds to minutes. The
-/// burst of pings that follows a suspicion tells jitter and loss from death in half a second.
+/// With few samples, or an outage in the window, the model would allow seconds to minutes. The ping
+/// burst that follows a suspicion distinguishes jitter and loss from failure in half a second.
 ///
-/// This is not the longest silence that ends in no vote: see `Observation::crosses`.
+/// `Observation::crosses` extends this bound for loss and flap damping.
 const GRANTED_INTERVALS: f64 = 2.5;
 /// See [`GRANTED_INTERVALS`].
 const GRANTED_DEVIATIONS: f64 = 5.0;
 
-/// A heartbeat that is so many deviations later than the mean is overdue. Of regular heartbeats,
-/// one in thirty thousand is.
+/// Standard deviations beyond the mean at which a heartbeat is overdue. One regular heartbeat in
+/// 30,000 is that late.
 const OVERDUE_DEVIATIONS: f64 = 4.0;
 
-/// A run of lost heartbeats is forgiven unless its probability is below this.
+/// A run of lost heartbeats is tolerated unless its probability is below this.
 const RARE_RUN: f64 = 0.01;
-/// The longest run that is forgiven. A link that loses more than two in three is as good as dead.
+/// The maximum tolerated run of lost heartbeats. A link that loses more than two in three is
+/// effectively dead.
 const LONGEST_RUN: f64 = 12.0;
 
 /// The pseudo-samples that stand in for missing samples, in microseconds.
@@ -119,34 +113,35 @@ struct Prior {
     deviation: u32,
 }
 
-/// What is believed of a link: statistics of its intervals in seconds, with the prior and the
-/// floor.
+/// Estimated inter-arrival statistics of a link, in seconds, with the prior and the minimum
+/// deviation applied.
 struct Belief {
     n: u32,
     mean: f64,
     s: f64,
 }
 
-/// The silences after which an observation of a link takes its steps. None is longer than the longest silence granted.
+/// The silence durations at which an observation changes state. None exceeds the upper bound on
+/// silence.
 #[derive(Clone, Copy, Debug)]
-// See `Observation`.
+// See the layout note on `Observation`.
 #[repr(C)]
 pub(super) struct Thresholds {
     /// The heartbeat is overdue.
     pub(super) overdue: Duration,
-    /// Phi reaches the threshold for suspicion.
+    /// Phi reaches `phi_suspect`.
     pub(super) suspect: Duration,
-    /// Phi reaches the threshold for conviction.
+    /// Phi reaches `phi_convict`.
     pub(super) convict: Duration,
 }
 
 impl Detector {
-    /// A detector for windows of `window` samples, and one heartbeat in each `interval`.
-    /// `min_deviation` and `acceptable_pause` are in intervals. The arguments are those of a
-    /// checked [`Config`](crate::Config).
+    /// Creates a detector for windows of `window` samples and one heartbeat per `interval`.
+    /// `min_deviation` and `acceptable_pause` are in intervals. The arguments must come from a
+    /// validated [`Config`](crate::Config).
     ///
-    /// One detector serves all links, because it computes some hundred quantiles. That takes as
-    /// long as a few thousand calls of `phi` (0.4 ms on a PC).
+    /// One detector serves all links, because precomputing its hundred or so quantiles costs as
+    /// much as a few thousand calls of `phi` (0.4 ms on a PC).
     pub(super) fn new(
         model: PhiModel,
         window: u8,
@@ -176,24 +171,24 @@ impl Detector {
         }
     }
 
-    /// The mean of the intervals of the link with this window, and what counts as their deviation.
+    /// Returns the estimated mean and standard deviation of the inter-arrival time.
     pub(super) fn regularity(&self, window: &Window) -> (Duration, Duration) {
         let Belief { mean, s, .. } = self.belief(window);
         (duration(mean), duration(s))
     }
 
-    /// How suspicious it is that the link with this window has been silent for `elapsed`.
+    /// Returns phi after a silence of `elapsed`.
     pub(super) fn phi(&self, window: &Window, elapsed: Duration) -> f64 {
         let Belief { n, mean, s } = self.belief(window);
         phi(self.model, n, mean, s, elapsed.as_secs_f64() - self.pause)
     }
 
-    /// The thresholds of the link with this window.
+    /// Returns the thresholds for the samples in `window`.
     pub(super) fn thresholds(&self, window: &Window) -> Thresholds {
         let belief = self.belief(window);
         let suspect = self.deadline(&belief, &self.suspect);
         let convict = self.deadline(&belief, &self.convict);
-        // Quantiles are found up to a small error, which shows where the two thresholds are almost equal.
+        // Quantiles have a small numerical error, which shows when the thresholds are almost equal.
         debug_assert!(
             suspect <= convict.saturating_add(Duration::from_micros(1)),
             "convicted before suspect"
@@ -205,9 +200,9 @@ impl Detector {
         }
     }
 
-    /// The silence that is forgiven beyond the acceptable pause on a link that loses this share of
-    /// heartbeats. It is as long as a run of lost heartbeats that has a probability of one in a
-    /// hundred. Loss and the jitter in this window together add no more than [`LONGEST_RUN`] intervals.
+    /// Returns the silence tolerated beyond the acceptable pause at the loss rate `lost` (F11): the
+    /// length of a run of lost heartbeats with probability `RARE_RUN`. Loss and jitter together add
+    /// at most [`LONGEST_RUN`] intervals.
     pub(super) fn forgiven(&self, window: &Window, lost: f64) -> Duration {
         debug_assert!((0.0..=1.0).contains(&lost), "not a share: {lost}");
         if lost <= 0.0 {
@@ -230,12 +225,12 @@ impl Detector {
         duration(self.pause + regular.min(self.granted(belief)))
     }
 
-    /// The longest silence beyond the acceptable pause, in seconds.
+    /// The upper bound on silence beyond the acceptable pause, in seconds.
     fn granted(&self, belief: &Belief) -> f64 {
         GRANTED_INTERVALS * self.interval + self.for_jitter(belief)
     }
 
-    /// What a link's jitter adds to the longest silence, in seconds.
+    /// The contribution of jitter to that bound, in seconds.
     fn for_jitter(&self, belief: &Belief) -> f64 {
         (GRANTED_DEVIATIONS * belief.s).min(LONGEST_RUN * self.interval)
     }

@@ -1,8 +1,7 @@
-//! Doubts: which members may have fallen without a word of it reaching this node, and which may be
-//! removed.
+//! Selects the members to probe, and decides which down members may be removed.
 //!
-//! The verdict follows from what others say and from what this node hears. This module names the
-//! members about whom both may be missing, so that the node probes them.
+//! A verdict rests on votes and on this node's own observations. Both may be missing for a failed
+//! member, so such members are probed directly.
 
 use alloc::vec::Vec;
 
@@ -13,9 +12,10 @@ use crate::membership::datacenter::DatacenterId;
 use crate::membership::ring::Ring;
 
 impl Evidence<'_> {
-    /// The live members that have lost half of the observers that could vouch for them.
+    /// Returns the live members that have lost half of the observers that could vouch for them.
     ///
-    /// The remaining observers may be too few for a verdict, and without any observer nobody votes.
+    /// The remaining observers may be too few for a verdict, and without observers there are no
+    /// votes.
     pub(super) fn members_that_lost_observers(&self) -> Vec<NodeId> {
         let lost = self
             .just_fallen()
@@ -31,11 +31,11 @@ impl Evidence<'_> {
         beside
     }
 
-    /// The members to probe of datacenters whose bridges are all silent: the votes of the members
-    /// there cannot have reached this node.
+    /// Returns the members to probe in datacenters whose bridges are all silent, since votes cast
+    /// there cannot reach this node (D7).
     ///
-    /// Of a large datacenter this is a sample, and each node takes another one. It is the whole
-    /// datacenter if somebody there is heard after all.
+    /// For a large datacenter this is a sample, different on each node. If any member there is
+    /// heard after all, it is the whole datacenter.
     pub(super) fn members_to_probe_behind_silent_bridges(&self) -> Vec<NodeId> {
         let mut to_probe = Vec::new();
         for (datacenter, ring) in self.behind_silent_bridges() {
@@ -52,11 +52,11 @@ impl Evidence<'_> {
         to_probe
     }
 
-    /// The members of datacenters that are out of reach, by all that this node knows: the bridges
-    /// are silent, a whole sample was probed in vain, and this node has heard nobody there lately.
+    /// Returns the members of unreachable datacenters: the bridges are silent, a full sample was
+    /// probed without response, and no member there was heard recently.
     ///
-    /// If one in ten of the members could be reached, a sample would miss all of them once in 800
-    /// times. A node that does not cross itself takes the word of the bridges that do.
+    /// If one member in ten were reachable, a sample would miss them all once in 800 times. A node
+    /// that does not cross datacenters relies on its bridges' votes.
     pub(super) fn members_out_of_reach(&self) -> Vec<NodeId> {
         let crosses = self.table.may_cross(self.own);
         let out_of_reach = self.behind_silent_bridges().filter(|(datacenter, ring)| {
@@ -67,7 +67,7 @@ impl Evidence<'_> {
             .collect()
     }
 
-    /// Whether a bridge of this datacenter votes against a member.
+    /// Whether a bridge of the local datacenter votes against a member.
     fn is_silent_to_own_bridges(&self, id: NodeId) -> bool {
         let datacenters = self.table.datacenters();
         let bridges = datacenters.bridges_of(self.table.datacenter_of(self.own));
@@ -75,8 +75,8 @@ impl Evidence<'_> {
             .any(|vote| bridges.contains(&vote.observer))
     }
 
-    /// The other datacenters with live members whose bridges this node all finds silent. Where it does not cross,
-    /// the bridges of its own datacenter find them silent.
+    /// Returns the other datacenters that have live members but only silent bridges. A node that
+    /// does not cross datacenters judges silence by its own bridges' votes.
     fn behind_silent_bridges(&self) -> impl Iterator<Item = (DatacenterId, &Ring)> {
         let (datacenters, crosses) = (self.table.datacenters(), self.table.may_cross(self.own));
         let others = datacenters.others(self.table.datacenter_of(self.own), 0);
@@ -93,7 +93,7 @@ impl Evidence<'_> {
         })
     }
 
-    /// How many members of a datacenter are silent by a probe.
+    /// Counts the members of a datacenter that probes have found silent.
     fn silent_in(&self, datacenter: DatacenterId) -> usize {
         let silent = self.probes.silent();
         silent
@@ -105,8 +105,8 @@ impl Evidence<'_> {
         members.iter().any(|id| self.hears(*id))
     }
 
-    /// The members of other datacenters that are down without a valid vote, although others there
-    /// are live. Perhaps this node alone holds them down.
+    /// Returns the members of other datacenters that are down without a valid vote, although others
+    /// there are live. This node may be the only one that has marked them down.
     pub(super) fn unvoted_elsewhere(&self) -> Vec<NodeId> {
         let datacenters = self.table.datacenters();
         let others = datacenters.others(self.table.datacenter_of(self.own), 0);
@@ -115,17 +115,17 @@ impl Evidence<'_> {
         down.filter(|id| !self.has_valid_vote(*id)).collect()
     }
 
-    /// The members of this datacenter that are down without a valid vote.
+    /// Returns the members of the local datacenter that are down without a valid vote.
     pub(super) fn unvoted_here(&self) -> impl Iterator<Item = NodeId> + '_ {
         let down = self.table.home(self.own).down().iter().copied();
         down.filter(|id| !self.has_valid_vote(*id))
     }
 
-    /// Whether members of its own datacenter hold a member down. One of these holds:
+    /// Whether a down member's own datacenter supports the verdict. This is the case if:
     ///
-    /// - This node is there.
-    /// - The datacenter is so small that others observe it, too.
-    /// - Somebody there votes against the member.
+    /// - this node is in that datacenter;
+    /// - the datacenter is small enough to be observed from outside (D6); or
+    /// - a member there votes against it.
     pub(super) fn is_down_at_home(&self, id: NodeId) -> bool {
         let home = self.table.datacenter_of(id);
         home == self.table.datacenter_of(self.own)
@@ -135,13 +135,13 @@ impl Evidence<'_> {
                 .any(|vote| self.table.datacenter_of(vote.observer) == home)
     }
 
-    /// Whether a member that is down may be removed. One of these holds:
+    /// Whether a down member may be removed. This is the case if:
     ///
-    /// - Its own datacenter holds it down.
-    /// - Others there are live, and this node has probed the member in vain.
+    /// - its own datacenter supports the verdict; or
+    /// - other members there are live, and it did not answer this node's probe.
     ///
-    /// If a datacenter is out of reach as a whole, nobody here knows which of its members are
-    /// alive. If they were removed, all of them would have to be brought back.
+    /// If a whole datacenter is unreachable, no node here knows which of its members are alive, and
+    /// removing them would mean restoring them all later (D9).
     pub(super) fn may_be_removed(&self, id: NodeId) -> bool {
         let others_live = !self.table.home(id).live().is_empty();
         self.is_down_at_home(id) || others_live && self.probes.is_silent(id)

@@ -1,4 +1,4 @@
-//! Heartbeats and other signs of life, and the suspicion that follows from their absence.
+//! Heartbeats, other evidence of liveness, and the suspicion that follows from their absence.
 
 use super::loss::{Loss, answer_to_probe};
 use super::observation::{Beat, Due, Observation, Relief, position};
@@ -12,27 +12,29 @@ use crate::membership::ring::Neighbours;
 use crate::membership::{Condition, Contact, Record, Table, Told};
 use crate::wire::message::{Hint, Sender};
 
-/// Intervals for which a former neighbour still gets heartbeats, so that a changing ring raises no
-/// suspicion.
+/// Intervals for which a former neighbour still gets heartbeats, so that ring changes do not cause
+/// suspicion (F3).
 const FORMER_INTERVALS: u32 = 5;
 
-/// The most former neighbours that still get heartbeats.
+/// The maximum number of former neighbours that still get heartbeats.
 const MAX_FORMER: usize = 32;
 
-/// Intervals for which any message counts as a sign of life after the last sign that its sender hears this node. Where
-/// half of all is lost, heartbeats and answers are all lost for that long once in a billion times.
+/// Intervals for which any message is evidence of liveness after its sender last proved that it
+/// hears this node (F4a). At 50 % loss, all heartbeats and responses are lost for that long once in
+/// a billion times.
 const HEARING_INTERVALS: u32 = 30;
 
-/// The most pings to one suspect. All of them are sent within half a second.
+/// The maximum number of pings in a burst. All are sent within half a second.
 const MAX_BURST_PINGS: u32 = 40;
 
 impl Failure {
-    /// A message has arrived.
+    /// Records a message as evidence of liveness (F4a).
     ///
-    /// That a member sends does not show that it hears. So only a sign of hearing ends a silence or a question, or brings
-    /// back a member that is down. If such a member sends anything else, it is pinged in turn. If it only asks, it gets its
-    /// answer, and says that it has got it. Nobody gets two datagrams for one. Of any other member all messages are signs of
-    /// life, for a while after the last sign of hearing.
+    /// Sending does not prove that a member can receive. Only proof that it hears this node ends a
+    /// silence or a probe, or revives a down member. Any other message from such a member triggers
+    /// a reciprocal ping, except that a ping only gets its `Pong`, which the member confirms. One
+    /// datagram never triggers two. For all other members, any message counts for
+    /// `HEARING_INTERVALS` after the last such proof.
     pub(crate) fn on_life(&mut self, context: &mut Context, sender: Sender, sign: Sign) {
         self.note_heard(context);
         if sign != Sign::Hearing && self.is_to_answer_first(context, sender) {
@@ -56,8 +58,9 @@ impl Failure {
                 observation.sends(context.now, context.intervals_ago(HEARING_INTERVALS))
             };
             self.on_relief(context, sender.id, relief);
-            // Neighbours are heard all the time. If nobody is down, asked or to be introduced, they need
-            // not be looked up, but for the first time: whoever was never heard may not exist.
+            // Fast path for neighbours: skip the table lookup unless a member is down, probed or
+            // unreported. The first contact must be recorded, because it proves that the member
+            // exists (N12a).
             let is_awaited = !self.probes.is_empty() || self.introductions.are_due();
             if context.table.down_len() == 0 && !is_awaited && !is_first {
                 return;
@@ -72,14 +75,13 @@ impl Failure {
             return;
         }
         debug_assert!(record.heard() <= Some(context.now), "time went back");
-        // What shows hearing counts for an interval, whatever else the member sends.
+        // `Contact::Hears` holds for an interval, whatever else the member sends.
         if hears {
             record.note_contact(context.now, Contact::Hears);
         } else if record.contact != Contact::Hears || record.heard() <= Some(lately) {
             record.note_contact(context.now, Contact::Sends);
         }
-        // This node hears the member now, so the member stays down only if a majority still says
-        // so.
+        // This node now hears the member, so it stays down only if a majority is still against it.
         let down = record.condition == Condition::Down;
         let answer = answer_to_probe(context.config.interval);
         if let Some(lost) = self.probes.unanswered(sender.id, answer) {
@@ -91,8 +93,8 @@ impl Failure {
         }
     }
 
-    /// Whether a member has to show that it hears before anything else that it sends is a sign of life, in the life that it
-    /// names: this node holds it down, finds it silent, or asks it, since it does not observe it.
+    /// Whether this generation of a member must prove that it hears this node before its other
+    /// messages count: it is down, silent, or being probed without being observed.
     fn is_to_answer_first(&self, context: &Context, sender: Sender) -> bool {
         let is_calm = self.probes.is_empty() && !self.is_anybody_silent();
         if context.table.down_len() == 0 && is_calm {
@@ -109,10 +111,10 @@ impl Failure {
         })
     }
 
-    /// The member at which a heartbeat hints, in the life in which it is known.
+    /// Resolves a heartbeat's hint to a member and its known generation.
     pub(crate) fn recognise(&self, table: &Table, hint: Hint) -> Option<Sender> {
         let is_meant = |(id, generation): &(NodeId, Generation)| Hint::at(*id, *generation) == hint;
-        // Mostly it is a neighbour.
+        // The sender is usually a neighbour.
         let mut observed = self.observations.iter().map(|o| (o.id, o.generation));
         let found = observed.find(is_meant).or_else(|| {
             let alike = table.region(hint.region());
@@ -123,7 +125,8 @@ impl Failure {
         found.map(|(id, generation)| Sender { id, generation })
     }
 
-    /// Whether a member takes part in this life. At rest it is a neighbour, whose record need not be read.
+    /// Whether a member is live under this generation. In steady state it is a neighbour, which
+    /// saves the table lookup.
     pub(crate) fn is_live(&self, context: &Context, life: Sender) -> bool {
         let table = &context.table;
         let is_observed = |observed: &Observation| observed.generation == life.generation;
@@ -135,7 +138,7 @@ impl Failure {
         table.is_live_under(life.id, life.generation)
     }
 
-    /// A heartbeat has arrived. That it is a sign of life has been noted before.
+    /// Handles a heartbeat. The caller has already recorded it as evidence of liveness.
     pub(crate) fn on_heartbeat(&mut self, context: &mut Context, sender: Sender, counter: u64) {
         let Ok(at) = position(&self.observations, sender.id) else {
             return;
@@ -146,7 +149,7 @@ impl Failure {
         if observation.generation != sender.generation {
             return;
         }
-        // Otherwise the node would be woken for a heartbeat that has come.
+        // Avoids a wakeup for a heartbeat that has already arrived.
         context.stale.deadlines = true;
         match observation.heartbeat(context.now, counter, &self.detector) {
             Beat::Counted(expected) => self.loss.heartbeat(expected),
@@ -155,7 +158,7 @@ impl Failure {
         }
     }
 
-    /// Acts on what a sign of life of an observed member has changed.
+    /// Applies the state change that a message from an observed member caused.
     fn on_relief(&mut self, context: &mut Context, id: NodeId, relief: Relief) {
         match relief {
             Relief::None => {}
@@ -168,7 +171,7 @@ impl Failure {
         }
     }
 
-    /// This node suspects a member no longer: tells the application, if it was told of the suspicion.
+    /// Ends a suspicion, and emits the clearing event if the suspicion was reported.
     fn end_suspicion(&mut self, context: &mut Context, id: NodeId) {
         if self
             .observation_mut(id)
@@ -178,8 +181,10 @@ impl Failure {
         }
     }
 
-    /// Sends the heartbeat of this interval. A heartbeat says that this node hears its receiver. So a live member that it
-    /// finds silent gets a ping instead, until it answers. The heartbeat to the neighbour that is `met` is a SYN.
+    /// Sends this interval's heartbeats. The one to the neighbour `met` is a SYN (E18b).
+    ///
+    /// A heartbeat implies that this node hears the receiver, so a live member that is silent gets
+    /// a reciprocal ping instead until it responds (F16).
     pub(crate) fn on_heartbeat_due(&mut self, context: &mut Context, met: Option<NodeId>) {
         let next = context.next_interval();
         context.timers.set(Timer::Heartbeat, Some(next));
@@ -212,8 +217,8 @@ impl Failure {
         }
     }
 
-    /// The neighbour in this datacenter that a node at rest meets next: each in its turn. One that is overdue comes first,
-    /// since it may have restarted and know nobody.
+    /// Selects the local neighbour for an idle node's next exchange, in rotation (E18b). An overdue
+    /// neighbour comes first, since it may have restarted and know no members.
     pub(crate) fn neighbour_to_meet(&self, context: &Context) -> Option<NodeId> {
         let table = &context.table;
         let is_here = |id: &NodeId| {
@@ -221,7 +226,7 @@ impl Failure {
         };
         let overdue = self.observations.iter().filter(|o| o.is_overdue());
         let neighbours = self.neighbours.iter().copied();
-        // Nodes that start together would otherwise all meet the same one.
+        // The offset keeps nodes that start together from all selecting the same neighbour.
         let turn = self.beats.wrapping_add(context.own.as_u64());
         let turn = turn.checked_rem(u64::try_from(neighbours.len()).ok()?)?;
         let in_turn = neighbours.clone().skip(usize::try_from(turn).ok()?);
@@ -229,14 +234,15 @@ impl Failure {
         all.find(is_here)
     }
 
-    /// A split seems to end: asks all observed members that are silent, so that the votes against them end together.
+    /// Pings all silent observed members when a partition appears to heal, so that the votes
+    /// against them are withdrawn together.
     pub(crate) fn ping_silent(&self, context: &mut Context) {
         for observation in self.observations.iter().filter(|o| o.is_silent()) {
             context.ping(observation.id);
         }
     }
 
-    /// Takes the steps that are due for the observed members.
+    /// Advances the observations whose deadlines have passed.
     pub(crate) fn on_observations_due(&mut self, context: &mut Context) {
         let missing = self.missing(context);
         context.stale.deadlines = true;
@@ -246,8 +252,8 @@ impl Failure {
         }
     }
 
-    /// Takes the next step of one observation, if it is due. `missing` is how many heartbeats are
-    /// overdue from all observed members.
+    /// Advances one observation by a step, if one is due. `missing` is the number of overdue
+    /// heartbeats from all observed members.
     fn step(&mut self, context: &mut Context, at: usize, missing: u64) -> Due {
         let Some(observation) = self.observations.get_mut(at) else {
             debug_assert!(false, "no observation is at this position");
@@ -257,8 +263,8 @@ impl Failure {
             return Due::Nothing;
         }
         let id = observation.id;
-        // The member's own missing heartbeats do not count as loss: whether they were lost or never
-        // sent is the question.
+        // The member's own missing heartbeats do not count as loss, since they may never have been
+        // sent.
         let own_missing = observation.missing(context.now, context.config.interval);
         debug_assert!(own_missing <= missing, "part of a sum");
         let of_others = missing.saturating_sub(own_missing);
@@ -282,7 +288,7 @@ impl Failure {
         due
     }
 
-    /// A member has become suspect: tells the application, if it was told before that the member is up.
+    /// Emits `MemberSuspected` if the member was reported as up.
     fn tell_suspected(&mut self, context: &mut Context, id: NodeId) {
         let is_told_up = |record: &Record| {
             record.condition == Condition::Live && record.told == Told::Up && !record.returns
@@ -316,34 +322,34 @@ impl Failure {
         }
     }
 
-    /// How much is being lost now: heartbeats that are overdue count as lost, unless their sender
-    /// is found silent. So two things hold:
+    /// Returns the current loss estimate (F32). Overdue heartbeats count as lost unless their
+    /// sender is silent, so that:
     ///
-    /// - Loss that sets in suddenly shows within two intervals.
-    /// - A node that is cut off from half of its neighbours does not take that for loss.
+    /// - sudden loss shows within two intervals;
+    /// - a partition from half of the neighbours is not mistaken for loss.
     pub(crate) fn loss_now(&self, context: &Context) -> Loss {
         self.loss.and_missing(self.missing(context))
     }
 
-    /// The share of datagrams that is lost, by the heartbeats that have arrived. Unlike
-    /// [`Failure::loss_now`] it takes no overdue heartbeat for lost.
+    /// Returns the loss rate measured from received heartbeats. Unlike [`Failure::loss_now`], it
+    /// ignores overdue ones.
     pub(crate) fn measured_loss_share(&self) -> f64 {
         self.loss.share()
     }
 
-    /// Whether no heartbeat was lost lately, of those that have been followed by others.
+    /// Whether recent heartbeat counters show no gaps.
     pub(crate) const fn measures_no_loss(&self) -> bool {
         self.loss.is_none()
     }
 
-    /// How many heartbeats are overdue from all observed members.
+    /// Counts the overdue heartbeats of all observed members.
     fn missing(&self, context: &Context) -> u64 {
         let observations = self.observations.iter();
         let missing = observations.map(|o| o.missing(context.now, context.config.interval));
         missing.fold(0, u64::saturating_add)
     }
 
-    /// The ring has changed: observes the new neighbours, and ceases to observe old ones.
+    /// Updates the neighbours and observations after a ring change.
     pub(crate) fn refresh_neighbours(&mut self, context: &mut Context) {
         let k = usize::from(context.config.neighbours);
         let new = neighbours(&context.table, context.own, k);
@@ -359,8 +365,8 @@ impl Failure {
         context.stale.own_votes = true;
     }
 
-    /// Old neighbours get heartbeats for a while longer. Too many of them are reduced to the
-    /// latest.
+    /// Keeps sending heartbeats to former neighbours for a while, at most to the latest
+    /// `MAX_FORMER`.
     fn refresh_former_neighbours(&mut self, context: &Context, new: &Neighbours) {
         let until = context.in_intervals(FORMER_INTERVALS);
         let all_former = &mut self.former_neighbours;
@@ -381,13 +387,12 @@ impl Failure {
         let fallen = fallen_nearby(&context.table, context.own, k);
         self.observations.retain_mut(|observation| {
             let id = observation.id;
-            // A member that this node has forgotten may be known again, under an earlier generation.
+            // A forgotten member may be learned again under an earlier generation.
             if observation.generation != context.known(id).0 {
                 return false;
             }
-            // A member that goes down is observed further, for two reasons: others may still need
-            // this node's vote, and this node may be the first to hear the member again. A vote
-            // stands until its subject lives.
+            // A down member stays observed: others may still need this node's vote, and this node
+            // may be the first to hear it again. A vote stands until its subject is heard.
             let is_open = match context.table.condition(id) {
                 Some(Condition::Down) => true,
                 Some(Condition::Live) => observation.is_silent(),
@@ -418,7 +423,7 @@ impl Failure {
         );
     }
 
-    /// A member has written something new. The news may have come through others.
+    /// Handles a new entry in a member's log, which may have arrived through other nodes.
     pub(crate) fn on_progress(&mut self, context: &mut Context, id: NodeId) {
         self.probes.refuted(id);
         if let Some(observation) = self.observation_mut(id) {
@@ -428,14 +433,14 @@ impl Failure {
             self.revivable.push(id);
             context.stale.verdicts = true;
         }
-        // The member lives, but that others hear it does not show that this node does. The vote of this node
-        // is void now, and stands: so others know that it cannot vouch.
+        // The member is alive, but this node may still not hear it. This node's vote is now void
+        // but stays published, so that others know that it cannot vouch (F16).
         if self.observes_silence(id) {
             context.ping(id);
         }
     }
 
-    /// A member runs under another generation.
+    /// Handles a member's change of generation.
     pub(crate) fn on_restart(&mut self, context: &mut Context, id: NodeId, generation: Generation) {
         debug_assert_eq!(
             context.known(id).0,
@@ -473,7 +478,7 @@ mod tests {
     fn a_heartbeat_is_that_of_the_life_at_which_it_hints() {
         let mut context = context(|_| ());
         context.learn(1);
-        // Its id begins like that of the first, but it started a moment later.
+        // This id has the same prefix as the first, but the member started slightly later.
         let id = context.learn(2);
         let stamp = generation().stamp().to_bits();
         let [earlier, later] = [stamp, stamp + 1].map(|bits| Sender {

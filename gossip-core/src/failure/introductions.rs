@@ -1,15 +1,15 @@
-//! Introductions: when the application is told that a member is up.
+//! Decides when a member is reported to the application as up (N4a).
 //!
-//! The log of a member says for ever that the member is up. So a node that learns of a member, or sees it come back,
-//! first makes sure that the log is not all that is left of it. The member is introduced at once if
+//! A log still says `Up` long after its writer has died, so a new or recovered member is first
+//! checked for liveness. It is reported immediately if:
 //!
-//! - this node hears it,
-//! - or its latest entry is new and nothing speaks against it.
+//! - this node hears it; or
+//! - its latest entry is recent and there is no evidence against it.
 //!
-//! Otherwise it is introduced once this node has learned what others say of it, if nothing speaks against it. A node that
-//! hears nobody learns nothing and waits. If something speaks against the member, or if this node learns nothing although it
-//! hears others, it asks the member itself, and the bridges of its datacenter. Of a member that is found down meanwhile
-//! nothing is told.
+//! Otherwise, if there is no evidence against it, it is reported once this node has synchronised
+//! with some member. A node that hears nobody waits. If there is evidence against the member, or if
+//! synchronisation does not happen although others are heard, this node probes the member and the
+//! bridges of its datacenter. A member that goes down in the meantime is never reported.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -25,47 +25,48 @@ use crate::membership::{Record, Told};
 use crate::state::entry::Entry;
 use crate::time::{Instant, UnixTime, millis, part};
 
-/// Intervals after which a member is asked itself, if no exchange has ended with nothing to ask for.
+/// Intervals to wait for synchronisation before probing the member directly.
 const LEARNING_INTERVALS: u32 = 3;
 
-/// Intervals after which a member is introduced though something speaks against it and it never answered, if it is
-/// not down by then. A verdict takes twelve, and several times as many where links are missing for good.
+/// Intervals after which a doubted member is reported anyway, if it has neither responded nor gone
+/// down. A verdict takes twelve, and several times that under partial connectivity.
 const DOUBT_INTERVALS: u32 = 12 * 4;
 
-/// Of so many events that the queue holds, one member is introduced at a time.
+/// Event queue slots reserved per member. A batch reports at most `event_queue / EVENTS_EACH`
+/// members.
 const EVENTS_EACH: u16 = 16;
 
-/// What is known of the members that are still to be introduced.
+/// State for the members that have yet to be reported as up.
 #[derive(Debug, Default)]
 pub(super) struct Introductions {
-    /// Whether there may be any.
+    /// Whether any member may be unreported.
     are_due: bool,
-    /// Whether some could be introduced already, and wait so that the application can take the events.
+    /// Whether the last batch was truncated so that the application can drain its events.
     are_cut: bool,
-    /// Nobody is looked at before this moment.
+    /// The earliest time of the next scan.
     next: Instant,
-    /// When this node knew last what a member knew.
+    /// When this node last synchronised with a member.
     learned_at: Option<Instant>,
-    /// When this node heard anybody last, and since when it has done so without a long pause.
+    /// When this node last heard any member. `hears_since` is the end of the last long gap.
     heard_at: Option<Instant>,
     hears_since: Instant,
-    /// A member that this node has heard, one of its own datacenter if there is any.
+    /// A member that this node has heard, preferably one in its own datacenter.
     heard: Option<NodeId>,
-    /// The members that were told up and have restarted since, with the generation that was told.
+    /// Members that restarted after being reported as up, with the generation that was reported.
     returning: Vec<(NodeId, Generation)>,
-    /// What arrives before this moment may have waited while this process stood still, and says nothing of who
-    /// lives now.
+    /// Datagrams received before this time may have been queued during a process pause, so they do
+    /// not prove that their senders are still alive.
     trusted_from: Instant,
 }
 
 impl Introductions {
-    /// Whether a member may have to be introduced.
+    /// Whether any member may be unreported.
     pub(super) const fn are_due(&self) -> bool {
         self.are_due
     }
 }
 
-/// What becomes of a member that is to be introduced.
+/// What to do with an unreported member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Introduce,
@@ -73,24 +74,24 @@ enum Step {
     Ask,
 }
 
-/// Whether a member was known to the application before it was introduced.
+/// Whether the application already knew a member that is reported as up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Acquaintance {
-    /// It was not: its attributes follow.
+    /// Reported for the first time. Its attributes are reported next.
     New,
-    /// It was.
+    /// Reported before.
     Old,
 }
 
 impl Failure {
-    /// This node knows what a member knows.
+    /// Records that this node has synchronised with a member.
     pub(crate) fn on_learned(&mut self, now: Instant) {
         if now >= self.introductions.trusted_from {
             self.introductions.learned_at = Some(now);
         }
     }
 
-    /// Somebody has sent something.
+    /// Records that a message has arrived from any sender.
     pub(super) fn note_heard(&mut self, context: &Context) {
         let introductions = &mut self.introductions;
         if introductions.heard_at < Some(context.intervals_ago(LEARNING_INTERVALS)) {
@@ -99,21 +100,21 @@ impl Failure {
         introductions.heard_at = Some(context.now);
     }
 
-    /// A member has sent something while somebody is to be introduced.
+    /// Records a sender, until one from the local datacenter has been heard.
     pub(super) fn note_heard_near(&mut self, context: &Context, id: NodeId) {
         if self.is_alone(context) {
             self.introductions.heard = Some(id);
         }
     }
 
-    /// Whether this node has heard nobody of its own datacenter in this life.
+    /// Whether this node has heard no member of its own datacenter since it started.
     fn is_alone(&self, context: &Context) -> bool {
         let datacenter = |id| context.table.datacenter_of(id);
         self.introductions.heard.map(datacenter) != Some(datacenter(context.own))
     }
 
-    /// This process has stood still for `gap`. What waited in the socket says nothing of who lives now, and no member that is
-    /// asked could answer meanwhile.
+    /// Handles a process pause of `gap`. Queued datagrams do not prove current liveness, and probed
+    /// members could not respond during the pause.
     pub(super) fn distrust_what_waited(&mut self, context: &mut Context, gap: Duration) {
         self.introductions.trusted_from = context.in_intervals(1);
         for record in context.table.iter_mut().filter(|record| record.is_untold()) {
@@ -121,7 +122,7 @@ impl Failure {
         }
     }
 
-    /// A member has restarted, which had this generation before.
+    /// Records that a member has restarted from the generation `before`.
     pub(crate) fn note_return(&mut self, context: &Context, id: NodeId, before: Generation) {
         let is_told_up = |id| {
             let record = context.table.get(id);
@@ -134,25 +135,25 @@ impl Failure {
         }
     }
 
-    /// The generation under which a member was told up last.
+    /// Returns the generation under which a member was last reported as up.
     pub(crate) fn told_generation(&self, record: &Record) -> Generation {
         let mut returning = self.introductions.returning.iter();
         let told = returning.find(|(id, _)| *id == record.id);
         told.map_or(record.log.generation(), |(_, generation)| *generation)
     }
 
-    /// When the next of many members are to be introduced, if some wait for that.
+    /// Returns when the next batch is due, if the last one was truncated.
     pub(crate) fn next_introductions(&self) -> Option<Instant> {
         let introductions = &self.introductions;
         introductions.are_cut.then_some(introductions.next)
     }
 
-    /// A member may have to be introduced.
+    /// Schedules a scan if the member is unreported.
     pub(crate) fn note_untold(&mut self, context: &Context, id: NodeId) {
         self.introductions.are_due |= context.table.get(id).is_some_and(Record::is_untold);
     }
 
-    /// The members to introduce now: all, or this one if it can be.
+    /// Returns the members to report as up now, considering only `one` if it is given.
     pub(crate) fn introducible(
         &mut self,
         context: &mut Context,
@@ -168,7 +169,7 @@ impl Failure {
         let settled = settled_start(context);
         let may_speak = self.has_silence_reports() || context.table.down_len() > 0;
         let (mut waits, mut is_cut) = (false, false);
-        // A member may have many attributes, and all that is told at once has to fit the queue of events.
+        // A member may have many attributes, and a batch must fit in the event queue.
         let most = usize::from(context.config.event_queue / EVENTS_EACH).max(1);
         let mut look = |record: &Record| {
             if !record.is_untold() || record.id == context.own {
@@ -198,7 +199,7 @@ impl Failure {
             }
         }
         for id in asked {
-            // Who cannot ask a member takes the word of others.
+            // A node that cannot probe the member relies on other nodes.
             let can_answer = context.table.reaches(context.own, id);
             if let Some(record) = context.table.get_mut(id)
                 && can_answer
@@ -232,12 +233,12 @@ impl Failure {
             };
         }
         let has_learned = self.introductions.learned_at >= Some(record.since);
-        // What others say of the member takes a while to arrive, and this node must hear them meanwhile.
+        // Votes about the member take time to arrive, and only while this node hears others.
         let known_since = record.since.max(self.introductions.trusted_from);
         let listens_since = known_since.max(self.introductions.hears_since);
         let learns_until = listens_since.saturating_add(context.intervals(LEARNING_INTERVALS));
         let is_late = self.introductions.heard_at >= Some(learns_until);
-        // Members of other datacenters do not vote against those of this one. If all here have died, nobody says so.
+        // Only local members vote against local members. If all have died, there are no votes.
         let is_alone = self.is_alone(context)
             && record.datacenter_id == context.table.datacenter_of(context.own);
         if is_fresh(context, record) || !is_alone && has_learned {
@@ -249,7 +250,7 @@ impl Failure {
         }
     }
 
-    /// Tells the application that a member is up.
+    /// Emits `MemberUp` for a member.
     pub(crate) fn introduce(&mut self, context: &mut Context, id: NodeId) -> Acquaintance {
         self.introductions
             .returning
@@ -287,8 +288,9 @@ impl Failure {
     }
 }
 
-/// Whether a member that is new to this node may be dead without a vote against it: more have died in the datacenter of
-/// both than a survivor votes against. Its observers would seem to vouch for it, and be dead as well.
+/// Whether a newly learned member may be dead without a vote against it, because more members of
+/// the local datacenter have died than a survivor can vote against. Its observers would appear to
+/// vouch for it while being dead themselves.
 fn may_lack_votes(context: &Context, evidence: &Evidence<'_>, record: &Record) -> bool {
     record.told == Told::Never
         && evidence.lacks_votes_around(context.own)
@@ -296,15 +298,16 @@ fn may_lack_votes(context: &Context, evidence: &Evidence<'_>, record: &Record) -
         && !is_fresh(context, record)
 }
 
-/// By most wall clocks, who began before this moment has had the time to find others silent.
+/// Returns the latest start time, by the cluster's clocks, of a member that has run long enough to
+/// find others silent.
 fn settled_start(context: &Context) -> UnixTime {
     let settling = context.intervals(SETTLING_INTERVALS).as_secs();
     let now = context.common_time().as_millis();
     UnixTime::from_millis(now.saturating_sub(settling.saturating_mul(1000)))
 }
 
-/// Whether the latest entry of a member is so new that its death would not be known yet. Where the own clock is behind,
-/// nobody can tell how old an entry is.
+/// Whether a member's latest entry is so recent that its failure could not be known yet. False if
+/// the local clock is behind, since the entry's age is then unknown.
 fn is_fresh(context: &Context, record: &Record) -> bool {
     let began = record.log.generation();
     let lately = context.intervals(LATE_INTERVALS);

@@ -1,39 +1,40 @@
-//! How much of what is sent to this node is lost, and how many pings a silence therefore takes.
+//! Packet loss estimates, and the number of unanswered pings that establishes silence.
 
 use core::time::Duration;
 
 use crate::time::part;
 
-/// Pings that got no answer may all have been lost by chance, unless the probability is below this.
+/// The maximum probability that all pings to a silent member were lost by chance.
 const CHANCE: f64 = 1e-5;
-/// The fewest unanswered pings that make a silence.
+/// The minimum number of unanswered pings that establishes silence.
 pub(super) const FEWEST_PINGS: u32 = 5;
-/// The unanswered pings that make a silence where half of all datagrams are lost.
+/// The number of unanswered pings that establishes silence at 50 % loss.
 pub(super) const PINGS_AT_HALF: u32 = 41;
-/// The most pings that are considered. At a loss of more than three quarters, silence says nothing.
+/// The maximum number of pings considered. Above 75 % loss, silence is not evidence.
 const MOST_PINGS: u32 = 200;
 
-/// How long after the last ping of a burst to a suspect its answer may still come.
+/// The response timeout for the last ping of a burst to a suspect.
 ///
-/// Each death is told so much later. It may be shorter than [`ANSWER_TO_PROBE`], because a suspect has also missed
-/// heartbeats and the ping for the overdue one, and because no vote against a live member precedes `phi_convict`.
+/// It adds directly to the detection latency. It can be shorter than [`ANSWER_TO_PROBE`] because a
+/// suspect has also missed heartbeats and an earlier ping, and because no vote against a live
+/// member precedes `phi_convict`.
 pub(super) const ANSWER_TO_BURST: Duration = Duration::from_millis(100);
-/// How long after the last ping of a probe its answer may still come: longer than a round trip. See
+/// The minimum response timeout for the last ping of a probe, which must exceed the RTT. See
 /// [`ANSWER_TO_BURST`].
 pub(super) const ANSWER_TO_PROBE: Duration = Duration::from_millis(200);
 
-/// How long the answer to a probe may take: a fifth of an interval, and at least [`ANSWER_TO_PROBE`]. Slow networks have
-/// long intervals.
+/// Returns the probe timeout: a fifth of an interval, since slow networks use long intervals, and
+/// at least [`ANSWER_TO_PROBE`].
 pub(super) fn answer_to_probe(interval: Duration) -> Duration {
     part(interval, 5).max(ANSWER_TO_PROBE)
 }
 
-/// How many of the expected datagrams have arrived, by the counters of heartbeats.
+/// Packet loss measured from heartbeat counters.
 ///
-/// The numbers cover about the last minute of one neighbour, or the last eight intervals of a full
-/// neighbourhood.
+/// The counts cover about the last minute for one neighbour, or the last eight intervals for a full
+/// set of neighbours.
 ///
-/// Invariant: no more heartbeats are received than are expected.
+/// Invariant: `received <= expected`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Loss {
     expected: u64,
@@ -41,10 +42,10 @@ pub(crate) struct Loss {
 }
 
 impl Loss {
-    /// When more heartbeats are expected, both numbers are halved.
+    /// Both counts are halved when `expected` exceeds this.
     const MEMORY: u64 = 64;
 
-    /// One heartbeat arrived out of `expected`, which is at least one.
+    /// Records that one of `expected` heartbeats arrived. `expected` is at least one.
     pub(crate) fn heartbeat(&mut self, expected: u64) {
         debug_assert!(expected > 0, "a heartbeat that arrives was expected");
         self.expected = self.expected.saturating_add(expected);
@@ -56,12 +57,12 @@ impl Loss {
         debug_assert!(self.received <= self.expected, "more than all arrived");
     }
 
-    /// Whether all have arrived.
+    /// Whether no heartbeat was lost.
     pub(crate) const fn is_none(&self) -> bool {
         self.received >= self.expected
     }
 
-    /// The share that is lost, from 0 to 1.
+    /// The loss rate, from 0 to 1.
     pub(crate) fn share(&self) -> f64 {
         if self.expected == 0 {
             return 0.0;
@@ -71,7 +72,7 @@ impl Loss {
         (1.0 - f64::from(received) / f64::from(expected)).clamp(0.0, 1.0)
     }
 
-    /// The loss if so many overdue heartbeats count as lost, too.
+    /// Returns the estimate with `missing` overdue heartbeats counted as lost.
     pub(crate) const fn and_missing(self, missing: u64) -> Self {
         Self {
             expected: self.expected.saturating_add(missing),
@@ -79,11 +80,11 @@ impl Loss {
         }
     }
 
-    /// How many pings it takes until they, or their answers, are hardly all lost by chance. At
-    /// least five. `None` if so little arrives that no number is enough.
+    /// Returns the number of pings, at least `FEWEST_PINGS`, that are unlikely to all go unanswered
+    /// by chance. `None` if the loss is too high for any number.
     ///
-    /// Loss is estimated by Laplace's rule of succession. A node that has just joined has heard too
-    /// few heartbeats to know how many are lost, and has to expect a loss of one half.
+    /// Loss is estimated by Laplace's rule of succession, so a new node without samples assumes 50
+    /// %.
     pub(crate) fn pings(&self) -> Option<u32> {
         let as_if = Self {
             expected: self.expected.saturating_add(2),
@@ -94,7 +95,8 @@ impl Loss {
     }
 }
 
-/// How many pings it takes until chance hardly explains a silence, if this share of them is unanswered.
+/// Returns the number of pings that rules out chance if each goes unanswered with probability
+/// `unanswered`.
 fn enough_pings(unanswered: f64) -> Option<u32> {
     let mut chance = 1.0;
     let is_enough = |n: &u32| {
@@ -104,10 +106,10 @@ fn enough_pings(unanswered: f64) -> Option<u32> {
     (1..=MOST_PINGS).find(is_enough)
 }
 
-/// How many pings were lost lately, of those to members that have answered in the end.
+/// Recent ping loss, measured on probed members that eventually responded (F32).
 ///
-/// Heartbeats show a sudden loss late, since those of a neighbour that is found silent do not count. Answers show it at
-/// once: where members have died, the others answer their first ping.
+/// Heartbeats reveal sudden loss late, since those of silent neighbours are excluded. Probes reveal
+/// it immediately: if members have really failed, the survivors answer their first ping.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Answers {
     lost: u32,
@@ -115,19 +117,19 @@ pub(super) struct Answers {
 }
 
 impl Answers {
-    /// A member has answered after so many pings were lost.
+    /// Records a response that followed `lost` unanswered pings.
     pub(super) const fn note(&mut self, lost: u32) {
         self.lost = self.lost.saturating_add(lost);
         self.answered = self.answered.saturating_add(1);
     }
 
-    /// A round has passed: what came before counts half.
+    /// Halves the counts. Called once per round.
     pub(super) const fn fade(&mut self) {
         self.lost = self.lost.div_euclid(2);
         self.answered = self.answered.div_euclid(2);
     }
 
-    /// As [`Loss::pings`]. Without any answer, no ping counts as lost.
+    /// Like [`Loss::pings`]. Assumes no loss until a member has responded.
     pub(super) fn pings(self) -> Option<u32> {
         let lost = f64::from(self.lost);
         enough_pings(lost / (lost + f64::from(self.answered) + 1.0))
@@ -146,7 +148,7 @@ mod tests {
             loss
         };
         assert_eq!(lossy(1).pings(), Some(5));
-        // Exactly 41 and 98. The numbers are small, so the share is rough.
+        // The exact values are 41 and 98, but small counts make the estimate coarse.
         assert!(lossy(2).pings().is_some_and(|n| (38..=46).contains(&n)));
         assert!(lossy(3).pings().is_some_and(|n| (90..=120).contains(&n)));
         assert_eq!(lossy(5).pings(), None);

@@ -1,23 +1,21 @@
-//! Failure detection: what this node hears of other members, what it votes, and which members it
-//! holds down.
+//! Failure detection: heartbeats, votes, probes and verdicts.
 //!
-//! [`Failure`] is the machine. It owns all that this node knows of silent and live members:
+//! [`Failure`] owns all of this node's evidence about the liveness of members:
 //!
-//! - An [observation](observation) of each ring neighbour turns heartbeats into suspicion, with the
-//!   arithmetic of the [detector].
-//! - A node that finds a neighbour silent publishes a vote against it: its [own votes](own_votes).
-//!   The [votes] are those that other members have published.
-//! - [Probes](probes) ask a member directly where a doubt remains.
-//! - The [verdict] is a pure function of these facts and of the ring. [Verdicts](verdicts) acts on
+//! - An [observation](observation) of each ring neighbour turns missing heartbeats into suspicion,
+//!   using the phi accrual [detector].
+//! - A node that finds a neighbour silent adds a vote against it to its [own votes](own_votes).
+//!   [Votes](votes) also holds those published by other members.
+//! - [Probes](probes) ping a member directly if the votes are inconclusive.
+//! - The [verdict] is a pure function of this evidence and the ring. [Verdicts](verdicts) applies
 //!   it.
 //!
 //! # Invariants
 //!
-//! - Observations are sorted by id, and there is at most one for each member.
-//! - A member goes down by a verdict alone. It comes back by news of its own, or because a voter
-//!   has changed its mind. A voter that disappears revives nobody.
-//! - A node sends heartbeats to its neighbours, and for a while to former neighbours. No member is
-//!   both.
+//! - Observations are sorted by id, with at most one per member.
+//! - Only a verdict marks a member down. It comes back up when it is heard or publishes something
+//!   new, or when a voter withdraws its vote. The disappearance of a voter revives no member.
+//! - Heartbeats go to neighbours, and for a while to former neighbours. No member is both.
 
 mod detector;
 mod doubts;
@@ -51,15 +49,15 @@ use observation::{Observation, find, position, silent};
 use probes::Probes;
 use votes::Votes;
 
-/// Intervals after which the replacements of a fallen observer count in its stead: by then they
-/// have had the time to find the subject silent themselves.
+/// Intervals after which a down observer is replaced on the ring for verdicts. By then its
+/// replacements have had time to find the subject silent themselves (F23).
 const SETTLING_INTERVALS: u32 = 12;
 
-/// Intervals after which a member that came up again counts as steady.
+/// Intervals after which a recovered member no longer counts as flapping.
 const STEADY_INTERVALS: u32 = 300;
 
-/// The most members that a node observes, members that are down included. Neighbours are observed
-/// in any case. A node may need one place in its list of votes for each.
+/// The maximum number of observed members, including down ones, since each may need a slot in the
+/// vote list. Neighbours are observed regardless.
 const MAX_OBSERVED: usize = MAX_VOTES;
 
 /// The failure detector of a node. See the [module](self).
@@ -68,43 +66,42 @@ pub(crate) struct Failure {
     detector: Detector,
     /// The ring neighbours, sorted by id. This node sends them heartbeats.
     neighbours: Vec<NodeId>,
-    /// Members that were neighbours a moment ago, each with the time until which it gets
-    /// heartbeats.
+    /// Recent former neighbours, each with the time until which it gets heartbeats.
     former_neighbours: Vec<(NodeId, Instant)>,
-    /// When the neighbours were last others than before.
+    /// When the set of neighbours last changed.
     neighbours_since: Instant,
     /// Sorted by id.
     observations: Vec<Observation>,
-    /// How many heartbeats this node has sent to each neighbour.
+    /// The heartbeat counter.
     beats: u64,
     loss: Loss,
     answers: Answers,
     votes: Votes,
     probes: Probes,
-    /// Until when the own list waits for further votes to come or go.
+    /// The deadline for publishing a vote list that is delayed for batching (F18a).
     waits_until: Option<Instant>,
-    /// Members that may come back, if they are down: there has been news of them since the last
-    /// verdicts.
+    /// Members with evidence of liveness since the last evaluation. Those that are down may come
+    /// back up.
     revivable: SmallVec<[NodeId; 8]>,
-    /// The verdicts are not drawn again before this moment.
+    /// The earliest time of the next evaluation of the verdicts.
     next_verdicts: Instant,
     /// Whether all other members are down.
     isolated: bool,
     introductions: Introductions,
 }
 
-/// What a message says of whether its sender hears this node.
+/// What a message proves about whether its sender hears this node (F4a).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sign {
-    /// It hears this node.
+    /// The sender hears this node.
     Hearing,
-    /// It answers a ping, so it hears this node. It may not know yet that it is heard.
+    /// A response to a ping. The sender hears this node, but may not know that it is heard.
     Answer,
-    /// It pings because this node has sent something.
+    /// A reciprocal ping, triggered by a message from this node.
     PingInTurn,
-    /// It asks whether this node lives, and gets an answer.
+    /// An ordinary ping, which gets a response.
     Question,
-    /// It sends, and that is all.
+    /// Any other message. It proves only that the sender can send.
     Sending,
 }
 
@@ -137,7 +134,7 @@ impl Failure {
         }
     }
 
-    /// How many heartbeats this node has sent to each neighbour.
+    /// The heartbeat counter.
     pub(crate) const fn beats(&self) -> u64 {
         self.beats
     }
@@ -147,12 +144,12 @@ impl Failure {
         &self.votes
     }
 
-    /// Passes over the votes that count by now. Returns when the next one begins to count.
+    /// Returns when the next delayed vote takes effect, skipping those that already have.
     pub(crate) fn pass_counting_votes(&mut self, now: Instant) -> Option<Instant> {
         self.votes.pass_counting(now)
     }
 
-    /// What this node observes of a member.
+    /// Returns the observation of a member, if there is one.
     pub(crate) fn observation(&self, id: NodeId) -> Option<&Observation> {
         find(&self.observations, id)
     }
@@ -162,12 +159,12 @@ impl Failure {
         self.observations.get_mut(at)
     }
 
-    /// The phi of a member now, if this node observes it.
+    /// Returns a member's current phi, if this node observes it.
     pub(crate) fn phi(&self, now: Instant, id: NodeId) -> Option<f64> {
         Some(self.observation(id)?.phi(&self.detector, now))
     }
 
-    /// What is measured of the heartbeats of a member, if this node observes it.
+    /// Returns a member's heartbeat statistics, if this node observes it.
     pub(crate) fn heartbeats(&self, now: Instant, id: NodeId) -> Option<Heartbeats> {
         Some(self.observation(id)?.heartbeats(&self.detector, now))
     }
@@ -188,14 +185,14 @@ impl Failure {
         self.isolated
     }
 
-    /// How many valid votes stand against a member, this node's own included.
+    /// Counts the valid votes against a member, including this node's own.
     fn count_votes(&self, context: &Context, id: NodeId) -> usize {
         let others = self.votes.valid_against(context.table.get(id), context.now);
         let own = usize::from(self.observes_silence(id));
         others.count().saturating_add(own)
     }
 
-    /// Gives back the room to grow. A split leaves room for thousands of votes.
+    /// Releases spare capacity. A partition leaves capacity for thousands of votes.
     pub(crate) fn trim(&mut self) {
         self.former_neighbours.shrink_to_fit();
         self.observations.shrink_to_fit();
@@ -203,20 +200,20 @@ impl Failure {
         self.probes.trim();
     }
 
-    /// How many heartbeats this node sends in an interval.
+    /// The number of neighbours, and so of heartbeats per interval.
     pub(crate) const fn neighbours(&self) -> usize {
         self.neighbours.len()
     }
 
-    /// This process has stood still for `gap`, which was not the silence of its neighbours.
+    /// Handles a process pause of `gap`, which must not count as silence of the neighbours (F48).
     pub(crate) fn on_pause(&mut self, context: &mut Context, gap: Duration) {
         context.stale.deadlines = true;
         self.distrust_what_waited(context, gap);
         for observation in &mut self.observations {
             let interval = context.config.interval;
             observation.skip_sample(context.now, interval);
-            // Nobody is taken down too early who is down already. Its silence goes on, so that a node that stands still
-            // again and again comes to vote, too.
+            // The silence of a down member keeps running, since it cannot be marked down too early.
+            // A node that pauses repeatedly would otherwise never vote against it.
             if !context.table.is_down(observation.id) {
                 observation.begin_silence_anew(context.now, gap, interval);
             }

@@ -1,23 +1,24 @@
-//! What this node hears of one member that it observes.
+//! The failure detector's state for one observed member.
 //!
-//! An observation goes through four states: `Alive → Overdue → Suspect → Silent`. Any sign of life
-//! brings it back to `Alive`, and from `Silent` one that shows that the member hears this node.
+//! An observation has four states: `Alive → Overdue → Suspect → Silent`. Any message returns it to
+//! `Alive`, but from `Silent` only one that proves that the member hears this node.
 //!
-//! - A message of any kind is a sign of life. Only heartbeats feed the statistics.
+//! - Any message is evidence of liveness. Only heartbeats are samples.
 //! - *Overdue*: the heartbeat is late, and the node pings the member once. If only the heartbeat
-//!   was lost, the answer says so a second before anybody would suspect the member. A pause that
-//!   follows then does not add to the loss before it.
-//! - *Suspect*: the silence has reached the threshold for suspicion. The node pings the member in a
-//!   short burst before it finds it silent. When loss sets in suddenly, windows full of clean
-//!   samples convict by chance. A burst tells loss from death within half a second.
-//! - *Silent*: the burst got no answer, and the silence has reached the threshold for conviction, or the member is down.
-//!   The node votes against the member. This vote is what *conviction* means everywhere in this module.
+//!   was lost, the response arrives a second before the member would be suspected, and a subsequent
+//!   pause does not add to the loss.
+//! - *Suspect*: the silence has reached the suspicion threshold, and the node sends a short burst
+//!   of pings. When loss starts suddenly, a window of clean samples would convict by chance. The
+//!   burst distinguishes loss from failure within half a second.
+//! - *Silent*: the burst went unanswered, and either the silence has reached the conviction
+//!   threshold or the member is down. The node votes against the member. In this module,
+//!   *conviction* means that vote.
 //!
 //! # Invariants
 //!
-//! - A member is never found silent before it was suspect, and never before it was pinged.
-//! - The thresholds follow from the window as it is now.
-//! - Patience is doubled at most [`MAX_DOUBLINGS`] times.
+//! - A member is always suspected and pinged before it is found silent.
+//! - The thresholds always correspond to the current window.
+//! - Flap damping doubles the timeouts at most [`MAX_DOUBLINGS`] times.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -32,75 +33,76 @@ use crate::public_form::seconds;
 use crate::time::{Instant, nanos, part};
 use crate::wire::message::Sender;
 
-/// How long a burst of pings takes.
+/// The duration of a ping burst.
 const BURST_TIME: Duration = Duration::from_millis(400);
-/// Heartbeats whose counters are further apart say nothing of one another. If a greater counter
-/// were believed for good, one forged heartbeat would make all true ones that follow look repeated.
+/// The maximum counter increase that is interpreted as loss (F10). Beyond it counting restarts, or
+/// one forged counter would make all later heartbeats look like duplicates.
 const MAX_STEP: u64 = 64;
-/// The most heartbeats that can overtake another one: they are an interval apart.
+/// The maximum reordering of heartbeats, which are sent an interval apart.
 const MAX_OVERTAKING: u64 = 4;
-/// The most times that flaps double the patience with a member. The first flap is forgiven, because
-/// a partition makes every member flap. Each further one doubles the patience.
+/// The maximum number of times that flaps double a member's timeouts (F43). The first flap has no
+/// effect, because a partition makes every member flap.
 const MAX_DOUBLINGS: u32 = 2;
 
-/// What a node has measured of the heartbeats of a member that it observes, and what follows for the silence that it bears.
+/// Heartbeat statistics of an observed member, and the timeouts that follow from them.
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Heartbeats {
-    /// The mean of the times between them.
+    /// The mean inter-arrival time.
     #[cfg_attr(feature = "serde", serde(rename = "mean_s", with = "seconds"))]
     pub mean: Duration,
-    /// The standard deviation of these times, or `min_deviation` if that is greater.
+    /// The standard deviation of the inter-arrival time, at least `min_deviation`.
     #[cfg_attr(feature = "serde", serde(rename = "deviation_s", with = "seconds"))]
     pub deviation: Duration,
-    /// How many of these times count. While they are fewer than eight, the mean and the deviation rest on `interval`, too.
+    /// The number of samples. Below eight, the mean and deviation also depend on `interval`.
     pub samples: u32,
-    /// How long the member has been silent. Any message of it ends a silence.
+    /// The time since the member's last message.
     #[cfg_attr(feature = "serde", serde(rename = "silence_s", with = "seconds"))]
     pub silence: Duration,
     /// The silence after which the node suspects the member.
     #[cfg_attr(feature = "serde", serde(rename = "suspect_after_s", with = "seconds"))]
     pub suspect_after: Duration,
-    /// The silence after which the node votes against the member, if it answers no ping.
+    /// The silence after which the node votes against the member, unless it answers a ping.
     #[cfg_attr(feature = "serde", serde(rename = "convict_after_s", with = "seconds"))]
     pub convict_after: Duration,
 }
 
-/// What this node hears of one member.
-// Each heartbeat reads the id and the deadline of all observations. So the fields up to the first threshold share a cache
-// line. Then follows what a heartbeat changes of its own observation. A microcontroller has no such lines, and no memory
-// to spare.
+/// The failure detector's state for one observed member.
+// Each heartbeat reads the id and deadline of every observation, so the fields up to the first
+// threshold share a cache line. The fields that a heartbeat modifies come next. Microcontrollers
+// have no cache lines and no memory to spare for alignment.
 #[derive(Debug)]
 #[cfg_attr(target_pointer_width = "64", repr(C, align(64)))]
 pub(crate) struct Observation {
     pub(super) id: NodeId,
     pub(super) generation: Generation,
     state: State,
-    /// When the current silence began: the latest sign of life, or else the beginning of the
+    /// The start of the current silence: the last evidence of liveness, or the start of the
     /// observation.
     silent_from: Instant,
-    /// The latest sign that the member hears this node, or the beginning of the observation.
+    /// The last proof that the member hears this node, or the start of the observation.
     last_hearing: Instant,
     thresholds: Thresholds,
     /// The counter of the latest heartbeat.
     counter: Option<u64>,
-    /// When the latest heartbeat arrived. `None` if the interval up to the next one is no sample.
+    /// When the latest heartbeat arrived. `None` if the gap to the next one is not a sample.
     last_beat: Option<Instant>,
-    /// The latest sign of life.
+    /// The last evidence of liveness.
     heard: Option<Instant>,
-    /// How many of the member's heartbeats are lost.
+    /// The loss of the member's heartbeats.
     loss: Loss,
-    /// The silence that is forgiven because of that loss.
+    /// The additional silence tolerated because of that loss.
     forgiven: Duration,
-    /// Heartbeats before this moment are no samples: they waited while this node was paused.
+    /// Heartbeats before this time are not samples: they were queued during a process pause.
     samples_from: Instant,
     /// When the observation of this generation began.
     observed_from: Instant,
     window: Window,
-    /// The address that the member's log names. To look it up would cost more than all else that a heartbeat does.
+    /// The address in the member's log, cached because a lookup would dominate the cost of a
+    /// heartbeat.
     address: Option<SocketAddr>,
-    /// Whether the application was told that the member is suspect, and not yet that this is over.
+    /// Whether a suspicion was reported to the application and has not ended yet.
     is_suspected: bool,
     damping: Damping,
 }
@@ -111,13 +113,12 @@ const _: () = assert!(
     "what is read of all observations fits a cache line"
 );
 
-/// How much longer this node bears the silence of a member that went down and came up again a short
-/// time ago.
+/// Flap damping: the extension of the timeouts for a member that recently flapped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Damping {
-    /// How often the patience is doubled.
+    /// How many times the timeouts are doubled.
     pub(super) doublings: u32,
-    /// Silences that begin at this moment or later are not affected.
+    /// Silences that begin at or after this time are not affected.
     pub(super) until: Instant,
 }
 
@@ -125,7 +126,7 @@ pub(super) struct Damping {
 enum State {
     Alive,
     Overdue,
-    /// The member has got `pinged` pings of a burst, and the next step is due at `next`.
+    /// `pinged` pings of the burst have been sent, and the next step is due at `next`.
     Suspect {
         pinged: u32,
         next: Instant,
@@ -135,27 +136,26 @@ enum State {
     },
 }
 
-/// What the counter of a heartbeat says.
+/// The interpretation of a heartbeat counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Beat {
-    /// The heartbeat came twice, or a later one has overtaken it.
+    /// The heartbeat is a duplicate or arrived out of order.
     Repeated,
-    /// So many heartbeats were sent since the latest one, this one included.
+    /// The number of heartbeats sent since the previous one, including this one.
     Counted(u64),
-    /// The counter is far from the latest one: an outage has ended, or one of the two counters is a
-    /// lie. Counting begins anew. Neither the loss nor the length of an interval follows from this
-    /// heartbeat.
+    /// The counter jumped: an outage has ended, or one of the two counters was forged. Counting
+    /// restarts, and the heartbeat contributes to neither loss nor timing.
     Leapt,
 }
 
-/// What a sign of life has changed.
+/// The state change caused by evidence of liveness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Relief {
-    /// Nothing: the member was neither suspect nor silent.
+    /// The member was neither suspect nor silent.
     None,
     /// The member was suspect.
     Cleared,
-    /// The member was silent: the vote against it is to be withdrawn.
+    /// The member was silent, so the vote against it must be withdrawn.
     Revived,
 }
 
@@ -164,7 +164,7 @@ pub(super) enum Relief {
 pub(super) enum Due {
     /// No step is due.
     Nothing,
-    /// The member has become suspect: tell the application, and ping the member.
+    /// The member has become suspect: emit an event and ping it.
     Suspected,
     /// Ping the member.
     Ping,
@@ -172,10 +172,10 @@ pub(super) enum Due {
     Silent,
 }
 
-/// Where the observation of a member is in a list that is sorted by id, or where it is to be
-/// inserted.
+/// Returns a member's index in a list sorted by id, or the index at which to insert it.
 pub(super) fn position(observations: &[Observation], id: NodeId) -> Result<usize, usize> {
-    // They are few and large. A count loads them all at once, where a binary search would wait for one after the other.
+    // Observations are few and large. A linear count loads them in parallel, whereas the loads of a
+    // binary search depend on each other.
     let at = observations.iter().filter(|other| other.id < id).count();
     match observations.get(at) {
         Some(observation) if observation.id == id => Ok(at),
@@ -183,18 +183,18 @@ pub(super) fn position(observations: &[Observation], id: NodeId) -> Result<usize
     }
 }
 
-/// The observation of a member in a list that is sorted by id.
+/// Finds a member's observation in a list sorted by id.
 pub(super) fn find(observations: &[Observation], id: NodeId) -> Option<&Observation> {
     observations.get(position(observations, id).ok()?)
 }
 
-/// The members that are silent, in the order of the list.
+/// Returns the silent members, in list order.
 pub(super) fn silent(observations: &[Observation]) -> impl Iterator<Item = NodeId> + Clone {
     observations.iter().filter(|o| o.is_silent()).map(|o| o.id)
 }
 
 impl Observation {
-    /// Begins to observe a member.
+    /// Starts observing a member.
     pub(super) fn new(
         id: NodeId,
         generation: Generation,
@@ -224,12 +224,12 @@ impl Observation {
         }
     }
 
-    /// Takes over the member's address. To be called whenever its log has changed.
+    /// Refreshes the cached address. Must be called whenever the member's log changes.
     pub(super) fn locate(&mut self, table: &Table) {
         self.address = table.get(self.id).and_then(Record::address);
     }
 
-    /// Where heartbeats go.
+    /// The destination of heartbeats.
     pub(super) const fn receiver(&self) -> Receiver {
         let Self { id, generation, .. } = *self;
         match self.address {
@@ -238,7 +238,7 @@ impl Observation {
         }
     }
 
-    /// A heartbeat has arrived. The caller has noted before that it is a sign of life.
+    /// Records a heartbeat. The caller has already recorded it as evidence of liveness.
     pub(super) fn heartbeat(&mut self, now: Instant, counter: u64, detector: &Detector) -> Beat {
         debug_assert_eq!(self.state, State::Alive, "a heartbeat is a sign of life");
         debug_assert!(self.silent_from >= now, "a heartbeat is a sign of life");
@@ -258,8 +258,8 @@ impl Observation {
         if let Some(last_beat) = last_beat.filter(|_| now >= self.samples_from) {
             let spanned = u32::try_from(expected).unwrap_or(u32::MAX);
             let interval = now.saturating_since(last_beat).checked_div(spanned);
-            // An outage that ended in time moves the statistics, but no further than a suspicion
-            // would.
+            // Cap the sample at the suspicion threshold, so that a brief outage has a limited
+            // effect on the statistics.
             self.window
                 .push(interval.unwrap_or_default().min(self.thresholds.suspect));
             self.thresholds = detector.thresholds(&self.window);
@@ -268,13 +268,14 @@ impl Observation {
         Beat::Counted(expected)
     }
 
-    /// A message has arrived that shows that the member hears this node.
+    /// Records a message that proves that the member hears this node.
     pub(super) fn shows_hearing(&mut self, now: Instant) -> Relief {
         self.last_hearing = self.last_hearing.max(now);
         self.sign_of_life(now)
     }
 
-    /// Another message has arrived. It is a sign of life if the member has shown since `since` that it hears this node.
+    /// Records any other message. It is evidence of liveness only if the member has proved since
+    /// `since` that it hears this node.
     pub(super) fn sends(&mut self, now: Instant, since: Instant) -> Relief {
         debug_assert!(!self.is_silent(), "only hearing ends a silence");
         if self.last_hearing < since {
@@ -290,9 +291,9 @@ impl Observation {
             State::Alive | State::Overdue => Relief::None,
             State::Suspect { .. } => Relief::Cleared,
             State::Silent { .. } => {
-                // The silence was an outage: it was no interval between heartbeats, and those that are missing were
-                // not lost on the way. A link that lost half a minute of them would be forgiven another silence of
-                // many intervals.
+                // The silence was an outage: it is not a sample, and the missing heartbeats are not
+                // packet loss. Counting half a minute of them as lost would raise the loss
+                // tolerance by many intervals.
                 self.last_beat = None;
                 self.counter = None;
                 Relief::Revived
@@ -300,16 +301,16 @@ impl Observation {
         }
     }
 
-    /// This node stood still. What the member sent meanwhile is no sample.
+    /// Excludes the heartbeats sent during a process pause from the samples.
     pub(super) fn skip_sample(&mut self, now: Instant, interval: Duration) {
         self.last_beat = None;
         self.samples_from = now.saturating_add(part(interval, 2));
     }
 
-    /// This node stood still for `gap`, which was not the member's silence.
+    /// Discounts a process pause of `gap` from the member's silence.
     ///
-    /// What the member sent meanwhile may still be waiting to be read. The next heartbeat is due
-    /// within an interval in any case.
+    /// Messages sent during the pause may still be queued. In any case, the next heartbeat is due
+    /// within an interval.
     pub(super) fn begin_silence_anew(&mut self, now: Instant, gap: Duration, interval: Duration) {
         let grace = self
             .thresholds
@@ -326,8 +327,9 @@ impl Observation {
         }
     }
 
-    /// The member has gone down. Until this node votes, it seems to vouch for the member. So the burst goes on at once,
-    /// unless the member's heartbeats come in time. The ping for an overdue heartbeat was its first.
+    /// Starts or speeds up the ping burst when the member goes down, because this node appears to
+    /// vouch for it until it votes (F15). Does nothing if heartbeats arrive on time. The ping for
+    /// an overdue heartbeat counts as the first of the burst.
     pub(super) fn hasten(&mut self, now: Instant) {
         let answered = now.saturating_add(ANSWER_TO_BURST);
         let (pinged, next) = match self.state {
@@ -339,18 +341,18 @@ impl Observation {
         self.state = State::Suspect { pinged, next };
     }
 
-    /// The application is told that the member is suspect.
+    /// Records that the suspicion was reported to the application.
     pub(super) const fn note_suspicion(&mut self) {
         self.is_suspected = true;
     }
 
-    /// The suspicion is over, or what else the application is told of the member ends it. Returns whether it was
-    /// told of one.
+    /// Ends the suspicion, whether cleared or superseded by another event. Returns whether it had
+    /// been reported.
     pub(super) const fn end_suspicion(&mut self) -> bool {
         core::mem::replace(&mut self.is_suspected, false)
     }
 
-    /// The member runs under another generation.
+    /// Resets the observation for a new generation of the member.
     pub(super) fn restarted(&mut self, generation: Generation, detector: &Detector, now: Instant) {
         debug_assert!(generation > self.generation, "an older generation");
         self.generation = generation;
@@ -369,8 +371,7 @@ impl Observation {
         self.damping = Damping::default();
     }
 
-    /// The member has gone down and come up again: from now on this node bears its silence for
-    /// longer.
+    /// Extends the timeouts after the member has flapped.
     pub(super) const fn damp(&mut self, damping: Damping) {
         self.damping = damping;
     }
@@ -380,7 +381,7 @@ impl Observation {
         self.observed_from
     }
 
-    /// When the member itself was last heard under this generation.
+    /// When the member was last heard directly under this generation.
     pub(super) const fn heard(&self) -> Option<Instant> {
         self.heard
     }
@@ -390,7 +391,7 @@ impl Observation {
         self.counter
     }
 
-    /// Whether a heartbeat is late, and the ping for it has had no answer so far.
+    /// Whether a heartbeat is late and the resulting ping is still unanswered.
     pub(super) const fn is_overdue(&self) -> bool {
         matches!(self.state, State::Overdue | State::Suspect { .. })
     }
@@ -403,7 +404,8 @@ impl Observation {
         self.silent_since().is_some()
     }
 
-    /// The member finds this node silent. It sends no heartbeats meanwhile, so none of them is lost.
+    /// Records that the member finds this node silent. It sends no heartbeats meanwhile, so the gap
+    /// is not loss.
     pub(super) const fn gets_no_heartbeats(&mut self) {
         self.last_beat = None;
         self.counter = None;
@@ -423,12 +425,12 @@ impl Observation {
         detector.phi(&self.window, silence.saturating_sub(self.forgiven))
     }
 
-    /// How many of the member's heartbeats are overdue, if one is due each `interval`. None if it has sent none, so that
-    /// no datagrams are missing:
+    /// Counts the member's overdue heartbeats, given one per `interval`. Returns zero if they were
+    /// probably never sent:
     ///
     /// - while the member is silent;
-    /// - once [`MAX_STEP`] would be missing. The member answers all the same, so it has ceased to take this node for its
-    ///   neighbour. Where links are missing for good, rings differ for good.
+    /// - once [`MAX_STEP`] would be missing. The member still answers pings, so it no longer
+    ///   considers this node a neighbour. Under partial connectivity, rings can differ permanently.
     pub(super) fn missing(&self, now: Instant, interval: Duration) -> u64 {
         let last_beat = self.last_beat.filter(|_| !self.is_silent());
         let silence = last_beat.map_or(Duration::ZERO, |beat| now.saturating_since(beat));
@@ -437,7 +439,7 @@ impl Observation {
         missing.filter(|missing| *missing < MAX_STEP).unwrap_or(0)
     }
 
-    /// When [`Observation::take_step`] has something to do next.
+    /// When [`Observation::take_step`] is next due.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self.state {
             State::Alive => Some(self.overdue_at()),
@@ -447,12 +449,12 @@ impl Observation {
         }
     }
 
-    /// Takes the next step, if one is due now, and changes the state. `pings` is how many pings make
-    /// a burst at the loss measured now. If that number has grown since the burst began, the burst
-    /// goes on.
+    /// Takes the next step if it is due. `pings` is the burst length at the current loss rate; if
+    /// it has grown since the burst began, the burst is extended.
     ///
-    /// Pings that are late keep their distance, since chance may take several of one moment. Those to a member that
-    /// `is_down` already go at once: otherwise a process that is always late would never come to an end.
+    /// Delayed pings keep their spacing, since simultaneous ones may be lost together. If the
+    /// member `is_down`, they catch up instead, or a process that is always late would never finish
+    /// the burst.
     pub(super) fn take_step(&mut self, now: Instant, pings: u32, is_down: bool) -> Due {
         let spacing = BURST_TIME.checked_div(pings).unwrap_or(BURST_TIME);
         match self.state {
@@ -494,7 +496,7 @@ impl Observation {
         }
     }
 
-    /// What is measured of the member's heartbeats, and how long it has been silent.
+    /// Returns the member's heartbeat statistics and current silence.
     pub(super) fn heartbeats(&self, detector: &Detector, now: Instant) -> Heartbeats {
         let (mean, deviation) = detector.regularity(&self.window);
         let after = |threshold| self.crosses(threshold).saturating_since(self.silent_from);
@@ -508,16 +510,15 @@ impl Observation {
         }
     }
 
-    /// When the next heartbeat is overdue. Neither the silence that is forgiven the link nor the
-    /// patience with the member puts off this first ping; they put off a suspicion.
+    /// When the next heartbeat is overdue. Loss tolerance and flap damping delay only the
+    /// suspicion, not this first ping.
     fn overdue_at(&self) -> Instant {
         self.silent_from.saturating_add(self.thresholds.overdue)
     }
 
-    /// When the current silence reaches a threshold, with the silence that is forgiven and the
-    /// patience with the member.
+    /// When the current silence reaches a threshold, including loss tolerance and flap damping.
     ///
-    /// The detector bounds the threshold alone. Loss adds what is forgiven for it, and patience
+    /// The detector bounds only the threshold. The loss tolerance is added to it, and damping
     /// doubles the sum up to [`MAX_DOUBLINGS`] times.
     fn crosses(&self, threshold: Duration) -> Instant {
         let is_damped = self.silent_from < self.damping.until;

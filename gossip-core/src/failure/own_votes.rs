@@ -1,14 +1,12 @@
-//! The votes that this node publishes, and those that it takes over from others.
+//! Publishes this node's votes and ingests those of other members.
 //!
 //! A node votes against each member that it observes and finds silent.
 //!
 //! # Invariants
 //!
-//! - The list has at most one vote against each subject.
-//! - A vote that stands is never pushed out by a new one: peers would take its end for a change of
-//!   mind.
-//! - A vote that is withdrawn may revive its subject. A vote that ends for another reason never
-//!   does.
+//! - The list has at most one vote per subject.
+//! - A new vote never evicts an existing one, which peers would interpret as a withdrawal (F21).
+//! - A withdrawn vote may revive its subject. A vote that ends for another reason never does.
 
 use core::time::Duration;
 
@@ -22,23 +20,23 @@ use crate::membership::{Condition, Record, Told};
 use crate::state::attribute::{MAX_VOTES, PublishedVote, VOTES, decode_votes, encode_votes};
 use crate::time::{Instant, UnixTime, millis, part};
 
-/// How often a list that only withdraws votes is published within an interval, at most.
+/// The maximum rate of publishing lists that only withdraw votes (F18a).
 const WITHDRAWALS_PER_INTERVAL: u32 = 5;
 
-/// Intervals after which a vote that arrives is late.
+/// The age in intervals beyond which an arriving vote is late (F20).
 pub(super) const LATE_INTERVALS: u32 = 2;
 
-/// The most bytes that a vote takes in an author's first year, against a member that others have removed at most seven
-/// times while it lived: id 8, generation 8, frontier 5, age 5, and one. Longer votes are cut off where the list does not fit.
+/// The maximum encoded size of a vote in its author's first year, against a member that was
+/// mistakenly removed at most seven times: id 8, generation 8, frontier 5, age 5, plus one byte. If
+/// longer votes do not fit, the list is truncated.
 pub(super) const MAX_ENCODED_VOTE: usize = 27;
 
-/// What has happened to an author's log.
+/// How an author's log has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogChange {
-    /// The known log continues, or no log was known: the author has withdrawn the votes that are
-    /// missing.
+    /// The log was extended or is new. Missing votes were withdrawn.
     Continued,
-    /// The author has restarted or was removed: it did not withdraw the votes that are missing.
+    /// The author has restarted or was removed. Missing votes were not withdrawn.
     Replaced,
 }
 
@@ -57,10 +55,10 @@ impl Failure {
         self.publish(context, list);
     }
 
-    /// Adds votes against silent members, as long as the list has room.
+    /// Adds votes against silent members, up to the capacity of the list.
     ///
-    /// In a small minority more members fall silent than a list holds. Votes that stand come first:
-    /// if one made room for another, peers would take its end for a change of mind.
+    /// In a small minority, more members fall silent than a list can hold. Existing votes take
+    /// priority, because peers would interpret an eviction as a withdrawal.
     fn add_votes_against_silent(&self, context: &Context, list: &mut List) {
         let standing = |record: &Record| {
             self.votes.own.iter().find(|vote| {
@@ -81,14 +79,14 @@ impl Failure {
         }
     }
 
-    /// Whether a vote stands for a while although this node does not find its subject silent any more. If it were
-    /// withdrawn at once, others would take that for a change of mind. There are three cases:
+    /// Whether a vote stays published although this node no longer finds its subject silent,
+    /// because peers would misinterpret an immediate withdrawal (F47). There are three cases:
     ///
-    /// - The generation that it is against has ended a short time ago. The vote is void at every node that knows the
+    /// - The subject recently changed its generation. The vote is void on every node that knows the
     ///   new one.
-    /// - This node has removed the member a short time ago. Others may not have learned of that.
-    /// - This node has ceased to observe the member, because others have come up between the two, and the member is
-    ///   down or has restarted. The others need a while to find it silent, too.
+    /// - This node recently removed the subject, and others may not know that yet.
+    /// - The subject is down or has restarted, and this node no longer observes it because other
+    ///   members have come up between them. The new observers need time to find it silent.
     fn is_kept_for_now(&self, context: &Context, vote: &PublishedVote) -> bool {
         let lately =
             |since| context.now.saturating_since(since) < context.intervals(SETTLING_INTERVALS);
@@ -106,14 +104,13 @@ impl Failure {
         }
     }
 
-    /// How long a member that is down is kept.
+    /// Returns how long a down member is kept before removal.
     ///
-    /// If many members have died in a small cluster, each vote against one of them takes a place in
-    /// the list that the next vote needs. Then a member is kept for a shorter time. So is
-    /// every member that is down while more of them are than there are places left in the table.
+    /// The time is shortened if the vote against it takes a slot in a crowded vote list (F41), or
+    /// if there are more down members than free slots in the table (N9c).
     ///
-    /// A vote that the member has refuted shortens nothing: the member lives, and this node only does
-    /// not reach it.
+    /// A refuted vote does not shorten it: the member is alive, and only unreachable from this
+    /// node.
     pub(crate) fn kept_for(&self, context: &Context, down: &Record) -> Duration {
         let own = &self.votes.own;
         let places = most_votes(context).saturating_mul(3);
@@ -131,8 +128,7 @@ impl Failure {
         }
     }
 
-    /// Publishes a list of votes, unless it is the list that is published already, or waits for further votes to
-    /// come or go.
+    /// Publishes a vote list, unless it is unchanged or is delayed for batching.
     fn publish(&mut self, context: &mut Context, list: List) {
         if list != self.votes.own && self.waits_for_more(context, &list) {
             return;
@@ -146,11 +142,13 @@ impl Failure {
         }
     }
 
-    /// Whether a list says nothing that others wait for, and more may follow soon. Each list goes to everybody. A vote
-    /// that may take a member down is told at once, and so is a list that has become empty. There are two others:
+    /// Whether to delay a list so that further changes can be batched, since every list goes to
+    /// every member (F18a). A vote that could take a member down is never delayed, nor is an empty
+    /// list. Two kinds of change come in series:
     ///
-    /// - When a partition heals, an observer hears many members again, one after the other.
-    /// - When many have fallen, those that are left observe one after the other of them in place of the fallen.
+    /// - Withdrawals, when a partition heals and an observer hears many members again.
+    /// - Votes against members that are already down, when the survivors of a mass failure become
+    ///   their observers one by one.
     fn waits_for_more(&mut self, context: &mut Context, list: &List) -> bool {
         let stands = |vote: &PublishedVote| self.votes.own.contains(vote);
         let waits = |vote| stands(vote) || has_long_fallen(context, vote);
@@ -168,10 +166,10 @@ impl Failure {
         at > context.now
     }
 
-    /// An author's log has changed: takes over the votes that the author publishes now.
+    /// Ingests an author's votes after its log has changed. Returns the votes against this node.
     ///
-    /// A subject may be revived if the author has withdrawn its vote, but not if the author has
-    /// forgotten the vote in a restart. Returns the votes against this node.
+    /// A subject may be revived if the author withdrew its vote, but not if the vote was lost in a
+    /// restart.
     pub(crate) fn on_votes(
         &mut self,
         context: &mut Context,
@@ -190,8 +188,7 @@ impl Failure {
         let withdrawn = self
             .votes
             .replace(now, author, most, old, votes, counts_from);
-        // Votes against members that are down already are in no hurry: the next round looks at
-        // them.
+        // Votes against members that are already down wait for the next round (F26).
         context.stale.verdicts |= log_change == LogChange::Replaced || !withdrawn.is_empty();
         if log_change == LogChange::Continued {
             let revivable = withdrawn.into_iter().filter(|id| !is_overdue(context, *id));
@@ -206,7 +203,7 @@ impl Failure {
         against_own
     }
 
-    /// Drops the votes of a member whose word no longer counts. This revives nobody.
+    /// Drops all votes of a member that no longer counts as a voter. This revives no member.
     pub(crate) fn withdraw_all_votes_of(&mut self, context: &Context, author: NodeId) {
         let record = context.table.get(author);
         let published = record.and_then(|record| record.log.get(VOTES));
@@ -218,7 +215,7 @@ impl Failure {
     }
 }
 
-/// A vote against a member with what this node knows of it now.
+/// Creates a vote against a member's currently known generation and frontier.
 fn vote_against(context: &Context, subject: &Record) -> PublishedVote {
     PublishedVote {
         subject: subject.id,
@@ -228,7 +225,7 @@ fn vote_against(context: &Context, subject: &Record) -> PublishedVote {
     }
 }
 
-/// Whether the subject of a vote has been down for so long that the vote decides nothing: it is for those that learn of
+/// Whether a vote's subject has been down so long that the vote matters only to nodes that learn of
 /// the subject later.
 fn has_long_fallen(context: &Context, vote: &PublishedVote) -> bool {
     context.table.get(vote.subject).is_some_and(|record| {
@@ -237,9 +234,9 @@ fn has_long_fallen(context: &Context, vote: &PublishedVote) -> bool {
     })
 }
 
-/// From when on the votes of an author count that arrive now. A late vote counts an interval later,
-/// so that its subject can refute it before. Against a member of which the application has not been told it
-/// counts at once: nothing has to be taken back if it is refuted.
+/// Returns a function that gives the time at which an arriving vote takes effect (F20). A late vote
+/// is delayed by an interval, so that its refutation can arrive first. A vote against an unreported
+/// member takes effect immediately, since there is no event to retract.
 fn counts_from(context: &Context, author: NodeId) -> impl Fn(&PublishedVote) -> Instant + '_ {
     let record = context.table.get(author);
     debug_assert!(record.is_some(), "votes of a member that is unknown");
@@ -261,8 +258,7 @@ fn counts_from(context: &Context, author: NodeId) -> impl Fn(&PublishedVote) -> 
     }
 }
 
-/// Whether a member has been in its condition for so long that the nodes that voted against it have
-/// removed it.
+/// Whether a member has been in its current state so long that the voters have removed it (F40).
 fn is_overdue(context: &Context, id: NodeId) -> bool {
     let record = context.table.get(id);
     record.is_none_or(|record| {
@@ -270,12 +266,12 @@ fn is_overdue(context: &Context, id: NodeId) -> bool {
     })
 }
 
-/// The most bytes of this node's votes: the list is one entry, and an entry has to fit a datagram.
+/// The byte budget of this node's vote list, which is one entry and must fit in a datagram.
 fn room_for_votes(context: &Context) -> usize {
     context.entries_limit().saturating_sub(VOTES.len())
 }
 
-/// The most votes that this node may publish at a time.
+/// The maximum number of votes that this node can publish at once.
 fn most_votes(context: &Context) -> usize {
     room_for_votes(context)
         .div_euclid(MAX_ENCODED_VOTE)

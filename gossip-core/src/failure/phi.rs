@@ -25,24 +25,24 @@ use alloc::boxed::Box;
 use super::window::MOST_SAMPLES;
 use crate::config::PhiModel;
 
-/// A nanosecond, which is what `Duration` can tell apart. No mean or deviation counts as smaller.
+/// The lower bound on a mean or deviation, in seconds: the resolution of `Duration`.
 const SHORTEST: f64 = 1e-9;
 
-/// No time counts as longer, so that no square overflows.
+/// The upper bound on any time, in seconds, so that its square cannot overflow.
 const LONGEST: f64 = 1e100;
 
-/// More samples count as this many. No window is that long, and with more samples the continued
-/// fraction would take many terms.
+/// The cap on the sample count. No window is this long, and the continued fraction converges slowly
+/// beyond it.
 const ENOUGH_SAMPLES: u32 = 1024;
 
-/// No threshold counts as higher: the square of its quantile must fit into `f64`.
+/// The cap on a threshold, so that the square of its quantile fits in an `f64`.
 const HIGHEST_THRESHOLD: f64 = 64.0;
 
-/// How improbable the silence is: `-log10 P(next heartbeat later than elapsed)`, given the mean and
-/// the sample standard deviation `s` of `n` intervals. All times are in seconds.
+/// Returns `-log10 P(next heartbeat later than elapsed)`, given the mean and the sample standard
+/// deviation `s` of `n` intervals. All times are in seconds.
 ///
-/// Phi is never negative, infinite or NaN, whatever the arguments, and rises with `elapsed`. An
-/// argument that is NaN is read as the value that raises the least suspicion.
+/// Phi is never negative, infinite or NaN, and increases with `elapsed`. A NaN argument is replaced
+/// by the value that raises the least suspicion.
 pub(super) fn phi(model: PhiModel, n: u32, mean: f64, s: f64, elapsed: f64) -> f64 {
     let elapsed = usable(elapsed, -LONGEST);
     let mean = usable(mean, LONGEST);
@@ -56,11 +56,11 @@ pub(super) fn phi(model: PhiModel, n: u32, mean: f64, s: f64, elapsed: f64) -> f
     phi
 }
 
-/// The silence at which phi reaches a threshold. For Student t (widening included) and normal it is
-/// in deviations `s` beyond the mean. For exponential it is in means.
+/// Returns the silence at which phi reaches a threshold: in deviations `s` beyond the mean for
+/// Student's t (including widening) and normal, and in multiples of the mean for exponential.
 ///
-/// Thresholds are meant to be at least 1. In the symmetric models a threshold of less than 0.3,
-/// which half of all heartbeats reach, counts as reached at the mean.
+/// Thresholds should be at least 1. In the symmetric models, one below 0.3, which half of all
+/// heartbeats reach, counts as reached at the mean.
 fn quantile(model: PhiModel, n: u32, phi: f64) -> f64 {
     match model {
         PhiModel::StudentT => widening(n) * crossing(&|t| student_t(n, t), phi),
@@ -69,15 +69,15 @@ fn quantile(model: PhiModel, n: u32, phi: f64) -> f64 {
     }
 }
 
-/// The quantiles of one threshold for every number of samples. Each is a constant, so a deadline
-/// costs one multiplication and one addition.
+/// Precomputed quantiles of one threshold for every sample count, so that a deadline costs one
+/// multiplication and one addition.
 #[derive(Clone, Debug)]
 pub(super) struct Quantiles {
     fewest: u8,
     most: u8,
-    /// Most windows are full. Their quantile stands here, so that a heartbeat need not load the table.
+    /// The quantile for a full window, the common case, stored inline to avoid loading the table.
     of_most: f64,
-    /// Those of fewer samples.
+    /// The quantiles for smaller sample counts.
     table: Box<[f64]>,
 }
 
@@ -99,7 +99,7 @@ impl Quantiles {
         }
     }
 
-    /// The quantile for `n` samples, which the table must have.
+    /// Returns the quantile for `n` samples. `n` must be within the table's range.
     pub(super) fn get(&self, n: u32) -> f64 {
         debug_assert!(n >= u32::from(self.fewest), "too few samples");
         let index = usize::try_from(n.saturating_sub(u32::from(self.fewest)));
@@ -109,8 +109,8 @@ impl Quantiles {
     }
 }
 
-/// A new interval differs from the *estimated* mean by its own deviation and by that of the
-/// estimate. Together they are `s * sqrt(1 + 1/n)`.
+/// Returns the factor `sqrt(1 + 1/n)` by which the uncertainty of the *estimated* mean widens the
+/// deviation of a new sample.
 fn widening(n: u32) -> f64 {
     libm::sqrt(1.0 + 1.0 / f64::from(n.max(2)))
 }
@@ -128,7 +128,7 @@ fn exponential(means: f64) -> f64 {
     if means > 0.0 { means * LOG10_E } else { 0.0 }
 }
 
-/// Phi at `t` of a symmetric distribution whose upper tail beyond `|t|` has this logarithm.
+/// Returns phi at `t` for a symmetric distribution, given the log of its tail beyond `|t|`.
 fn from_tail(t: f64, ln_tail: f64) -> f64 {
     let ln_later = if t < 0.0 {
         libm::log1p(-libm::exp(ln_tail))
@@ -140,7 +140,7 @@ fn from_tail(t: f64, ln_tail: f64) -> f64 {
 
 /// `ln P(Z > z)` for `z >= 0`.
 fn ln_tail_normal(z: f64) -> f64 {
-    /// From here to where `erfc` underflows (26.5), both ways are exact to the last digits.
+    /// From here until `erfc` underflows (26.5), both methods are accurate to the last digits.
     const FAR: f64 = 20.0;
     debug_assert!(z >= 0.0, "not in the upper tail: {z}");
     let x = z * FRAC_1_SQRT_2;
@@ -221,14 +221,13 @@ fn beta_fraction(a: f64, b: f64, x: f64) -> f64 {
     sum
 }
 
-/// Where the rising function `phi` reaches `target`, searched from zero up.
+/// Returns the non-negative argument at which the increasing function `phi` reaches `target`.
 ///
-/// The search brackets the place by doubling. Then it closes in by false position, and halves the
-/// value of an end that stays put (the Illinois rule; Dowell and Jarratt 1971). That takes about
-/// six steps.
+/// Brackets the root by doubling, then refines it by false position with the Illinois rule (Dowell
+/// and Jarratt 1971). This takes about six steps.
 fn crossing(phi: &dyn Fn(f64) -> f64, target: f64) -> f64 {
-    /// In phi. In the result it is at most 2.3 times as much, relatively: with two samples, the
-    /// flattest case.
+    /// The tolerance in phi. The relative error of the result is at most 2.3 times this, in the
+    /// flattest case of two samples.
     const PRECISION: f64 = 1e-11;
     const MOST_STEPS: u8 = 100;
     let target = usable(target, 0.0).clamp(0.0, HIGHEST_THRESHOLD);
@@ -261,7 +260,7 @@ fn crossing(phi: &dyn Fn(f64) -> f64, target: f64) -> f64 {
     high
 }
 
-/// `value` within the range that can be computed with, or `unknown` if it is NaN.
+/// Clamps `value` to the supported range, or returns `unknown` if it is NaN.
 fn usable(value: f64, unknown: f64) -> f64 {
     if value.is_nan() {
         unknown

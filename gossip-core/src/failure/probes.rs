@@ -1,25 +1,24 @@
-//! Probes: pings to members about whom observations and votes leave a doubt.
+//! Probes: direct pings to members for which observations and votes are inconclusive.
 //!
-//! Two kinds of doubt lead to probes:
+//! There are two reasons to probe:
 //!
-//! - The votes against a member make no majority. Half of its observers may have died with it.
-//! - A node misses a quarter of its neighbours. It may be in a minority that holds no observer of
-//!   most other members. So it *sweeps*: it probes every member that it has not heard lately.
+//! - The votes against a member are not a majority. Half of its observers may have died with it.
+//! - A quarter of this node's neighbours are silent. It may be in a minority that contains no
+//!   observer of most other members, so it *sweeps*: it probes every member not heard recently.
 //!
-//! A probed member gets as many pings as make chance an unlikely explanation of its silence, at the
-//! loss measured now. A silence is evidence of this node alone, and is never published.
+//! A probed member gets enough pings to rule out chance at the current loss rate. The resulting
+//! silence is local evidence and is never published.
 //!
-//! At 25 members a second, probing half of a large cluster takes longer than a verdict may
-//! take. So once a [sample](SAMPLE) of members has been probed to the end in vain, the silence of
-//! others is *inferred*:
+//! At 25 members per second, probing half of a large cluster would delay the verdicts too long.
+//! Once a [sample](SAMPLE) of members has failed a full probe, the silence of the others is
+//! therefore *inferred* (F34):
 //!
-//! - If nothing is lost, a member that does not answer its first ping is silent.
-//! - If nothing is lost, a member that has let a vote against itself stand is silent without any
-//!   ping.
-//! - If much is lost, each of these needs as many more pings as the loss always demands.
+//! - Without loss, one unanswered ping counts as silence.
+//! - Without loss, a member with an unrefuted vote against it is silent without any ping.
+//! - Under loss, both cases need the additional pings that the loss rate always requires.
 //!
-//! The sample are the members that follow this node on the ring, so that each node probes other
-//! members.
+//! The sample consists of the members that follow this node on the ring, so that different nodes
+//! probe different members.
 
 use core::time::Duration;
 
@@ -31,31 +30,31 @@ use crate::time::{Instant, nanos};
 
 /// The time between two pings to the same member.
 const SPACING: Duration = Duration::from_millis(80);
-/// The time between two turns. A turn sends as many pings as make one silence. So 25 members a second are probed to the
-/// end, and loss does not slow that down.
+/// The time between two probe turns. A turn sends as many pings as one full probe takes, so 25
+/// members are probed per second regardless of loss.
 pub(super) const TURN: Duration = Duration::from_millis(40);
-/// The most pings in one turn: a silence takes so many where a third is lost. They make 500 pings or 16 kB a second.
+/// The maximum number of pings per turn: a full probe at 33 % loss. This amounts to 500 pings or 16
+/// kB per second.
 const MOST_PER_TURN: usize = 20;
 
-/// How many members of a datacenter are probed in vain before the others count as silent, too.
+/// The number of members of a datacenter that must fail a full probe before the silence of the
+/// others is inferred.
 ///
-/// At 25 members a second, so many take no longer than the verdict about one member. If one in
-/// ten of the members could be reached, a sample would miss all of them once in 800 times.
+/// At 25 members per second, this takes no longer than a single verdict. If one member in ten were
+/// reachable, a sample would miss them all once in 800 times.
 pub(super) const SAMPLE: usize = 64;
-/// Stands in place of a number of pings if the silence was inferred. No loss that turns out to be
-/// greater makes such a silence a matter of chance.
+/// The ping count that marks an inferred silence. A higher loss estimate never reopens it.
 const INFERRED: u32 = u32::MAX;
 
-/// What else is known of a member that is probed.
+/// What can be inferred about a probed member from other evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Inference {
-    /// The member is in another datacenter. Nothing follows for it from members that are silent
-    /// here.
+    /// The member is in another datacenter, so silence in this one implies nothing about it.
     Elsewhere,
-    /// Nothing follows for the member from the silence of others, for one of two reasons:
+    /// The silence of others implies nothing about the member (F35), because either:
     ///
-    /// - It is down, and the question is whether it is back.
-    /// - It has voted lately, so it is alive on this side of whatever divides the members.
+    /// - it is down and is being checked for recovery; or
+    /// - it has voted recently, so it is alive on this side of any partition.
     Independent,
     /// Nothing else is known.
     None,
@@ -66,9 +65,9 @@ pub(super) enum Inference {
 /// The state of one probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Probe {
-    /// The member is being probed: `pings` are sent, the last one at `last`.
+    /// The probe is in progress: `pings` have been sent, the last one at `last`.
     Asked { pings: u32, last: Instant },
-    /// The member did not answer so many pings.
+    /// The member answered none of `pings` pings.
     Silent { pings: u32, since: Instant },
 }
 
@@ -89,7 +88,7 @@ impl Probe {
         matches!(self, Self::Silent { .. })
     }
 
-    /// Whether the member is silent by inference from others.
+    /// Whether the silence was inferred from that of other members.
     const fn is_inferred(&self) -> bool {
         matches!(self, Self::Silent { pings, .. } if *pings == INFERRED)
     }
@@ -99,7 +98,7 @@ impl Probe {
 #[derive(Debug, Default)]
 pub(super) struct Probes(alloc::vec::Vec<(NodeId, Probe)>);
 
-/// What a turn came to.
+/// The outcome of a probe turn.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Turn {
     /// The members to ping now.
@@ -129,7 +128,7 @@ impl Probes {
         Some(self.0.remove(self.position(id).ok()?).1)
     }
 
-    /// Gives back the room to grow.
+    /// Releases spare capacity.
     pub(super) fn trim(&mut self) {
         self.0.shrink_to_fit();
     }
@@ -141,8 +140,8 @@ impl Probes {
         }
     }
 
-    /// Probes a member anew even if it is silent. A probe that is under way keeps its pace, and only its last ping counts:
-    /// all of them may have been sent before the network was whole again.
+    /// Restarts a probe, even of a silent member. A probe in progress keeps its timing but counts
+    /// only its last ping, since all may have been sent before the partition healed (F45).
     pub(super) fn ask_again(&mut self, id: NodeId, now: Instant) {
         let probe = match self.get(id) {
             Some(&Probe::Asked { pings, last }) => Probe::Asked {
@@ -154,7 +153,7 @@ impl Probes {
         self.set(id, probe);
     }
 
-    /// Takes a member to be silent without probing it to the end.
+    /// Marks a member silent without a full probe.
     pub(super) fn infer_silence(&mut self, id: NodeId, now: Instant) {
         if !self.is_silent(id) {
             let silent = Probe::Silent {
@@ -165,7 +164,7 @@ impl Probes {
         }
     }
 
-    /// How many pings to a member that is being probed have had the time for an `answer`.
+    /// Counts the pings of a probe in progress that are older than the timeout `answer`.
     pub(super) fn unanswered(&self, id: NodeId, answer: Duration) -> Option<u32> {
         let Probe::Asked { pings, .. } = *self.get(id)? else {
             return None;
@@ -174,25 +173,25 @@ impl Probes {
         (pings > 0).then_some(pings.saturating_sub(under_way))
     }
 
-    /// A member has shown life. Returns whether it was silent before.
+    /// Ends the probe of a member that has responded. Returns whether it was silent.
     pub(super) fn heard(&mut self, id: NodeId) -> bool {
         self.remove(id).is_some_and(|probe| probe.is_silent())
     }
 
-    /// A member has written something new. That says more than an inference from others.
+    /// Ends an inferred silence because the member has published something new (F46).
     pub(super) fn refuted(&mut self, id: NodeId) {
         if self.get(id).is_some_and(Probe::is_inferred) {
             self.remove(id);
         }
     }
 
-    /// A member runs under another generation. What was found of the earlier life says nothing of this one.
+    /// Discards the probe of a member's previous generation.
     pub(super) fn restarted(&mut self, id: NodeId) {
         self.remove(id);
     }
 
-    /// Probes a member no further: it has come up or gone down by the word of others. If it is silent, it
-    /// stays so.
+    /// Cancels a probe in progress because other evidence has marked the member up or down. A
+    /// silent member stays silent.
     pub(super) fn stop_asking(&mut self, id: NodeId) {
         if self.get(id).is_some_and(Probe::is_asked) {
             self.remove(id);
@@ -225,9 +224,9 @@ impl Probes {
         self.0.iter().any(|(_, probe)| probe.is_asked())
     }
 
-    /// Looks again at silences that are older than `lasting`. What is `settled` without them is forgotten. So is
-    /// what was inferred from others. Returns the rest, to be asked: a member that is asked stays silent
-    /// until it answers. Also forgets the members that are `gone`.
+    /// Reviews silences older than `lasting`. Drops those that were inferred or are `settled` by
+    /// other evidence, and returns the rest to be pinged; they stay silent until they respond. Also
+    /// drops the members that are `gone`.
     pub(super) fn renew(
         &mut self,
         now: Instant,
@@ -255,8 +254,8 @@ impl Probes {
         asked
     }
 
-    /// The loss may be greater than was thought. A silence of fewer than `enough` pings may then be
-    /// chance, and its member is probed further.
+    /// Resumes the probes that ended with fewer than `enough` pings, since at the current loss
+    /// estimate their silence may be chance.
     pub(super) fn reopen_doubtful(&mut self, enough: Option<u32>) {
         for (_, probe) in &mut self.0 {
             if let Probe::Silent { pings, since } = *probe
@@ -267,14 +266,14 @@ impl Probes {
         }
     }
 
-    /// Takes one turn: concludes which members are silent, and chooses the next pings.
+    /// Runs one turn: marks members silent and selects the next pings.
     ///
-    /// `enough` unanswered pings make a silence, once the last has had the time for an `answer`. If no number is enough,
-    /// all probes wait for better times.
+    /// A member is silent after `enough` unanswered pings and the timeout `answer`. If `enough` is
+    /// `None`, all probes are suspended.
     ///
-    /// Members that follow `own` on the ring come first. Until the sample is complete, they are
-    /// probed to the end before others are probed. After that, every member gets its first ping
-    /// before any gets its second. Members that are known to be down or alive get the pings that are left.
+    /// Members that follow `own` on the ring come first. Until the sample is complete, their probes
+    /// finish before others start. After that, every member gets its first ping before any gets its
+    /// second. Members known to be down or alive get the remaining pings.
     pub(super) fn turn(
         &mut self,
         now: Instant,
@@ -295,7 +294,7 @@ impl Probes {
         }
     }
 
-    /// Finds members silent that did not answer enough pings. Returns whether there are any.
+    /// Marks members silent after enough unanswered pings. Returns whether there were any.
     fn conclude(
         &mut self,
         now: Instant,
@@ -304,7 +303,7 @@ impl Probes {
         is_sampled: bool,
         inference: impl Fn(NodeId) -> Inference,
     ) -> bool {
-        // The sample does not replace these pings: all of them may still be lost by chance.
+        // Sampling does not replace the pings that compensate for loss.
         let for_loss = enough.saturating_sub(FEWEST_PINGS);
         let mut found_silent = false;
         for (id, probe) in &mut self.0 {
@@ -330,7 +329,7 @@ impl Probes {
         found_silent
     }
 
-    /// Chooses the members that get the next pings, and notes that they got them.
+    /// Selects the members to ping next, and records the pings.
     fn next_pings(
         &mut self,
         now: Instant,
@@ -353,7 +352,7 @@ impl Probes {
             }
             let waits = is_sampled == (*pings > 0);
             let entry = |is_known| ((is_known, waits, own.distance_to(*id)), *id);
-            // An inference is costly, and most members come too late whatever it is.
+            // Inference is expensive, and most members miss the cut whatever its result.
             if first.len() == most && first.last() < Some(&entry(false)) {
                 continue;
             }
@@ -376,7 +375,7 @@ impl Probes {
         chosen
     }
 
-    /// The members that were probed to the end and did not answer.
+    /// The members that failed a full probe.
     fn asked_in_vain(&self) -> impl Iterator<Item = NodeId> + '_ {
         let in_vain = |probe: &Probe| probe.is_silent() && !probe.is_inferred();
         let probes = self.0.iter().filter(move |(_, probe)| in_vain(probe));
@@ -384,10 +383,10 @@ impl Probes {
     }
 }
 
-/// How many pings a turn sends where `enough` make a silence.
+/// Returns the number of pings per turn if a full probe takes `enough`.
 ///
-/// A node that loses half or more keeps the slowest pace. It may be the sick one, and its loss greater than it has measured
-/// so far: then each probe that ends may end in a wrong silence.
+/// At 50 % loss or more, a node uses the slowest rate. It may be the degraded one and underestimate
+/// its loss, so any completed probe could produce a false silence.
 fn pings_per_turn(enough: u32) -> usize {
     let pings = if enough < PINGS_AT_HALF {
         enough
@@ -397,7 +396,7 @@ fn pings_per_turn(enough: u32) -> usize {
     usize::try_from(pings).map_or(MOST_PER_TURN, |pings| pings.min(MOST_PER_TURN))
 }
 
-/// Whether a pause has passed since the last ping, if there was one.
+/// Whether `pause` has elapsed since the last ping. True before the first.
 fn has_waited(now: Instant, pings: u32, last: Instant, pause: Duration) -> bool {
     pings == 0 || now.saturating_since(last) >= pause
 }

@@ -1,4 +1,4 @@
-//! The machine alone, without a node.
+//! Tests of `Failure` in isolation, without a node.
 
 mod hearing;
 mod removals;
@@ -35,7 +35,7 @@ fn sender(number: u16) -> Sender {
     }
 }
 
-/// A vote against a member as this node knows it now.
+/// A vote against a member's currently known generation and frontier.
 fn vote_against(context: &Context, number: u16) -> PublishedVote {
     let (generation, frontier) = context.known(id(number));
     PublishedVote {
@@ -46,7 +46,7 @@ fn vote_against(context: &Context, number: u16) -> PublishedVote {
     }
 }
 
-/// A member publishes these votes, and this node hears of it. Returns the votes against this node.
+/// Delivers a member's vote list to this node. Returns the votes against this node.
 fn hear_votes(
     failure: &mut Failure,
     context: &mut Context,
@@ -68,7 +68,7 @@ fn hear_votes(
     against_own.to_vec()
 }
 
-/// These members become known and observed, and fall silent.
+/// Adds and observes these members, and lets them fall silent.
 fn fall_silent(
     failure: &mut Failure,
     context: &mut Context,
@@ -108,7 +108,7 @@ fn pinged(context: &mut Context) -> Vec<NodeId> {
     pings.collect()
 }
 
-/// Takes all steps of observations that are due up to this time.
+/// Runs all observation steps that are due up to `end`.
 fn observe_until(failure: &mut Failure, context: &mut Context, end: Instant) {
     loop {
         failure.schedule_observations(context);
@@ -156,7 +156,7 @@ fn a_vote_takes_the_room_that_is_kept_for_it() {
     assert_eq!(encoded.len(), MAX_ENCODED_VOTE);
 }
 
-/// A voter that was removed, or has restarted, has not changed its mind.
+/// A voter that was removed or has restarted has not withdrawn its vote.
 #[test]
 fn a_withdrawn_vote_may_revive_its_subject_but_the_removal_of_the_voter_does_not() {
     for log_change in [LogChange::Continued, LogChange::Replaced] {
@@ -171,7 +171,7 @@ fn a_withdrawn_vote_may_revive_its_subject_but_the_removal_of_the_voter_does_not
     }
 }
 
-/// The voters have removed the subject long ago.
+/// The voters removed the subject long ago.
 #[test]
 fn a_withdrawn_vote_does_not_revive_a_subject_that_is_due_for_removal() {
     let (mut failure, mut context) = machine(|_| {});
@@ -184,7 +184,7 @@ fn a_withdrawn_vote_does_not_revive_a_subject_that_is_due_for_removal() {
     assert!(failure.revivable.is_empty());
 }
 
-/// If somebody votes against the member, that node has probed it already.
+/// If there is a vote against the member, its author has already probed it.
 #[test]
 fn a_member_that_is_down_without_votes_is_probed() {
     let (mut failure, mut context) = machine(|_| {});
@@ -196,7 +196,7 @@ fn a_member_that_is_down_without_votes_is_probed() {
         failure.on_probe_due(context);
         pinged(context).contains(&down)
     };
-    // Without any heartbeat, the loss is not known, but some number of pings is enough.
+    // Without heartbeats the loss is unknown, but the required number of pings is finite.
     context.now = at(2);
     assert!(probes(&mut failure, &mut context));
     let vote = vote_against(&context, 7);
@@ -205,8 +205,8 @@ fn a_member_that_is_down_without_votes_is_probed() {
     assert!(!probes(&mut failure, &mut context));
 }
 
-/// Otherwise its answers would not count, and a node would find a member silent that it hears all
-/// the time.
+/// Otherwise its responses would be ignored, and a member that is heard constantly would be found
+/// silent.
 #[test]
 fn an_observed_member_that_answers_is_probed_no_further() {
     let (mut failure, mut context) = machine(|_| {});
@@ -219,8 +219,8 @@ fn an_observed_member_that_answers_is_probed_no_further() {
     assert!(!failure.probes.is_asking());
 }
 
-/// A neighbour that was never looked up would pass for one that may not exist, and would be asked for less and less once
-/// it is down.
+/// A neighbour with no recorded contact might not exist, so this node would back off from it once
+/// it is down (N12a).
 #[test]
 fn a_neighbour_that_was_heard_once_is_known_to_exist() {
     for sign in [Sign::Hearing, Sign::Sending] {
@@ -266,8 +266,8 @@ fn what_is_inferred_of_a_member_follows_from_its_votes_and_those_against_it() {
     );
 }
 
-/// Half of a large cluster votes against the other half. Otherwise each vote would draw all
-/// verdicts anew.
+/// When one half of a large cluster votes against the other, each vote would otherwise trigger a
+/// full evaluation.
 #[test]
 fn a_vote_against_a_member_that_is_down_waits_for_the_next_round() {
     let (mut failure, mut context) = machine(|_| {});
@@ -461,7 +461,7 @@ fn take_down(failure: &mut Failure, context: &mut Context) -> PublishedVote {
     vote
 }
 
-/// Once those have restarted that voted, nobody else would tell a newcomer that the member is down.
+/// Once the voters have restarted, no other node would show a new member that this one is down.
 #[test]
 fn who_stands_still_again_and_again_comes_to_vote_against_a_member_that_is_down() {
     let (mut failure, mut context) = machine(|_| {});
@@ -527,7 +527,7 @@ fn a_member_is_asked_as_soon_as_half_of_its_observers_go_down() {
     assert_eq!(pinged(&mut context), [id(115), id(120)]);
 }
 
-/// Otherwise no member would seem safer to relay the news of a death than the dead one.
+/// Otherwise no member would appear to be a safer relay for the failure than the dead one.
 #[test]
 fn what_a_dead_author_has_voted_in_vain_keeps_nobody_from_relaying() {
     let (mut failure, mut context) = machine(|_| ());

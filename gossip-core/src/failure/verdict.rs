@@ -1,24 +1,24 @@
-//! The verdict: which members this node holds down.
+//! The verdict rule: which members are down in this node's view (F22, F24).
 //!
 //! The *observers* of a member are its neighbours on the ring. Its *witnesses* are:
 //!
-//! - its observers, without those that are down, those that this node itself finds silent, and those that do not vote
-//!   and cannot vouch: their list of votes is full, their vote was refuted and still stands, or they are new where
-//!   most have died;
+//! - its observers, except those that are down, those that this node finds silent, and those that
+//!   neither vote nor can vouch: their vote list is full, they keep a refuted vote published, or
+//!   they are new after a mass failure;
 //! - this node, if it has evidence of its own.
 //!
-//! The member is down if a strict majority of its witnesses stands against it. The clearest case is
-//! decided first. A member that is down is no longer a witness, and so on until nothing changes.
-//! This has three consequences:
+//! The member is down if a strict majority of its witnesses is against it. The clearest case is
+//! decided first. A down member stops being a witness, and the evaluation repeats until it reaches
+//! a fixed point. As a result:
 //!
-//! - One sick node takes nobody down, whatever it votes.
-//! - One broken link takes nobody down while another observer vouches for the member.
-//! - Both halves of a split settle.
+//! - One degraded node cannot take a member down, however it votes.
+//! - One broken link cannot take a member down while another observer vouches for it.
+//! - Both sides of a partition reach a stable view.
 //!
 //! # Invariants
 //!
-//! - Each contested member is decided at most once, and a decision is never taken back.
-//! - Of the witnesses of a member, those against it and those that vouch for it are disjoint.
+//! - Each contested member is decided at most once, and the decision is final.
+//! - No witness is both against a member and vouching for it.
 
 use alloc::vec::Vec;
 use core::cell::OnceCell;
@@ -32,7 +32,7 @@ use crate::membership::ring::{Liveness, Neighbours};
 use crate::membership::{Condition, Record, Table};
 use crate::time::{Instant, UnixTime};
 
-/// The facts that a verdict rests on.
+/// The inputs of a verdict.
 #[derive(Debug)]
 pub(super) struct Evidence<'a> {
     pub(super) own: NodeId,
@@ -44,10 +44,10 @@ pub(super) struct Evidence<'a> {
     /// How many neighbours a member has on its ring.
     pub(super) neighbours: usize,
     pub(super) now: Instant,
-    /// A member that has been down since this moment or longer is no longer an observer.
+    /// A member that has been down since this time or earlier is no longer an observer.
     pub(super) settled_before: Instant,
-    /// The members that have not been down for so long, sorted by id, once they were asked for. Each verdict asks for
-    /// them many times.
+    /// The members that went down after `settled_before`, sorted by id. Computed lazily and cached,
+    /// because each verdict needs them many times.
     pub(super) just_fallen: OnceCell<Vec<NodeId>>,
     /// A member counts as heard if it was heard directly after this moment.
     pub(super) heard_after: Instant,
@@ -56,36 +56,36 @@ pub(super) struct Evidence<'a> {
 /// What this node concludes about a contested member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// A majority stands against the member.
+    /// A majority of witnesses is against the member.
     Down,
-    /// The member is not down, but so much speaks against it that this node should probe it.
+    /// The member is not down, but is in doubt and should be probed (F30).
     Doubtful,
     /// The member is not down.
     Cleared,
 }
 
-/// A member that somebody finds silent.
+/// A member that some node finds silent.
 #[derive(Debug)]
 struct Contested {
     subject: NodeId,
     tally: Tally,
     is_down: bool,
-    /// The position of the last of the member's own testimonies about others.
+    /// The index of the member's last testimony about others.
     last_testimony: Option<usize>,
 }
 
-/// What a contested member says as a witness of another contested member. If the witness is found
-/// down, its testimony no longer counts.
+/// The evidence of one contested member as a witness of another. It stops counting if the witness
+/// is found down.
 #[derive(Clone, Copy, Debug)]
 struct Testimony {
-    /// The position of the contested member that it is about.
+    /// The index of the contested member that it concerns.
     about: usize,
     votes_against: bool,
-    /// The position of the testimony before this one of the same witness.
+    /// The index of the same witness's previous testimony.
     previous: Option<usize>,
 }
 
-/// How many of a member's witnesses stand against it.
+/// The counts of witnesses for and against a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Tally {
     witnesses: usize,
@@ -97,13 +97,14 @@ pub(super) struct Tally {
     observers: usize,
     /// The votes from other datacenters by members that are not observers.
     from_elsewhere: usize,
-    /// The votes against a live member from its datacenter, by members that are observers on their own rings only.
+    /// The votes against a live member from non-observers in its datacenter, whose rings differ
+    /// from this node's.
     from_afar: usize,
 }
 
 impl Tally {
-    /// If nobody in the member's datacenter can speak for it or against it, those elsewhere decide who have tried to reach it:
-    /// `enough` of them. Otherwise nobody would ever say that it is dead to those who cannot ask.
+    /// Lets `enough` votes from other datacenters decide if the member has no witness (D5). Nodes
+    /// that cannot probe it would otherwise never learn of its failure.
     fn hear_own_bridges(&mut self, enough: Option<usize>) {
         if self.witnesses == 0 && enough.is_some_and(|enough| self.from_elsewhere >= enough) {
             (self.witnesses, self.against) = (self.from_elsewhere, self.from_elsewhere);
@@ -120,7 +121,7 @@ impl Tally {
         }
     }
 
-    /// Ceases to count a witness, because it is found down.
+    /// Removes a witness that was found down.
     fn dismiss(&mut self, votes_against: bool) {
         debug_assert!(self.witnesses > 0, "a witness that was not counted");
         self.witnesses = self.witnesses.saturating_sub(1);
@@ -146,18 +147,19 @@ impl Tally {
         self.against.saturating_mul(2) > self.witnesses
     }
 
-    /// Whether more than one sick observer speaks against the member: there are two votes, or at
-    /// most half of the observers still vouch for it.
+    /// Whether the evidence exceeds what one degraded observer could produce: there are two votes,
+    /// or at most half of the observers still vouch for the member.
     ///
-    /// A vote from another datacenter counts here, because observers may vouch for the member
-    /// although nobody outside can hear it. So does a vote from afar, because the observers may all be dead.
+    /// Votes from other datacenters count, because observers may vouch for a member that is
+    /// unreachable from outside. So do those of local non-observers, because all observers may be
+    /// dead.
     pub(super) fn is_doubtful(self) -> bool {
         let others = self.from_elsewhere.saturating_add(self.from_afar);
         self.against.saturating_add(others) >= 2
             || self.vouching.saturating_mul(2) <= self.observers
     }
 
-    /// The one of two tallies with the greater share against the member.
+    /// Returns the tally with the greater share against its member.
     fn clearer(self, other: Self) -> Self {
         if other.is_clearer_than(self) {
             other
@@ -173,10 +175,10 @@ impl Tally {
 }
 
 impl Evidence<'_> {
-    /// The verdict about each contested member, sorted by id.
+    /// Returns the verdict on each contested member, sorted by id.
     ///
-    /// Each tally is counted once. When a member is found down, only the tallies that it is a
-    /// witness of change.
+    /// Each tally is computed once. When a member is found down, only the tallies in which it is a
+    /// witness are updated.
     pub(super) fn verdicts(&self) -> Vec<(NodeId, Verdict)> {
         let (mut contested, testimonies) = self.contested();
         // The last testimonies of the members that have just been found down.
@@ -213,7 +215,8 @@ impl Evidence<'_> {
             .collect()
     }
 
-    /// The contested members with their tallies, sorted by id, and what they say about one another.
+    /// Returns the contested members with their tallies, sorted by id, and their testimonies about
+    /// each other.
     fn contested(&self) -> (Vec<Contested>, Vec<Testimony>) {
         let subjects = self.contested_subjects();
         let case = |subject: &NodeId| Contested {
@@ -242,8 +245,8 @@ impl Evidence<'_> {
         (contested, testimonies)
     }
 
-    /// The members that take part or are down, and against which there is a vote, valid or refuted, or
-    /// evidence of this node itself. Sorted by id.
+    /// Returns the live or down members that have a valid or refuted vote against them, or that
+    /// this node finds silent. Sorted by id.
     fn contested_subjects(&self) -> Vec<NodeId> {
         let voted = self.votes.by_subject();
         let voted = voted.filter(|(subject, votes)| self.is_spoken_against(*subject, votes));
@@ -267,7 +270,7 @@ impl Evidence<'_> {
         self.just_fallen.get_or_init(fallen)
     }
 
-    /// The valid votes against a member. Of a member without a record there are none.
+    /// The valid votes against a member. Empty if the member is unknown.
     pub(super) fn valid_votes(&self, subject: NodeId) -> impl Iterator<Item = &HeldVote> {
         self.votes.valid_against(self.table.get(subject), self.now)
     }
@@ -277,7 +280,8 @@ impl Evidence<'_> {
             .has_valid_against(self.table.get(subject), self.now)
     }
 
-    /// Whether one of the votes against a member says that its author finds the member silent, be it refuted or not.
+    /// Whether any of the votes is valid or refuted. Either way, its author finds the member
+    /// silent.
     fn is_spoken_against(&self, subject: NodeId, against: &[HeldVote]) -> bool {
         let record = self.table.get(subject);
         record.is_some_and(|record| {
@@ -354,8 +358,9 @@ impl Evidence<'_> {
         self.tally(subject, &[], |_, _| ())
     }
 
-    /// Whether an observer is new, or in doubt, while more have died than there are votes. A newcomer first observes the
-    /// dead that nobody votes against. And who is in doubt is most likely one of them.
+    /// Whether an observer is new or in doubt while more members have died than there are votes. A
+    /// new observer starts with the dead members that have no votes against them, and one in doubt
+    /// is probably dead itself.
     fn is_new_among_dead(&self, observer: NodeId) -> bool {
         let is_new = |record: &Record| {
             record.condition == Condition::Live
@@ -368,22 +373,23 @@ impl Evidence<'_> {
             })
     }
 
-    /// Whether more have died in the datacenter of a member than a survivor there votes against.
+    /// Whether more members have died in this member's datacenter than a survivor can vote against.
     pub(super) fn lacks_votes_around(&self, id: NodeId) -> bool {
         let lives_there = |other: &NodeId| self.table.home(id).contains(Liveness::Live, *other);
         self.votes.overtaxed().iter().any(lives_there)
     }
 
-    /// How many votes of bridges decide about a member elsewhere that this node cannot ask: two, since one may be sick, or
-    /// one where there is one bridge. `None`: this node can ask.
+    /// Returns how many bridge votes decide on a remote member that this node cannot probe: two,
+    /// since one bridge may be degraded, or one if there is only one. `None` if this node can
+    /// probe.
     fn votes_that_decide(&self) -> Option<usize> {
         let home = self.table.datacenter_of(self.own);
         let bridges = self.table.datacenters().bridges_of(home).len();
         (!self.table.may_cross(self.own)).then_some(bridges.clamp(1, 2))
     }
 
-    /// Whether an observer is no witness from the start. There are two reasons: this node finds it
-    /// silent, or it is down and nobody contests it any more.
+    /// Whether an observer is excluded as a witness from the start: this node finds it silent, or
+    /// it is down and no longer contested.
     fn is_out(&self, observer: NodeId, is_contested: bool) -> bool {
         self.finds_silent(observer)
             || !is_contested && self.just_fallen().binary_search(&observer).is_ok()
@@ -393,13 +399,13 @@ impl Evidence<'_> {
         find(self.observations, id)
     }
 
-    /// Whether anything speaks against a member of which this node knows by others alone:
+    /// Whether there is evidence against a member that this node knows only indirectly (N4a):
     ///
     /// - this node finds it silent;
-    /// - somebody votes against it, be it that the vote does not count yet;
-    /// - none of its observers is left to vouch for it;
-    /// - it is in another datacenter where somebody is down or voted against, and no bridge there is heard that began before
-    ///   `settled`: others have not had the time to find anybody silent.
+    /// - there is a vote against it, even one that has not taken effect;
+    /// - no observer is left to vouch for it; or
+    /// - it is in another datacenter with a down member or a vote against a bridge, and this node
+    ///   hears no bridge there that started before `settled`. Newer ones have not had time to vote.
     pub(super) fn speaks_against(&self, member: &Record, settled: UnixTime) -> bool {
         let is_contested = self.finds_silent(member.id) || self.is_voted_against(member.id);
         if is_contested || self.tally_alone(member.id).vouching == 0 {
@@ -422,9 +428,9 @@ impl Evidence<'_> {
             && !bridges.iter().any(heard)
     }
 
-    /// Whether somebody votes against a member, be it that the vote does not count yet, or that its author did not know
-    /// the last that the member has written. Such a vote stands for as long as a link is missing, so it speaks against the
-    /// member only where this node can ask the member itself.
+    /// Whether there is a vote against a member's current generation, even a delayed or refuted
+    /// one. A refuted vote stays published as long as a link is broken, so it counts only if this
+    /// node can probe the member.
     fn is_voted_against(&self, id: NodeId) -> bool {
         let Some(record) = self.table.get(id) else {
             return false;
@@ -436,7 +442,8 @@ impl Evidence<'_> {
         })
     }
 
-    /// Whom to ask about a member against which something speaks: itself, and the bridges of another datacenter.
+    /// Returns the members to probe about a doubted member: itself if it is local or has a vote
+    /// against it, and its bridges if it is remote.
     pub(super) fn asked_about(&self, member: &Record) -> impl Iterator<Item = NodeId> + '_ {
         let is_here = member.datacenter_id == self.table.datacenter_of(self.own);
         let bridges = self.table.datacenters().bridges_of(member.datacenter_id);
@@ -445,7 +452,7 @@ impl Evidence<'_> {
         bridges.iter().copied().chain(itself.then_some(member.id))
     }
 
-    /// Whether the member itself has lately sent this node anything.
+    /// Whether this node has recently received a message from the member.
     pub(super) fn has_heard(&self, member: &Record) -> bool {
         member.heard().is_some_and(|heard| heard > self.heard_after)
     }
@@ -460,7 +467,7 @@ impl Evidence<'_> {
         silent(self.observations).chain(self.probes.silent())
     }
 
-    /// Whether this node has heard a member lately.
+    /// Whether this node has heard a member recently.
     pub(super) fn hears(&self, id: NodeId) -> bool {
         let lately = |heard: Option<Instant>| heard.is_some_and(|heard| heard > self.heard_after);
         lately(self.observation(id).and_then(Observation::heard))
@@ -468,8 +475,7 @@ impl Evidence<'_> {
     }
 }
 
-/// A member is found down: dismisses its testimonies, of which `last` is the position of the last
-/// one.
+/// Dismisses the testimonies of a member that was found down. `last` is the index of its last one.
 fn dismiss(contested: &mut [Contested], testimonies: &[Testimony], last: usize) {
     let mut at = Some(last);
     while let Some(position) = at {

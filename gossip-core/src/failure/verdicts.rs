@@ -1,4 +1,4 @@
-//! What follows from the verdicts: members go down and come up, and members in doubt are probed.
+//! Applies the verdicts: marks members down or up, and probes those in doubt.
 
 use alloc::vec::Vec;
 use core::cell::OnceCell;
@@ -21,26 +21,26 @@ use crate::time::{Instant, millis, part};
 /// Intervals for which a message makes its sender count as heard.
 const HEARD_INTERVALS: u32 = 3;
 
-/// Intervals within which a live subject has refuted a vote.
+/// Intervals within which a live subject is expected to refute a vote.
 const REFUTATION_INTERVALS: u32 = 2;
 
-/// How often the verdicts are drawn within an interval, at most. When half of a cluster falls,
-/// votes arrive by the hundred.
+/// The maximum number of evaluations per interval (F26). When half of a cluster fails, votes arrive
+/// by the hundred.
 pub(super) const DRAWS_PER_INTERVAL: u32 = 50;
-/// The verdicts are drawn that often while no more members are contested. With more members they
-/// are drawn less often, so that the fall of half of a large cluster does not take all of a core.
-/// With 500 contested members they are drawn every tenth of an interval.
+/// The number of contested members up to which `DRAWS_PER_INTERVAL` applies. Beyond it the rate
+/// drops proportionally, to ten per interval at 500, so that a mass failure does not saturate a
+/// core.
 const CONTESTED_PER_DRAW: usize = 100;
 
 impl Failure {
-    /// Probes members that this node has not heard lately and that may have fallen without a word
-    /// of it reaching this node:
+    /// Probes members that were not heard recently and whose failure might not be reported to this
+    /// node:
     ///
-    /// - all members of its datacenter and the bridges of the others, while so many neighbours have
-    ///   just fallen silent that this node may be in a minority;
+    /// - all members of the local datacenter and all bridges, if so many neighbours have just
+    ///   fallen silent that this node may be in a minority (F33);
     /// - members of datacenters whose bridges are silent;
     /// - members that have lost the observers that could vouch for them;
-    /// - members that are down although nobody votes against them.
+    /// - members that are down without a vote against them.
     pub(crate) fn sweep(&mut self, context: &mut Context) {
         if !self.has_silence_reports() && context.table.down_len() == 0 {
             return self.tend_probes(context);
@@ -55,8 +55,8 @@ impl Failure {
         let out_of_reach = evidence.members_out_of_reach();
         in_doubt.extend(evidence.unvoted_elsewhere());
         in_doubt.extend(evidence.members_that_lost_observers());
-        // While this node knew few members it may have been mistaken, and its votes are gone. It
-        // probes one such member in a round, because behind a split there can be many.
+        // The verdict may have been a mistake, made while this node knew few members (F28). Probe
+        // only one per round, because a partition can leave many.
         let unvoted: Vec<NodeId> = evidence.unvoted_here().collect();
         in_doubt.extend(unvoted.get(below(&mut context.rng, unvoted.len())));
         for id in in_doubt {
@@ -68,7 +68,7 @@ impl Failure {
         self.tend_probes(context);
     }
 
-    /// Whether a member that this node observes has fallen silent lately.
+    /// Whether an observed member has recently fallen silent.
     pub(crate) fn has_anybody_just_fallen_silent(&self, context: &Context) -> bool {
         let mut observations = self.observations.iter();
         observations.any(|o| has_just_fallen_silent(context, o))
@@ -84,13 +84,14 @@ impl Failure {
         silent > 0 && silent.saturating_mul(4) >= here.count()
     }
 
-    /// How many unanswered pings of a probe make a silence: as many as heartbeats ask for, or answers if these ask for more.
+    /// Returns the number of unanswered pings that establishes silence, by the greater of heartbeat
+    /// loss and probe loss.
     fn enough_pings(&self, context: &Context) -> Option<u32> {
         let by_heartbeats = self.loss_now(context).pings()?;
         Some(by_heartbeats.max(self.answers.pings()?))
     }
 
-    /// Has votes withdrawn that are void or lapse, and forgets old silences.
+    /// Schedules the withdrawal of void or lapsed votes, and reviews old silences.
     fn tend_probes(&mut self, context: &mut Context) {
         context.stale.own_votes |= self.votes.own.iter().any(|vote| {
             let observation = self.observation(vote.subject);
@@ -113,13 +114,14 @@ impl Failure {
         }
     }
 
-    /// Probes a member, unless it has shown lately that it hears this node. What an observed member sends is looked at by
-    /// its observation.
+    /// Probes a member unless it has recently proved that it hears this node. For an observed
+    /// member, its observation decides.
     pub(crate) fn ask_in_doubt(&mut self, context: &mut Context, id: NodeId) {
         self.ask_unless_heard(context, id, HEARD_INTERVALS);
     }
 
-    /// Probes a member, unless it is observed and heard, or has shown within so many `intervals` that it hears this node.
+    /// Probes a member unless it is observed and heard, or has proved within `intervals` that it
+    /// hears this node.
     fn ask_unless_heard(&mut self, context: &mut Context, id: NodeId, intervals: u32) {
         let lately = Some(context.intervals_ago(intervals));
         let has_shown =
@@ -153,7 +155,7 @@ impl Failure {
         }
     }
 
-    /// Whether anybody reports any member silent: by a vote, or this node by what it observes itself.
+    /// Whether there is any vote, or any member that this node finds silent.
     pub(crate) fn has_silence_reports(&self) -> bool {
         self.votes.subjects().next().is_some() || self.is_anybody_silent()
     }
@@ -169,7 +171,7 @@ impl Failure {
         self.evidence(context).observers(id)
     }
 
-    /// The facts from which the verdicts follow.
+    /// Collects the inputs of the verdicts.
     pub(super) fn evidence<'a>(&'a self, context: &'a Context) -> Evidence<'a> {
         Evidence {
             own: context.own,
@@ -185,8 +187,7 @@ impl Failure {
         }
     }
 
-    /// Draws the verdicts anew, unless they were drawn a moment ago. In that case returns the time
-    /// until which they are put off.
+    /// Re-evaluates the verdicts. If rate-limited, returns the time until which that is deferred.
     pub(crate) fn draw_verdicts(&mut self, context: &mut Context) -> Option<Instant> {
         if context.now < self.next_verdicts {
             return Some(self.next_verdicts);
@@ -204,7 +205,7 @@ impl Failure {
         None
     }
 
-    /// Acts on what has changed. The verdicts are sorted by id.
+    /// Applies the verdicts, which are sorted by id.
     fn act_on(&mut self, context: &mut Context, verdicts: &[(NodeId, Verdict)]) {
         let revivable = core::mem::take(&mut self.revivable);
         let mut has_fallen = false;
@@ -212,19 +213,21 @@ impl Failure {
             match verdict {
                 Verdict::Down if has_just_come_up(context, *id) => {}
                 Verdict::Down => has_fallen |= self.take_down(context, *id),
-                // That this node hears the member may be what keeps it up. So it asks before that lapses.
+                // This node's evidence may be all that keeps the member up, so refresh it before it
+                // expires.
                 Verdict::Doubtful => self.ask_unless_heard(context, *id, 1),
                 Verdict::Cleared => {}
             }
         }
-        // Where many die side by side, each verdict uncovers the next doubt. A round for each would take seconds.
+        // When adjacent members die, each verdict puts the next in doubt. Waiting a round for each
+        // would take seconds.
         if has_fallen {
             for id in self.evidence(context).members_that_lost_observers() {
                 self.ask_in_doubt(context, id);
             }
         }
-        // A member stays down until there is news of it, or a voter has changed its mind. Voters
-        // that merely disappear revive nobody.
+        // A member stays down until there is new evidence from it or a voter withdraws its vote.
+        // The disappearance of voters does not revive it (F27).
         for id in revivable {
             let at = verdicts.binary_search_by_key(&id, |(subject, _)| *subject);
             let verdict = at.ok().and_then(|at| verdicts.get(at));
@@ -242,7 +245,7 @@ impl Failure {
         }
     }
 
-    /// Takes a member down. Returns false if it was down already.
+    /// Marks a member down. Returns false if it was not live.
     fn take_down(&mut self, context: &mut Context, id: NodeId) -> bool {
         debug_assert_ne!(id, context.own, "a node never takes itself down");
         let steady = context.intervals(STEADY_INTERVALS);
@@ -270,7 +273,7 @@ impl Failure {
         true
     }
 
-    /// Tells the application that a member is down, if it was told before that the member is up.
+    /// Emits `MemberDown` if the member was reported as up.
     fn tell_down(&self, context: &mut Context, id: NodeId) {
         let record = context.table.get_mut(id);
         let Some(record) = record.filter(|record| record.told == Told::Up) else {
@@ -295,7 +298,7 @@ impl Failure {
         context.tell(event);
     }
 
-    /// Takes a member up again, if it is down.
+    /// Marks a down member up again.
     fn revive(&mut self, context: &mut Context, id: NodeId) {
         if !context.table.is_down(id) {
             return;
@@ -306,8 +309,8 @@ impl Failure {
             .table
             .set_condition(id, context.now, Condition::Live);
         context.stale.neighbours = true;
-        // If many members are asked whether they are back, those come first about which nobody else
-        // says so.
+        // When many members are probed for recovery, spend the pings on those with no other
+        // evidence.
         self.probes.stop_asking(id);
         if let Some(record) = context.table.get_mut(id) {
             record.flaps = record.flaps.saturating_add(1);
@@ -319,8 +322,8 @@ impl Failure {
         }
         count(&mut context.metrics.flaps);
         self.note_untold(context, id);
-        // A node that held so many members down, or a whole datacenter, was most likely cut off and
-        // is no longer.
+        // A node that had marked so many members down, or a whole datacenter, was probably
+        // partitioned and has now reconnected (F45, D11).
         if are_many_down || is_deserted {
             let table = &context.table;
             let datacenter = table.datacenter_of(id);
@@ -331,7 +334,8 @@ impl Failure {
                 if context.table.reaches(context.own, down) {
                     self.probes.ask_again(down, context.now);
                 } else {
-                    // It is down by the word of the bridges, who say no longer that nobody there is heard.
+                    // It was marked down on the bridges' votes, which no longer show its datacenter
+                    // as unreachable.
                     self.probes.refuted(down);
                     self.revivable.push(down);
                     context.stale.verdicts = true;
@@ -341,16 +345,17 @@ impl Failure {
         }
     }
 
-    /// Whether a member that is down is to be removed now: it has been down for long enough, and
-    /// its death is certain enough.
+    /// Whether a down member is due for removal: it has been down long enough, and its failure is
+    /// certain enough.
     pub(crate) fn is_removable(&self, context: &Context, down: &Record) -> bool {
         debug_assert_eq!(down.condition, Condition::Down);
         context.now.saturating_since(down.since) >= self.kept_for(context, down)
             && self.evidence(context).may_be_removed(down.id)
     }
 
-    /// Somebody has removed a member. Tells whether this node believes that. It does so of a live member only if it finds
-    /// the member silent, or does not talk to it: then the member goes down. Otherwise it asks the member.
+    /// Whether this node accepts another node's removal of a member (N11). For a live member it
+    /// does so only if it finds the member silent or does not communicate with it, and then marks
+    /// it down. Otherwise it probes the member.
     pub(crate) fn believes_removal(&mut self, context: &mut Context, id: NodeId) -> bool {
         if !context.table.is_live(id) {
             return true;
@@ -363,19 +368,19 @@ impl Failure {
     }
 }
 
-/// Has the probes take their next turn without delay.
+/// Schedules the next probe turn immediately.
 fn probe_at_once(context: &mut Context) {
     let soon = context.at_once();
     context.timers.advance(Timer::Probe, soon);
 }
 
-/// Whether an observed member has fallen silent lately.
+/// Whether an observed member has recently fallen silent.
 fn has_just_fallen_silent(context: &Context, observation: &Observation) -> bool {
     let since = observation.silent_since();
     since.is_some_and(|since| since > context.intervals_ago(SETTLING_INTERVALS))
 }
 
-/// What is known of a member that is being probed, beside its answer.
+/// Returns what can be inferred about a probed member without its response.
 pub(super) fn inference(context: &Context, votes: &Votes, id: NodeId) -> Inference {
     let Some(record) = context.table.get(id) else {
         return Inference::None;
@@ -393,7 +398,7 @@ pub(super) fn inference(context: &Context, votes: &Votes, id: NodeId) -> Inferen
     }
 }
 
-/// Whether a member has cast a vote lately, by its own clock.
+/// Whether a member has voted recently, by its own clock.
 fn has_just_voted(context: &Context, record: &Record) -> bool {
     let age = context.age_of(record.log.generation());
     let lately = millis(context.intervals(SETTLING_INTERVALS));
@@ -401,16 +406,16 @@ fn has_just_voted(context: &Context, record: &Record) -> bool {
     votes.any(|vote| age.saturating_sub(vote.age) < lately)
 }
 
-/// Whether a member has come up again within the last interval.
+/// Whether a member has recovered within the last interval (F44).
 ///
-/// While a cluster heals, the news that revives a member arrives earlier at some nodes than at
-/// others. The next round looks at the member again.
+/// While a cluster heals, refutations reach some nodes earlier than others. The next round
+/// evaluates the member again.
 fn has_just_come_up(context: &Context, id: NodeId) -> bool {
     let record = context.table.get(id);
     record.is_some_and(|record| context.has_just_come_up(record))
 }
 
-/// How much longer this node bears the silence of a member, because the member has flapped lately.
+/// Returns the flap damping for a member (F43).
 pub(super) fn damping(context: &Context, id: NodeId) -> Damping {
     context
         .table

@@ -22,7 +22,7 @@ use crate::state::attribute::{HELD_VOTE_BYTES, MAX_VOTES, PublishedVote};
 use crate::state::log::Log;
 use crate::time::Instant;
 
-/// A vote as this node holds it.
+/// A vote as stored by this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HeldVote {
     subject: NodeId,
@@ -30,7 +30,7 @@ pub(crate) struct HeldVote {
     pub(crate) observer: NodeId,
     generation: Generation,
     frontier: u64,
-    /// The vote counts from this moment on.
+    /// When the vote takes effect.
     counts_from: Instant,
 }
 
@@ -46,7 +46,7 @@ impl HeldVote {
     }
 
     /// Whether the vote counts now, given the subject's log.
-    // Several places ask this, and the firmware has room for one copy.
+    // Called from several places. Inlining would exceed the firmware's size budget.
     #[inline(never)]
     pub(crate) fn is_valid(&self, subject: &Log, now: Instant) -> bool {
         self.is_against_life_of(subject)
@@ -54,19 +54,18 @@ impl HeldVote {
             && self.counts_from <= now
     }
 
-    /// Whether the subject has shown more in the same life, and the author still does not hear it: otherwise it
-    /// would have withdrawn the vote.
+    /// Whether the subject has written beyond the vote's frontier in the same generation. The
+    /// author still does not hear it, or it would have withdrawn the vote.
     pub(crate) fn is_refuted(&self, subject: &Log) -> bool {
         self.is_against_life_of(subject) && self.frontier < subject.frontier()
     }
 
-    /// Whether the vote is against the life that the subject's log tells of.
+    /// Whether the vote is against the generation of the subject's log.
     pub(super) fn is_against_life_of(&self, subject: &Log) -> bool {
         self.generation == subject.generation()
     }
 
-    /// Whether two votes of one author are the same vote: against the same generation, and with the
-    /// same knowledge of the subject's log.
+    /// Whether two votes of one author have the same generation and frontier.
     fn says_the_same(&self, other: &Self) -> bool {
         self.generation == other.generation && self.frontier == other.frontier
     }
@@ -77,26 +76,25 @@ const _: () = assert!(
     "the memory that a datagram may claim includes the votes in it"
 );
 
-/// All votes that are published at present.
+/// All currently published votes.
 #[derive(Debug, Default)]
 pub(crate) struct Votes {
-    /// Those of this node.
+    /// This node's votes.
     pub(super) own: SmallVec<[PublishedVote; 8]>,
-    /// Those of others, sorted by subject. One list holds all of them because a datagram can bring 32 of them, against
-    /// unknown members or against members that others vote against. In one list no vote takes more
-    /// than its own place.
+    /// Other members' votes, sorted by subject. A datagram can bring 32 votes against arbitrary
+    /// subjects, and a flat list keeps the memory per vote constant.
     held: Vec<HeldVote>,
-    /// The authors that vote against as many others as they can, sorted by id.
+    /// The authors whose vote lists are full, sorted by id.
     full: Vec<NodeId>,
-    /// These, and those that vote against as many as they observe in place of others, sorted by id.
+    /// The authors whose lists are full or hold at least `MOST_FALLEN` votes, sorted by id.
     overtaxed: Vec<NodeId>,
-    /// No vote begins to count between now and this moment.
+    /// A lower bound on when the next delayed vote takes effect.
     next: Option<Instant>,
 }
 
 impl Votes {
-    /// Whether anybody votes against a member, this node included. The void votes of an author that is down do not count:
-    /// nobody withdraws them.
+    /// Whether any member, including this node, votes against a member. Void votes of a down author
+    /// are ignored, since they are never withdrawn.
     pub(crate) fn has_any_against(&self, table: &Table, id: NodeId) -> bool {
         let counts = |vote: &HeldVote| {
             let is_void = |log| !vote.is_against_life_of(log) || vote.is_refuted(log);
@@ -106,12 +104,11 @@ impl Votes {
         self.against(id).iter().any(counts) || self.own.iter().any(|vote| vote.subject == id)
     }
 
-    /// Replaces the votes that an author published before by those that it publishes now.
+    /// Replaces an author's `old` votes with its `new` ones. Returns the subjects of the withdrawn
+    /// votes.
     ///
-    /// A vote that the author has published before counts from the same moment as before. A new
-    /// vote counts from `counts_from(vote)` on. An author cannot vote against more than `most` others. Returns the
-    /// subjects whose votes the author has withdrawn because it changed its mind. O(votes held), for at most
-    /// [`MAX_VOTES`] votes.
+    /// An unchanged vote keeps its effective time; a new one takes effect at `counts_from(vote)`.
+    /// `most` is the capacity of a list. O(votes held), for at most [`MAX_VOTES`] votes.
     pub(crate) fn replace(
         &mut self,
         now: Instant,
@@ -133,7 +130,7 @@ impl Votes {
         for vote in distinct(old) {
             let same = new.iter().position(|other| other.subject == vote.subject);
             match same {
-                // Most lists repeat most votes, and in a split there are thousands of lists.
+                // Most votes are unchanged, and a partition produces thousands of lists.
                 Some(at) if new.get(at) == Some(&vote) => {
                     debug_assert!(
                         self.position(vote.subject, observer).is_ok(),
@@ -160,7 +157,7 @@ impl Votes {
         withdrawn
     }
 
-    /// Where the vote of an observer against a subject is, or where it is to be inserted.
+    /// Returns the index of an observer's vote against a subject, or where to insert it.
     fn position(&self, subject: NodeId, observer: NodeId) -> Result<usize, usize> {
         let (start, against) = self.find(subject);
         match against.iter().position(|vote| vote.observer == observer) {
@@ -177,8 +174,8 @@ impl Votes {
         }
     }
 
-    /// Adds a vote in place of the earlier one of the same observer against the same subject.
-    /// Returns whether the vote says something new.
+    /// Inserts a vote, replacing the observer's earlier one against the same subject. Returns
+    /// whether anything changed.
     fn put(&mut self, vote: HeldVote) -> bool {
         match self.position(vote.subject, vote.observer) {
             Ok(at) => match self.held.get_mut(at) {
@@ -190,8 +187,8 @@ impl Votes {
         true
     }
 
-    /// The votes against a member, and the position of the first one. Without any, the position at
-    /// which the first one is to be inserted.
+    /// Returns the index of the first vote against a member, or where to insert it, and all such
+    /// votes.
     fn find(&self, subject: NodeId) -> (usize, &[HeldVote]) {
         let start = self.held.partition_point(|vote| vote.subject < subject);
         let rest = self.held.get(start..).unwrap_or_default();
@@ -199,23 +196,23 @@ impl Votes {
         (start, rest.get(..len).unwrap_or_default())
     }
 
-    /// The members that somebody votes against, in the order of their ids, each with the votes.
+    /// The votes grouped by subject, in id order.
     pub(super) fn by_subject(&self) -> impl Iterator<Item = (NodeId, &[HeldVote])> {
         let by_subject = self.held.chunk_by(|one, next| one.subject == next.subject);
         by_subject.filter_map(|votes| Some((votes.first()?.subject, votes)))
     }
 
-    /// The members that somebody votes against, in the order of their ids.
+    /// The subjects of all votes, in id order.
     pub(crate) fn subjects(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.by_subject().map(|(subject, _)| subject)
     }
 
-    /// The members that may hold more others down than they vote against.
+    /// The members that may have marked more members down than they vote against.
     pub(super) fn overtaxed(&self) -> &[NodeId] {
         &self.overtaxed
     }
 
-    /// Whether a member votes against as many others as it can. That it does not vote against a member says nothing.
+    /// Whether a member's vote list is full, so that the absence of a vote means nothing.
     pub(super) fn is_full(&self, author: NodeId) -> bool {
         self.full.binary_search(&author).is_ok()
     }
@@ -225,7 +222,7 @@ impl Votes {
         self.find(subject).1
     }
 
-    /// The votes against a member that count now. Of a member without a record there are none.
+    /// The currently valid votes against a member. Empty if the member is unknown.
     pub(crate) fn valid_against<'a>(
         &'a self,
         subject: Option<&'a Record>,
@@ -242,11 +239,11 @@ impl Votes {
         self.valid_against(subject, now).next().is_some()
     }
 
-    /// Passes over the votes that count by now. Returns when the next one begins to count. The
-    /// answer may be too early if that vote has been withdrawn since.
+    /// Returns when the next delayed vote takes effect, skipping those that already have. The
+    /// result may be too early if that vote has been withdrawn.
     ///
-    /// O(1) unless a vote has just begun to count: half of a large cluster can hold thousands of
-    /// votes against the other half.
+    /// O(1) unless a vote has just taken effect, because one half of a large cluster can hold
+    /// thousands of votes against the other.
     pub(crate) fn pass_counting(&mut self, now: Instant) -> Option<Instant> {
         if self.next.is_some_and(|next| next <= now) {
             self.next = self
@@ -259,7 +256,7 @@ impl Votes {
         self.next
     }
 
-    /// Gives back the room to grow.
+    /// Releases spare capacity.
     pub(super) fn trim(&mut self) {
         self.held.shrink_to_fit();
     }
@@ -283,7 +280,7 @@ impl Votes {
     }
 }
 
-/// The first vote of a list against each member. Only a forged list has a second one.
+/// Keeps the first vote against each subject. Only a forged list has duplicates.
 fn distinct(list: impl Iterator<Item = PublishedVote>) -> SmallVec<[PublishedVote; 8]> {
     let mut votes: SmallVec<[PublishedVote; 8]> = SmallVec::new();
     for vote in list {
@@ -294,7 +291,7 @@ fn distinct(list: impl Iterator<Item = PublishedVote>) -> SmallVec<[PublishedVot
     votes
 }
 
-/// Puts an author into a sorted list, or takes it out.
+/// Adds an author to a sorted list if it `belongs` there, and removes it otherwise.
 fn list_if(belongs: bool, list: &mut Vec<NodeId>, author: NodeId) {
     match list.binary_search(&author) {
         Ok(at) if !belongs => drop(list.remove(at)),

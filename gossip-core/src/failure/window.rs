@@ -1,18 +1,18 @@
-//! The latest intervals between heartbeats of one member, and their mean and deviation.
+//! A sliding window of one member's heartbeat inter-arrival times, with their mean and deviation.
 
 use core::time::Duration;
 
 use heapless::Deque;
 
-/// The most intervals that a window can hold.
+/// The maximum capacity of a window.
 pub(super) const MOST_SAMPLES: usize = 64;
 
-/// The latest intervals of one member.
+/// The latest inter-arrival times of one member.
 ///
-/// Invariant: `moments` are those of exactly the intervals in `samples`. They are integers, so a
-/// window that has slid for years says the same as a fresh one with the same intervals.
+/// Invariant: `moments` describes exactly the intervals in `samples`. The moments are integers, so
+/// no rounding error accumulates as the window slides.
 #[derive(Clone, Debug)]
-// A heartbeat reads what comes before the samples, and one of them.
+// A heartbeat reads the fields before `samples`, and a single sample.
 #[repr(C)]
 pub(super) struct Window {
     moments: Moments,
@@ -21,8 +21,7 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// An empty window for the latest `capacity` intervals. Fewer than one count as one, and more
-    /// than [`MOST_SAMPLES`] as that many.
+    /// Creates an empty window. `capacity` is clamped to between one and [`MOST_SAMPLES`].
     pub(super) fn new(capacity: u8) -> Self {
         Self {
             samples: Deque::new(),
@@ -31,10 +30,9 @@ impl Window {
         }
     }
 
-    /// Appends an interval. If the window is full, the oldest interval leaves it.
+    /// Appends an interval, evicting the oldest one if the window is full.
     ///
-    /// An interval is kept in whole microseconds. An interval of more than 71 minutes counts as 71
-    /// minutes.
+    /// Intervals are stored in whole microseconds and saturate at 71 minutes.
     pub(super) fn push(&mut self, interval: Duration) {
         if self.samples.len() >= self.capacity
             && let Some(oldest) = self.samples.pop_front()
@@ -55,7 +53,7 @@ impl Window {
         );
     }
 
-    /// Forgets all intervals: those before a restart say nothing about the time after it.
+    /// Discards all intervals, as after a restart of the member.
     pub(super) fn clear(&mut self) {
         self.samples.clear();
         self.moments = Moments::default();

@@ -21,7 +21,7 @@ fn after(beats: u32) -> Observation {
     observation
 }
 
-/// A heartbeat arrives: first it is a sign of life, then a sample.
+/// Delivers a heartbeat, first as evidence of liveness and then as a sample.
 fn beat(observation: &mut Observation, seconds: f64, counter: u64) -> (Relief, Beat) {
     let relief = observation.shows_hearing(at(seconds));
     (
@@ -30,7 +30,7 @@ fn beat(observation: &mut Observation, seconds: f64, counter: u64) -> (Relief, B
     )
 }
 
-/// When the member becomes suspect, if nothing is heard of it.
+/// When the member becomes suspect if it stays silent.
 fn suspicion(observation: &Observation) -> Instant {
     observation.crosses(observation.thresholds.suspect)
 }
@@ -84,7 +84,7 @@ fn a_counter_that_leaps_is_believed_until_the_next_heartbeat() {
         "the length of an interval does not follow from it"
     );
     assert_eq!(beat(&mut observation, 500.0, 501).1, Beat::Leapt);
-    // A lie that leaps less far is not believed for longer.
+    // A smaller forged jump also lasts only until the next heartbeat.
     assert_eq!(beat(&mut observation, 500.5, 501 + 62).1, Beat::Counted(62));
     assert_eq!(beat(&mut observation, 501.0, 502).1, Beat::Leapt);
     assert_eq!(observation.missing(at(502.0), Duration::from_secs(1)), 0);
@@ -153,7 +153,7 @@ fn the_silence_of_a_member_that_comes_back_is_no_sample() {
     assert!(detected < 3 * SECOND, "{detected:?}");
 }
 
-/// A link that had lost half a minute of heartbeats would be forgiven another silence of many intervals.
+/// Counting half a minute of heartbeats as lost would raise the loss tolerance by many intervals.
 #[test]
 fn heartbeats_that_are_missing_in_an_outage_do_not_count_as_lost() {
     let mut observation = after(70);
@@ -171,7 +171,7 @@ fn heartbeats_that_are_missing_in_an_outage_do_not_count_as_lost() {
     assert_eq!(counted, Beat::Counted(3), "the next ones do");
 }
 
-/// Otherwise the loss that this node measures would grow without end, and no silence would be evidence any more.
+/// Otherwise the loss estimate would grow without bound, until silence was no longer evidence.
 #[test]
 fn heartbeats_that_a_member_has_ceased_to_send_are_not_lost() {
     let mut observation = after(70);
@@ -209,7 +209,7 @@ fn a_pause_of_this_node_is_not_a_silence_of_the_neighbour() {
     assert!(suspicion(&observation) < at(105.5));
 }
 
-/// In a small cluster a node that hears nobody sends something to each other one all the time.
+/// In a small cluster, a node that cannot receive keeps sending to every other node.
 #[test]
 fn messages_that_show_no_hearing_put_off_a_suspicion_for_a_while() {
     let mut observation = after(70);
@@ -239,8 +239,7 @@ fn lost_heartbeats_do_not_count_as_jitter_and_a_run_of_them_is_forgiven() {
             .saturating_since(o.silent_from)
     };
     let more = silence(&lossy).saturating_sub(silence(&regular));
-    // If one in three is lost, four in a row are lost about once in a hundred: 4.2 s, less the
-    // pause.
+    // At 33 % loss, a run of four has a probability of about 1 %: 4.2 s, less the pause.
     assert!((2.6..2.9).contains(&more.as_secs_f64()), "{more:?}");
     let phi = |o: &Observation| o.phi(&detector(), o.silent_from.saturating_add(silence(o)));
     assert!((phi(&lossy) - phi(&regular)).abs() < 1e-6);

@@ -1,7 +1,7 @@
 use super::*;
 use crate::failure::loss::ANSWER_TO_PROBE;
 
-/// Where nothing is lost.
+/// The number of pings per turn without loss.
 const PINGS_PER_TURN: usize = 5;
 
 fn at(millis: u64) -> Instant {
@@ -35,7 +35,7 @@ fn a_member_that_answers_none_of_enough_pings_is_silent() {
     assert!(!probes.is_silent(id) && !probes.heard(id));
 }
 
-/// The last answer takes as long as any other, however many pings were thought to be enough when its ping was sent.
+/// The last ping gets the full timeout, whatever number of pings was required when it was sent.
 #[test]
 fn no_silence_is_found_before_the_last_answer_is_due() {
     let mut probes = Probes::default();
@@ -125,7 +125,7 @@ fn loss_makes_turns_longer_until_half_is_lost() {
     }
 }
 
-/// Takes turns until nobody is being probed any more. Returns how many.
+/// Runs turns until all probes have ended. Returns the number of turns.
 fn turns(probes: &mut Probes, inference: impl Fn(NodeId) -> Inference) -> usize {
     let own = NodeId::from_u64(0);
     let mut turns = 0;
@@ -194,7 +194,7 @@ fn news_of_a_member_ends_an_inferred_silence() {
     let silent: std::vec::Vec<_> = probes.silent().collect();
     assert_eq!(silent.len(), SAMPLE + 20);
     silent.iter().for_each(|id| probes.refuted(*id));
-    // A few at a time are probed to the end.
+    // A few members at a time get a full probe.
     let asked = probes.silent().count();
     assert!(
         (SAMPLE..SAMPLE + PINGS_PER_TURN).contains(&asked),
@@ -235,7 +235,7 @@ fn silence_in_one_datacenter_says_nothing_of_another() {
     assert!(turns(&mut abroad_alone, hint) >= abroad);
 }
 
-/// At the loss that asks for 16 pings, a single one says little.
+/// At a loss rate that requires 16 pings, a single one is weak evidence.
 #[test]
 fn under_loss_nobody_is_silent_by_chance_despite_a_sample() {
     let mut probes = probing(0..SAMPLE);

@@ -1,8 +1,8 @@
-//! What brings a silent member back: a sign that it hears this node, and nothing else.
+//! Only proof that a silent member hears this node ends its silence (F4a).
 
 use super::*;
 
-/// Otherwise a node that hears nobody, but is heard, would go up and down for ever.
+/// Otherwise a node that can send but not receive would flap indefinitely.
 #[test]
 fn a_silent_member_that_shows_no_hearing_is_asked_and_stays_silent() {
     let (mut failure, mut context) = machine(|_| {});
@@ -27,7 +27,8 @@ fn a_silent_member_that_shows_no_hearing_is_asked_and_stays_silent() {
     assert!(failure.revivable.contains(&neighbour));
 }
 
-/// Otherwise the node that asks would stay down for the one that answers, or a forged ping would be answered twice.
+/// Otherwise the pinging node would stay down for the responder, or a forged ping would get two
+/// responses.
 #[test]
 fn who_answers_a_question_is_told_that_it_was_heard() {
     let (mut failure, mut context) = machine(|_| {});
@@ -47,7 +48,7 @@ fn who_answers_a_question_is_told_that_it_was_heard() {
     );
 }
 
-/// Otherwise its vote would come and go for ever, where the link to this node alone is broken.
+/// Otherwise a single broken link would cause an endless cycle of votes and refutations.
 #[test]
 fn news_through_others_leaves_a_silence_and_its_vote_as_they_are() {
     let (mut failure, mut context) = machine(|_| {});
@@ -64,7 +65,7 @@ fn news_through_others_leaves_a_silence_and_its_vote_as_they_are() {
     assert_eq!(failure.votes.own, vote);
 }
 
-/// Otherwise it would depend on chance when a member is found silent that does not hear this node, but is heard.
+/// Otherwise the time to find a member silent that can send but not receive would be random.
 #[test]
 fn what_a_member_sends_neither_puts_off_nor_answers_a_question() {
     let (mut failure, mut context) = machine(|_| {});
@@ -83,7 +84,8 @@ fn what_a_member_sends_neither_puts_off_nor_answers_a_question() {
     assert!(!failure.probes.is_asking(), "it has just answered");
 }
 
-/// Otherwise a member whose link to this node is broken would take itself for heard, by heartbeats that it still gets.
+/// Otherwise a member whose link to this node is broken would infer from the heartbeats that it is
+/// heard.
 #[test]
 fn a_live_member_that_is_found_silent_gets_pings_and_no_heartbeats() {
     let (mut failure, mut context) = machine(|_| {});
@@ -117,7 +119,7 @@ fn a_live_member_that_is_found_silent_gets_pings_and_no_heartbeats() {
     assert!(pings.eq([(neighbour, 1)]), "a ping in turn");
 }
 
-/// A node that is not heard by a neighbour would otherwise take the heartbeats that it gets no more for lost.
+/// Otherwise a node that a neighbour does not hear would count the withheld heartbeats as lost.
 #[test]
 fn who_is_pinged_in_place_of_heartbeats_has_lost_none() {
     let (mut failure, mut context) = machine(|_| {});

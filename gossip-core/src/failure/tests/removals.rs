@@ -1,4 +1,4 @@
-//! What the removal of a member means for votes, and votes for its removal.
+//! Interactions between votes and member removal.
 
 use super::*;
 
@@ -14,7 +14,7 @@ fn the_votes_of_a_removed_member_are_dropped_and_revive_nobody() {
     assert!(failure.revivable.is_empty());
 }
 
-/// One that does not answer is believed to be dead.
+/// A member that does not respond is considered dead.
 #[test]
 fn the_removal_of_a_live_member_is_believed_once_it_is_silent() {
     let (mut failure, mut context) = machine(|_| {});
@@ -78,7 +78,7 @@ fn a_crowded_list_of_votes_removes_nobody_who_has_refuted_the_vote() {
     assert_eq!(patience(2), context.intervals(STEADY_INTERVALS));
 }
 
-/// The observations follow the table only at the end of an input.
+/// Observations are updated from the table only at the end of an input.
 #[test]
 fn a_neighbour_that_has_just_been_pruned_is_not_live() {
     let (mut failure, mut context) = machine(|_| {});

@@ -21,7 +21,7 @@ mod datacenters;
 mod vectors;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// When the verdicts are drawn: long after everything else in a scene.
+/// The time of evaluation, long after everything else in a scene.
 const NOW: Instant = Instant::from_nanos(1_000_000_000_000);
 
 const fn id(n: u64) -> NodeId {
@@ -32,7 +32,7 @@ fn generation() -> Generation {
     Generation::new(Stamp::from_bits(7))
 }
 
-/// What node 0 knows of a ring of members 0, 1, 2, … All logs are known up to entry 3.
+/// Node 0's view of a ring of members 0, 1, 2, … All logs are known up to version 3.
 struct Scene {
     table: Table,
     votes: Votes,
@@ -59,7 +59,7 @@ impl Scene {
         scene
     }
 
-    /// The log of a member becomes known up to this entry.
+    /// Advances a member's log to `frontier`.
     fn shows(&mut self, member: u64, frontier: u64) {
         let claim = Claim {
             generation: generation(),
@@ -75,7 +75,7 @@ impl Scene {
         self.vote_from(observer, subject, Instant::ORIGIN);
     }
 
-    /// A vote of an observer that knows the member's log up to this entry.
+    /// Adds a vote whose author knows the subject's log up to `frontier`.
     fn vote_at(&mut self, observer: u64, subject: u64, frontier: u64) {
         self.vote_with(observer, subject, frontier, Instant::ORIGIN);
     }
@@ -124,7 +124,7 @@ impl Scene {
         self
     }
 
-    /// Node 0 has probed a member in vain.
+    /// Node 0 has probed a member without response.
     fn probes_in_vain(mut self, whom: u64) -> Self {
         self.probes.ask(id(whom), Instant::ORIGIN);
         self.probes.turn(
@@ -231,7 +231,7 @@ fn a_member_that_is_down_is_no_witness() {
     let scene = Scene::new(40).votes(16..20, 20);
     let lately = scene.holds_down(24, Instant::from_nanos(501));
     assert_eq!(lately.verdict(20), Some(Verdict::Down), "4 of 7");
-    // Once it has been down for long, another member has its place on the ring.
+    // Once it has been down long enough, another member replaces it on the ring.
     let long_ago = Scene::new(40)
         .votes(16..20, 20)
         .holds_down(24, Instant::from_nanos(500));
@@ -240,8 +240,7 @@ fn a_member_that_is_down_is_no_witness() {
 
 #[test]
 fn the_clearest_case_is_decided_first() {
-    // Two sick members vote against 20. With them there is a majority against it, and without them
-    // there is none.
+    // Two degraded members vote against 20. The majority depends on their votes.
     let scene = Scene::new(40).votes([16, 17, 18, 21, 22], 20);
     assert_eq!(scene.verdict(20), Some(Verdict::Down), "5 of 8");
     let scene = scene.votes([12, 13, 14, 15, 17, 18, 19, 20], 16);
@@ -329,7 +328,7 @@ fn who_lets_a_refuted_vote_stand_does_not_vouch() {
         Some(Verdict::Doubtful),
         "half cannot vouch"
     );
-    // Of the others each one hears the member, until it does not.
+    // The other observers vouch for the member until they vote against it.
     scene.vote_at(21, 20, 4);
     scene.vote_at(22, 20, 4);
     assert_eq!(scene.verdict(20), Some(Verdict::Doubtful));
@@ -351,8 +350,8 @@ fn a_member_that_has_lost_half_of_its_observers_is_to_be_probed() {
     );
 }
 
-/// The members that are down by the rule as it is written: everything is counted anew after each
-/// decision.
+/// Reference implementation of the rule: recounts everything after each decision, and returns the
+/// down members.
 fn down_by_the_rule(evidence: &Evidence<'_>, contested: &[NodeId]) -> BTreeSet<NodeId> {
     let mut down: BTreeSet<NodeId> = BTreeSet::new();
     let tally = |subject: NodeId, down: &BTreeSet<NodeId>| {

@@ -6,7 +6,7 @@ use crate::state::attribute::DATACENTER;
 use crate::state::log::Log;
 
 impl Scene {
-    /// These members say that they are in another datacenter.
+    /// Places these members in another datacenter.
     fn elsewhere(mut self, members: core::ops::Range<u64>) -> Self {
         let mut log = Log::new(generation());
         for _ in 0..3 {
@@ -32,7 +32,7 @@ fn the_observers_of_a_member_are_in_its_datacenter() {
 
 #[test]
 fn votes_of_foreign_bridges_make_a_member_doubtful_and_not_down() {
-    // Whatever they vote, eight observers at home vouch for the member.
+    // Regardless of remote votes, eight observers in its own datacenter vouch for the member.
     let scene = Scene::new(40).elsewhere(20..40).votes([0], 20);
     assert_eq!(scene.verdict(20), Some(Verdict::Cleared), "one is sick");
     let scene = Scene::new(40).elsewhere(20..40).votes([1, 2], 20);
@@ -108,7 +108,7 @@ fn a_large_datacenter_is_out_of_reach_once_a_sample_is_silent() {
 
 #[test]
 fn in_a_small_datacenter_the_bridges_of_others_are_observers() {
-    // 20 alone is elsewhere. Bridges are 0, 1, 2 and 20.
+    // Only 20 is in the other datacenter. The bridges are 0, 1, 2 and 20.
     let alone = || Scene::new(21).elsewhere(20..21);
     assert_eq!(
         alone().evidence().observers(id(20))[..],
@@ -118,7 +118,7 @@ fn in_a_small_datacenter_the_bridges_of_others_are_observers() {
     assert_ne!(scene.verdict(20), Some(Verdict::Down), "one broken link");
     let scene = alone().observes_silence(20).votes([1], 20);
     assert_eq!(scene.verdict(20), Some(Verdict::Down), "0 and 1 of three");
-    // Four members there are their own observers.
+    // A datacenter of four members observes itself.
     let four = Scene::new(24).elsewhere(20..24);
     assert_eq!(
         four.evidence().observers(id(20))[..],

@@ -1,11 +1,11 @@
-//! The verdicts that `vectors/verdicts.json` tells other implementations.
+//! Checks the verdict test vectors in `vectors/verdicts.json`.
 
 use serde_json::{Value, json};
 
 use super::*;
 use crate::specification::document::{assert_holds, lines};
 
-/// What node 0 knows: how many members there are, who votes against whom, whom it finds silent itself, and whom it hears.
+/// Node 0's view: the member count, the votes, the members it finds silent, and those it hears.
 type Case = (u64, Vec<(u64, u64)>, Vec<u64>, Vec<u64>);
 
 #[test]
