@@ -1,27 +1,28 @@
-//! The order in which this replica has applied what it holds. It serves deltas in this order.
+//! The order in which this replica applied its writes. Deltas are streamed in this order.
 //!
-//! Positions only rise: 1, 2, 3, … When a write dies or a frontier rises again, its old position becomes a
-//! gap. Where gaps outnumber the rest, the oldest entries move to the end, two for each that is added. So
-//! a reader that has come to a position misses nothing after it, and at worst is told something twice.
+//! Positions increase monotonically from 1. When a write dies or a frontier rises again, its old
+//! position becomes a gap. While gaps outnumber entries, each append also moves the two oldest
+//! entries to the end. A reader that resumes from a position therefore misses nothing, but may see
+//! an entry twice.
 //!
 //! Invariants:
-//! - The entries stand at the positions from `base` on, without a hole between them.
+//! - The entries occupy consecutive positions, starting at `base`.
 //! - `gaps` counts the entries that are gaps.
 
 use super::logs::LogSlot;
 use super::paged::Paged;
 use super::slab::WriteSlot;
 
-/// What was applied.
+/// An entry of the apply order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Applied {
     /// A write.
     Write(WriteSlot),
-    /// The rise of a frontier.
+    /// A frontier advance.
     Frontier(LogSlot),
 }
 
-/// An entry in four bytes: the highest bit tells frontiers from writes.
+/// An entry packed into four bytes. The top bit distinguishes frontiers from writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Packed(u32);
 
@@ -30,7 +31,7 @@ const FRONTIER: u32 = 1 << 31;
 /// The maximum number of gaps that one call drops from the front.
 const MAX_DROPPED_GAPS: usize = 64;
 
-/// How many positions, gaps included, count as the latest ones.
+/// The number of positions, including gaps, that `backwards` scans.
 const LATEST: usize = 4096;
 
 impl Packed {
@@ -76,20 +77,20 @@ impl ApplyOrder {
         }
     }
 
-    /// The position of the latest entry; 0 before the first.
+    /// The position of the latest entry, or 0 if there has been none.
     pub(super) fn latest(&self) -> u64 {
         let len = u64::try_from(self.entries.len()).unwrap_or(u64::MAX);
         self.base.saturating_add(len).saturating_sub(1)
     }
 
-    /// Adds an entry. Returns its position.
+    /// Appends an entry and returns its position.
     pub(super) fn push(&mut self, applied: Applied) -> u64 {
         self.entries.push(Packed::new(applied));
         self.latest()
     }
 
-    /// Makes a position a gap: what was there is dead, or stands at a later position. Positions that
-    /// have left the front, and 0, are gaps already.
+    /// Turns a position into a gap because its entry has died or moved. Does nothing for positions
+    /// before `base`, including 0.
     pub(super) fn vacate(&mut self, position: u64) {
         debug_assert!(position <= self.latest(), "the position has been given out");
         let index = position.checked_sub(self.base);
@@ -101,8 +102,8 @@ impl ApplyOrder {
         }
     }
 
-    /// Drops some gaps at the front. Where gaps still outnumber the rest, takes out the oldest entry,
-    /// which the caller adds again.
+    /// Drops leading gaps. If gaps still outnumber entries, removes and returns the oldest entry,
+    /// which the caller must append again.
     pub(super) fn turn_over(&mut self) -> Option<Applied> {
         for _ in 0..MAX_DROPPED_GAPS {
             let first = self.entries.get(0)?;
@@ -122,15 +123,15 @@ impl ApplyOrder {
         None
     }
 
-    /// The positions after `position`, in order, each with its entry or `None` for a gap. The
-    /// position may come from a peer: none is too large.
+    /// Iterates over the positions after `position`, yielding `None` for gaps. Any value is safe,
+    /// because it may come from a peer.
     pub(super) fn after(&self, position: u64) -> impl Iterator<Item = (u64, Option<Applied>)> {
         let skipped = position.saturating_add(1).saturating_sub(self.base);
         let skipped = usize::try_from(skipped).unwrap_or(usize::MAX);
         let first = self
             .base
             .saturating_add(u64::try_from(skipped).unwrap_or(u64::MAX));
-        // In this order: `zip` must not ask the range of positions for one after the last number.
+        // The range comes second so that `zip` never advances it past `u64::MAX`.
         self.entries
             .iter_from(skipped)
             .zip(first..=u64::MAX)
@@ -155,7 +156,7 @@ impl ApplyOrder {
         self.entries.get(index)?.unpack()
     }
 
-    /// Checks the count of gaps, and that so many entries are none. O(n).
+    /// Checks the gap count, and that exactly `live` entries are not gaps. O(n).
     #[cfg(test)]
     pub(super) fn check(&self, live: usize) {
         let gaps = self

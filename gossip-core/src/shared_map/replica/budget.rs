@@ -1,6 +1,6 @@
 //! The amount of work that one step of a long operation may do.
 //!
-//! Work is counted in abstract units, never in time, so that the same inputs give the same outputs.
+//! Work is counted in abstract units, never in time, so that the core stays deterministic.
 
 /// The default budget of a step: about 2,000 small writes, or a few milliseconds.
 pub(super) const STEP: usize = 32_768;
@@ -16,7 +16,7 @@ pub(super) const fn write_cost(bytes: usize) -> usize {
     bytes.div_euclid(64).saturating_add(16)
 }
 
-/// What is left of the budget of a step. The last operation may overdraw it, so every step makes
+/// The remaining budget of a step. The last operation may overdraw it, so every step makes
 /// progress.
 #[derive(Debug)]
 pub(super) struct Budget(usize);

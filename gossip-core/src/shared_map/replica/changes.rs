@@ -1,4 +1,4 @@
-//! What a map tells of its changes.
+//! Change events of the map.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -10,10 +10,11 @@ use crate::command::{Key, Policy, Value};
 use crate::hlc::Stamp;
 use crate::identity::NodeId;
 
-/// The most versions in each list of an [`Event::Conflict`](crate::Event::Conflict). `Node::siblings` has all that stand.
+/// The maximum number of versions in each list of an [`Event::Conflict`](crate::Event::Conflict).
+/// `Node::siblings` returns all current siblings.
 pub const MAX_CONFLICT_VERSIONS: usize = 16;
 
-/// One of the values that stand, or stood, under a key.
+/// A current or former value of a key, with its writer and stamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
@@ -26,49 +27,49 @@ pub struct Version {
     pub value: Option<Value>,
 }
 
-/// What [`Map::poll_change`] returns.
+/// An event returned by [`Map::poll_change`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MapChange {
-    /// What `get` returns for a key has changed.
+    /// The value of a key has changed.
     Value(Box<ValueChange>),
-    /// A write and others did not know each other.
+    /// A key has concurrent writes.
     Conflict(Box<Conflict>),
-    /// A value was dropped because its log had been pruned and forgotten elsewhere.
+    /// A value was dropped because a peer had pruned and forgotten its log.
     Dropped(Box<DroppedValue>),
-    /// Changes were lost because there was no room for them.
+    /// The queue overflowed and changes were lost.
     Lagged,
 }
 
-/// What `get` returns for a key has changed.
+/// A change of the value that `get` returns for a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ValueChange {
     /// The key.
     pub key: Key,
-    /// What it returned before.
+    /// The previous value.
     pub old: Option<Value>,
-    /// What it returns now.
+    /// The new value.
     pub new: Option<Value>,
-    /// The node whose write, or whose dying write, made the change.
+    /// The node whose write caused the change, by being applied or by dying.
     pub writer: NodeId,
     /// The stamp of that write.
     pub stamp: Stamp,
 }
 
-/// Writes of one key that did not know each other.
+/// Concurrent writes of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Conflict {
     /// The key.
     pub key: Key,
-    /// What stands now, the latest first, at most [`MAX_CONFLICT_VERSIONS`].
+    /// The current siblings, newest first, at most [`MAX_CONFLICT_VERSIONS`].
     pub standing: Vec<Version>,
-    /// What has lost by its stamp, the latest first, at most [`MAX_CONFLICT_VERSIONS`].
+    /// The last-write-wins losers, newest first, at most [`MAX_CONFLICT_VERSIONS`].
     pub lost: Vec<Version>,
 }
 
-/// A value that was dropped, though no node is known to have replaced it.
+/// A value that was dropped although no node is known to have replaced it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DroppedValue {
@@ -78,10 +79,10 @@ pub struct DroppedValue {
     pub dropped: Version,
 }
 
-/// Changes that wait to be polled.
+/// A bounded queue of changes.
 ///
-/// When the queue overflows, [`MapChange::Lagged`] takes the place of everything in it. The queue then
-/// counts as full until the application has polled that, so that nothing is prepared in vain.
+/// On overflow, [`MapChange::Lagged`] replaces its contents. The queue then counts as full until
+/// the application has polled that marker, so that no events are built only to be discarded.
 #[derive(Clone, Debug)]
 pub(super) struct ChangeQueue {
     queue: VecDeque<MapChange>,
@@ -100,7 +101,7 @@ impl ChangeQueue {
         self.capacity
     }
 
-    /// Whether there is room. Otherwise a change need not be prepared.
+    /// Whether the queue accepts changes. If not, callers can skip building them.
     pub(super) fn is_open(&self) -> bool {
         self.queue.len() < self.capacity
     }
@@ -125,13 +126,13 @@ impl ChangeQueue {
 }
 
 impl Map {
-    /// The next change, if there is one.
+    /// Returns the next queued change.
     pub fn poll_change(&mut self) -> Option<MapChange> {
         self.changes.pop()
     }
 
-    /// Reports what a new write has changed. `first` is the first write of its key, `old` is what was
-    /// read before, and `concurrent` is whether the write has siblings of other origins.
+    /// Queues the events for a new write. `first` is the first write of its key, `old` is the
+    /// previous value, and `concurrent` is whether the write has siblings from other origins.
     pub(super) fn tell(
         &mut self,
         key: Key,
@@ -146,13 +147,13 @@ impl Map {
         let latest = self.latest_of(first);
         let is_part = latest.is_some_and(|reading| reading.policy == Policy::Merge);
         let new = latest.and_then(|reading| Value::new(reading.value).ok());
-        // The sum of a counter changes even if the latest part is equal to the one that was read before.
+        // A counter's sum can change even if its latest part equals the previous one.
         if is_part || old != new {
             self.push_change(key, old, new, origin, stamp);
         }
     }
 
-    /// Tells what is read of a key before and after a change, unless that is the same.
+    /// Queues a value change, unless `old` equals `new`.
     pub(super) fn tell_change(
         &mut self,
         key: &[u8],
@@ -186,8 +187,8 @@ impl Map {
         })));
     }
 
-    /// The siblings of a key: the latest of those that stand, and of those that have lost by their stamp.
-    /// `None` if all of them are tombstones, or if all may stand beside each other.
+    /// Builds a key's conflict event from its newest winners and losers. `None` if all siblings are
+    /// tombstones or all use `Policy::Merge`.
     fn conflict(&self, key: &Key, first: WriteSlot) -> Option<Conflict> {
         let mut standing = Latest::default();
         let mut lost = Latest::default();
@@ -233,7 +234,7 @@ impl Sibling<'_> {
     }
 }
 
-/// The latest of some writes, in order: the latest first.
+/// The newest `MAX_CONFLICT_VERSIONS` siblings, newest first.
 #[derive(Default)]
 struct Latest<'a>(heapless::Vec<Sibling<'a>, MAX_CONFLICT_VERSIONS>);
 
@@ -243,7 +244,7 @@ impl<'a> Latest<'a> {
         if self.0.is_full() && place < MAX_CONFLICT_VERSIONS {
             self.0.pop();
         }
-        // If there is no room left, all that are held are later.
+        // Fails only if the list is full of newer siblings.
         let _ = self.0.insert(place, sibling);
     }
 

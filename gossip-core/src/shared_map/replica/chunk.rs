@@ -1,10 +1,10 @@
-//! What a delta consists of: chunks, each of which is a datagram's worth of pieces.
+//! The wire format of a delta: chunks, each of which carries one datagram's worth of pieces.
 //!
-//! A delta is a stream. Where the receiver needs it, the stream begins with the sender's live set. Then
-//! come writes and frontiers in the sender's apply order, until the stream has caught up with the sender.
-//! What has died since the live set was made is told in between.
-//! A [`Cursor`] is a place in that stream. A chunk says where it begins and where it ends, so that a lost
-//! chunk can be asked for again, and a chunk that arrives twice does no harm.
+//! A delta is a stream. It starts with the sender's live set, if the receiver needs it. Writes and
+//! frontiers follow in the sender's apply order until the stream has caught up, interleaved with
+//! the deaths since the live set was built. A [`Cursor`] is a position in that stream. Each chunk
+//! carries its start and end cursors, so a lost chunk can be requested again and a duplicate is
+//! harmless.
 
 use postcard::take_from_bytes;
 use serde::{Deserialize, Serialize};
@@ -14,27 +14,25 @@ use super::logs::{Frontier, Origin};
 use crate::identity::Generation;
 use crate::wire::{codec, fixed};
 
-/// A place in a stream. Its encoding has a fixed length, so that the head of a chunk can be written last.
+/// A position in a stream. It has a fixed-length encoding, so a chunk's header can be written last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
-    /// The number of the sender's live set. 0 stands for none. The number rises each time the sender has
-    /// to make the live set anew.
+    /// The number of the sender's live set, or 0 for none. It increases with every rebuild.
     #[serde(with = "postcard::fixint::le")]
     pub live_set: u32,
-    /// How many parts of the live set have been told, with those that tell what has died since.
+    /// The number of live set parts sent, including those that list later deaths.
     #[serde(with = "postcard::fixint::le")]
     pub segments: u32,
-    /// The position up to which the sender's apply order has been told.
+    /// The last position of the sender's apply order that has been sent.
     #[serde(with = "postcard::fixint::le")]
     pub position: u64,
-    /// How many bytes of the next write have been told.
+    /// The number of bytes of the next write that have been sent.
     #[serde(with = "postcard::fixint::le")]
     pub offset: u32,
 }
 
 impl Cursor {
-    /// The place where every stream begins: the beginning of a live set, or of the apply order where no
-    /// live set is told.
+    /// Whether this is the start of a stream, with or without a live set.
     #[must_use]
     pub fn is_beginning(&self) -> bool {
         let live_set = self.live_set;
@@ -49,13 +47,13 @@ impl Cursor {
 /// What follows a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChunkEnd {
-    /// Another chunk follows at once.
+    /// Another chunk follows immediately.
     More,
-    /// Another chunk follows when the receiver asks for it.
+    /// Another chunk follows when the receiver requests it.
     Pause,
-    /// Nothing: the stream has caught up with its sender, and the delta is complete.
+    /// The stream has caught up with its sender, and the delta is complete.
     Complete,
-    /// The same, and the sender is synced. So the receiver is, too.
+    /// Like `Complete`, and the sender is synced, so the receiver becomes synced too.
     Synced,
 }
 
@@ -67,22 +65,22 @@ impl ChunkEnd {
     }
 }
 
-/// The head of a chunk. [`DeltaPiece`]s follow it.
+/// The header of a chunk. [`DeltaPiece`]s follow it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChunkHead {
     /// The sender's number for this stream.
     #[serde(with = "postcard::fixint::le")]
     pub session: u32,
-    /// The origin for which the delta was made. A later generation of the same node must not apply it:
-    /// it knows less than the earlier one that asked.
+    /// The origin for which the delta was built. A later generation of the same node must not apply
+    /// it, because it knows less than the generation that sent the request.
     pub receiver: Origin,
     /// Where the chunk begins.
     pub after: Cursor,
     /// Where the chunk ends.
     pub upto: Cursor,
-    /// The latest position of the sender's apply order when it wrote the chunk. A chunk leaves out what
-    /// was dead at that moment. So a chunk with an earlier `as_of` must not follow it: that one could
-    /// claim to be complete without the write that replaced what is left out.
+    /// The latest position of the sender's apply order when it built the chunk. A chunk omits the
+    /// writes that were dead by then, so a chunk with an earlier `as_of` must not follow it: that
+    /// chunk could complete the delta without the writes that replaced them.
     pub as_of: u64,
     /// The sender's prune stamp.
     #[serde(with = "fixed")]
@@ -91,23 +89,23 @@ pub struct ChunkHead {
     pub end: ChunkEnd,
 }
 
-/// Which of an origin's versions in `(after, upto]` live, or have died.
+/// A run-length encoded set of one origin's live or dead versions in `(after, upto]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LiveSegment<'a> {
     /// The origin.
     pub origin: Origin,
-    /// The version before the first.
+    /// The exclusive lower bound.
     pub after: u64,
-    /// The last version.
+    /// The inclusive upper bound.
     pub upto: u64,
-    /// Pairs of varints: so many versions are not meant, so many are, and so on. Versions after the last pair
-    /// are not meant.
+    /// Pairs of varints: the number of versions to skip, then the number to include. Versions after
+    /// the last pair are not included.
     #[serde(serialize_with = "codec::bytes")]
     pub runs: &'a [u8],
 }
 
 impl LiveSegment<'_> {
-    /// Whether everything that is meant lies within the segment.
+    /// Whether all runs are well-formed and lie within the segment.
     fn is_valid(&self) -> bool {
         let (mut read, mut rest) = (self.after, self.runs);
         while !rest.is_empty() {
@@ -122,7 +120,7 @@ impl LiveSegment<'_> {
         read <= self.upto
     }
 
-    /// The first and the last version of each run of versions that are meant, in order.
+    /// The first and last version of each included run, in order.
     pub(super) fn runs(&self) -> impl Iterator<Item = (u64, u64)> {
         let (mut read, mut rest) = (self.after, self.runs);
         core::iter::from_fn(move || {
@@ -145,32 +143,31 @@ pub enum DeltaPiece<'a> {
     Write {
         /// The origin of the write.
         origin: Origin,
-        /// How many bytes the write has.
+        /// The total length of the write.
         total: u32,
-        /// How many of them come before `bytes`.
+        /// The offset of `bytes` within the write.
         offset: u32,
         /// The bytes of this fragment.
         #[serde(serialize_with = "codec::bytes")]
         bytes: &'a [u8],
     },
-    /// How far the sender knows an origin.
+    /// The sender's frontier for an origin.
     Frontier(Frontier),
-    /// The sender has pruned an origin: none of its versions up to this one lives. Belongs to the live
-    /// set.
+    /// A pruned origin, whose versions up to `upto` are all dead. Part of the live set.
     Pruned {
         /// The origin.
         origin: Origin,
-        /// The version.
+        /// The version at which it was pruned.
         upto: u64,
     },
-    /// Versions that lived when the live set was made, or came later, and have died since. Other versions in
-    /// the segment may live.
+    /// Versions that have died since the live set was built. Says nothing about the other versions
+    /// in the segment.
     Died(LiveSegment<'a>),
 }
 
 impl DeltaPiece<'_> {
-    /// Whether the numbers of the piece fit together. The receiver checks the content of a write when it
-    /// has all of its fragments.
+    /// Whether the piece's fields are consistent. The receiver validates the content of a write
+    /// once it has all fragments.
     fn is_valid(&self) -> bool {
         match self {
             Self::Live(segment) | Self::Died(segment) => segment.is_valid(),
@@ -191,7 +188,7 @@ impl DeltaPiece<'_> {
     }
 }
 
-/// Reads the head of a chunk and its pieces, up to the last byte. `None` unless all of them are valid.
+/// Decodes a chunk's header and pieces. `None` unless all of `bytes` is valid.
 #[must_use]
 pub fn read_chunk(bytes: &[u8]) -> Option<(ChunkHead, EncodedItems<'_, DeltaPiece<'_>>)> {
     let (head, rest) = codec::take(bytes)?;

@@ -1,12 +1,12 @@
-//! How a whole delta takes effect: dropped writes, new writes, frontiers, floors and the prune stamp
-//! together.
+//! Merging a complete delta: drops, new writes, frontiers, GC watermarks and the prune stamp take
+//! effect atomically.
 //!
-//! A merge runs in [steps](super::work), and changes what readers and the store see in exactly one:
+//! A merge runs in [steps](super::work), exactly one of which is visible to readers and the store:
 //!
-//! 1. *Prepare.* New writes enter the [slab](super::slab) hidden, and writes to drop are marked doomed.
-//!    Local writes go on against the visible version, so they are concurrent with the delta.
-//! 2. *Commit.* The slab switches versions, the version vector rises, and the change events and store
-//!    records of the delta are released. O(logs + capacity of the change queue).
+//! 1. *Prepare.* New writes enter the [slab](super::slab) hidden, and writes to drop are marked
+//!    doomed. Local writes apply to the visible version, so they are concurrent with the delta.
+//! 2. *Commit.* The slab switches versions, the version vector advances, and the delta's change
+//!    events and store records are released. O(logs + capacity of the change queue).
 //! 3. *Sweep.* The writes that are now hidden are freed.
 //!
 //! An aborted merge skips the commit, so the sweep frees the new writes instead.
@@ -31,27 +31,27 @@ use super::write::Write;
 use crate::hlc::Stamp;
 use crate::identity::Generation;
 
-/// A delta of which everything has arrived.
+/// A fully received delta.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReceivedDelta {
-    /// Whether the sender told its live set.
+    /// Whether the delta includes a live set.
     pub(super) has_live_set: bool,
     pub(super) live_set: Paged<LiveSetPart>,
     pub(super) writes: Paged<(Origin, Box<[u8]>)>,
     pub(super) claims: BTreeMap<Origin, Claim>,
     pub(super) prune_stamp: Generation,
-    /// Bytes of the writes.
+    /// The total size of `writes`.
     pub(super) bytes: usize,
 }
 
 impl ReceivedDelta {
-    /// Frees what grows with the map. Returns whether all of that is freed.
+    /// Frees the parts that grow with the map. Returns whether it has finished.
     pub(super) fn free(&mut self, budget: &mut Budget) -> bool {
         budget.free(|| self.writes.pop()) && budget.free(|| self.live_set.pop())
     }
 }
 
-/// How far a delta claims to tell an origin.
+/// The frontier and GC watermark that a delta asserts for one origin.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Claim {
     pub(super) frontier: u64,
@@ -72,29 +72,29 @@ enum Phase {
 #[derive(Clone, Debug)]
 pub(super) struct Merge {
     phase: Phase,
-    /// What is left of the delta.
+    /// The part of the delta that is not merged yet.
     delta: ReceivedDelta,
     end: ChunkEnd,
-    /// The most bytes of writes with a value that the merge may grow the map to.
+    /// The maximum size to which the merge may grow the writes that have a value.
     limit: usize,
     /// As in [`ChunkOutcome::Applied`].
     latest: Stamp,
     /// Empty if the delta has none.
     live_set: LiveSet,
-    /// How far the own log was known at the start. The delta cannot have seen later local writes.
+    /// The own frontier when the merge started. The delta cannot have seen later local writes.
     own_known: u64,
     /// The latest position in the apply order at the start.
     position: u64,
-    /// The logs whose frontiers rise. The merge [holds](super::logs::Logs::hold) each once, and those
-    /// that are new stay unlisted until the commit.
+    /// The logs whose frontiers advance. The merge [holds](super::logs::Logs::hold) each once, and
+    /// new ones stay unlisted until the commit.
     rising: BTreeMap<Origin, LogSlot>,
-    /// The floors that rise because writes are dropped.
+    /// The GC watermarks that rise because writes are dropped.
     floors: BTreeMap<LogSlot, u64>,
     changes: DeltaChanges,
-    /// How many writes were new.
+    /// The number of new writes.
     merged: u64,
     is_contested: bool,
-    /// The replica takes over the effects of a log that it does not keep.
+    /// Whether the replica adopts the effects of a log that it does not keep.
     owes_marker: bool,
     dropped_any: bool,
 }
@@ -128,14 +128,14 @@ impl Merge {
 }
 
 impl Map {
-    /// Whether a delta was made for a replica that knew nothing, so that it has no live set, and this
-    /// replica has learned something since and would need one.
+    /// Whether a delta has no live set because it was built for an empty replica, and this replica
+    /// has since gained writes and needs one.
     pub(super) fn has_outgrown(&self, delta: &ReceivedDelta) -> bool {
         let is_below = |(origin, claim): (&Origin, &Claim)| self.frontier(*origin) < claim.floor;
         !delta.has_live_set && self.writes() > 0 && delta.claims.iter().any(is_below)
     }
 
-    /// Starts to merge a delta. [`Map::work`] does the steps. `limit` is [`ApplyLimits::bytes`].
+    /// Starts merging a delta. [`Map::work`] runs the steps. `limit` is [`ApplyLimits::bytes`].
     ///
     /// [`ApplyLimits::bytes`]: super::ApplyLimits::bytes
     pub(super) fn begin_merge(
@@ -173,7 +173,7 @@ impl Map {
             match merge.phase {
                 Phase::IndexLiveSet => match merge.delta.live_set.pop() {
                     Some(part) if merge.delta.has_live_set => merge.live_set.add(&part, budget),
-                    // Only a forged delta has parts of a live set without a number.
+                    // Only a forged delta has live set parts but no live set number.
                     Some(_) => budget.spend(LOOKUP),
                     None => self.accept_claims(&mut merge),
                 },
@@ -204,7 +204,8 @@ impl Map {
         outcome
     }
 
-    /// Abandons the merge, unless it has committed. A delta is made for one own log.
+    /// Abandons the merge unless it has committed. A delta is valid only for the own log for which
+    /// it was built.
     pub(super) fn abort_merge(&mut self) {
         if let Some(mut merge) = self.merge.take() {
             if merge.phase != Phase::Sweep {
@@ -223,29 +224,29 @@ impl Map {
         self.doomed_keys = 0;
     }
 
-    /// Whether the commit would grow the values beyond `limit`. A delta that deletes or replaces at least
-    /// as much as it adds is accepted at any size, so an overfull map can shrink. Tombstones do not
-    /// count, since a full map collects them at once.
+    /// Whether the commit would grow the values beyond `limit`. A delta that deletes or replaces at
+    /// least as much as it adds is accepted at any size, so an overfull map can shrink. Tombstones
+    /// do not count, because a full map collects them immediately.
     fn would_overflow(&self, limit: usize) -> bool {
         let now = self.bytes().saturating_sub(self.dead_bytes());
         self.slab.next_value_bytes() > limit.max(now)
     }
 
-    /// Decides which claims count, and finds a log for each that raises a frontier.
+    /// Filters the delta's frontiers, and finds or reserves a log for each one that advances.
     fn accept_claims(&mut self, merge: &mut Merge) {
         let own = self.own;
         let mut claims = core::mem::take(&mut merge.delta.claims);
-        // A peer that knows more of the own log than this replica has written, even if only that nothing
-        // of it lives, knows it from another process.
+        // If the peer knows more of the own log than this replica wrote, even as dead versions,
+        // another process has written it.
         let claimed = claims.get(&own).map_or(0, |own| own.frontier);
         let listed = merge.live_set.known(own);
         merge.is_contested = merge.own_known < claimed.max(listed);
-        // What a refused log has replaced is dead at the peer and may live at others. This replica takes
-        // over the first without the second, so it owes a marker.
+        // Writes replaced by a rejected log are dead at the peer but may be live elsewhere. This
+        // replica adopts those deaths without the log, so it owes a prune marker.
         let is_refused = |origin: Origin| self.refuses(origin) || merge.is_forgotten(origin);
         let owes_marker = claims.keys().any(|origin| is_refused(*origin));
         claims.retain(|origin, claim| {
-            // The sender may have pruned a log after it sent the claim.
+            // The sender may have pruned a log after it sent the frontier.
             let is_gone = merge.is_pruned(*origin, claim.frontier.max(self.frontier(*origin)));
             *origin != own
                 && !is_refused(*origin)
@@ -270,8 +271,8 @@ impl Map {
         };
     }
 
-    /// Dooms the write in a slot if the peer knew it and does not list it, or has forgotten its log.
-    /// Leaves the own log alone if it is contested.
+    /// Dooms the write in a slot if the peer knew it and does not list it, or has forgotten its
+    /// log. Skips the own log if it is contested.
     fn doom_if_unlisted(&mut self, merge: &mut Merge, slot: WriteSlot, budget: &mut Budget) {
         budget.spend(SCAN);
         let Some(held) = self.slab.get(slot) else {
@@ -291,7 +292,7 @@ impl Map {
             merge.changes.note_lost(self, origin, &held.write());
         }
         budget.spend(write_cost(0));
-        // Nothing here says any more what the write had replaced, so it counts as collected.
+        // The record of what the write replaced is lost, so it counts as collected.
         merge.raise_floor(held.log, held.version);
         merge.dropped_any = true;
         let Ok(place) = self.key_index.find(&self.slab, held.key()) else {
@@ -317,7 +318,7 @@ impl Map {
         }
     }
 
-    /// Adds a write of the delta to the next version, if it is new and within the claims.
+    /// Adds a write of the delta to the next version, if it is new and within the frontiers.
     fn insert_hidden(&mut self, merge: &mut Merge, origin: Origin, bytes: Box<[u8]>) -> Option<()> {
         let write = postcard::from_bytes::<Write<'_>>(&bytes).ok();
         debug_assert!(write.is_some(), "the receiver has decoded every write");
@@ -333,8 +334,8 @@ impl Map {
         let mut replaced = None;
         if let Ok(place) = place {
             let first = self.key_index.first(place);
-            // Only a contested log has versions that the peer's contexts name and this replica wrote
-            // during the merge. Those are other writes.
+            // The peer's contexts can cover versions written here during the merge only if the own
+            // log is contested, and then they refer to different writes.
             let siblings = self.slab.next_siblings(first).filter(|(_, held)| {
                 held.version <= merge.own_known || self.origin_of(held) != Some(self.own)
             });
@@ -362,7 +363,7 @@ impl Map {
         Some(())
     }
 
-    /// Keeps the key counts right before a visible write joins the writes from `first` on.
+    /// Updates the key counts before a visible write joins the list that starts at `first`.
     pub(super) fn count_revived_key(&mut self, first: WriteSlot) {
         if self.hidden_keys > 0 && self.slab.siblings(first).next().is_none() {
             self.hidden_keys = self.hidden_keys.saturating_sub(1);
@@ -380,7 +381,7 @@ impl Map {
         self.commit_slab(core::mem::take(&mut merge.changes));
         self.hidden_keys = core::mem::take(&mut self.doomed_keys);
         self.merged = self.merged.saturating_add(merge.merged);
-        // What a delta leaves out as dead was never here, so it is not noted when it dies.
+        // Writes that the delta omits as dead were never held, so `died` does not record them.
         self.unnoted = self.unnoted.saturating_add(1);
         for (origin, log) in core::mem::take(&mut merge.rising) {
             if self.logs.slot(origin).is_none() {
@@ -413,7 +414,7 @@ impl Map {
         }
     }
 
-    /// Takes out of the vector the logs that have left the peer's. Returns how the own log stands.
+    /// Removes the logs that the peer has pruned or forgotten. Returns the state of the own log.
     fn remove_unlisted_logs(&mut self, merge: &mut Merge) -> OwnLog {
         let mut standing = OwnLog::Sound;
         if !merge.delta.has_live_set {
@@ -441,8 +442,8 @@ impl Map {
             }
         }
         for (origin, upto) in merge.live_set.pruned_origins() {
-            // This replica may have forgotten a later record of a refused origin. With the peer's, it
-            // would accept the versions in between again, although they are dead.
+            // This replica may have forgotten a later record of a rejected origin. Adopting the
+            // peer's record would make it accept the dead versions in between again.
             if self.logs.slot(origin).is_none() && !is_spared(origin) && !self.refuses(origin) {
                 self.pruned_origins.insert(origin, upto);
             }
@@ -450,7 +451,7 @@ impl Map {
         standing
     }
 
-    /// Raises frontiers, floors and the prune stamp to what a delta claims.
+    /// Raises frontiers, GC watermarks and the prune stamp to the delta's values.
     fn raise_claimed(&mut self, claims: &BTreeMap<Origin, Claim>, prune_stamp: Generation) {
         let mut collected = false;
         for (origin, claim) in claims {

@@ -1,7 +1,7 @@
-//! The change events of a delta, held back until the delta takes effect.
+//! The change events of a delta, held back until the delta commits.
 //!
-//! Only the keys are remembered. Their values are read around the commit, so the events are right even
-//! if the application writes the same keys during the merge.
+//! Only the keys are recorded. Their values are read just before and after the commit, so the
+//! events are correct even if the application writes the same keys during the merge.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -20,11 +20,11 @@ pub(super) enum Effect {
     Inserts,
 }
 
-/// The write to which the change of a key is attributed: the latest that the delta inserts, or else the
+/// The write to which a key's change is attributed: the latest that the delta inserts, or else the
 /// latest that it drops.
 type Cause = (Effect, Stamp, Origin);
 
-/// The keys that a delta may change, as many as the change queue holds.
+/// The keys that a delta may change, up to the capacity of the change queue.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DeltaChanges {
     /// Each key with its rank in the order of the delta.
@@ -34,7 +34,7 @@ pub(super) struct DeltaChanges {
 }
 
 impl DeltaChanges {
-    /// Whether there is room for one more event.
+    /// Whether one more event fits. Records an overflow otherwise.
     fn make_room(&mut self, map: &Map) -> bool {
         if self.keys.len().saturating_add(self.dropped.len()) >= map.changes.capacity() {
             self.has_overflowed = true;
@@ -42,7 +42,8 @@ impl DeltaChanges {
         !self.has_overflowed
     }
 
-    /// Notes that the delta inserts or drops the write in `slot`. `first` is the first write of its key.
+    /// Records that the delta inserts or drops the write in `slot`. `first` is the first write of
+    /// its key.
     pub(super) fn note(&mut self, map: &Map, first: WriteSlot, slot: WriteSlot, effect: Effect) {
         let has_value = |(_, held): (_, &Held)| held.write().value.is_some();
         if self.has_overflowed || !map.slab.linked(first).any(has_value) || !self.make_room(map) {
@@ -59,7 +60,7 @@ impl DeltaChanges {
         }
     }
 
-    /// Notes a value that is dropped although no node is known to have replaced it.
+    /// Records a value that is dropped although no node is known to have replaced it.
     pub(super) fn note_lost(&mut self, map: &Map, origin: Origin, write: &Write<'_>) {
         if write.value.is_some()
             && let Ok(key) = Key::new(write.key_text())

@@ -1,4 +1,4 @@
-//! How requests and chunks are laid out: a head, then items one after the other up to the last byte.
+//! The layout of requests and chunks: a header, followed by items up to the last byte.
 
 use core::marker::PhantomData;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::state::room::Room;
 use crate::wire::codec;
 
-/// Items one after the other. All of them have been read once, so that none fails later.
+/// A sequence of encoded items. All have been validated, so iteration cannot fail.
 #[derive(Clone, Debug)]
 pub struct EncodedItems<'a, T> {
     bytes: &'a [u8],
@@ -16,7 +16,7 @@ pub struct EncodedItems<'a, T> {
 }
 
 impl<'a, T: Deserialize<'a> + Serialize> EncodedItems<'a, T> {
-    /// Reads items up to the last byte. `None` if one of them cannot be read or is not valid.
+    /// Validates `bytes` as a sequence of items. `None` if any item is malformed or invalid.
     pub(super) fn read(bytes: &'a [u8], is_valid: impl Fn(&T) -> bool) -> Option<Self> {
         let mut rest = bytes;
         while !rest.is_empty() {
@@ -48,11 +48,11 @@ impl<'a, T: Deserialize<'a>> Iterator for EncodedItems<'a, T> {
     }
 }
 
-/// Writes parts into a buffer of fixed size, and no more than a receiver accepts for their length.
+/// Writes parts into a fixed-size buffer, within the receiver's memory budget (M13).
 #[derive(Debug)]
 pub(super) struct DeltaWriter<'b> {
     pub(super) parts: codec::Writer<'b>,
-    /// Bytes that the receiver must hold for the parts, beyond the bytes of the parts.
+    /// The receiver's memory overhead for the parts written so far.
     held_beside: usize,
 }
 
@@ -64,9 +64,8 @@ impl<'b> DeltaWriter<'b> {
         }
     }
 
-    /// Appends a part for which the receiver must hold `overhead` bytes beyond those of the part. Tells
-    /// whether the part fits: both into the buffer and into what a receiver accepts for the bytes
-    /// written so far.
+    /// Appends a part that costs the receiver `overhead` bytes beyond its length. Returns `false`
+    /// if it exceeds the buffer, or the receiver's budget for the bytes written so far.
     pub(super) fn put_with_overhead(&mut self, part: &impl Serialize, overhead: usize) -> bool {
         let before = self.parts.len();
         let held_beside = self.held_beside.saturating_add(overhead);

@@ -1,11 +1,11 @@
-//! The receiving end of a delta: where chunks wait until all of the delta has arrived.
+//! The receiving end of a delta, which stages chunks until the delta is complete.
 //!
-//! A part of a delta claims versions whose replacements have not arrived yet. So nothing of it is applied,
-//! or seen, before all of it is there.
+//! A partial delta may declare versions dead whose replacements have not arrived yet, so nothing is
+//! applied or visible before the last chunk.
 //!
-//! One delta waits at a time. It may be dropped at any moment. Only the replica that began it can go on
-//! with it: another one has applied its writes in another order. Chunks are taken in the order of the
-//! stream.
+//! One delta is staged at a time, and it may be discarded at any moment. Chunks are accepted in
+//! stream order. Only the original sender can resume a delta, because each replica has its own
+//! apply order.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -22,51 +22,50 @@ use super::reopen::OwnLog;
 use super::write::Write;
 use crate::hlc::Stamp;
 
-/// What a chunk has led to.
+/// The result of accepting a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChunkOutcome {
-    /// It is kept, and more is on its way.
+    /// The chunk is staged, and more are on their way.
     Kept,
-    /// It is kept, and more has to be asked for.
+    /// The chunk is staged, and the next ones must be requested.
     Ask,
     /// The delta is complete, and too large to merge in one step. [`Map::work`] continues.
     Merging,
-    /// The delta was complete, and has been applied.
+    /// The delta is complete and has been applied.
     Applied {
-        /// The latest stamp in it that does not lie in the future. Own writes must have later ones.
+        /// The delta's greatest stamp that is not in the future. Local writes must exceed it.
         latest: Stamp,
-        /// How the own log stands. It must be reopened unless it is sound.
+        /// The state of the own log, which must be reopened unless it is sound.
         own: OwnLog,
     },
-    /// It does not go on where the delta stands, which goes on waiting.
+    /// The chunk does not continue the staged delta, which is kept.
     Elsewhere,
-    /// It completes a delta without a live set, which this replica needs by now. The delta is dropped.
+    /// The delta has no live set, but this replica now needs one. The delta is dropped.
     Outdated,
     /// The prune stamp of this sender is too far in the future. The delta is dropped.
     TooFarAhead(Origin, Stamp),
-    /// The delta has outgrown the limits, and is dropped.
+    /// The delta exceeds the limits and is dropped.
     TooLarge,
-    /// Its pieces do not fit together. The delta is dropped.
+    /// The pieces are inconsistent. The delta is dropped.
     Broken,
 }
 
-/// The most that a replica accepts of peers.
+/// Limits on what a replica accepts from peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ApplyLimits {
-    /// Later stamps lie in the future. They move no clock, and are refused as prune stamps.
+    /// Later stamps are in the future: they advance no clock and are rejected as prune stamps.
     pub stamp: Stamp,
-    /// The most bytes of a delta, and of the values that it may grow the map to. What it takes beyond its bytes to keep a write
-    /// while it waits does not count, as in the map itself.
+    /// The maximum size of a delta, and of the values that it may grow the map to. As in the map
+    /// itself, per-write memory overhead does not count.
     pub bytes: usize,
-    /// What a delta says of so many logs, beside their writes, does not count as its bytes: a map has logs even if it is
-    /// empty.
+    /// The number of logs whose metadata is exempt from `bytes`, because even an empty map has
+    /// logs.
     pub logs: usize,
-    /// The most bytes that a chunk may make the replica hold beyond those of the chunk. Senders keep to
-    /// it.
+    /// The maximum memory overhead of one chunk beyond its own bytes. Senders respect it (M13).
     pub room: usize,
 }
 
-/// The delta that waits, if one does.
+/// Stages at most one incoming delta.
 #[derive(Clone, Debug, Default)]
 pub struct DeltaReceiver {
     delta: Option<StagedDelta>,
@@ -82,39 +81,39 @@ struct StagedDelta {
     cursor: Cursor,
     /// The `as_of` of the last chunk.
     as_of: u64,
-    /// The latest stamp in it that does not lie in the future.
+    /// The greatest stamp so far that is not in the future.
     latest: Stamp,
     fragments: Option<Fragments>,
-    /// The bytes of its live set. `content` counts those of its writes alone.
+    /// The size of the live set. `content` counts only the writes.
     of_live_set: usize,
     content: ReceivedDelta,
 }
 
-/// The beginning of a write that arrives in fragments.
+/// A partially reassembled write.
 #[derive(Clone, Debug)]
 struct Fragments {
     origin: Origin,
-    /// How many bytes the write has.
+    /// The total length of the write.
     total: u32,
     bytes: Vec<u8>,
 }
 
-/// What a fragment of a write leads to.
+/// The result of adding a fragment.
 enum Assembled {
     Whole(Box<[u8]>),
     Part,
-    /// It belongs to another write than the one that was begun, or to one that has changed since.
+    /// The fragment belongs to a different write, or the write has changed since it was started.
     Another,
 }
 
 impl DeltaReceiver {
-    /// The peer whose delta waits.
+    /// The sender of the staged delta.
     #[must_use]
     pub fn peer(&self) -> Option<Origin> {
         self.delta.as_ref().map(|delta| delta.peer)
     }
 
-    /// Whether a peer's chunk belongs to the delta that waits, but to a later place than it has come to.
+    /// Whether a chunk belongs to the staged delta but has overtaken earlier chunks.
     #[must_use]
     pub fn is_ahead(&self, peer: Origin, head: &ChunkHead) -> bool {
         let place = |at: &Cursor| (at.live_set, at.segments, at.position, at.offset);
@@ -126,7 +125,7 @@ impl DeltaReceiver {
         })
     }
 
-    /// Whether the delta that waits goes on with a chunk of its peer.
+    /// Whether a chunk from the staged delta's sender continues that delta.
     #[must_use]
     pub fn goes_on_with(&self, head: &ChunkHead) -> bool {
         self.delta
@@ -134,13 +133,13 @@ impl DeltaReceiver {
             .is_some_and(|delta| delta.session == head.session && delta.goes_on_with(head))
     }
 
-    /// How many bytes wait.
+    /// The number of staged bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.delta.as_ref().map_or(0, |delta| delta.bytes(0))
     }
 
-    /// Drops the delta that waits.
+    /// Drops the staged delta.
     pub fn discard(&mut self) {
         if let Some(delta) = self.delta.take() {
             self.free(delta.content);
@@ -166,7 +165,7 @@ impl DeltaReceiver {
         self.dropped.shrink_to_fit();
     }
 
-    /// The request with which a peer's delta goes on, or begins.
+    /// The request that resumes or starts a delta from `peer`.
     #[must_use]
     pub fn pull(&self, map: &Map, peer: Origin) -> Pull {
         let delta = self.delta.as_ref().filter(|delta| delta.peer == peer);
@@ -178,8 +177,8 @@ impl DeltaReceiver {
         })
     }
 
-    /// Takes in a peer's chunk. `me` is this node as it is now. What is beyond the limits is refused,
-    /// and so is every chunk while the map [is busy](Map::is_busy).
+    /// Accepts a peer's chunk. `me` is this node's current origin. Rejects chunks that exceed the
+    /// limits, and all chunks while the map [is busy](Map::is_busy).
     pub fn accept<'a>(
         &mut self,
         map: &mut Map,
@@ -195,9 +194,9 @@ impl DeltaReceiver {
         if map.is_busy() {
             return ChunkOutcome::Elsewhere;
         }
-        // Freeing keeps ahead of staging, even if the caller is late with `work`.
+        // Keep freeing ahead of staging, even if the caller is late with `work`.
         self.work();
-        // A chunk that is a delta by itself does not disturb the one that waits.
+        // A single-chunk delta does not disturb the staged one.
         let may_begin = self.delta.is_none() || head.end.is_complete();
         let is_meant =
             |delta: &mut StagedDelta| (delta.peer, delta.session) == (peer, head.session);
@@ -206,7 +205,7 @@ impl DeltaReceiver {
             None if may_begin && head.after.is_beginning() => StagedDelta::new(peer, head.session),
             None => return ChunkOutcome::Elsewhere,
         };
-        // A chunk from before the last one may claim what the last one has left out as dead.
+        // A stale chunk may assert versions that a later one omitted as dead (M9).
         if !delta.goes_on_with(head) || head.as_of < delta.as_of {
             self.delta = Some(delta);
             return ChunkOutcome::Elsewhere;
@@ -229,7 +228,7 @@ impl DeltaReceiver {
         outcome
     }
 
-    /// Starts to merge a complete delta.
+    /// Starts merging a complete delta.
     fn apply(
         &mut self,
         mut delta: StagedDelta,
@@ -262,7 +261,7 @@ impl StagedDelta {
         }
     }
 
-    /// Whether a chunk begins where this delta has come to, with the same live set or a new one.
+    /// Whether a chunk starts at this delta's cursor, with the same live set or a new one.
     fn goes_on_with(&self, head: &ChunkHead) -> bool {
         let (at, after) = (&self.cursor, &head.after);
         let is_same = (after.live_set, after.segments) == (at.live_set, at.segments);
@@ -275,7 +274,7 @@ impl StagedDelta {
         head.after.live_set > self.cursor.live_set && head.after.segments == 0
     }
 
-    /// Removes the live set, which the sender has made anew.
+    /// Removes the live set, which the sender has rebuilt.
     fn take_live_set(&mut self) -> ReceivedDelta {
         self.of_live_set = 0;
         self.claim_floors();
@@ -285,15 +284,15 @@ impl StagedDelta {
         }
     }
 
-    /// The sender has collected something since it told the floors. So the frontiers that it has told are
-    /// floors now.
+    /// Raises the staged GC watermarks to their frontiers, because the sender has collected more
+    /// since it sent them (M6a, M18).
     fn claim_floors(&mut self) {
         for claim in self.content.claims.values_mut() {
             claim.floor = claim.frontier;
         }
     }
 
-    /// Takes in a chunk, unless something in it is refused.
+    /// Stages a chunk, unless any part of it is rejected.
     fn add<'a>(
         &mut self,
         head: &ChunkHead,
@@ -319,7 +318,7 @@ impl StagedDelta {
         Ok(())
     }
 
-    /// Takes in a piece. Returns how many bytes it takes beyond its own.
+    /// Stages a piece and returns its memory overhead.
     fn add_piece(&mut self, piece: DeltaPiece<'_>, limit: Stamp) -> Result<usize, ChunkOutcome> {
         match piece {
             DeltaPiece::Live(segment) => Ok(self.add_part(LiveSetPart::new(&segment, Says::Live))),
@@ -378,7 +377,7 @@ impl StagedDelta {
         Ok(overhead)
     }
 
-    /// How many bytes it has, without what it says of so many logs beside their writes.
+    /// The staged size, excluding the metadata of up to `free_logs` logs.
     fn bytes(&self, free_logs: usize) -> usize {
         let of_claims = size_of::<Frontier>().saturating_mul(self.content.claims.len());
         let of_logs = of_claims.saturating_add(self.of_live_set);
@@ -386,7 +385,7 @@ impl StagedDelta {
         (self.content.bytes).saturating_add(of_logs.saturating_sub(free))
     }
 
-    /// Puts the fragments of a large write together.
+    /// Reassembles a fragmented write.
     fn assemble(&mut self, origin: Origin, total: u32, offset: u32, bytes: &[u8]) -> Assembled {
         let total_bytes = usize::try_from(total).unwrap_or(usize::MAX);
         let begun = self.fragments.take();

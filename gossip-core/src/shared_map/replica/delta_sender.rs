@@ -1,14 +1,16 @@
 //! The sending end of a delta.
 //!
-//! A session remembers what its peer knew when it asked, and where the stream has come to. Each chunk is
-//! made from the map as it is when the chunk is written. Sessions are few and may be dropped at any time:
-//! the peer asks again, and the stream goes on where it was.
+//! A session holds the peer's version vector at the time of its request, and the stream cursor.
+//! Each chunk is built from the current map. Sessions are few and may be evicted at any time: the
+//! peer repeats its request, and the stream resumes at its cursor.
 //!
 //! Invariants:
-//! - Each peer has three sessions at most. A peer that goes on with one of them also tells summaries, which may lead
-//!   to others.
-//! - The number of a session's live set is that in its cursor. The peer cannot choose it once the session exists.
-//! - No two live sets have the same number, though two sessions may. A peer would put their parts together.
+//! - A peer has at most `SESSIONS_OF_ONE` sessions. It needs several because the digests that it
+//!   sends during a transfer may open new ones.
+//! - A session's cursor holds the number of its live set. The peer cannot choose that number once
+//!   the session exists.
+//! - Live set numbers are unique, although session numbers need not be. Otherwise a peer would
+//!   combine parts of different live sets.
 
 use alloc::vec::Vec;
 
@@ -26,27 +28,27 @@ use super::recent_runs::Wanted;
 use super::slab::Held;
 use super::version_vector::VersionVector;
 
-/// The most sessions, and the most of one peer. The one that has not been used for the longest time makes room.
+/// The maximum number of sessions, in total and per peer. The least recently used is evicted.
 const SESSIONS: usize = 8;
 const SESSIONS_OF_ONE: usize = 3;
 
-/// What a request, or a summary, leads to.
+/// The result of handling a request or a digest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PullReply {
-    /// The peer lacks something and has asked for it: chunks are ready for it in the session of this number.
+    /// The session to send chunks for, if the peer lacks something and has requested it.
     pub serve: Option<u32>,
-    /// The peer has something that this replica lacks: what to tell the peer when asking for it.
+    /// The frontiers to send in a request, if the peer has something that this replica lacks.
     pub ask: Option<Vec<VectorItem>>,
-    /// The frontiers that were told do not explain the peer's hash.
+    /// Whether the advertised frontiers fail to account for the peer's hash.
     pub unexplained: bool,
-    /// The peer goes on with a delta. Tells whether all that was sent of it has arrived.
+    /// Set if the peer is resuming a delta: whether everything sent so far has arrived.
     pub goes_on: Option<bool>,
 }
 
 /// The sessions of one replica.
 #[derive(Clone, Debug, Default)]
 pub struct DeltaSender {
-    /// The one that has not been used for the longest time comes first.
+    /// Least recently used first.
     sessions: Vec<Session>,
     /// The number of the latest session.
     latest: u32,
@@ -64,38 +66,38 @@ struct Session {
     number: u32,
     /// What is known of the peer's frontiers.
     vector: VersionVector,
-    /// The hash over the peer's frontiers, which `vector` has once the peer has told enough.
+    /// The hash of the peer's frontiers. `vector` matches it once the peer has sent enough of them.
     hash: [u8; 16],
     basis: Basis,
-    /// The live set that the peer needs first, and what has died since it was made.
+    /// The live set that the peer needs first, followed by the deaths since it was built.
     live_set: LiveSetBuilder,
-    /// Whether it has a live set of which no chunk has been written yet.
+    /// Whether the session has a live set of which no chunk has been written yet.
     has_unsent_live_set: bool,
     cursor: Cursor,
 }
 
-/// What tells the peer of writes that are dead and that nothing here replaces any more.
+/// How the peer learns of dead writes that no held write covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Basis {
-    /// That has to be found out.
+    /// Not determined yet.
     Unknown,
-    /// Nothing has to: the peer was below no floor in this epoch.
+    /// Contexts suffice: the peer was below no GC watermark in this epoch.
     Contexts { epoch: u64 },
-    /// A live set of so many parts.
+    /// A live set that was built with `parts` parts.
     LiveSet {
         parts: usize,
-        /// [`Map::unnoted`](Map) when it was made.
+        /// [`Map::unnoted`](Map) when it was built.
         unnoted: u64,
-        /// How many writes had died up to the last that it tells of.
+        /// The value of the map's death count that it is current with.
         died: u64,
     },
 }
 
-/// A live set is made anew when more parts than this, or than its own, tell what has died since.
+/// A live set is rebuilt once the parts that list later deaths outnumber both this and its own.
 const MOST_DIED: usize = 256;
 
 impl DeltaSender {
-    /// Takes in a peer's request, or its summary, and what it tells of its frontiers.
+    /// Handles a peer's request or digest, with the frontiers that it advertises.
     pub fn on_pull(
         &mut self,
         map: &Map,
@@ -121,15 +123,17 @@ impl DeltaSender {
             && let Some(mut session) =
                 self.take_session(|session| is_same(session) && session.is_known())
         {
-            // A peer that asks anew may have lost what was sent, or be about to go on with it.
+            // A peer that repeats its request may have lost the chunks, or be about to resume.
             session.go_to(pull.cursor);
-            // If it still lacks all of the own log, it may have pruned that by a forged word, which left no prune marker.
+            // If it still lacks the whole own log, a forged message may have made it prune that log
+            // without a prune marker.
             let lacks_own = map.frontier(map.own) > 0 && session.vector.frontier(map.own) == 0;
             let ask = lacks_own || map.lacks_of(&session.vector);
             let ask = ask.then(|| map.difference(&session.vector));
             return self.serve(map, pull, session, None, ask);
         }
-        // The parts of a table may arrive in any order. Who names a session takes the chunks of no other.
+        // The parts of a version vector may arrive in any order. A peer that names a session
+        // accepts no chunks of any other.
         let is_meant = |session: &Session| pull.session == 0 || pull.session == session.number;
         if let Some(mut session) = self
             .take_session(|session| is_same(session) && !session.is_known() && is_meant(session))
@@ -154,7 +158,7 @@ impl DeltaSender {
             cursor: pull.cursor,
         };
         if pull.hash == [0; 16] {
-            // A peer that knows nothing need not tell so.
+            // An empty peer need not list its frontiers.
             let nothing = [VectorItem::Complete(None, None)];
             session.vector.learn(map, nothing.into_iter());
         } else {
@@ -163,18 +167,18 @@ impl DeltaSender {
         self.conclude(map, pull, session)
     }
 
-    /// Takes out the session that was used last of those that are wanted.
+    /// Removes and returns the most recently used session that matches.
     fn take_session(&mut self, is_wanted: impl Fn(&Session) -> bool) -> Option<Session> {
         let found = self.sessions.iter().rposition(is_wanted)?;
         Some(self.sessions.remove(found))
     }
 
-    /// Keeps a session, as the one that was used last.
+    /// Inserts a session as the most recently used, evicting another if necessary.
     fn keep(&mut self, map: &Map, session: Session) {
         let is_of_peer = |other: &Session| other.peer == session.peer;
         let of_peer = self.sessions.iter().filter(|other| is_of_peer(other));
         let evicted = if of_peer.count() >= SESSIONS_OF_ONE {
-            // A peer has one unsent live set at most, and its next session may need that.
+            // A peer has at most one unsent live set, and its next session may need it.
             let is_spare = |other: &Session| is_of_peer(other) && !other.has_unsent_live_set;
             self.sessions.iter().position(is_spare)
         } else {
@@ -192,7 +196,7 @@ impl DeltaSender {
         self.dropped.shrink_to_fit();
     }
 
-    /// Goes on with a session whose peer is known.
+    /// Continues a session whose peer's version vector is known.
     fn serve(
         &mut self,
         map: &Map,
@@ -212,7 +216,7 @@ impl DeltaSender {
         reply
     }
 
-    /// Decides what follows from a session's vector, and keeps the session if it is needed.
+    /// Derives the reply from a session's vector, and keeps the session if it is needed.
     fn conclude(&mut self, map: &Map, pull: &Pull, mut session: Session) -> PullReply {
         session.vector.prune_stamp = pull.prune_stamp;
         let mut reply = PullReply {
@@ -234,8 +238,8 @@ impl DeltaSender {
         reply
     }
 
-    /// The versions that a peer lacks, as it has told. `None` if it lacks more than versions, or would not take
-    /// them as runs. Then it needs a delta.
+    /// The versions that a peer lacks. `None` if batches cannot bring it up to date, so that it
+    /// needs a delta (M6b).
     #[must_use]
     pub fn lacking(&self, map: &Map, (peer, number): (Origin, u32)) -> Option<Vec<Wanted>> {
         let is_it = |session: &&Session| session.serves(peer, number);
@@ -243,9 +247,9 @@ impl DeltaSender {
         map.lacking(&session.vector, peer)
     }
 
-    /// Writes the next chunk of a session with a peer into `buffer`. After the `last` one the stream pauses until
-    /// the peer asks again. Returns the length and what follows. `None` if there is no such session, or if it
-    /// [has to wait](Self::must_wait).
+    /// Writes a session's next chunk into `buffer`, and returns its length and what follows it.
+    /// After a `last` chunk, the stream pauses until the next request. `None` if there is no such
+    /// session, or if it [has to wait](Self::must_wait).
     pub fn write_chunk(
         &mut self,
         map: &Map,
@@ -269,10 +273,11 @@ impl DeltaSender {
         session.write_chunk(map, last, buffer)
     }
 
-    /// Gives a session a new live set. What was sent of an earlier one does not count any more.
+    /// Gives a session a new live set, which voids the parts already sent of an earlier one.
     ///
-    /// A peer that waits for a live set may open one session after another, for example because it keeps
-    /// writing. Each takes over the unsent live set of the one before, or none might ever be finished.
+    /// A peer that waits for a live set may open one session after another, for example because it
+    /// keeps writing. Each inherits the unsent live set of its predecessor; otherwise none might
+    /// ever be finished.
     fn renew_live_set(&mut self, map: &Map, at: usize) {
         let peer = self.sessions.get(at).map(|session| session.peer);
         let mut inherited = None;
@@ -315,7 +320,7 @@ impl DeltaSender {
     }
 
     /// Whether a live set is being built after an earlier attempt was discarded. Merging a delta
-    /// would discard this one too, and a node that merges often would never finish one.
+    /// would discard this one too, so a node that merges often would never finish one.
     #[must_use]
     pub fn is_rebuilding(&self) -> bool {
         let is_building = |session: &Session| session.live_set.is_building();
@@ -329,8 +334,8 @@ impl DeltaSender {
         !self.dropped.is_empty() || self.sessions.iter().any(is_building)
     }
 
-    /// Adds the latest deaths to the live sets that are not sent yet. The map remembers few deaths, so
-    /// call this between two steps of collection.
+    /// Adds the latest deaths to the unsent live sets. The map records only a limited number of
+    /// deaths, so call this between garbage collection steps.
     pub fn follow_deaths(&mut self, map: &Map) {
         for session in &mut self.sessions {
             if session.has_unsent_live_set {
@@ -355,7 +360,7 @@ impl DeltaSender {
                 self.was_interrupted &= session.live_set.is_building();
             } else {
                 self.was_interrupted = true;
-                // The next chunk starts another one, if the peer still asks.
+                // The next chunk starts a new one, if the peer is still requesting.
                 self.dropped.push(session.take_live_set());
             }
         }
@@ -378,19 +383,19 @@ impl Session {
         self.vector.hash().to_le_bytes() == self.hash
     }
 
-    /// Whether this is the session of a peer with this number, and chunks can be written for it.
+    /// Whether this is the given session, and it is ready to write chunks.
     fn serves(&self, peer: Origin, number: u32) -> bool {
         (self.peer, self.number) == (peer, number) && self.is_known()
     }
 
-    /// Whether the peer needs a live set, and the session has none, or one that does not list all that is
-    /// dead. Otherwise adds what has died since the last time.
+    /// Whether the peer needs a live set and the session has no current one. Appends the latest
+    /// deaths to a current one.
     fn needs_new_live_set(&mut self, map: &Map) -> bool {
         debug_assert!(self.is_known(), "the vector is the peer's");
         if self.basis == (Basis::Contexts { epoch: map.epoch }) || self.add_deaths(map) {
             return false;
         }
-        // A peer that has a part of an earlier live set would take that for the whole.
+        // A peer that holds part of an earlier live set would mistake it for the whole (M8).
         let is_needed = self.cursor.live_set > 0 || map.is_below_a_floor(&self.vector);
         if !is_needed {
             self.basis = Basis::Contexts { epoch: map.epoch };
@@ -398,8 +403,8 @@ impl Session {
         is_needed
     }
 
-    /// Adds to the live set what has died since the last call. Returns `false` if there is no live set,
-    /// or if it must be made anew.
+    /// Appends the deaths since the last call to the live set. Returns `false` if there is no live
+    /// set, or if it must be rebuilt.
     fn add_deaths(&mut self, map: &Map) -> bool {
         let Basis::LiveSet {
             parts,
@@ -435,7 +440,7 @@ impl Session {
         }
     }
 
-    /// Goes on from a place in the stream, with the live set as it is now. The peer chooses the place.
+    /// Seeks to a cursor chosen by the peer. Restarts the live set if the cursor names another.
     fn go_to(&mut self, cursor: Cursor) {
         let live_set = self.cursor.live_set;
         self.cursor = cursor;
@@ -480,7 +485,7 @@ impl Session {
         Some((len, end))
     }
 
-    /// Writes what is left of the live set. Tells whether all of it is written.
+    /// Writes the rest of the live set. Returns whether all of it fit.
     fn write_live_set(&self, cursor: &mut Cursor, writer: &mut DeltaWriter<'_>) -> bool {
         let told = usize::try_from(cursor.segments).unwrap_or(usize::MAX);
         for segment in self.live_set.parts.iter_from(told) {
@@ -492,9 +497,9 @@ impl Session {
         true
     }
 
-    /// Writes what is left of the apply order. Tells whether the stream has caught up.
+    /// Writes the rest of the apply order. Returns whether the stream has caught up.
     ///
-    /// A chunk ends early, and may be empty, where the peer knows a long stretch of the order.
+    /// The scan is bounded, so a chunk may be short or empty if the peer knows many entries.
     fn write_changes(&self, map: &Map, cursor: &mut Cursor, writer: &mut DeltaWriter<'_>) -> bool {
         let start = self.start(map).max(cursor.position);
         if start > cursor.position {
@@ -508,7 +513,7 @@ impl Session {
             }
             budget.spend(SCAN);
             if position > cursor.position.saturating_add(1) {
-                // The write that was told in part is dead, or stands at a later position.
+                // The partially sent write has died or moved to a later position.
                 cursor.offset = 0;
             }
             let written = match applied {
@@ -557,14 +562,14 @@ impl Session {
     }
 }
 
-/// The fewest bytes of a write that are worth a piece of their own.
+/// The minimum size of a fragment, in bytes.
 const FRAGMENT: usize = 64;
 
-/// What a piece takes beyond the bytes of a write.
+/// The maximum encoding overhead of a write's piece, in bytes.
 const PIECE_HEAD: usize = 1 + 16 + 5 + 5 + 3;
 
-/// Writes a write, or its next fragment if no datagram holds the whole. Tells whether all of the write is
-/// written. `empty` is how many bytes an empty chunk has for pieces.
+/// Encodes a write, or its next fragment if it is too large for any chunk. Returns whether the
+/// write is complete. `empty` is the payload capacity of an empty chunk.
 fn write_fragment(
     origin: Origin,
     held: &Held,
@@ -575,7 +580,7 @@ fn write_fragment(
     let bytes: &[u8] = &held.bytes;
     let total = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
     if cursor.offset >= total {
-        // The value has expired between two fragments: what is left of the write begins anew.
+        // The value was erased between two fragments, so send the shorter write from its start.
         cursor.offset = 0;
     }
     let told = usize::try_from(cursor.offset).unwrap_or(usize::MAX);

@@ -1,27 +1,27 @@
-//! The dots of the writes that died lately.
+//! The dots of the writes that died recently.
 //!
-//! A live set tells what lives at one moment. It takes many datagrams, and writes die meanwhile. So the sender
-//! of a delta tells their dots after the live set, and need not make it again. Without that, a delta would not
-//! end while writes go on.
+//! A live set is a snapshot, and writes keep dying while it is being sent. The sender lists their
+//! dots after the live set instead of rebuilding it. Otherwise a delta would never complete under
+//! continuous writes.
 //!
 //! # Invariant
 //!
-//! Every write that this replica drops, or knows to be dead when it comes, is noted once. Deaths of which a
-//! delta tells in another way are not noted: see [`Map::unnoted`](super::Map).
+//! Every write that this replica drops, or that is dead on arrival, is recorded once. Deaths that a
+//! delta conveys in another way are not recorded: see [`Map::unnoted`](super::Map).
 
 use alloc::collections::VecDeque;
 
 use super::logs::Origin;
 
-/// The most dots: those of a second at a thousand overwritten keys a second. A live set that was made before
-/// them is made anew.
+/// The maximum number of recorded dots: one second's worth at 1,000 overwrites per second. A live
+/// set that falls further behind is rebuilt.
 const MOST: usize = 1024;
 
-/// The dots of the writes that died last, in the order of their deaths.
+/// The dots of the most recently dead writes, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Died {
     dots: VecDeque<(Origin, u64)>,
-    /// How many died before the first of them.
+    /// The number of deaths before the first recorded one.
     before: u64,
 }
 
@@ -33,13 +33,13 @@ impl Died {
         self.dots.push_back((origin, version));
     }
 
-    /// How many have died.
+    /// The total number of deaths.
     pub(super) fn count(&self) -> u64 {
         let kept = u64::try_from(self.dots.len()).unwrap_or(u64::MAX);
         self.before.saturating_add(kept)
     }
 
-    /// The dots of those that died after the first `count`. `None` if not all of them are kept.
+    /// The deaths after the first `count`. `None` if some of them have been evicted.
     pub(super) fn after(&self, count: u64) -> Option<impl Iterator<Item = (Origin, u64)>> {
         let known = count.checked_sub(self.before)?;
         let known = usize::try_from(known).unwrap_or(usize::MAX);

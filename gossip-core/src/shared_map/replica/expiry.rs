@@ -26,7 +26,7 @@ type Deadline = u32;
 /// the reading of the last sweep is too early if the process was paused since.
 const UNSCHEDULED: Deadline = 0;
 
-/// The monotonic clock may run fast by one part in this without ending a value early.
+/// The monotonic clock may run fast by one part in this many without erasing a value early.
 const DRIFT_DIVISOR: u64 = 2000;
 
 /// Index of the held writes that have both a TTL and a value.
@@ -101,7 +101,7 @@ impl Map {
         self.wall = wall;
         for (first, old) in keys.into_iter().zip(before) {
             let new = self.snapshot(first);
-            // The later of the two is the write that has expired, or that has reappeared.
+            // The later of the two is the write that has expired or reappeared.
             let cause = [&old, &new].into_iter().flatten().map(|(by, _)| *by).max();
             let key = self.slab.get(first).map(|held| held.key().to_vec());
             if let (Some((stamp, origin)), Some(key)) = (cause, key) {

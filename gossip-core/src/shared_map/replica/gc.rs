@@ -1,9 +1,10 @@
 //! Garbage collection of tombstones.
 //!
-//! Replicas collect tombstones independently, and that does not change their hash. So a tombstone
-//! must not stay the only reason why a concurrent value is unread: a replica that had collected it
-//! before the value arrived would read the value. Such a tombstone is *superseded*: a replica writes
-//! another one that covers the value. That is an ordinary write, so it reaches every replica.
+//! Replicas collect tombstones independently, without changing their hash. A tombstone must
+//! therefore not remain the only thing that hides a concurrent value: a replica that collected it
+//! before the value arrived would read the value. Such a tombstone is *superseded*: a replica
+//! writes another one that covers the value. That is an ordinary write, so it reaches every
+//! replica.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -82,12 +83,12 @@ impl Map {
         }
     }
 
-    /// Reviews the key of the write in `slot` after its siblings have changed.
+    /// Records whether the key of the write in `slot` has a hider, after its siblings changed.
     pub(super) fn note_if_hiding(&mut self, slot: WriteSlot) {
         self.hiders.extend(self.hider_beside(slot));
     }
 
-    /// As [`note_if_hiding`](Self::note_if_hiding), for the writes from `first` on as they will be when
+    /// Like [`note_if_hiding`](Self::note_if_hiding), for the list at `first` as it will be after
     /// the merge commits.
     pub(super) fn note_if_hiding_next(&mut self, first: WriteSlot) {
         let hider = self.hider_among(|| self.slab.next_siblings(first));
@@ -115,12 +116,12 @@ impl Map {
         hides.then_some(winner)
     }
 
-    /// Writes a tombstone that covers the values which the write in `slot` hides. Returns whether
-    /// it could.
+    /// Writes a tombstone that covers the values hidden by the write in `slot`. Returns whether it
+    /// succeeded.
     ///
-    /// The new tombstone only removes those losers. It leaves the hider, which may be a value that
-    /// has expired by a wrong clock. And it is stamped before all of them, so that it wins over no
-    /// write that they would lose to.
+    /// The new tombstone removes only those losers. It leaves the hider, which may be a value that
+    /// expired by a wrong clock. It is stamped before all of the losers, so it wins over no write
+    /// that they would lose to.
     fn supersede(&mut self, slot: WriteSlot) -> bool {
         let Some(held) = self.slab.get(slot).filter(|_| !self.is_outdated()) else {
             return false;

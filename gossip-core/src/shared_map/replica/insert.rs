@@ -1,4 +1,4 @@
-//! How writes enter and leave the replica, whether this node or another one wrote them.
+//! Inserting and removing writes, both local and remote.
 
 use alloc::boxed::Box;
 
@@ -16,28 +16,27 @@ use crate::command::Key;
 pub(super) struct Replaced {
     /// The writes that it replaces.
     pub(super) slots: SmallVec<[WriteSlot; 2]>,
-    /// The dots of those whose context is lost with them.
+    /// The dots of the replaced writes whose contexts are lost with them.
     pub(super) collected: SmallVec<[(LogSlot, u64); 2]>,
-    /// Whether a write of another origin stays.
+    /// Whether a write of another origin remains.
     concurrent: bool,
-    /// Whether any write stays.
+    /// Whether any write remains.
     has_siblings: bool,
 }
 
 impl Map {
     /// Merges a write that is above its log's frontier.
     ///
-    /// If a held write of its key replaces it, nothing changes. Otherwise the replica holds it from now on.
-    /// It drops the held writes that this one replaces, and where their contexts are lost it raises the
-    /// floors of their logs. The application is told if what is read under the key has changed, or if the
-    /// write is concurrent to another.
+    /// Does nothing if a held write replaces it. Otherwise stores it, drops the writes that it
+    /// replaces, and raises their GC watermarks if their contexts are lost. Queues events if the
+    /// key's value changes or the write has a concurrent sibling.
     pub(super) fn insert(&mut self, log: LogSlot, bytes: Box<[u8]>) {
         let place = self.key_index.find(&self.slab, write::key_of(&bytes));
         self.insert_at(place, log, bytes, None);
     }
 
-    /// Merges a write as [`insert`](Self::insert) does, if the caller knows the place where its key is, or
-    /// would be. The write in the slot `moved` says the same, and is dropped. Returns where the write is held.
+    /// Like [`insert`](Self::insert), with the result of the key lookup in `place`. Drops the
+    /// equivalent write in the slot `moved`. Returns the slot of the new write.
     pub(super) fn insert_at(
         &mut self,
         place: Result<KeyPlace, KeyPlace>,
@@ -117,9 +116,9 @@ impl Map {
                 return None;
             }
             if write.replaces(origin, other, held.version) {
-                // If the write does not carry the context of the write that it replaces, that context
-                // is lost: it was left out as too long, or its writer had dropped the replaced write as
-                // collected. So the replaced write counts as collected here, too.
+                // The new write may lack the context of the one that it replaces, because it was
+                // too long or because its writer had already collected that write. The context is
+                // then lost, so the replaced write counts as collected here too (M2b).
                 let carries =
                     |(other, upto)| write.replaces(origin, other, upto) || self.refuses(other);
                 if !CausalContext(held_write.context).into_iter().all(carries) {
@@ -134,8 +133,8 @@ impl Map {
         Some(replaced)
     }
 
-    /// Adds a write to the slab and the indexes, except for the apply order. `place` is where its key
-    /// is, or would be.
+    /// Adds a write to the slab and all indexes except the apply order. `place` is the result of
+    /// the key lookup.
     pub(super) fn hold(
         &mut self,
         place: Result<KeyPlace, KeyPlace>,
@@ -161,7 +160,7 @@ impl Map {
         Some(slot)
     }
 
-    /// Adds to the apply order, and keeps its gaps few.
+    /// Appends to the apply order and compacts it incrementally.
     pub(super) fn append_applied(&mut self, applied: Applied) {
         self.append_entry(applied);
         for _ in 0..2 {
@@ -189,14 +188,14 @@ impl Map {
         }
     }
 
-    /// Raises a frontier, and adds that to the apply order.
+    /// Raises a frontier and records that in the apply order.
     pub(super) fn raise(&mut self, log: LogSlot, frontier: u64) {
         if self.logs.raise(log, frontier) {
             self.append_applied(Applied::Frontier(log));
         }
     }
 
-    /// Drops a write of the key at a place. Tells whether the key is gone.
+    /// Drops a write of the key at `place`. Returns whether it was the key's last write.
     pub(super) fn unlink(&mut self, place: KeyPlace, slot: WriteSlot) -> bool {
         let own = self.logs.slot(self.own);
         if let Some(held) = self.slab.get(slot)
@@ -209,17 +208,17 @@ impl Map {
         gone
     }
 
-    /// Notes that a write has been collected. Nothing tells any more what it had replaced, so a replica that
-    /// does not know it needs the live set.
+    /// Raises the GC watermark for a collected write. The record of what it replaced is lost, so a
+    /// replica that does not know it needs the live set.
     pub(super) fn note_collected(&mut self, log: LogSlot, version: u64) {
         if self.logs.raise_floor(log, version) {
-            // The write itself is noted as dead when it is dropped.
+            // The death itself is recorded when the write is dropped.
             self.epoch = self.epoch.saturating_add(1);
         }
     }
 
     fn drop_write(&mut self, slot: WriteSlot) {
-        // Neither peers nor the store need to hear of a hidden write: they never saw it, or the
+        // Neither peers nor the store need to learn of a hidden write: they never saw it, or the
         // commit that hid it has accounted for it.
         let was_visible = !self.slab.is_hidden(slot);
         let Some(held) = self.slab.remove(slot) else {
@@ -257,7 +256,7 @@ impl Map {
         self.note_unstored(slot);
     }
 
-    /// Drops the write in a slot. What it replaced is told by nothing here any more, so it counts as collected.
+    /// Drops the write in a slot and raises the GC watermark, because its context is lost.
     pub(super) fn drop_collected(&mut self, slot: WriteSlot) {
         if let Some(held) = self.slab.get(slot) {
             let (log, version) = (held.log, held.version);
@@ -266,7 +265,7 @@ impl Map {
         }
     }
 
-    /// Drops the write in a slot, and tells what that changes.
+    /// Drops the write in a slot and queues the resulting change event.
     pub(super) fn discard(&mut self, slot: WriteSlot) {
         let Some(key) = self.slab.get(slot).map(|held| held.key().to_vec()) else {
             return;

@@ -1,13 +1,12 @@
-//! The keys in order, each with its first write.
+//! A sorted index from each key to its first write.
 //!
-//! Sorted pages, as the leaves of a B-tree. A page and the list of pages keep the common prefix of their
-//! keys once, and of what follows eight bytes of each key. Those tell most keys apart without a look at
-//! the write.
+//! Keys are kept in sorted pages, like the leaves of a B-tree. Each page, and the list of pages,
+//! stores the common prefix of its keys once, and the next eight bytes of each key (its *head*).
+//! Most comparisons therefore need not read the write.
 //!
 //! Invariants:
 //! - No page is empty.
-//! - The heads of a page are those of its slots. The heads of the index are those of all pages but the
-//!   first.
+//! - A page has one head per slot. The index has one head per page, except for the first page.
 //! - `len` counts the keys of all pages.
 
 use alloc::boxed::Box;
@@ -17,29 +16,29 @@ use core::ops::Range;
 use super::slab::{Held, NONE, Slab, WriteSlot};
 use crate::growth::make_room;
 
-/// Pages hold at most this many keys: small enough to move, large enough that few are needed.
+/// The maximum number of keys per page. Small pages are cheap to shift; large ones are fewer.
 const PAGE: usize = 256;
 
-/// The first write of each key, in the order of the keys. See the [module](self).
+/// The first write of each key, in key order. See the [module](self).
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeyIndex {
     pages: Vec<Page>,
     len: usize,
-    /// The heads of the least keys of all pages but the first.
+    /// The heads of the lower bounds of all pages but the first.
     heads: Heads,
 }
 
-/// Some keys in order.
+/// A sorted range of keys.
 #[derive(Clone, Debug, Default)]
 struct Page {
-    /// No key in this page is less than this one, and every key in the pages before is.
+    /// The lower bound: no key in this page is less, and every key in earlier pages is.
     least: Box<[u8]>,
     heads: Heads,
     /// The first write of each key.
     slots: Vec<WriteSlot>,
 }
 
-/// What tells most of some sorted keys apart.
+/// Prefix-compressed abbreviations of sorted keys.
 #[derive(Clone, Debug, Default)]
 struct Heads {
     /// The common prefix of the keys.
@@ -48,7 +47,7 @@ struct Heads {
     list: Vec<u64>,
 }
 
-/// Where a key is, or would be.
+/// The position of a key, or its insertion point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct KeyPlace {
     page: usize,
@@ -61,7 +60,7 @@ fn key_at(slab: &Slab, slot: WriteSlot) -> &[u8] {
 }
 
 impl Heads {
-    /// The heads of the keys of some items. The keys are in order.
+    /// Builds the heads of items that are sorted by key.
     fn of<'a, T>(items: &'a [T], key: impl Fn(&'a T) -> &'a [u8]) -> Self {
         let first = items.first().map(&key).unwrap_or_default();
         let last = items.last().map(&key).unwrap_or_default();
@@ -74,7 +73,7 @@ impl Heads {
         heads
     }
 
-    /// The head of a key that begins with the prefix, as a number. Such numbers sort as the bytes do.
+    /// The head of a key that starts with the prefix. Heads sort in the same order as their bytes.
     fn head(&self, key: &[u8]) -> u64 {
         let rest = key.get(self.prefix.len()..).unwrap_or_default();
         let mut head = [0; 8];
@@ -84,8 +83,8 @@ impl Heads {
         u64::from_be_bytes(head)
     }
 
-    /// The indices of the keys that their heads do not tell from this key. Those before are less than it, and those
-    /// after are greater.
+    /// The range of keys with the same head as `key`. Earlier keys are less, and later ones
+    /// greater.
     fn alike(&self, key: &[u8]) -> Range<usize> {
         if !key.starts_with(&self.prefix) {
             let at = if *key < *self.prefix {
@@ -101,7 +100,8 @@ impl Heads {
         start..start.saturating_add(rest.partition_point(|other| *other == head))
     }
 
-    /// Adds the head of a key, if the prefix can stay. Tells whether it can. Otherwise the caller makes all heads anew.
+    /// Inserts a key's head. Returns `false` if the key lacks the prefix, in which case the caller
+    /// must rebuild the heads.
     fn insert(&mut self, index: usize, key: &[u8]) -> bool {
         let fits = !self.list.is_empty() && key.starts_with(&self.prefix);
         if fits {
@@ -117,7 +117,7 @@ impl Page {
         self.heads = Heads::of(&self.slots, |slot| key_at(slab, *slot));
     }
 
-    /// The index at which a key is, or would be.
+    /// Binary-searches the page for a key.
     fn find(&self, slab: &Slab, key: &[u8]) -> Result<usize, usize> {
         let Range { start, end } = self.heads.alike(key);
         let slots = self.slots.get(start..end).unwrap_or_default();
@@ -127,7 +127,7 @@ impl Page {
             .map_err(|at| at.saturating_add(start))
     }
 
-    /// Adds a key. If the page becomes too large, returns its upper part as another page.
+    /// Inserts a key. If the page overflows, splits it and returns the upper part.
     fn insert(&mut self, slab: &Slab, index: usize, slot: WriteSlot) -> Option<Self> {
         debug_assert!(index <= self.slots.len(), "`find` gave the index");
         let index = index.min(self.slots.len());
@@ -142,9 +142,9 @@ impl Page {
         None
     }
 
-    /// Takes out the upper part, as another page.
+    /// Splits off the upper part as a new page.
     fn split(&mut self, slab: &Slab) -> Self {
-        // Keys are often written in rising order, so the lower page stays well filled.
+        // Keys are often written in ascending order, so leave the lower page mostly full.
         let slots = self.slots.split_off(PAGE.saturating_mul(3).div_euclid(4));
         self.slots.shrink_to_fit();
         let least = slots.first().map_or(&[][..], |slot| key_at(slab, *slot));
@@ -160,12 +160,12 @@ impl Page {
 }
 
 impl KeyIndex {
-    /// How many keys there are.
+    /// The number of keys.
     pub(super) const fn len(&self) -> usize {
         self.len
     }
 
-    /// Where a key is, or would be.
+    /// Returns the position of a key, or its insertion point as an error.
     pub(super) fn find(&self, slab: &Slab, key: &[u8]) -> Result<KeyPlace, KeyPlace> {
         let page = self.page_of(key);
         let found = self.pages.get(page).map(|page| page.find(slab, key));
@@ -175,17 +175,17 @@ impl KeyIndex {
         }
     }
 
-    /// The index of the page that a key is in, or would be.
+    /// The index of the page that holds a key or would hold it.
     fn page_of(&self, key: &[u8]) -> usize {
         let Range { start, end } = self.heads.alike(key);
-        // The first page has no head, so the head at an index is that of the page after it.
+        // The first page has no head, so head `i` belongs to page `i + 1`.
         let alike = start.saturating_add(1)..end.saturating_add(1);
         let alike = self.pages.get(alike).unwrap_or_default();
         let below = alike.partition_point(|page| *page.least <= *key);
         start.saturating_add(below)
     }
 
-    /// Adds a page. It is not the first.
+    /// Inserts a page at a nonzero index.
     fn insert_page(&mut self, at: usize, page: Page) {
         let fits = self.heads.insert(at.saturating_sub(1), &page.least);
         self.pages.insert(at, page);
@@ -195,7 +195,7 @@ impl KeyIndex {
         }
     }
 
-    /// Takes out a page that has become empty. The first page keeps the least of all keys.
+    /// Removes an empty page. The first page keeps the overall lower bound.
     fn remove_page(&mut self, at: usize) {
         let page = self.pages.remove(at);
         if at == 0
@@ -208,7 +208,7 @@ impl KeyIndex {
         }
     }
 
-    /// The first write of the key at a place.
+    /// The first write of the key at `place`.
     pub(super) fn first(&self, place: KeyPlace) -> WriteSlot {
         let page = self.pages.get(place.page);
         let first = page.and_then(|page| page.slots.get(place.index));
@@ -216,7 +216,7 @@ impl KeyIndex {
         first.copied().unwrap_or(NONE)
     }
 
-    /// Adds a key that is not there yet, with its only write. `place` is where it would be.
+    /// Inserts a new key with its only write at the insertion point `place`.
     pub(super) fn insert(&mut self, slab: &Slab, place: KeyPlace, slot: WriteSlot) {
         self.len = self.len.saturating_add(1);
         if self.pages.is_empty() {
@@ -231,15 +231,15 @@ impl KeyIndex {
         }
     }
 
-    /// Adds one more write of the key at a place.
+    /// Prepends a write to the list of the key at `place`.
     pub(super) fn add(&mut self, slab: &mut Slab, place: KeyPlace, slot: WriteSlot) {
         let first = self.first(place);
         slab.link(slot, first);
         self.set(place, slot);
     }
 
-    /// Takes out a write of the key at a place. The slab still holds it. Tells whether it was the last
-    /// one, so that the key is gone.
+    /// Unlinks a write from the key at `place`, without removing it from the slab. Returns whether
+    /// it was the last one, in which case the key is removed.
     pub(super) fn take(&mut self, slab: &mut Slab, place: KeyPlace, slot: WriteSlot) -> bool {
         let next = slab.get(slot).map_or(NONE, |held| held.next);
         let first = self.first(place);
@@ -280,7 +280,7 @@ impl KeyIndex {
         }
     }
 
-    /// The first writes of all keys from a place on, in the order of the keys.
+    /// The first write of each key from `place` on, in key order.
     pub(super) fn from(&self, place: KeyPlace) -> impl Iterator<Item = WriteSlot> {
         self.pages
             .iter()
@@ -334,7 +334,7 @@ mod tests {
         slab.insert(write.encode(), 0, 1).unwrap()
     }
 
-    /// Keys with a common prefix and keys without one, each to be put or taken out.
+    /// Keys with and without a common prefix, each to be inserted or removed.
     fn keys() -> impl Strategy<Value = Vec<(String, bool)>> {
         let key = "(a/long/prefix/|a/|)[0-9a-c]{0,3}(\u{0}|x)?";
         proptest::collection::vec((key, prop::bool::weighted(0.7)), 0..1000)

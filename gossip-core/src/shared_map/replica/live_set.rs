@@ -1,8 +1,8 @@
-//! Live sets: which versions of every origin live.
+//! Live sets: the live versions of every origin.
 //!
-//! A replica whose frontier is below a floor of its peer has not seen tombstones that the peer has
-//! collected. So the peer tells which versions live. The replica drops what it holds and does not find
-//! listed, as far as the peer knew of it.
+//! A replica whose frontier is below a peer's GC watermark has missed tombstones that the peer has
+//! collected. The peer therefore lists the live versions, and the replica drops every write that
+//! the peer knew of and did not list.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -13,13 +13,13 @@ use super::logs::Origin;
 use super::paged::Paged;
 use crate::wire::codec;
 
-/// The most bytes of runs in a segment. Together with what surrounds it, a segment fits any datagram.
+/// The maximum size of a segment's runs, in bytes. With its headers, a segment fits any datagram.
 const SEGMENT: usize = 200;
 
-/// The most bytes of one more run: two varints.
+/// The maximum encoded size of a run: two varints.
 const RUN: usize = 20;
 
-/// A part of a live set, as it waits to be told or to be applied.
+/// An owned part of a live set, waiting to be sent or applied.
 #[derive(Clone, Debug)]
 pub(super) struct LiveSetPart {
     origin: Origin,
@@ -30,14 +30,14 @@ pub(super) struct LiveSetPart {
     says: Says,
 }
 
-/// What a part says of its versions.
+/// What a part asserts about its versions.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Says {
-    /// Those in the runs live, and no others.
+    /// Exactly the versions in the runs are live.
     Live,
-    /// Those in the runs have died.
+    /// The versions in the runs have died.
     Died,
-    /// The origin has been pruned: none of them lives. There are no runs.
+    /// The origin is pruned, so all versions are dead. There are no runs.
     Pruned,
 }
 
@@ -71,7 +71,7 @@ impl LiveSetPart {
         }
     }
 
-    /// The part as a chunk tells it.
+    /// The part's wire form.
     pub(super) fn piece(&self) -> DeltaPiece<'_> {
         let (origin, upto) = (self.origin, self.upto);
         match self.says {
@@ -81,13 +81,13 @@ impl LiveSetPart {
         }
     }
 
-    /// Bytes that the part takes, about.
+    /// The approximate memory usage, in bytes.
     pub(super) fn size(&self) -> usize {
         size_of::<Self>().saturating_add(self.runs.len())
     }
 }
 
-/// Adds to the parts of a live set that these writes have died since it was made.
+/// Appends parts that list writes which died after the live set was built.
 pub(super) fn push_died(parts: &mut Paged<LiveSetPart>, died: impl Iterator<Item = (Origin, u64)>) {
     let mut versions: BTreeMap<Origin, BTreeSet<u64>> = BTreeMap::new();
     for (origin, version) in died {
@@ -99,7 +99,7 @@ pub(super) fn push_died(parts: &mut Paged<LiveSetPart>, died: impl Iterator<Item
     }
 }
 
-/// Adds the segments of one log: these versions of `1..=upto` are meant.
+/// Appends the segments that encode `versions`, a subset of one log's `1..=upto`.
 fn push_segments(
     parts: &mut Paged<LiveSetPart>,
     origin: Origin,
@@ -140,7 +140,7 @@ impl SegmentWriter {
         self.part.origin
     }
 
-    /// Adds a version that is greater than all before it. One above `upto` is ignored.
+    /// Adds a version. Versions must be ascending; those above `upto` are ignored.
     pub(super) fn push(&mut self, parts: &mut Paged<LiveSetPart>, version: u64) {
         match &mut self.run {
             _ if version > self.part.upto => {}
@@ -176,17 +176,17 @@ impl SegmentWriter {
     }
 }
 
-/// A live set that has arrived.
+/// A received live set, indexed for lookups.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LiveSet {
     origins: BTreeMap<Origin, LiveVersions>,
-    /// What has died since the live set was made.
+    /// The deaths since the live set was built.
     died: BTreeMap<Origin, VersionRuns>,
-    /// The origins that the sender has pruned, each with the version up to which nothing lives.
+    /// The sender's pruned origins, each with the version up to which its writes are dead.
     pruned: BTreeMap<Origin, u64>,
 }
 
-/// Which versions of one origin live.
+/// The live versions of one origin.
 #[derive(Clone, Debug, Default)]
 struct LiveVersions {
     /// The last version that the sender knew.
@@ -194,7 +194,7 @@ struct LiveVersions {
     live: VersionRuns,
 }
 
-/// Versions of one origin: the first and the last of each run, in order.
+/// A set of one origin's versions, as a map from the first to the last version of each run.
 #[derive(Clone, Debug, Default)]
 struct VersionRuns(BTreeMap<u64, u64>);
 
@@ -204,7 +204,7 @@ impl VersionRuns {
         run.is_some_and(|(_, last)| version <= *last)
     }
 
-    /// Adds a run, and joins it with those that it overlaps. Forged segments may overlap.
+    /// Adds a run, merging it with those that it overlaps. Forged segments may overlap.
     fn insert(&mut self, (mut first, mut last): (u64, u64)) {
         if last < first {
             return;
@@ -246,7 +246,7 @@ impl LiveSet {
         }
     }
 
-    /// Frees the runs, of which there may be one for each write. Returns whether all are freed.
+    /// Frees the runs, of which there may be one per write. Returns whether all are freed.
     pub(super) fn free(&mut self, budget: &mut Budget) -> bool {
         let live = self.origins.values_mut().map(|log| &mut log.live);
         live.chain(self.died.values_mut())
@@ -258,13 +258,12 @@ impl LiveSet {
         self.origins.contains_key(&origin)
     }
 
-    /// The version up to which nothing lives of an origin that the sender has pruned, if the sender
-    /// remembers it; else 0.
+    /// The version at which the sender pruned an origin, or 0 if it has no such record.
     pub(super) fn pruned_upto(&self, origin: Origin) -> u64 {
         self.pruned.get(&origin).copied().unwrap_or(0)
     }
 
-    /// The version up to which the sender knows an origin, whether or not anything of it lives.
+    /// The highest version of an origin that the sender knows, live or dead.
     pub(super) fn known(&self, origin: Origin) -> u64 {
         let log = self.origins.get(&origin).map_or(0, |log| log.upto);
         let died = self
@@ -275,12 +274,12 @@ impl LiveSet {
         log.max(died).max(self.pruned_upto(origin))
     }
 
-    /// All origins that the sender remembers to have pruned.
+    /// The sender's pruned origins.
     pub(super) fn pruned_origins(&self) -> impl Iterator<Item = (Origin, u64)> {
         self.pruned.iter().map(|(origin, upto)| (*origin, *upto))
     }
 
-    /// Whether the sender knew this write, and that it is dead.
+    /// Whether the sender knows this write to be dead.
     pub(super) fn is_dead(&self, origin: Origin, version: u64) -> bool {
         let died = self.died.get(&origin);
         if died.is_some_and(|died| died.contain(version)) {

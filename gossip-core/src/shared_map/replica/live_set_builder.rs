@@ -1,8 +1,8 @@
 //! The sender's live set, built in [steps](super::work) while the map keeps changing.
 //!
 //! The builder fixes the frontiers first, then scans the slab, then encodes what it found. A write
-//! keeps its slot, so the scan finds every write that lives throughout. One that dies meanwhile may or
-//! may not be listed; the session reports its death in either case.
+//! keeps its slot, so the scan finds every write that is live throughout. One that dies meanwhile
+//! may or may not be listed; the session reports its death in either case.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -13,8 +13,8 @@ use super::logs::Origin;
 use super::paged::Paged;
 use super::slab::WriteSlot;
 
-/// A live set: the logs in the order of their origins, each in one or more segments, then the pruned
-/// origins.
+/// A live set under construction: one or more segments per log, ordered by origin, followed by the
+/// pruned origins.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LiveSetBuilder {
     /// The finished parts.
@@ -100,7 +100,7 @@ impl LiveSetBuilder {
         }
     }
 
-    /// Frees what grows with the map. Returns whether all of that is freed.
+    /// Frees the parts that grow with the map. Returns whether it has finished.
     pub(super) fn free(&mut self, budget: &mut Budget) -> bool {
         budget.free(|| self.versions.pop_first()) && budget.free(|| self.parts.pop())
     }

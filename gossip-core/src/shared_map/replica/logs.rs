@@ -1,11 +1,10 @@
-//! The logs of all origins: how far each of them is known. Together the frontiers are the replica's version
-//! vector.
+//! Per-origin log metadata. Together, the frontiers form the replica's version vector.
 //!
 //! Invariants:
-//! - A log's floor is not above its frontier.
-//! - The hash is the sum over all logs of what their frontiers contribute.
-//! - The index lists every log once, in the order of the origins. The exception is an *unlisted* log:
-//!   it is not part of the version vector, and only names the origin of hidden writes.
+//! - A log's GC watermark (`floor`) is not above its frontier.
+//! - The hash is the sum of the contributions of all frontiers.
+//! - The index lists every log once, ordered by origin. The exception is an *unlisted* log, which
+//!   is not part of the version vector and only names the origin of hidden writes.
 //! - An empty log (`empty_since`) holds no write.
 
 use alloc::collections::BTreeSet;
@@ -20,7 +19,7 @@ use crate::state::table_hash::HashKey;
 use crate::time::UnixTime;
 use crate::wire::fixed;
 
-/// A node under one generation: the only writer of its log.
+/// A node id with a generation: the sole writer of one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Origin {
     /// The node.
@@ -31,36 +30,36 @@ pub struct Origin {
     pub generation: Generation,
 }
 
-/// How far a replica knows an origin's log.
+/// A replica's frontier and GC watermark for one origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Frontier {
     /// The origin.
     pub origin: Origin,
-    /// The replica knows every version up to this one. Versions that it knows and does not hold are dead.
+    /// The max version. All versions up to it are known, and those that are not held are dead.
     pub frontier: u64,
-    /// The replica has collected tombstones up to this version.
+    /// The GC watermark: tombstones up to this version may have been collected.
     pub floor: u64,
 }
 
-/// What is known of one origin's log as a whole. The writes themselves are found by key.
+/// The metadata of one origin's log. The writes themselves are indexed by key.
 #[derive(Clone, Debug)]
 pub(super) struct OriginLog {
     pub(super) origin: Origin,
     pub(super) frontier: u64,
     pub(super) floor: u64,
-    /// How many of its writes are held, tombstones included.
+    /// The number of held writes, including tombstones.
     pub(super) held: u32,
     /// Whether the index lists it.
     is_listed: bool,
-    /// The position in the apply order at which its frontier last rose. 0 if it has not.
+    /// The position in the apply order at which the frontier last rose, or 0.
     pub(super) position: u64,
-    /// Since when the log is closed and holds nothing: an empty log.
+    /// When the log became empty, that is, closed and without writes.
     pub(super) empty_since: Option<UnixTime>,
     /// Pairs (frontier, position): versions above the frontier were applied after the position.
     marks: SmallVec<[(u64, u64); 1]>,
 }
 
-/// How many marks a log keeps. The older they are, the wider apart.
+/// The maximum number of marks per log. Older marks are spaced further apart.
 const MARKS: usize = 32;
 
 impl OriginLog {
@@ -77,7 +76,7 @@ impl OriginLog {
         }
     }
 
-    /// What the replica tells of this log.
+    /// The log's wire form.
     pub(super) const fn to_frontier(&self) -> Frontier {
         Frontier {
             origin: self.origin,
@@ -86,14 +85,14 @@ impl OriginLog {
         }
     }
 
-    /// A position in the apply order after which everything above `version` stands.
+    /// A position in the apply order that precedes every write above `version`.
     pub(super) fn applied_after(&self, version: u64) -> u64 {
         let above = self.marks.partition_point(|(upto, _)| *upto <= version);
         let mark = above.checked_sub(1).and_then(|at| self.marks.get(at));
         mark.map_or(0, |(_, position)| *position)
     }
 
-    /// Notes that the frontier is about to rise; `position` is the latest in the apply order.
+    /// Adds a mark before the frontier rises. `position` is the latest in the apply order.
     fn mark(&mut self, position: u64) {
         debug_assert!(
             self.marks
@@ -102,7 +101,7 @@ impl OriginLog {
             "a frontier has risen since the last mark"
         );
         if self.marks.len() >= MARKS {
-            // Keeps every second mark of the older half.
+            // Keep every second mark of the older half.
             let mut n = 0_usize;
             self.marks.retain(|_| {
                 n = n.saturating_add(1);
@@ -113,7 +112,7 @@ impl OriginLog {
     }
 }
 
-/// A number for a log that stays the same while the log exists.
+/// A log's index in `Logs`, which is stable while the log exists.
 pub(super) type LogSlot = u32;
 
 /// All logs.
@@ -122,13 +121,13 @@ pub(super) struct Logs {
     logs: Vec<OriginLog>,
     /// Slots whose logs have been removed.
     free: Vec<LogSlot>,
-    /// The slots of all logs, in the order of the origins.
+    /// The slots of all listed logs, ordered by origin.
     index: Vec<LogSlot>,
     hash_key: HashKey,
     hash: u128,
-    /// How many logs are empty.
+    /// The number of empty logs.
     empty: usize,
-    /// The logs of which the store has not been told how far they are known, while there is a store.
+    /// The logs that have changed since the last store batch. `None` without a store.
     touched: Option<BTreeSet<Origin>>,
 }
 
@@ -145,12 +144,12 @@ impl Logs {
         }
     }
 
-    /// Notes from now on which logs change.
+    /// Starts tracking changed logs.
     pub(super) fn note_touched(&mut self) {
         self.touched = Some(BTreeSet::new());
     }
 
-    /// The logs that were made, have changed or were removed since the last call.
+    /// Takes the logs that were created, changed or removed since the last call.
     pub(super) fn take_touched(&mut self) -> BTreeSet<Origin> {
         self.touched
             .as_mut()
@@ -159,7 +158,7 @@ impl Logs {
     }
 
     fn touch(&mut self, origin: Origin) {
-        // A build without the feature has nothing of this.
+        // Compiled out without the feature.
         if cfg!(feature = "store")
             && let Some(touched) = &mut self.touched
         {
@@ -171,17 +170,17 @@ impl Logs {
         self.index.len()
     }
 
-    /// How many logs are closed and hold nothing.
+    /// The number of closed logs without writes.
     pub(super) const fn empty(&self) -> usize {
         self.empty
     }
 
-    /// The sum of what all logs contribute.
+    /// The hash of the version vector.
     pub(super) const fn hash(&self) -> u128 {
         self.hash
     }
 
-    /// What an origin that is known up to `frontier` contributes to the hash.
+    /// The contribution of one frontier to the hash.
     pub(super) fn contribution(&self, origin: Origin, frontier: u64) -> u128 {
         self.hash_key
             .contribution(origin.id, origin.generation, frontier)
@@ -192,7 +191,7 @@ impl Logs {
         self.index.get(at).copied()
     }
 
-    /// The index at which an origin's log is, or would be.
+    /// Binary-searches the index for an origin.
     fn find(&self, origin: Origin) -> Result<usize, usize> {
         let of = |slot: LogSlot| self.at(slot).map(|log| log.origin);
         self.index
@@ -216,12 +215,12 @@ impl Logs {
         log
     }
 
-    /// How far an origin is known.
+    /// The frontier of an origin, or 0 if it has no log.
     pub(super) fn frontier(&self, origin: Origin) -> u64 {
         self.get(origin).map_or(0, |log| log.frontier)
     }
 
-    /// The slot of an origin's log, which is made if there is none. `None` if there are too many logs.
+    /// The slot of an origin's log, which is created if necessary. `None` if there are too many.
     pub(super) fn ensure(&mut self, origin: Origin) -> Option<LogSlot> {
         if let Some(slot) = self.slot(origin) {
             return Some(slot);
@@ -231,8 +230,8 @@ impl Logs {
         Some(slot)
     }
 
-    /// Makes an unlisted log. The caller [releases](Self::release) it once, whether or not it has
-    /// [listed](Self::list) it. `None` if there are too many logs.
+    /// Creates an unlisted log. The caller must [release](Self::release) it once, whether or not it
+    /// has [listed](Self::list) it. `None` if there are too many logs.
     pub(super) fn reserve(&mut self, origin: Origin) -> Option<LogSlot> {
         let slot = self.allocate(origin)?;
         self.hold(slot);
@@ -270,15 +269,15 @@ impl Logs {
         self.touch(origin);
     }
 
-    /// Notes that what follows of a log will be applied after this position. To be called before the
-    /// log's frontier rises, and before any write is applied that the risen frontier covers.
+    /// Records that a log's next writes are applied after `position`. Call this before applying
+    /// them and before raising the frontier.
     pub(super) fn mark(&mut self, slot: LogSlot, position: u64) {
         if let Some(log) = self.at_mut(slot) {
             log.mark(position);
         }
     }
 
-    /// Raises a frontier. Tells whether it rose.
+    /// Raises a frontier. Returns whether it rose.
     pub(super) fn raise(&mut self, slot: LogSlot, frontier: u64) -> bool {
         let Some(log) = self.at(slot) else {
             return false;
@@ -298,8 +297,8 @@ impl Logs {
         true
     }
 
-    /// Raises a floor. Tells whether it rose. While writes are being applied, the floor may be above the
-    /// frontier, which rises after them.
+    /// Raises a GC watermark. Returns whether it rose. While writes are being applied, the
+    /// watermark may exceed the frontier, which rises after them.
     pub(super) fn raise_floor(&mut self, slot: LogSlot, floor: u64) -> bool {
         let Some(log) = self.at_mut(slot) else {
             return false;
@@ -312,8 +311,8 @@ impl Logs {
         rises
     }
 
-    /// Notes the position in the apply order at which a log's frontier has just risen. Returns the one
-    /// before; 0 if there is none.
+    /// Records the position in the apply order at which a log's frontier has just risen. Returns
+    /// the previous position, or 0.
     pub(super) fn set_position(&mut self, slot: LogSlot, position: u64) -> u64 {
         self.at_mut(slot).map_or(0, |log| {
             debug_assert!(log.position < position, "positions only rise");
@@ -321,7 +320,7 @@ impl Logs {
         })
     }
 
-    /// One more write of a log is held. So the log is not empty.
+    /// Counts one more held write, so the log is no longer empty.
     pub(super) fn hold(&mut self, slot: LogSlot) {
         let Some(log) = self.at_mut(slot) else {
             return;
@@ -335,7 +334,7 @@ impl Logs {
         }
     }
 
-    /// One write of a log is no longer held. An unlisted log goes with its last write.
+    /// Counts one held write less. An unlisted log is freed with its last write.
     pub(super) fn release(&mut self, slot: LogSlot) {
         if let Some(log) = self.at_mut(slot) {
             debug_assert!(log.held > 0, "every held write is counted");
@@ -346,7 +345,7 @@ impl Logs {
         }
     }
 
-    /// Nobody writes this log any more. If it holds nothing, it is an empty log from now on.
+    /// Marks a log that has lost its writer as empty, if it holds no writes.
     pub(super) fn close(&mut self, origin: Origin, wall: UnixTime) {
         let Some(slot) = self.slot(origin) else {
             return;
@@ -361,7 +360,7 @@ impl Logs {
         }
     }
 
-    /// Takes out a log that holds no visible write.
+    /// Removes a log that holds no visible write.
     pub(super) fn remove(&mut self, origin: Origin) -> Option<OriginLog> {
         let slot = self.index.remove(self.find(origin).ok()?);
         self.at_mut(slot)?.is_listed = false;
@@ -380,7 +379,7 @@ impl Logs {
         Some(log)
     }
 
-    /// All logs in the order of their origins.
+    /// All listed logs, ordered by origin.
     pub(super) fn iter(&self) -> impl Iterator<Item = &OriginLog> {
         self.index.iter().filter_map(|slot| self.at(*slot))
     }

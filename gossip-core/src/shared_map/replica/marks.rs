@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 pub(super) struct Totals {
     pub(super) writes: usize,
     pub(super) bytes: usize,
-    /// Bytes of the writes without a value.
+    /// The size of the writes without a value.
     pub(super) dead: usize,
 }
 

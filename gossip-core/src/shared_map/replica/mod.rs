@@ -1,57 +1,58 @@
-//! One replica of the shared map: any node writes any key, on both sides of any partition.
+//! A replica of the shared map: a delta-state CRDT in which any node can write any key.
 //!
-//! Every write is an entry in the log of its **origin** (a node under one generation). Its **dot**, the
-//! pair (origin, version), identifies it for ever. A replica holds the writes that live. For each origin
-//! it has a **frontier** (also called max version): it knows every version up to there, and a version that
-//! it knows and does not hold is dead. The table of all frontiers is its version vector. A write carries
-//! its **context**: the key's version vector as the writer knew it, which includes the contexts of
-//! everything that the write replaces. A write that another write's context covers is dead. Writes of one
-//! key that do not cover each other are **siblings**.
+//! Every write is an entry in the log of its **origin** (a node id and a generation). Its **dot**,
+//! the pair (origin, version), identifies it permanently. A replica stores only live writes. For
+//! each origin it has a **frontier** (max version): it knows every version up to the frontier, and
+//! a known version that it does not hold is dead. The frontiers form its version vector. A write
+//! carries its causal **context**: the key's version vector as the writer knew it, including the
+//! contexts of the writes that it replaces. A write that is covered by another write's context is
+//! dead. Writes of one key that do not cover each other are **siblings**.
 //!
-//! This is an optimized observed-remove map without tombstones for replaced writes (Bieniusa et al.,
-//! *An Optimized Conflict-free Replicated Set*, 2012) over dotted version vectors (Preguiça et al.,
-//! *Dotted Version Vectors*, 2010). It travels as causal deltas (Almeida et al., *Delta State Replicated
-//! Data Types*, 2018).
+//! This is an optimized observed-remove map without tombstones for replaced writes (Bieniusa et
+//! al., *An Optimized Conflict-free Replicated Set*, 2012) over dotted version vectors (Preguiça et
+//! al., *Dotted Version Vectors*, 2010). It replicates through causal deltas (Almeida et al.,
+//! *Delta State Replicated Data Types*, 2018).
 //!
 //! # Rules
 //!
-//! 1. *Claims are atomic.* A delta waits in a [`DeltaReceiver`] until all of it has arrived. Then dropped
-//!    writes, new writes, frontiers and floors take effect together, even if merging them
-//!    takes many [steps](Map::work). The sender streams a delta in the
-//!    order in which it applied the writes. The delta ends when the stream has caught up with the sender.
-//!    Only the same sender can continue it.
-//! 2. *Delivery is causal.* A replica applies a pushed run only if the run is adjacent to its frontier and
-//!    its frontiers cover the run's contexts. Otherwise the run waits among the recent runs.
-//! 3. *Contexts are whole, or a floor stands for what they leave out.* A context names the writes that are
-//!    replaced, and what these had replaced unless that is much. A replica that drops a write whose context
-//!    lives on nowhere raises the floor of that write's log, as if it had collected a tombstone (rule 4).
-//!    Dots of pruned origins are left out.
-//! 4. *Tombstones* are writes like any other. They are collected a grace time after they were written, and
-//!    earlier where they take the room of values. That raises their log's **floor** (also called last gc version).
-//! 5. *Below a floor, the live set comes first.* A replica with a frontier below any floor of its peer is
-//!    told, for every origin, which versions live. It drops what it holds at or below the peer's frontiers
-//!    and does not find listed. The live set lists every origin, since a tombstone in one log kills writes
-//!    in others. What dies after the live set was made is told after it.
-//! 6. *A closed log stays* and is served like any other. When nothing in it lives any more, it is an
-//!    **empty log**. After a long time, or when there are too many, an empty log leaves the version vector
-//!    and becomes a **pruned origin**: nothing of it lives up to its frontier, and later versions are
-//!    news. The replica that prunes it writes a **prune marker**: a version of its own log that holds
-//!    nothing and raises its floor. Pruned origins are forgotten at last, too. Then the **prune stamp**
-//!    rises to their generation. An unknown origin at or below the prune stamp that is not a pruned origin
-//!    is refused, and what is held of it is dropped.
+//! 1. *Deltas are atomic.* A delta is staged in a [`DeltaReceiver`] until it is complete. Then
+//!    drops, new writes, frontiers and GC watermarks take effect together, even if the merge takes
+//!    many [steps](Map::work). The sender streams its writes in the order in which it applied them,
+//!    until the stream has caught up. Only the same sender can resume a delta.
+//! 2. *Delivery is causal.* A replica applies a pushed batch only if the batch is contiguous with
+//!    its frontier and its frontiers cover the batch's contexts. Otherwise the batch is buffered.
+//! 3. *A GC watermark covers every lost context.* A context lists the replaced writes and, if it
+//!    stays small, the writes that those had replaced. A replica that drops a write whose context
+//!    no other write carries raises the watermark of that write's log, as if it had collected a
+//!    tombstone (rule 4). Dots of pruned origins are omitted.
+//! 4. *Tombstones* are ordinary writes. They are collected after a grace period, or earlier under
+//!    memory pressure. Collection raises the **GC watermark** (`floor`) of their log.
+//! 5. *A peer below a watermark gets the live set first.* The **live set** lists the live versions
+//!    of every origin, because a tombstone in one log kills writes in others. The receiver drops
+//!    every unlisted write at or below the sender's frontiers. Writes that die after the live set
+//!    was built are listed later in the stream.
+//! 6. *Closed logs are kept* and served like any other. One without live writes is an **empty
+//!    log**. After a long time, or when there are too many, an empty log leaves the version vector
+//!    and becomes a **pruned origin**: all versions up to its frontier are dead, and later ones are
+//!    accepted as new. The replica that prunes it writes a **prune marker**, an empty version that
+//!    raises the watermark of its own log. When pruned origins are eventually forgotten, the
+//!    **prune stamp** rises to their generation. An unknown origin at or below the prune stamp is
+//!    rejected unless it is a pruned origin, and any writes held from it are dropped.
 //!
-//! # What is read
+//! # Reads
 //!
-//! Of the siblings written with [`LastWriteWins`], the one with the latest stamp is read; the origin
-//! decides ties. The others stay, unread, until a write that has seen them replaces them. Siblings written
-//! with [`KeepSiblings`] are all read. Which siblings there are depends only on what is known, so replicas
-//! that know the same read the same. A tombstone that hides unread siblings is not collected, since they
-//! would be read again. A replica first writes another tombstone that covers them.
+//! Among [`LastWriteWins`] siblings, a read returns the one with the greatest stamp; the origin
+//! breaks ties. The losers are kept until a write that has seen them replaces them. A read returns
+//! all [`KeepSiblings`] siblings. The siblings depend only on the known writes, so replicas that
+//! know the same writes read the same values. A tombstone that hides losing siblings is not
+//! collected, because they would reappear. A replica first writes another tombstone that covers
+//! them.
 //!
-//! # Parts
+//! # Types
 //!
-//! [`Map`] is the replica. [`DeltaSender`] and [`DeltaReceiver`] are the two ends of a delta. A [`Run`] is
-//! what is pushed, and [`RecentRuns`] keeps runs that wait or may be asked for. None of them knows of nodes, clocks or sockets.
+//! [`Map`] is the replica. [`DeltaSender`] and [`DeltaReceiver`] are the two ends of a delta. A
+//! [`Run`] is a pushed batch of writes, and [`RecentRuns`] buffers batches that arrived early or
+//! that peers may request. None of them depends on nodes, clocks or sockets.
 //!
 //! [`LastWriteWins`]: crate::Policy::LastWriteWins
 //! [`KeepSiblings`]: crate::Policy::KeepSiblings
@@ -137,12 +138,13 @@ pub use write::{CausalContext, ContextDots, Replaces, Write};
 
 /// A replica of the map.
 ///
-/// Invariants, outside of its methods:
+/// Invariants between method calls:
 /// - Every visible write is at or below its log's frontier.
 /// - An origin has a log or is a pruned origin, never both.
-/// - Every held write is in the list of its key, at its position in the apply order, and counted by its
+/// - Every held write is in its key's list, at its position in the apply order, and counted by its
 ///   log.
-/// - `tombstones` lists the held writes without a value, and `expiries` those with a value and a TTL.
+/// - `tombstones` lists the held writes without a value, and `expiries` those with a value and a
+///   TTL.
 #[derive(Clone, Debug)]
 pub struct Map {
     own: Origin,
@@ -156,27 +158,27 @@ pub struct Map {
     /// Dead writes that hid a concurrent value when their key last changed: see [`gc`].
     hiders: BTreeSet<WriteSlot>,
     pruned_origins: PrunedOrigins,
-    /// The replica has pruned, or lost, knowledge that no prune marker stands for yet: see
+    /// Whether the replica has pruned or lost state that no prune marker covers yet: see
     /// [`pruned_origins`].
     owes_marker: bool,
-    /// Rises with every floor and with the prune stamp. A peer that was below no floor in an earlier epoch may
-    /// be below one now.
+    /// Incremented whenever a GC watermark or the prune stamp rises. A peer that needed no live set
+    /// in an earlier epoch may need one now.
     epoch: u64,
-    /// The writes that died last.
+    /// The most recent deaths.
     died: Died,
-    /// Rises whenever something dies that is not noted in `died`. A live set that was made before does not tell
-    /// everything that is dead.
+    /// Incremented whenever writes die without being recorded in `died`. This invalidates the live
+    /// sets that were built earlier.
     unnoted: u64,
-    /// How many logs have left the vector since contexts were trimmed.
+    /// The number of logs removed since contexts were last trimmed.
     pruned_since_trim: usize,
     max_context: usize,
     wall: UnixTime,
     unpushed: Unpushed,
     changes: ChangeQueue,
     unstored: Unstored,
-    /// How many writes of others have been applied.
+    /// The number of remote writes applied.
     merged: u64,
-    /// How many tombstones have been collected.
+    /// The number of tombstones collected.
     collected: u64,
     is_synced: bool,
     /// The budget of one [step](work).
@@ -194,7 +196,7 @@ pub struct Map {
 }
 
 impl Map {
-    /// An empty replica that writes under `own`. Keeps up to `changes` changes for the application.
+    /// Creates an empty replica that writes as `own` and queues up to `changes` change events.
     #[must_use]
     pub fn new(own: Origin, cluster: &str, changes: usize) -> Self {
         Self {
@@ -229,20 +231,20 @@ impl Map {
         }
     }
 
-    /// Whether this replica has once held all that a synced one held at that moment, or has been told that it is the
-    /// first.
+    /// Whether this replica has received the complete map from a synced replica, or was declared
+    /// synced as the first one.
     #[must_use]
     pub const fn is_synced(&self) -> bool {
         self.is_synced
     }
 
-    /// Nobody is known who could have more: this replica is synced.
+    /// Declares this replica synced, because no known peer could have more.
     pub const fn set_synced(&mut self) {
         self.is_synced = true;
     }
 
-    /// Sets how many dots a context may have and yet name more than what is replaced. Any number is safe; tests
-    /// use it to try all of them.
+    /// Sets the maximum number of dots in a context that also lists indirectly replaced writes. Any
+    /// value is safe; tests vary it.
     pub const fn limit_contexts(&mut self, dots: usize) {
         self.max_context = dots;
     }
@@ -253,66 +255,65 @@ impl Map {
         self.own
     }
 
-    /// How many keys it holds, deleted ones included.
+    /// The number of keys, including deleted ones.
     #[must_use]
     pub const fn keys(&self) -> usize {
         self.key_index.len().saturating_sub(self.hidden_keys)
     }
 
-    /// How many writes it holds, tombstones included.
+    /// The number of held writes, including tombstones.
     #[must_use]
     pub const fn writes(&self) -> usize {
         self.slab.len()
     }
 
-    /// How many logs it knows.
+    /// The number of logs in the version vector.
     #[must_use]
     pub fn logs(&self) -> usize {
         self.logs.len()
     }
 
-    /// How many of them are closed and hold nothing.
+    /// The number of closed logs without writes.
     #[must_use]
     pub const fn empty_logs(&self) -> usize {
         self.logs.empty()
     }
 
-    /// Bytes of all writes.
+    /// The total size of all writes.
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.slab.bytes()
     }
 
-    /// Bytes of the writes without a value: deletes and erased values.
+    /// The total size of the writes without a value: deletes and erased values.
     #[must_use]
     pub const fn dead_bytes(&self) -> usize {
         self.slab.dead_bytes()
     }
 
-    /// How many writes of others have been applied.
+    /// The number of remote writes applied.
     #[must_use]
     pub const fn merged(&self) -> u64 {
         self.merged
     }
 
-    /// How many tombstones, and writes that had expired, have been collected.
+    /// The number of tombstones and expired writes collected.
     #[must_use]
     pub const fn collected(&self) -> u64 {
         self.collected
     }
 
-    /// The origins that have been pruned and are remembered, each with the version up to which nothing of
-    /// it lives.
+    /// The recorded pruned origins, each with the version up to which its writes are dead.
     pub fn pruned_origins(&self) -> impl Iterator<Item = (Origin, u64)> {
         self.pruned_origins.iter()
     }
 
-    /// How far each origin is known, in the order of the origins.
+    /// The frontier of every log, ordered by origin.
     pub fn frontiers(&self) -> impl Iterator<Item = Frontier> {
         self.logs.iter().map(OriginLog::to_frontier)
     }
 
-    /// How far an origin is known. A pruned origin is known up to the version up to which nothing lives.
+    /// The highest known version of an origin: its frontier, or the version at which it was pruned.
     fn known(&self, origin: Origin) -> u64 {
         match self.logs.get(origin) {
             Some(log) => log.frontier,
@@ -320,8 +321,8 @@ impl Map {
         }
     }
 
-    /// The log of an origin whose frontier is about to rise, marked as by [`Logs::mark`]. If there is none, it is
-    /// made; the log of a pruned origin returns into the vector. `None` if there are too many logs.
+    /// Returns the log of an origin whose frontier is about to rise, after calling [`Logs::mark`].
+    /// Creates or unprunes the log if necessary. `None` if there are too many logs.
     fn open(&mut self, origin: Origin) -> Option<LogSlot> {
         let log = match self.logs.slot(origin) {
             Some(log) => log,
@@ -342,7 +343,7 @@ impl Map {
         self.logs.raise_floor(log, upto);
     }
 
-    /// How far an origin's log is known; 0 if it has none.
+    /// The frontier of an origin's log, or 0 if it has none.
     #[must_use]
     pub fn frontier(&self, origin: Origin) -> u64 {
         self.logs.frontier(origin)
@@ -355,8 +356,8 @@ impl Map {
             .filter_map(|(_, held)| Some((self.origin_of(held)?, held.write())))
     }
 
-    /// Whether others would refuse the own log, so that it must be reopened under a later generation
-    /// before this replica writes.
+    /// Whether peers would reject the own log. If so, it must be reopened under a later generation
+    /// before the next write.
     #[must_use]
     pub fn is_outdated(&self) -> bool {
         self.refuses(self.own)
@@ -367,13 +368,13 @@ impl Map {
         self.logs.at(held.log).map(|log| log.origin)
     }
 
-    /// Whether an origin is unknown and may have been pruned and forgotten, here or elsewhere.
+    /// Whether an origin is unknown and may have been pruned and forgotten, here or by a peer.
     fn refuses(&self, origin: Origin) -> bool {
         self.pruned_origins.may_have_forgotten(origin) && self.logs.slot(origin).is_none()
     }
 
-    /// A floor or the prune stamp has risen, for another reason than the deaths that are noted. Live sets that
-    /// were made before this moment may not tell everything that is dead.
+    /// Invalidates existing live sets. Call this when a GC watermark or the prune stamp rises for a
+    /// reason that `died` does not record.
     const fn begin_epoch(&mut self) {
         self.epoch = self.epoch.saturating_add(1);
         self.unnoted = self.unnoted.saturating_add(1);
@@ -426,5 +427,5 @@ impl Map {
     }
 }
 
-/// Dots of a version vector: for each origin, a version.
+/// A small version vector: one version per origin.
 type DotList = SmallVec<[(Origin, u64); 4]>;

@@ -1,25 +1,25 @@
-//! What the parts of a map take in memory beyond their own bytes.
+//! The memory overhead of map data beyond its encoded size (M13).
 //!
-//! Both ends of a conversation count the same: a sender puts no more into a datagram than its receiver
-//! accepts for the datagram's length. So no peer can make a replica hold much by sending little.
+//! Senders and receivers use the same figures, so a sender never exceeds the receiver's budget for
+//! a datagram. The budget prevents a peer from causing large allocations with little traffic.
 
 use super::write::Write;
 
-/// Bytes that a part of a live set takes while a receiver collects them, beyond the bytes that say it.
+/// The overhead of a staged live set part, in bytes.
 pub(super) const LIVE_SET_PART: usize = 64;
 
-/// Bytes that a log takes in a replica: itself, its place in the index, and its rise in the apply order.
+/// The size of a log, its index entry and its entry in the apply order, in bytes.
 pub(super) const LOG: usize = 112;
 
-/// Bytes that a write takes in a replica beyond its own: in the slab, in the key index, and in the apply
-/// order.
+/// The overhead of a write in the slab, the key index and the apply order, in bytes.
 const WRITE: usize = 80;
 
-/// Bytes that a write takes in addition when it is dead or has a lifetime: its place among the deaths.
+/// The additional overhead of a tombstone or a write with a TTL, for its entry in the expiry or
+/// tombstone index.
 const DEATH: usize = 48;
 
-/// Bytes that a write takes in a replica beyond its own. `None` stands for a fragment of a write: the
-/// rest may turn out to have a lifetime, so it counts as if it had.
+/// The overhead of a write, in bytes. `None` stands for a fragment, which counts as a write with a
+/// TTL because it may turn out to be one.
 pub(super) fn of_write(write: Option<&Write<'_>>) -> usize {
     match write {
         Some(write) if write.dies_at().is_none() => WRITE,

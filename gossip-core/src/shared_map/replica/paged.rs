@@ -5,7 +5,7 @@ use alloc::collections::VecDeque;
 /// Items per page.
 const PAGE: usize = 4096;
 
-/// A queue in pages. No page is empty, and all but the first and the last are full.
+/// A paged queue. No page is empty, and all but the first and the last are full.
 #[derive(Clone, Debug)]
 pub(super) struct Paged<T> {
     pages: VecDeque<VecDeque<T>>,

@@ -1,6 +1,6 @@
-//! How logs leave the version vector: closed, empty, pruned, and at last forgotten.
+//! The end of a log's lifecycle: closed, empty, pruned and finally forgotten.
 //!
-//! [`pruned_origins`](super::pruned_origins) says why this needs prune markers.
+//! [`pruned_origins`](super::pruned_origins) explains why this needs prune markers.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -13,34 +13,34 @@ use super::{DotList, Map};
 use crate::hlc::Stamp;
 use crate::time::{UnixTime, millis};
 
-/// After so many pruned logs, their dots are left out of all contexts.
+/// The number of removed logs that triggers a pass to trim their dots from all contexts.
 const TRIM: usize = 64;
 
-/// How much is remembered of closed logs that hold nothing.
+/// Retention limits for empty logs and pruned origins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PruneLimits {
-    /// For how long an empty log stays in the version vector.
+    /// How long an empty log stays in the version vector.
     pub after: Duration,
-    /// How many empty logs may stay there.
+    /// The maximum number of empty logs.
     pub empty_logs: usize,
-    /// How many pruned origins are remembered.
+    /// The maximum number of pruned origins.
     pub pruned_origins: usize,
-    /// The prune stamp stays before this one.
+    /// The current time, which the prune stamp never reaches.
     pub now: Stamp,
 }
 
 impl Map {
-    /// Closes an origin's log: nobody writes it any more. From the moment when it holds nothing, it is an
-    /// empty log.
+    /// Reports that an origin no longer writes. If its log holds no writes, it becomes an empty
+    /// log.
     pub fn close(&mut self, origin: Origin) {
         if origin != self.own && !self.is_busy() {
             self.logs.close(origin, self.wall);
         }
     }
 
-    /// Prunes the empty logs that have been empty for long enough, and the earliest of those beyond the
-    /// limit, but none while the own log is outdated. Forgets the earliest pruned origins beyond their
-    /// limit. Returns how many logs it has pruned.
+    /// Prunes the empty logs that are due and the oldest of those beyond the limit, unless the own
+    /// log is outdated. Forgets the oldest pruned origins beyond their limit. Returns the number of
+    /// logs pruned.
     pub fn prune(&mut self, limits: PruneLimits) -> usize {
         if self.is_busy() {
             return 0;
@@ -89,26 +89,26 @@ impl Map {
         count
     }
 
-    /// Whether there are so many more empty logs than `max` that it is time to prune some.
+    /// Whether the empty logs exceed `max` by enough to prune some.
     pub(crate) const fn has_more_empty_logs_than(&self, max: usize) -> bool {
         is_crowded(self.logs.empty(), max)
     }
 
-    /// Whether there are so many more pruned origins than `max` that it is time to forget some.
+    /// Whether the pruned origins exceed `max` by enough to forget some.
     #[must_use]
     pub fn has_more_pruned_origins_than(&self, max: usize) -> bool {
         self.pruned_origins.has_more_than(max)
     }
 
-    /// Takes a log that holds nothing out of the vector, and remembers its frontier.
+    /// Turns a log without writes into a pruned origin.
     pub(super) fn prune_log(&mut self, origin: Origin) {
         self.pruned_origins.insert(origin, self.frontier(origin));
         self.remove_log(origin);
     }
 
-    /// Writes a prune marker: a version of the own log that holds nothing and is below the floor. A
-    /// replica that does not know it is told the live set. A replica that claims it has dropped what the
-    /// live set does not list.
+    /// Writes a prune marker: an empty version of the own log, which raises its GC watermark. A
+    /// replica that lacks the marker is sent the live set, so one that has it has dropped every
+    /// unlisted write.
     pub(super) fn write_prune_marker(&mut self) {
         let version = self.known(self.own).saturating_add(1);
         let Some(log) = self.open(self.own) else {
@@ -117,12 +117,12 @@ impl Map {
         };
         self.raise(log, version);
         self.note_collected(log, version);
-        // A pushed run across the marker would claim it without the live set.
+        // A pushed batch that spans the marker would deliver it without the live set.
         self.drop_unpushed();
         self.owes_marker = false;
     }
 
-    /// Takes a log out of the vector, all of whose writes have been dropped.
+    /// Removes a log whose writes have all been dropped.
     pub(super) fn remove_log(&mut self, origin: Origin) {
         let Some(log) = self.logs.remove(origin) else {
             debug_assert!(false, "a log is removed once");
@@ -141,7 +141,7 @@ impl Map {
         }
     }
 
-    /// Continues to remove the dots of refused origins from all contexts.
+    /// Continues removing the dots of rejected origins from all contexts.
     pub(super) fn trim_contexts(&mut self, budget: &mut Budget) {
         while budget.is_left()
             && let Some(slot) = self.trim_from

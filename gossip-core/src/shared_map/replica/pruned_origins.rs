@@ -1,16 +1,15 @@
-//! What is remembered of logs that have left the version vector.
+//! The record of logs that have left the version vector.
 //!
-//! An empty log that has been one for long leaves the vector and becomes a **pruned origin**: none of its
-//! versions up to a certain one lives. Later versions are news all the same, and take the log back into
-//! the vector. The memory of pruned origins is bounded. When there are too many, the replica forgets
-//! those of the earliest generations, and the **prune stamp** rises to the latest generation that it has
-//! forgotten. An origin that is in no log and not among the pruned ones, with a generation at or below
-//! the prune stamp, may have been forgotten. Its writes are refused.
+//! A log that has long been empty leaves the vector and becomes a **pruned origin**: all its
+//! versions up to a recorded one are dead. A later version is still accepted, and restores the log.
+//! The record is bounded. When it overflows, the replica forgets the oldest generations and raises
+//! the **prune stamp** to the latest one that it forgot. An origin at or below the prune stamp that
+//! is neither a log nor a pruned origin may have been forgotten, so its writes are rejected.
 //!
-//! Two replicas that knew different amounts of a pruned log must not look the same: a write that the log
-//! had replaced is dead at one of them and may live at the other. So a replica that prunes a log writes
-//! a **prune marker**: a version of its own log that holds nothing and raises its floor. A replica that
-//! does not know that version is told the live set, and drops what the live set does not list.
+//! Two replicas that knew different amounts of a pruned log must not have the same digest: a write
+//! that the log replaced is dead on one and may be live on the other. A replica that prunes a log
+//! therefore writes a **prune marker**, an empty version that raises its own log's GC watermark. A
+//! replica that lacks this version receives the live set and drops every unlisted write.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -19,23 +18,23 @@ use super::logs::Origin;
 use crate::hlc::Stamp;
 use crate::identity::Generation;
 
-/// Whether a count is more than `max` and an eighth. What is beyond `max` goes only then, so that many go at a time.
+/// Whether `count` exceeds `max` by more than an eighth. The slack batches evictions.
 pub(super) const fn is_crowded(count: usize, max: usize) -> bool {
     count > max.saturating_add(max.div_euclid(8))
 }
 
-/// The pruned origins that are remembered, and the prune stamp.
+/// The recorded pruned origins and the prune stamp.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PrunedOrigins {
     prune_stamp: Generation,
-    /// For each origin, the version up to which nothing lives.
+    /// For each origin, the version up to which its writes are dead.
     origins: BTreeMap<Origin, u64>,
-    /// Rises with every change of the rest.
+    /// Incremented whenever another field changes.
     revision: u64,
 }
 
 impl PrunedOrigins {
-    /// What another life of this replica remembered.
+    /// Restores the state of a previous incarnation.
     pub(super) fn of(prune_stamp: Generation, origins: Vec<(Origin, u64)>) -> Self {
         Self {
             prune_stamp,
@@ -44,7 +43,7 @@ impl PrunedOrigins {
         }
     }
 
-    /// A number that rises with every change.
+    /// A counter that increases with every change.
     pub(super) const fn revision(&self) -> u64 {
         self.revision
     }
@@ -53,7 +52,7 @@ impl PrunedOrigins {
         self.revision = self.revision.saturating_add(1);
     }
 
-    /// The generation up to which unknown origins are refused.
+    /// The generation up to which unknown origins are rejected.
     pub(super) const fn prune_stamp(&self) -> Generation {
         self.prune_stamp
     }
@@ -63,7 +62,7 @@ impl PrunedOrigins {
         origin.generation <= self.prune_stamp && !self.origins.contains_key(&origin)
     }
 
-    /// Raises the prune stamp. Tells whether it rose.
+    /// Raises the prune stamp. Returns whether it rose.
     pub(super) fn raise(&mut self, prune_stamp: Generation) -> bool {
         let rises = prune_stamp > self.prune_stamp;
         if rises {
@@ -73,7 +72,7 @@ impl PrunedOrigins {
         rises
     }
 
-    /// Gives up a prune stamp that is later than a limit: a wrong clock has put it there.
+    /// Resets the prune stamp if it is later than `limit`, which means that a wrong clock set it.
     pub(super) fn leave_future(&mut self, limit: Stamp) {
         if self.prune_stamp.stamp() > limit {
             self.prune_stamp = Generation::ZERO;
@@ -81,24 +80,24 @@ impl PrunedOrigins {
         }
     }
 
-    /// Notes that nothing of this origin lives up to this version.
+    /// Records that an origin's versions up to `upto` are dead.
     pub(super) fn insert(&mut self, origin: Origin, upto: u64) {
         let known = self.origins.entry(origin).or_default();
         *known = upto.max(*known);
         self.revise();
     }
 
-    /// The version up to which nothing of an origin lives, if that is remembered; else 0.
+    /// The version up to which an origin's writes are dead, or 0 if there is no record.
     pub(super) fn upto(&self, origin: Origin) -> u64 {
         self.origins.get(&origin).copied().unwrap_or(0)
     }
 
-    /// All of them, in the order of the origins.
+    /// All records, ordered by origin.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Origin, u64)> {
         self.origins.iter().map(|(origin, upto)| (*origin, *upto))
     }
 
-    /// Takes out an origin that has news. Returns the version up to which nothing of it lives.
+    /// Removes an origin that has new writes. Returns its recorded version, or 0.
     pub(super) fn remove(&mut self, origin: Origin) -> u64 {
         let upto = self.origins.remove(&origin);
         if upto.is_some() {
@@ -107,14 +106,15 @@ impl PrunedOrigins {
         upto.unwrap_or(0)
     }
 
-    /// Whether there are so many more than `max` that it is time to forget some.
+    /// Whether the records exceed `max` by enough to forget some.
     pub(super) fn has_more_than(&self, max: usize) -> bool {
         is_crowded(self.origins.len(), max)
     }
 
-    /// If there are too many, keeps those of the latest generations, at most `max`. Tells whether the
-    /// prune stamp rose. It stays before `now`, or it would refuse the logs that begin next. So of too many origins from
-    /// the future, the latest are forgotten without a trace.
+    /// If there are too many records, keeps at most `max` of the latest generations. Returns
+    /// whether the prune stamp rose. The stamp stays before `now`, or it would reject new logs. If
+    /// too many origins are in the future, the latest of them are therefore forgotten without a
+    /// trace.
     pub(super) fn limit(&mut self, max: usize, now: Stamp) -> bool {
         if !self.has_more_than(max) {
             return false;
@@ -127,7 +127,7 @@ impl PrunedOrigins {
         generations.sort_unstable();
         let beyond = generations.len().saturating_sub(max);
         let past = generations.partition_point(|generation| generation.stamp() < now);
-        // Those from the future do not age. They displace no more than half of the others.
+        // Future origins do not age, so they may displace at most half of the others.
         let earliest = beyond.min(past.saturating_sub(max.div_euclid(2)));
         let last = earliest.checked_sub(1).and_then(|at| generations.get(at));
         let too_late = generations.get(earliest.saturating_add(max));

@@ -1,7 +1,7 @@
-//! Requests: what a replica tells of its frontiers when it asks a peer for a delta.
+//! Delta requests, in which a replica advertises its version vector.
 //!
-//! The head of a request holds a hash over all frontiers. The items after it tell those frontiers that the
-//! peer cannot guess, or all of them. A table of all frontiers may take several requests.
+//! The header holds the hash of all frontiers. The items that follow list either the frontiers that
+//! the peer cannot guess, or all of them. A full version vector may span several requests.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,14 +12,14 @@ use super::logs::Origin;
 use crate::identity::Generation;
 use crate::wire::{codec, fixed};
 
-/// The head of a request. [`VectorItem`]s follow it.
+/// The header of a request. [`VectorItem`]s follow it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pull {
-    /// The stream to continue. 0 stands for a new one.
+    /// The stream to resume, or 0 for a new one.
     pub session: u32,
     /// Where the stream continues.
     pub cursor: Cursor,
-    /// The hash over all of the sender's frontiers.
+    /// The hash of the sender's version vector.
     pub hash: [u8; 16],
     /// The sender's prune stamp.
     #[serde(with = "fixed")]
@@ -31,46 +31,46 @@ pub struct Pull {
 /// What a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ask {
-    /// Nothing: the sender tells its frontiers so that the peer can ask.
+    /// Nothing: the sender only advertises its frontiers, so that the peer can send a request.
     Nothing,
-    /// What the sender lacks.
+    /// The writes that the sender lacks.
     News,
-    /// What the sender lacks, as a delta. The sender is not synced. So a peer that is answers with a delta even if
-    /// nothing is lacking.
+    /// The writes that the sender lacks, as a delta. The sender is not synced, so a synced peer
+    /// responds even if the delta is empty.
     Delta,
 }
 
-/// A part of a version vector, as one replica tells it to another.
+/// A part of a version vector on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VectorItem {
-    /// How far the sender knows an origin. 0 stands for not at all.
+    /// The sender's frontier for an origin, or 0 if it does not know the origin.
     Frontier(Origin, u64),
-    /// The sender knows no other origins than those it has told, after the first of these and up to the
-    /// second. `None` stands for the beginning and the end.
+    /// The request lists all of the sender's origins in this range, which excludes the first bound
+    /// and includes the second. `None` is unbounded.
     Complete(Option<Origin>, Option<Origin>),
 }
 
 impl VectorItem {
-    /// Whether it says how far this origin is known.
+    /// Whether this item is the frontier of `origin`.
     #[must_use]
     pub fn is_about(&self, origin: Origin) -> bool {
         matches!(self, Self::Frontier(other, _) if *other == origin)
     }
 }
 
-/// The most bytes of a [`VectorItem::Frontier`]: its tag, an origin and a varint. A
-/// [`VectorItem::Complete`] takes at most twice as many.
+/// The maximum size of a [`VectorItem::Frontier`]: its tag, an origin and a varint. A
+/// [`VectorItem::Complete`] is at most twice as large.
 const FRONTIER_ITEM: usize = 1 + 16 + 10;
 
-/// Reads the head of a request and its items, up to the last byte.
+/// Decodes a request's header and items. `None` unless all of `bytes` is valid.
 #[must_use]
 pub fn read_pull(bytes: &[u8]) -> Option<(Pull, EncodedItems<'_, VectorItem>)> {
     let (pull, rest) = codec::take(bytes)?;
     Some((pull, EncodedItems::read(rest, |_| true)?))
 }
 
-/// Writes a request that tells `items`, or the first of them where not all fit. Returns its length and
-/// how many items it tells. `None` if the buffer does not even hold the head.
+/// Encodes a request with as many of `items` as fit. Returns its length and the number of items
+/// written. `None` if not even the header fits.
 #[must_use]
 pub fn write_pull(pull: &Pull, items: &[VectorItem], buffer: &mut [u8]) -> Option<(usize, usize)> {
     let mut writer = codec::Writer::new(buffer);
@@ -82,7 +82,7 @@ pub fn write_pull(pull: &Pull, items: &[VectorItem], buffer: &mut [u8]) -> Optio
 }
 
 impl Map {
-    /// The head of a request for a new delta, or, without `ask`, of a request that only tells.
+    /// The header of a request for a new delta. Without `ask`, the request only advertises.
     #[must_use]
     pub fn pull(&self, ask: bool) -> Pull {
         let pull = self.summary().to_pull(ask);
@@ -94,9 +94,8 @@ impl Map {
         Pull { ask, ..pull }
     }
 
-    /// Writes a request that tells all frontiers after an origin, or the first of them where not all fit.
-    /// Returns its length and, if frontiers are left, the origin after which the next request begins.
-    /// `None` if the buffer does not even hold one of them.
+    /// Encodes a request with as many of the frontiers after `after` as fit. Returns its length
+    /// and, if frontiers remain, the `after` of the next request. `None` if not even one fits.
     #[must_use]
     pub fn write_vector(
         &self,

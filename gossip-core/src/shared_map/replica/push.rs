@@ -1,14 +1,14 @@
-//! What is pushed: a run of one origin's latest writes.
+//! Pushed write batches.
 //!
-//! A run `(after, upto]` holds every write of these versions, dead or not. So a replica may apply its writes one
-//! after the other, and raise its frontier as far, if
-//! - its frontier is at `after` or above, and
-//! - its frontiers cover the context of each, as far as the run itself does not.
+//! A batch (`Run`) covers the versions `(after, upto]` of one origin and contains all of them, even
+//! dead ones. A replica may therefore apply its writes one by one, advancing its frontier, if
+//! - its frontier is at least `after`, and
+//! - each write's context is covered by the replica's frontiers or by the batch itself.
 //!
-//! The replica stops at a write whose context is not covered. It does not leave the whole run to wait: of two runs
-//! each may hold a write that has seen one in the other.
+//! The replica stops at the first write whose context is not covered. It does not defer the whole
+//! batch, because two batches may each contain a write that depends on the other batch.
 //!
-//! What is left of the run is early: it waits among the [recent runs](super::recent_runs).
+//! The remainder is *early*, and is buffered among the [recent batches](super::recent_runs).
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -25,22 +25,22 @@ use super::write::{CausalContext, Write};
 use crate::state::room::Room;
 use crate::wire::codec;
 
-/// A run of one origin's writes.
+/// A batch of consecutive writes from one origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run<'a> {
     /// The origin of the writes.
     pub origin: Origin,
-    /// The version before the first.
+    /// The version before the first write.
     pub after: u64,
-    /// The version of the last.
+    /// The version of the last write.
     pub upto: u64,
-    /// The writes in the order of their versions, each with its length before it.
+    /// The length-prefixed writes, in version order.
     #[serde(serialize_with = "codec::bytes")]
     pub writes: &'a [u8],
 }
 
 impl<'a> Run<'a> {
-    /// The writes one after the other. Ends early where the bytes cannot be read.
+    /// Iterates over the encoded writes. Stops early at malformed bytes.
     pub fn writes(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let mut rest = self.writes;
         core::iter::from_fn(move || {
@@ -53,7 +53,7 @@ impl<'a> Run<'a> {
         })
     }
 
-    /// Bytes that a replica must hold to apply the run, beyond those of the writes.
+    /// The memory overhead of applying the batch, in bytes.
     #[must_use]
     pub fn overhead(&self) -> usize {
         self.writes()
@@ -61,8 +61,8 @@ impl<'a> Run<'a> {
             .fold(overhead::LOG, usize::saturating_add)
     }
 
-    /// Whether this is a run: legal writes of rising versions in `(after, upto]`, the last of which is
-    /// `upto`, and no bytes left over.
+    /// Whether the batch consists of valid writes with ascending versions in `(after, upto]`, ends
+    /// at `upto`, and has no trailing bytes.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         let mut last = self.after;
@@ -82,30 +82,30 @@ impl<'a> Run<'a> {
     }
 }
 
-/// What has become of a pushed run.
+/// The result of applying a pushed batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pushed {
-    /// The replica has applied it.
+    /// The batch was applied.
     Applied,
-    /// The replica knew it already.
+    /// The replica already knew it.
     Known,
-    /// It is early, or the rest of it is: the replica lacks this version, which stands before it or in the
-    /// context of the next write.
+    /// All or part of it is early: the replica lacks this version, which precedes the batch or is
+    /// in the next write's context.
     Early(Origin, u64),
     /// Its origin may have been pruned and forgotten.
     Refused,
-    /// It is under this replica's own origin, but this replica has not written it: reopen the own log.
+    /// It has this replica's origin, but another process wrote it. The own log must be reopened.
     Own,
 }
 
-/// Own writes that have not been pushed yet: consecutive versions in their order.
+/// Local writes that have not been pushed yet, with consecutive versions.
 ///
-/// A write that has died since is pushed all the same. A run that left it out could be applied only together
-/// with what has replaced it, which may be another origin's write.
+/// A write is pushed even if it has died since. A batch that omitted it could be applied only
+/// together with its replacement, which may come from another origin.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Unpushed {
     writes: VecDeque<(u64, UnpushedWrite)>,
-    /// How many were left to the periodic exchange.
+    /// The number of writes left to anti-entropy.
     skipped: u64,
 }
 
@@ -113,15 +113,15 @@ pub(super) struct Unpushed {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum UnpushedWrite {
     Held(WriteSlot),
-    /// It has died. These are its bytes.
+    /// The encoding of a write that has died.
     Dead(Box<[u8]>),
 }
 
-/// The most unpushed writes. If there are more, all are left to the periodic exchange.
+/// The maximum number of unpushed writes. On overflow, all of them are left to anti-entropy.
 const MAX_UNPUSHED: usize = 4096;
 
 impl Unpushed {
-    /// Notes the write of one more version.
+    /// Queues the next version.
     pub(super) fn add(&mut self, version: u64, slot: WriteSlot) {
         debug_assert!(
             (self.writes.back()).is_none_or(|(last, _)| last.checked_add(1) == Some(version)),
@@ -133,14 +133,14 @@ impl Unpushed {
         self.writes.push_back((version, UnpushedWrite::Held(slot)));
     }
 
-    /// Leaves all of them to the periodic exchange.
+    /// Leaves all queued writes to anti-entropy.
     fn skip(&mut self) {
         let skipped = u64::try_from(self.writes.len()).unwrap_or(u64::MAX);
         self.skipped = self.skipped.saturating_add(skipped);
         self.writes.clear();
     }
 
-    /// Keeps the bytes of a write that is about to be dropped, if it is among them.
+    /// Copies a write that is about to be dropped, if it is queued.
     pub(super) fn keep(&mut self, version: u64, bytes: &[u8]) {
         let first = self.writes.front().map_or(u64::MAX, |(first, _)| *first);
         let index = version.checked_sub(first);
@@ -153,26 +153,27 @@ impl Unpushed {
 }
 
 impl Map {
-    /// Whether there are own writes to push.
+    /// Whether there are local writes to push.
     #[must_use]
     pub fn has_unpushed(&self) -> bool {
         !self.unpushed.writes.is_empty()
     }
 
-    /// How many own writes have not been pushed because too many waited, or because one is larger than a
-    /// datagram.
+    /// The number of local writes that were not pushed, because the queue overflowed or a write was
+    /// larger than a datagram.
     #[must_use]
     pub const fn skipped_pushes(&self) -> u64 {
         self.unpushed.skipped
     }
 
-    /// Drops what has not been pushed. Peers will pull it.
+    /// Clears the push queue. Peers get those writes through anti-entropy.
     pub fn drop_unpushed(&mut self) {
         self.unpushed.writes.clear();
     }
 
-    /// The next run of own writes to push, with at most `usual` bytes of writes, or a single write of at most `most`.
-    /// They are written into `buffer`. `None` if nothing is left, or if the next write is longer: then peers have to pull.
+    /// Encodes the next batch into `buffer`: at most `usual` bytes of writes, or a single write of
+    /// at most `most` bytes. `None` if the queue is empty, or if the next write is too large, in
+    /// which case the queue is left to anti-entropy.
     pub fn poll_push<'b>(
         &mut self,
         usual: usize,
@@ -225,15 +226,15 @@ impl Map {
         })
     }
 
-    /// Applies a valid run as far as it follows on what is known.
+    /// Applies a valid batch up to the first write with an unknown dependency.
     pub fn apply_push(&mut self, run: &Run<'_>) -> Pushed {
         let known = self.known(run.origin);
         if run.upto <= known {
             return Pushed::Known;
         }
         if self.is_busy() {
-            // Frontiers of other origins must not rise under a merge. Waiting for its own last version
-            // keeps the run among the early ones without a repair request for it.
+            // Remote frontiers must not advance during a merge. Waiting for its own last version
+            // keeps the batch buffered without triggering a repair request.
             return Pushed::Early(run.origin, run.upto);
         }
         if self.refuses(run.origin) {
@@ -274,7 +275,7 @@ impl Map {
         pushed
     }
 
-    /// Whether all origins in the contexts of a run are in the vector.
+    /// Whether the version vector contains every origin in the batch's contexts.
     pub(super) fn has_logs_in_contexts(&self, run: &Run<'_>) -> bool {
         run.writes().filter_map(Write::decode).all(|write| {
             let mut dots = CausalContext(write.context).into_iter();
@@ -282,8 +283,8 @@ impl Map {
         })
     }
 
-    /// A version in the context of an origin's write that this replica does not know. What the origin wrote
-    /// before the write comes with it, in the same run.
+    /// Returns an unknown version in a write's context, if any. Earlier versions of the write's own
+    /// origin arrive in the same batch and do not count.
     fn lacks_context_of(&self, origin: Origin, write: &Write<'_>) -> Option<(Origin, u64)> {
         let comes_along = |(other, version)| other == origin && version < write.version;
         CausalContext(write.context).into_iter().find(|dot| {

@@ -1,4 +1,4 @@
-//! Local writes: what they replace, and how large they are.
+//! Local writes: their contexts and sizes.
 
 use core::cmp::Reverse;
 
@@ -10,32 +10,33 @@ use super::{CausalContext, DotList, Map, Origin, Replaces, Write};
 use crate::command::{Key, Policy};
 use crate::hlc::Stamp;
 
-/// The most bytes that a write takes beyond its key, its value and its context.
+/// The maximum size of a write, excluding its key, value and context.
 const WRITE_HEAD: usize = 48;
 
-/// The most bytes of a dot in a context: an origin and a varint.
+/// The maximum size of a dot in a context: an origin and a varint.
 const DOT: usize = 26;
 
-/// A context of more dots than this names only the writes that are replaced, not what these had replaced.
-/// One dot takes 20 bytes in each datagram. What is left out costs a live set where a peer needs a delta.
+/// A context that would have more dots than this lists only the directly replaced writes. Each dot
+/// costs 20 bytes per datagram; omitting dots costs a live set if a peer needs a delta.
 pub(super) const MAX_CONTEXT: usize = 2;
 
-/// The most siblings of last-write-wins that a write replaces. Later writes replace the others.
+/// The maximum number of last-write-wins siblings that a write replaces. Later writes replace the
+/// rest.
 const MAX_REPLACED: usize = 32;
 
-/// What a local write says.
+/// The content of a local write.
 #[derive(Clone, Copy, Debug)]
 pub struct Put<'a> {
     /// The value, or `None` to delete.
     pub value: Option<&'a [u8]>,
-    /// What happens when another node writes the key without knowing this write.
+    /// How concurrent writes of the key are resolved.
     pub policy: Policy,
-    /// Milliseconds after the stamp at which it expires.
+    /// The TTL in milliseconds, measured from the stamp.
     pub lifetime: Option<u64>,
 }
 
 impl<'a> Put<'a> {
-    /// A value that stays.
+    /// A value without a TTL.
     #[must_use]
     pub const fn value(value: &'a [u8], policy: Policy) -> Self {
         Self {
@@ -76,8 +77,8 @@ fn note(dots: &mut DotList, (origin, version): (Origin, u64)) {
 }
 
 impl Map {
-    /// Writes a key. The write replaces everything that is known of the key, but for those last-write-wins siblings
-    /// that lose to it and are not among the latest 32. Returns the version.
+    /// Writes a key and returns the new version. The write replaces all known siblings, except
+    /// last-write-wins losers beyond the newest 32.
     pub fn put(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
         let key = key.as_str().as_bytes();
         self.move_retiring_key(key);
@@ -89,7 +90,7 @@ impl Map {
         self.append(stamp, (key, place), put, Replaces::Own, &dots, None)
     }
 
-    /// As [`put`](Self::put), but the write replaces only what this replica has written of the key itself.
+    /// Like [`put`](Self::put), but replaces only this replica's own writes of the key.
     pub fn put_beside(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
         let key = key.as_str().as_bytes();
         self.move_retiring_key(key);
@@ -112,7 +113,7 @@ impl Map {
         self.measure(stamp, first, put, &self.context_to_replace(first, stamp))
     }
 
-    /// As [`overwrite`](Self::overwrite), for [`put_beside`](Self::put_beside).
+    /// Like [`overwrite`](Self::overwrite), for [`put_beside`](Self::put_beside).
     pub(crate) fn overwrite_beside(
         &self,
         stamp: Stamp,
@@ -155,7 +156,8 @@ impl Map {
         })
     }
 
-    /// How many values are read under a key, and the most bytes that a write of this value would take under `stamp`.
+    /// Returns the number of readable siblings of a key, and an upper bound on the size of a write
+    /// of `value` at `stamp`.
     #[must_use]
     pub fn weigh(&self, stamp: Stamp, key: &Key, value: Option<&[u8]>) -> (usize, usize) {
         let key = key.as_str().as_bytes();
@@ -174,12 +176,12 @@ impl Map {
         (siblings, size)
     }
 
-    /// The context of a write that replaces what is known of a key.
+    /// The context of a write that replaces the known writes of a key.
     ///
-    /// After many nodes have written a key at once, there are many siblings. If the policy is
-    /// last-write-wins, all but the latest of them are unread, so it does no harm to leave the earliest to
-    /// later writes. Siblings that are kept must all be replaced, because they would be read beside the
-    /// write. So must those from the future, which would win over its `stamp`.
+    /// Many concurrent writers leave many siblings. Under last-write-wins only the newest is read,
+    /// so the oldest can safely be left to later writes. Kept siblings must all be replaced,
+    /// because they would be read alongside the new write. So must siblings with future stamps,
+    /// which would win over `stamp`.
     fn context_to_replace(&self, first: WriteSlot, stamp: Stamp) -> DotList {
         let is_hidden = |write: &Write<'_>| write.policy == Policy::LastWriteWins;
         let mut stamps: SmallVec<[Stamp; 4]> = self
@@ -194,8 +196,8 @@ impl Map {
         })
     }
 
-    /// The context of a write that replaces the `chosen` writes of a key: their dots, and what they had
-    /// replaced unless that is much.
+    /// The context of a write that replaces the `chosen` writes of a key: their dots, plus their
+    /// contexts if the total stays within `max_context`.
     pub(super) fn context_of(
         &self,
         first: WriteSlot,
@@ -229,8 +231,8 @@ impl Map {
         }
     }
 
-    /// Adds one more write to the own log. `place` is where its key is, or would be. The write in the slot
-    /// `moved` says the same, and is dropped.
+    /// Appends a write to the own log. `place` is the result of the key lookup. Drops the
+    /// equivalent write in the slot `moved`.
     pub(super) fn append(
         &mut self,
         stamp: Stamp,

@@ -1,4 +1,4 @@
-//! What is read of a map: by key, by prefix, and which of several siblings.
+//! Reads by key and by prefix, and the choice among siblings.
 
 use core::cmp::Reverse;
 
@@ -10,7 +10,7 @@ use super::{Map, Origin, Write};
 use crate::command::{Policy, Value};
 use crate::hlc::Stamp;
 
-/// A value that is read.
+/// A value with its metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reading<'a> {
@@ -20,12 +20,12 @@ pub struct Reading<'a> {
     pub writer: Origin,
     /// The time of the write, by the writer's clock.
     pub stamp: Stamp,
-    /// What happens when another node writes the key without knowing this write.
+    /// How concurrent writes of the key are resolved.
     pub policy: Policy,
 }
 
 impl Reading<'_> {
-    /// What one life of one node has added, if this is a part of a counter.
+    /// One incarnation's running total, if this value is part of a counter.
     pub(super) fn counted(&self) -> Option<i64> {
         let text = core::str::from_utf8(self.value).ok();
         let number = text.and_then(|text| text.parse().ok());
@@ -34,7 +34,7 @@ impl Reading<'_> {
 }
 
 impl Map {
-    /// What is read under a key: the latest value if there are several.
+    /// The value of a key, or the newest one if there are several.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<Reading<'_>> {
         self.latest_of(self.first_of(key)?)
@@ -47,14 +47,14 @@ impl Map {
         self.slab.siblings(first).next().map(|_| first)
     }
 
-    /// Whether nothing is read under a key, but what took its value is still held.
+    /// Whether a key has no value, but its tombstone or expired write is still held.
     #[must_use]
     pub fn is_deleted(&self, key: &[u8]) -> bool {
         let first = self.first_of(key);
         first.is_some_and(|first| self.latest_of(first).is_none())
     }
 
-    /// The policy of the latest value that is held under a key, whether it is read or not.
+    /// The policy of a key's newest held value, even if that value is hidden or expired.
     pub(crate) fn held_policy(&self, key: &[u8]) -> Option<Policy> {
         let writes = self.writes_of(self.first_of(key)?);
         let values = writes.filter(|(_, write)| write.value.is_some());
@@ -62,7 +62,7 @@ impl Map {
         Some(latest.policy)
     }
 
-    /// The first of what [`read`](Self::read) returns. O(siblings), and allocates nothing.
+    /// The first result of [`read`](Self::read). O(siblings), without allocating.
     pub(super) fn latest_of(&self, first: WriteSlot) -> Option<Reading<'_>> {
         let at = |(origin, write): &(Origin, Write<'_>)| (write.stamp, *origin);
         let mut kept: Option<(Origin, Write<'_>)> = None;
@@ -82,15 +82,15 @@ impl Map {
         latest.and_then(|(origin, write)| self.reading(origin, &write))
     }
 
-    /// Every value that is read under a key, the latest first.
+    /// All readable values of a key, newest first.
     #[must_use]
     pub fn siblings(&self, key: &[u8]) -> SmallVec<[Reading<'_>; 2]> {
         let first = self.first_of(key);
         first.map(|first| self.read(first)).unwrap_or_default()
     }
 
-    /// The sum of what all lives of all nodes have added under a key, at most the greatest number and at least the least.
-    /// `None` if something else is held there.
+    /// The value of a counter: the saturating sum of all incarnations' totals. `None` if the key
+    /// holds anything other than a counter.
     #[must_use]
     pub fn count(&self, key: &[u8]) -> Option<i64> {
         let siblings = self.siblings(key);
@@ -100,7 +100,7 @@ impl Map {
         i64::try_from(sum.clamp(least, greatest)).ok()
     }
 
-    /// What this life of this node has added under a key so far.
+    /// This incarnation's running total for a counter.
     #[must_use]
     pub fn counted_here(&self, key: &[u8]) -> i64 {
         let siblings = self.siblings(key);
@@ -111,7 +111,7 @@ impl Map {
             .fold(0, i64::saturating_add)
     }
 
-    /// The keys that begin with `prefix`, in order, each with what is read under it.
+    /// The keys that start with `prefix`, in order, with their values.
     pub fn prefix<'a>(
         &'a self,
         prefix: &'a [u8],
@@ -119,7 +119,7 @@ impl Map {
         self.prefix_after(prefix, &[])
     }
 
-    /// As [`Map::prefix`], from the first key behind `after` on.
+    /// Like [`Map::prefix`], starting at the first key greater than `after`.
     pub fn prefix_after<'a>(
         &'a self,
         prefix: &'a [u8],
@@ -129,7 +129,7 @@ impl Map {
         keys.filter_map(|(key, reading)| Some((key, reading?)))
     }
 
-    /// As [`Map::prefix_after`], and also the keys in between under which nothing is read.
+    /// Like [`Map::prefix_after`], but also yields held keys that have no value.
     pub fn scan_after<'a>(
         &'a self,
         prefix: &'a [u8],
@@ -149,7 +149,7 @@ impl Map {
             })
     }
 
-    /// What is read of the siblings from `first` on, the latest first.
+    /// The readable values in the list that starts at `first`, newest first.
     pub(super) fn read(&self, first: WriteSlot) -> SmallVec<[Reading<'_>; 2]> {
         let mut readings: SmallVec<[Reading<'_>; 2]> = SmallVec::new();
         let mut last: Option<((Stamp, Origin), Write<'_>)> = None;
@@ -201,7 +201,7 @@ impl Map {
             .filter_map(|(_, held)| Some((self.origin_of(held)?, held.write())))
     }
 
-    /// The value that `get` returns for the key at a place.
+    /// The value that `get` returns for the key at `place`.
     pub(super) fn first_value(&self, place: KeyPlace) -> Option<Value> {
         Value::new(self.latest_of(self.key_index.first(place))?.value).ok()
     }

@@ -1,17 +1,18 @@
-//! Runs that came by lately: those that wait for what they build on, and those that peers may lack.
+//! A buffer of recent write batches, for causal delivery and for repair.
 //!
-//! Datagrams are lost and overtake one another, so a run often arrives before something that it builds on. Such
-//! a run is *early*. It waits here and is applied the moment the last thing that it waits for is known. Runs
-//! that have been applied stay for a while, too: a peer that misses one asks for exactly that.
+//! Datagrams are lost and reordered, so a batch often arrives before one of its dependencies. Such
+//! an *early* batch is buffered, and applied as soon as its last dependency arrives. Applied
+//! batches are also kept for a while, so that a peer can request exactly the ones that it missed.
 //!
-//! Applying a run late, or twice, is what a slow network does. So this module adds no rule to those of the
-//! [map](super).
+//! Applying a batch late or twice is equivalent to network delay or duplication, so this module
+//! adds no rule to those of the [map](super).
 //!
 //! # Invariants
 //!
-//! - Every early run waits for one version that the replica does not know, and `waits` lists it under that.
-//! - `bytes` counts the runs, and is at most [`MAX_BYTES`]; `early_bytes` counts the early ones.
-//! - `order` lists every run that is not early once.
+//! - Every early batch waits for one unknown version, under which `waits` lists it.
+//! - `bytes` is the size of all batches, at most [`MAX_BYTES`]; `early_bytes` that of the early
+//!   ones.
+//! - `order` lists every batch that is not early exactly once.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -25,32 +26,33 @@ use super::{Map, Origin, Pushed, Run};
 use crate::identity::{Generation, NodeId};
 use crate::wire::codec;
 
-/// The most bytes of all runs, with what it takes to keep them: half a second of a flood, many seconds of
-/// what is usual.
+/// The maximum size of all batches, including overhead: half a second's worth under a flood of
+/// writes, and many seconds' worth under normal load.
 const MAX_BYTES: usize = 1 << 20;
 
-/// The most of them that early runs take.
+/// The maximum size of the early batches.
 const MAX_EARLY_BYTES: usize = MAX_BYTES >> 1;
 
-/// The most origins of which another node has told more than is known here.
+/// The maximum number of origins for which advertised frontiers are tracked.
 const MAX_TOLD: usize = 256;
 
-/// For how many rounds a run that has been applied stays: longer than a peer takes to miss it and to ask.
+/// The number of rounds for which an applied batch is kept: longer than a peer needs to detect the
+/// loss and request it.
 const ROUNDS: u32 = 5;
 
-/// For how many rounds an early run waits. If it takes longer, a delta brings its versions.
+/// The number of rounds for which an early batch is kept. After that, a delta delivers its writes.
 const EARLY_ROUNDS: u32 = 16;
 
-/// What a run takes beyond its bytes.
+/// The memory overhead of a batch, in bytes.
 const RUN: usize = 224;
 
-/// What an early one takes beyond that, together with what is noted about asking for what it waits for.
+/// The additional overhead of an early batch, including the state of its repair request.
 const EARLY: usize = 160;
 
-/// A run is known by its origin and its last version.
+/// A batch's origin and last version.
 type RunId = (Origin, u64);
 
-/// The first of all origins.
+/// The least origin in sort order.
 const FIRST: Origin = Origin {
     id: NodeId::from_u64(0),
     generation: Generation::ZERO,
@@ -59,16 +61,16 @@ const FIRST: Origin = Origin {
 /// A version of an origin.
 type Dot = (Origin, u64);
 
-/// Runs that came by lately: early ones, which wait until what they build on is known, and those that have been
-/// applied, which peers may ask for. One megabyte at most.
+/// Recent write batches: early ones that wait for a dependency, and applied ones that peers may
+/// request. Uses at most 1 MiB.
 #[derive(Clone, Debug, Default)]
 pub struct RecentRuns {
     runs: BTreeMap<RunId, RecentRun>,
-    /// The runs that have been applied, in that order.
+    /// The applied batches, oldest first.
     order: VecDeque<RunId>,
-    /// What each early run waits for.
+    /// The dependency of each early batch.
     waits: BTreeSet<(Dot, RunId)>,
-    /// How far other nodes say that origins have come, where that is further than is known here.
+    /// Frontiers that peers have advertised and that are ahead of the local ones.
     told: BTreeMap<Origin, u64>,
     bytes: usize,
     early_bytes: usize,
@@ -82,44 +84,44 @@ const FIRST_TREE: u8 = 1;
 struct RecentRun {
     after: u64,
     writes: Arc<[u8]>,
-    /// The trees down which it has been served, a bit for each.
+    /// A bit set of the push trees on which it has been forwarded.
     trees: u8,
-    /// Whether it has not come down the first tree, by which every run is sent.
+    /// Whether it has yet to arrive through the first tree, on which every batch is sent.
     is_astray: bool,
-    /// The round in which it came.
+    /// The round in which it arrived.
     round: u32,
     waits_for: Option<Dot>,
 }
 
-/// What became of a run.
+/// The result of receiving a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Taken {
-    /// How the replica takes it.
+    /// The result of applying it.
     pub pushed: Pushed,
-    /// Whether it has come down this tree for the first time, and may be passed on.
+    /// Whether this is its first arrival on this tree, so that it may be forwarded.
     pub is_first: bool,
-    /// Whether it has come for the first time at all.
+    /// Whether this is its first arrival by any route.
     pub is_new: bool,
 }
 
-/// Versions of an origin that a replica lacks: those in `(after, upto]`.
+/// A range of missing versions of one origin: `(after, upto]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wanted {
     /// The origin.
     pub origin: Origin,
-    /// The version before the first.
+    /// The exclusive lower bound.
     pub after: u64,
-    /// The last version.
+    /// The inclusive upper bound.
     pub upto: u64,
 }
 
-/// Reads what a peer asks for, up to the last byte. `None` unless every range has a version.
+/// Decodes a repair request. `None` if it is malformed or contains an empty range.
 #[must_use]
 pub fn read_wanted(bytes: &[u8]) -> Option<EncodedItems<'_, Wanted>> {
     EncodedItems::read(bytes, |wanted: &Wanted| wanted.after < wanted.upto)
 }
 
-/// Writes what is asked for, or the first of it where not all fits. Returns the length.
+/// Encodes as many ranges of a repair request as fit. Returns the length.
 pub fn write_wanted(wanted: &[Wanted], buffer: &mut [u8]) -> usize {
     let mut writer = codec::Writer::new(buffer);
     let _ = wanted.iter().all(|wanted| writer.put(wanted));
@@ -127,12 +129,12 @@ pub fn write_wanted(wanted: &[Wanted], buffer: &mut [u8]) -> usize {
 }
 
 impl RecentRuns {
-    /// Takes in a valid run: has the replica apply it, and after it those that waited for it, or lets it
-    /// wait. `tree` is the tree down which it came.
+    /// Applies a valid batch and the batches that it unblocks, or buffers it if it is early. `tree`
+    /// is the push tree on which it arrived.
     pub fn take(&mut self, map: &mut Map, run: &Run<'_>, tree: Option<u8>) -> Taken {
         let bit = tree.map_or(0, |tree| 1_u8.checked_shl(u32::from(tree)).unwrap_or(0));
         let id = (run.origin, run.upto);
-        // A replica may forget what it has applied: a log that is pruned and forgotten leaves it.
+        // The replica may have lost an applied batch, if its log was pruned and forgotten.
         let is_settled = map.known(run.origin) >= run.upto;
         if let Some(known) = self.runs.get_mut(&id)
             && known.after <= run.after
@@ -175,15 +177,14 @@ impl RecentRuns {
         }
     }
 
-    /// Notes that a run is served in this tree, though it has not come down it.
+    /// Marks a batch as forwarded on a tree on which it did not arrive.
     pub fn note_served(&mut self, origin: Origin, upto: u64, tree: u8) {
         if let Some(run) = self.runs.get_mut(&(origin, upto)) {
             run.trees |= 1_u8.checked_shl(u32::from(tree)).unwrap_or(0);
         }
     }
 
-    /// Keeps a run that this replica has written itself. Returns its bytes, to be shared by several
-    /// messages.
+    /// Stores a locally written batch. Returns its bytes, which several messages can share.
     pub fn keep_own(&mut self, run: &Run<'_>) -> Arc<[u8]> {
         let writes: Arc<[u8]> = run.writes.into();
         let id = (run.origin, run.upto);
@@ -191,7 +192,7 @@ impl RecentRuns {
         writes
     }
 
-    /// Tells whether there is room for it.
+    /// Stores a batch, evicting the oldest applied ones if necessary. Returns whether it fit.
     fn keep(
         &mut self,
         id: RunId,
@@ -201,7 +202,7 @@ impl RecentRuns {
         waits_for: Option<Dot>,
     ) -> bool {
         if self.runs.contains_key(&id) {
-            // A longer run with the same end.
+            // A longer batch with the same last version replaces it.
             self.order.retain(|other| *other != id);
             self.drop_run(id);
         }
@@ -248,8 +249,7 @@ impl RecentRuns {
         }
     }
 
-    /// An origin's frontier has risen: applies the runs that waited for that, and those that waited for
-    /// them.
+    /// Applies, transitively, the batches that were waiting for an origin's frontier to advance.
     fn release(&mut self, map: &mut Map, risen: Origin) {
         let mut risen = Vec::from([risen]);
         while let Some(origin) = risen.pop() {
@@ -262,15 +262,15 @@ impl RecentRuns {
         }
     }
 
-    /// The first run that waits for a version of an origin up to this one.
+    /// The first batch that waits for a version of `origin` up to `upto`.
     fn first_waiting(&self, origin: Origin, upto: u64) -> Option<RunId> {
         let next = self.waits.range(((origin, 0), (FIRST, 0))..).next();
         let (dot, id) = *next?;
         (dot <= (origin, upto)).then_some(id)
     }
 
-    /// Gives an early run to the replica again. Tells whether any of it has been applied. If the rest is early
-    /// still, it waits for something else.
+    /// Retries an early batch. Returns whether any of it was applied. A remainder that is still
+    /// early waits for its next dependency.
     fn try_again(&mut self, map: &mut Map, id: RunId) -> bool {
         let Some(run) = self.runs.get_mut(&id) else {
             debug_assert!(false, "a run that waits is kept");
@@ -293,11 +293,11 @@ impl RecentRuns {
         map.known(id.0) > before
     }
 
-    /// The replica has changed otherwise than by runs, for example by a delta: tries all early runs again.
+    /// Retries all early batches. Call this after any other change to the replica, such as a delta.
     pub fn release_all(&mut self, map: &mut Map) {
         let waiting: Vec<RunId> = self.waits.iter().map(|(_, id)| *id).collect();
         for id in waiting {
-            // An earlier one may have released it.
+            // An earlier retry may have released it.
             if self
                 .runs
                 .get(&id)
@@ -309,8 +309,8 @@ impl RecentRuns {
         }
     }
 
-    /// Another node says that it has writes of an origin up to this version. Tells whether this replica
-    /// lacks some of them.
+    /// Records a frontier that a peer has advertised. Returns whether this replica lacks writes
+    /// below it.
     pub fn note_told(&mut self, map: &Map, origin: Origin, upto: u64) -> bool {
         if map.known(origin) >= upto || origin == map.own() || map.refuses(origin) {
             return false;
@@ -323,12 +323,12 @@ impl RecentRuns {
         !self.runs.contains_key(&(origin, upto))
     }
 
-    /// Forgets what others have told of an origin: nobody had it.
+    /// Forgets an origin's advertised frontier, because no peer could supply the writes.
     pub fn forget_told(&mut self, origin: Origin) {
         self.told.remove(&origin);
     }
 
-    /// The origins of which something is missing, each with its missing versions.
+    /// The version ranges that are known to exist but are neither applied nor buffered.
     pub fn missing(&mut self, map: &Map) -> Vec<Wanted> {
         self.told
             .retain(|origin, upto| map.known(*origin) < *upto && !map.refuses(*origin));
@@ -366,7 +366,7 @@ impl RecentRuns {
         missing
     }
 
-    /// The runs that hold some of these versions.
+    /// The batches that overlap a range.
     pub fn holding(&self, wanted: Wanted) -> impl Iterator<Item = Run<'_>> {
         let from = wanted.after.saturating_add(1);
         self.runs
@@ -375,8 +375,8 @@ impl RecentRuns {
             .map(|(id, run)| run.to_run(*id))
     }
 
-    /// Whether runs hold all of these versions, and a peer can apply them that learns everything else that is
-    /// in the vector of `map`.
+    /// Whether the batches cover a range exactly, and their contexts name only origins in the
+    /// version vector of `map`, so that a peer can apply them.
     #[must_use]
     pub fn cover(&self, map: &Map, wanted: Wanted) -> bool {
         let mut covered = wanted.after;
@@ -389,14 +389,14 @@ impl RecentRuns {
         covered >= wanted.upto
     }
 
-    /// The run with this last version.
+    /// The batch that ends at `upto`.
     #[must_use]
     pub fn get(&self, origin: Origin, upto: u64) -> Option<Run<'_>> {
         let id = (origin, upto);
         self.runs.get(&id).map(|run| run.to_run(id))
     }
 
-    /// The bytes of the run with this last version, to be shared by several messages.
+    /// The bytes of the batch that ends at `upto`, which several messages can share.
     #[must_use]
     pub fn share(&self, origin: Origin, upto: u64) -> Option<Arc<[u8]>> {
         self.runs
@@ -404,12 +404,12 @@ impl RecentRuns {
             .map(|run| Arc::clone(&run.writes))
     }
 
-    /// The latest runs, the latest first: each as its origin and its last version.
+    /// The origin and last version of each applied batch, newest first.
     pub fn latest(&self) -> impl Iterator<Item = (Origin, u64)> {
         self.order.iter().rev().copied()
     }
 
-    /// The last applied run of the origin after this one, or of the first one: its origin and its last version.
+    /// The origin and last version of the last applied batch of the next origin after `after`.
     #[must_use]
     pub fn last_of_next(&self, after: Option<Origin>) -> Option<(Origin, u64)> {
         let applied = |(id, run): (&RunId, &RecentRun)| run.waits_for.is_none().then_some(*id);
@@ -420,29 +420,29 @@ impl RecentRuns {
         of_next.filter_map(applied).next_back()
     }
 
-    /// Whether runs wait.
+    /// Whether any batch is early.
     #[cfg(test)]
     pub(super) fn has_early(&self) -> bool {
         !self.waits.is_empty()
     }
 
-    /// Bytes of all runs, with what it takes to keep them.
+    /// The size of all batches, including overhead.
     #[cfg(test)]
     pub(super) const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Bytes of the early ones.
+    /// The size of the early batches.
     #[cfg(test)]
     pub(super) const fn early_bytes(&self) -> usize {
         self.early_bytes
     }
 
-    /// A round begins: drops what is old. Tries early runs again, since the replica may have forgotten what
-    /// they wait for.
+    /// Starts a round: drops old batches and retries early ones, because the replica may have
+    /// forgotten the origins that they wait for.
     ///
-    /// Tells whether runs of the round before the last have not come down the first tree. Those of the last may yet
-    /// do so.
+    /// Returns whether any batch from two rounds ago failed to arrive through the first tree. Those
+    /// from the last round may still do so.
     pub fn begin_round(&mut self, map: &mut Map) -> bool {
         let before = self.round.wrapping_sub(1);
         let astray = |run: &RecentRun| run.round == before && run.is_astray;
@@ -464,8 +464,8 @@ impl RecentRuns {
         for (origin, upto) in old {
             let was_early = map.known(origin) < upto;
             self.drop_run((origin, upto));
-            // What it built on has not come. A node that asked for it again would get it again from one that
-            // has asked for it later, and so on without end.
+            // Its dependency never arrived. If nodes kept requesting the batch, they would fetch it
+            // from each other forever.
             if was_early && self.told.get(&origin).is_some_and(|told| *told <= upto) {
                 self.told.remove(&origin);
             }
@@ -502,7 +502,7 @@ impl RecentRuns {
     }
 }
 
-/// What it takes to keep a run.
+/// The memory usage of a batch, in bytes.
 fn size(writes: &[u8], is_early: bool) -> usize {
     let beside = if is_early { EARLY } else { 0 };
     let run = writes.len().saturating_add(RUN);

@@ -1,8 +1,8 @@
-//! How a replica opens a new own log, under a later generation.
+//! Reopening the own log under a later generation.
 //!
-//! The writes of a log that is not sound move to the new log in [steps](super::work). Each moved write
-//! says what the old one said, so readers and stores may see any state in between. Peers see none: the
-//! replica serves no delta until the old log has left the vector.
+//! The writes of a pruned or contested log move to the new log in [steps](super::work). Each moved
+//! write is equivalent to the old one, so readers and stores may see any intermediate state. Peers
+//! see none, because the replica serves no delta until the old log has left the version vector.
 
 use alloc::vec::Vec;
 
@@ -15,12 +15,12 @@ use super::{DotList, Map, Origin, Put};
 use crate::hlc::Stamp;
 use crate::identity::Generation;
 
-/// How a replica's own log stands with its peers.
+/// The state of a replica's own log at its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnLog {
-    /// As it should.
+    /// Peers accept it.
     Sound,
-    /// A peer has pruned and forgotten it. What it holds must be written again under a later generation.
+    /// A peer has pruned and forgotten it. Its writes must be rewritten under a later generation.
     Pruned,
     /// Another process has written under the same generation.
     Contested,
@@ -36,8 +36,8 @@ pub(super) struct RetiringLog {
 }
 
 impl Map {
-    /// Opens a new log for own writes, under a later generation. Unless the old one is
-    /// [`OwnLog::Sound`], the old one leaves the vector, and what it holds is written again.
+    /// Opens a new own log under a later generation. Unless the old log is [`OwnLog::Sound`], its
+    /// writes move to the new one and it leaves the version vector.
     pub fn reopen(&mut self, generation: Generation, standing: OwnLog) {
         let old = self.own;
         if generation <= old.generation {
@@ -45,7 +45,7 @@ impl Map {
         }
         self.abort_merge();
         if standing != OwnLog::Sound {
-            // A busy replica takes no input that could show this, so normally nothing is left to do.
+            // A busy replica accepts no input that could lead here, so this is normally a no-op.
             self.continue_retiring(&mut Budget::new(usize::MAX));
         }
         self.own = Origin { generation, ..old };
@@ -95,8 +95,8 @@ impl Map {
             return;
         }
         if !is_first_step {
-            // A store may hold a state with the first marker and the old log. A replica that starts from
-            // it needs a marker that it does not know yet.
+            // A store may hold a state with the first marker and the old log. A replica that
+            // restarts from it needs a marker that it does not know yet.
             self.write_prune_marker();
         }
         if old.standing == OwnLog::Pruned {
@@ -123,10 +123,10 @@ impl Map {
         }
     }
 
-    /// Writes in the own log what the write in this slot says, which has this dot. That one is dropped.
+    /// Moves the write with this dot and slot to the own log.
     fn write_again(&mut self, dot: (Origin, u64), slot: WriteSlot, standing: OwnLog) {
         let held = self.slab.get(slot);
-        // An earlier one of these writes may have replaced it, and another may be in its slot now.
+        // A previously moved write may have replaced it, and its slot may have been reused.
         let is_there = |held: &&Held| held.version == dot.1 && self.origin_of(held) == Some(dot.0);
         let Some(held) = held.filter(is_there) else {
             return;
@@ -137,7 +137,8 @@ impl Map {
             return;
         };
         let mut dots: DotList = CausalContext(write.context).into_iter().collect();
-        // Of a contested log the same dot may be another write elsewhere, so the context must not name it.
+        // In a contested log, the same dot may identify a different write elsewhere, so the context
+        // must not include it.
         let moved = (standing == OwnLog::Contested).then_some(slot);
         if moved.is_none() {
             dots.push(dot);
@@ -158,8 +159,9 @@ impl Map {
         );
     }
 
-    /// Stamps after `limit` have turned out to lie in the future. If the own log began there, the next one begins `now`.
-    /// A prune stamp there would refuse all new logs, and is given up. What was written stays as it is.
+    /// Recovers from a clock that ran ahead of `limit`. If the own log's generation is later,
+    /// starts a new log at `now`. Resets a later prune stamp, which would reject all new logs.
+    /// Existing writes are unchanged.
     pub(crate) fn leave_future(&mut self, limit: Stamp, now: Generation) {
         // The delta was checked against the wrong clock, and may carry a future prune stamp.
         self.abort_merge();

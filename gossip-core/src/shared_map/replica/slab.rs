@@ -1,7 +1,7 @@
-//! The store of all writes that a replica holds.
+//! Storage for all writes that a replica holds.
 //!
-//! A write stays in its slot while it is held. The writes of one key are linked to a list, which the key
-//! index knows by its first write. The other links run through the free slots.
+//! A write keeps its slot while it is held. The writes of one key form a linked list, whose head is
+//! in the key index. The free slots form another list.
 //!
 //! While a [delta is merged](super::delta_apply), the slab holds two versions of the map. *Hidden*
 //! writes are not part of the current version, and *doomed* writes are not part of the next. Only
@@ -16,19 +16,19 @@ use super::write::{Replaces, Write, key_of};
 use crate::command::Policy;
 use crate::hlc::Stamp;
 
-/// A number for a held write that stays the same while the write is held.
+/// A write's index in the slab, which is stable while the write is held.
 pub(super) type WriteSlot = u32;
 
 /// No slot: the end of a list.
 pub(super) const NONE: WriteSlot = WriteSlot::MAX;
 
-/// Slots stay below this number, so that the apply order can mark them with one bit.
+/// The exclusive upper bound on slots. The apply order uses the top bit as a tag.
 const MAX: WriteSlot = 1 << 31;
 
 /// A write that is held.
 #[derive(Clone, Debug)]
 pub(super) struct Held {
-    /// The write, encoded as it travels. A free slot has none.
+    /// The write in wire format. Empty in a free slot.
     pub(super) bytes: Box<[u8]>,
     pub(super) version: u64,
     /// Its position in the apply order.
@@ -39,7 +39,7 @@ pub(super) struct Held {
 }
 
 impl Held {
-    /// The write. It was checked before it was held.
+    /// Decodes the write, which was validated before it was stored.
     pub(super) fn write(&self) -> Write<'_> {
         let write = postcard::from_bytes(&self.bytes);
         debug_assert!(write.is_ok(), "a held write was decoded before");
@@ -100,12 +100,12 @@ impl Slab {
         self.visible().writes
     }
 
-    /// Bytes of all writes.
+    /// The total size of the visible writes.
     pub(super) const fn bytes(&self) -> usize {
         self.visible().bytes
     }
 
-    /// Bytes of the writes without a value.
+    /// The total size of the visible writes without a value.
     pub(super) const fn dead_bytes(&self) -> usize {
         self.visible().dead
     }
@@ -116,7 +116,7 @@ impl Slab {
         next.bytes.saturating_sub(next.dead)
     }
 
-    /// The number of slots, used or free. It never falls.
+    /// The number of slots, used or free. It never decreases.
     pub(super) fn end(&self) -> WriteSlot {
         WriteSlot::try_from(self.held.len()).unwrap_or(MAX)
     }
@@ -143,7 +143,7 @@ impl Slab {
         (0..self.end()).filter_map(|slot| Some((slot, self.get_visible(slot)?)))
     }
 
-    /// Holds a write, which has no position yet. `None` if there are too many.
+    /// Stores a write, without a position in the apply order yet. `None` if the slab is full.
     pub(super) fn insert(
         &mut self,
         bytes: Box<[u8]>,
@@ -176,7 +176,7 @@ impl Slab {
         Some(slot)
     }
 
-    /// Replaces the bytes of a held write by others of the same write, as when its context is trimmed.
+    /// Replaces the encoding of a held write, for example after its context was trimmed.
     pub(super) fn rewrite(&mut self, slot: WriteSlot, bytes: Box<[u8]>) {
         let Some(held) = self.get_mut(slot) else {
             debug_assert!(false, "only a held write is rewritten");

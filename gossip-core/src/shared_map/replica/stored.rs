@@ -1,7 +1,7 @@
-//! How a replica tells what to store of it, and begins with what was stored.
+//! Persisting a replica to a store and restoring it.
 //!
-//! The store is told between two inputs, when the replica is whole: every claim stands beside everything that it rests
-//! on. So what a store holds is always the replica as it once was.
+//! A store batch is built between two inputs, when every frontier is consistent with the writes
+//! that it covers. A store therefore always holds a past state of the replica.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -30,7 +30,7 @@ struct StoredLog {
     empty_since: Option<u64>,
 }
 
-/// What a replica remembers of pruned origins, as it is stored. The origins follow, as the dots of a context.
+/// The header of the `Pruned` record. The origins follow, encoded like the dots of a context.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct StoredPruned {
     #[serde(with = "fixed")]
@@ -38,7 +38,7 @@ struct StoredPruned {
     owes_marker: bool,
 }
 
-/// The records of a replica that have been read.
+/// The decoded map records of a store.
 #[derive(Debug, Default)]
 pub struct StoredReplica {
     logs: BTreeMap<Origin, StoredLog>,
@@ -47,10 +47,10 @@ pub struct StoredReplica {
 }
 
 impl StoredReplica {
-    /// Reads the records of a store. Those that are not about the map are skipped.
+    /// Decodes a store's records, skipping those that do not belong to the map.
     ///
     /// # Errors
-    /// [`RestoreError::Damaged`].
+    /// [`RestoreError::Damaged`] if a record is malformed.
     pub fn of<'a>(
         records: impl IntoIterator<Item = (&'a [u8], &'a [u8])>,
     ) -> Result<Self, RestoreError> {
@@ -61,7 +61,7 @@ impl StoredReplica {
         Ok(read)
     }
 
-    /// Reads a record. One that is not about the map is skipped.
+    /// Decodes a record, or skips it if it does not belong to the map.
     pub(crate) fn read(&mut self, key: RecordKey, value: &[u8]) -> Result<(), Damaged> {
         match key {
             RecordKey::Log(origin) => {
@@ -91,8 +91,8 @@ impl StoredReplica {
 }
 
 impl Map {
-    /// Begins with what was stored, and notes from now on what the store lacks. The replica is new and has not heard
-    /// of anything. Nothing is told of the values that return. O(n log n).
+    /// Loads the stored state into a new, empty replica and starts tracking changes for the store.
+    /// Emits no change events for the restored values. O(n log n).
     ///
     /// # Errors
     /// [`RestoreError::Damaged`] if the records contradict one another.
@@ -107,7 +107,8 @@ impl Map {
         for origin in logs.keys() {
             self.logs.ensure(*origin).ok_or(Damaged)?;
         }
-        // None of them replaces another, so any order would do. This one is near that in which they were applied.
+        // No stored write replaces another, so any order works. This one approximates the original
+        // apply order.
         writes.sort_unstable_by_key(|(stamp, origin, _)| (*stamp, *origin));
         for (_, origin, bytes) in writes {
             let log = logs.get(&origin).ok_or(Damaged)?;
@@ -142,8 +143,9 @@ impl Map {
         Ok(())
     }
 
-    /// Adds to a batch what the store lacks: nothing, unless this replica was [restored](Self::restore).
-    /// O(changed logs): large changes were encoded as they were made.
+    /// Adds the unstored changes to `batch`. There are none unless this replica was
+    /// [restored](Self::restore). O(changed logs), because large changes are encoded as they
+    /// happen.
     pub fn poll_store(&mut self, batch: &mut StoreBatch) {
         self.encode_unstored();
         batch.chain(self.unstored.take_encoded());

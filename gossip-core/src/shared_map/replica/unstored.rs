@@ -1,8 +1,8 @@
-//! What a replica has changed since its store was last updated.
+//! A replica's changes since the last store batch.
 //!
-//! A change is first noted by slot, which is cheap and merges repeated writes. Once there are a few
-//! thousand, they are encoded as records, so that no call has to encode more than that. The records of
-//! a delta are staged apart until the delta commits: a batch never contains part of one.
+//! A change is first recorded by slot, which is cheap and coalesces repeated writes. Every few
+//! thousand changes are encoded as records, which bounds the work per call. The records of a delta
+//! are staged separately until it commits, so a batch never contains a partial delta.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -14,31 +14,31 @@ use super::logs::Origin;
 use super::slab::WriteSlot;
 use records::Records;
 
-/// The writes that the store lacks, or has and should not. Without a store nothing is noted.
+/// The writes to add to or remove from the store. Without a store, nothing is recorded.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Unstored {
     is_noting: bool,
-    /// The earlier changes.
+    /// The changes that are already encoded.
     encoded: Records,
-    /// The writes that have gone since then and that the store may get or have.
+    /// The writes dropped since the last encoding that may be in the store or in `encoded`.
     gone: Vec<(Origin, u64)>,
-    /// The slots of writes that are new or have changed since then. Some may be listed twice, or be free.
+    /// The slots changed since the last encoding. May contain duplicates and free slots.
     slots: Vec<WriteSlot>,
     /// The changes of the delta that is being merged.
     staged: Records,
-    /// How far the store knows each log. It has no write beyond that.
+    /// The stored frontier of each log. The store has no write beyond it.
     pub(super) frontiers: BTreeMap<Origin, u64>,
-    /// The number of the state of the pruned origins, and whether a marker is owed, as the store has them.
+    /// The stored revision of the pruned origins, and the stored value of `owes_marker`.
     pub(super) pruned: (u64, bool),
 }
 
-/// The encoded changes are compacted when they exceed this many per slot of the slab, plus [`SLACK`].
-/// Compaction takes O(n log n), and only a caller that has stopped polling lets it come to that.
+/// The encoded changes are compacted when they exceed this many per slab slot, plus [`SLACK`].
+/// Compaction takes O(n log n), and happens only if the caller has stopped polling.
 const MAX_CHANGES_PER_SLOT: usize = 4;
 const SLACK: usize = 65_536;
 
 impl Unstored {
-    /// What a store lacks that has all of a replica: nothing yet.
+    /// Starts tracking changes against an up-to-date store.
     pub(super) fn begin(frontiers: BTreeMap<Origin, u64>, pruned: (u64, bool)) -> Self {
         Self {
             is_noting: true,
@@ -48,7 +48,7 @@ impl Unstored {
         }
     }
 
-    /// So that a build without the feature has nothing of this.
+    /// Constantly `false` without the feature, so that tracking is compiled out.
     const fn is_noting(&self) -> bool {
         cfg!(feature = "store") && self.is_noting
     }
@@ -66,7 +66,7 @@ fn may_hold(frontiers: &BTreeMap<Origin, u64>, origin: Origin, version: u64) -> 
 }
 
 impl Map {
-    /// A visible write is new, or has lost its value or a part of its context.
+    /// Records that a visible write is new, or has lost its value or part of its context.
     pub(super) fn note_unstored(&mut self, slot: WriteSlot) {
         if self.unstored.is_noting() {
             self.unstored.slots.push(slot);
@@ -74,7 +74,7 @@ impl Map {
         }
     }
 
-    /// A visible write is not held any more.
+    /// Records that a visible write was dropped.
     pub(super) fn note_gone(&mut self, origin: Origin, version: u64) {
         let unstored = &mut self.unstored;
         if unstored.is_noting()
@@ -85,7 +85,7 @@ impl Map {
         }
     }
 
-    /// Encodes the noted changes if they are more than a step should handle.
+    /// Encodes the recorded changes if they exceed what one step should handle.
     fn limit_unstored(&mut self) {
         let max = self.step.div_euclid(write_cost(0));
         let Unstored { slots, gone, .. } = &mut self.unstored;
@@ -99,7 +99,7 @@ impl Map {
         }
     }
 
-    /// Encodes the noted changes.
+    /// Encodes the recorded changes.
     pub(super) fn encode_unstored(&mut self) {
         for (origin, version) in take(&mut self.unstored.gone) {
             self.unstored.encoded.set(origin, version, None);
@@ -126,7 +126,7 @@ impl Map {
         }
     }
 
-    /// The delta that is being merged inserts the write in a slot.
+    /// Stages the insertion of a write by the delta that is being merged.
     pub(super) fn stage_write(&mut self, slot: WriteSlot) {
         if self.unstored.is_noting()
             && let Some(held) = self.slab.get(slot)
@@ -136,7 +136,7 @@ impl Map {
         }
     }
 
-    /// The delta that is being merged drops the write in a slot.
+    /// Stages the removal of a write by the delta that is being merged.
     pub(super) fn stage_removal(&mut self, slot: WriteSlot) {
         if self.unstored.is_noting()
             && let Some(held) = self.slab.get(slot)
@@ -146,7 +146,7 @@ impl Map {
         }
     }
 
-    /// The delta commits: its changes follow all earlier ones. Call it before the slab switches versions.
+    /// Appends the staged changes to all earlier ones. Call this before the slab switches versions.
     pub(super) fn commit_staged(&mut self) {
         if self.unstored.staged.len() > 0 {
             self.encode_unstored();
@@ -195,7 +195,8 @@ mod records {
             self.0.drop_segment()
         }
 
-        /// Keeps the last change of each write, unless it removes one that `is_absent` from the store.
+        /// Keeps only the last change of each write, and drops removals of writes that are absent
+        /// from the store.
         pub(super) fn compact(&mut self, is_absent: impl Fn(Origin, u64) -> bool) {
             self.0.settle_without(|key| match RecordKey::decode(key) {
                 Some(RecordKey::Write(origin, version)) => is_absent(origin, version),
@@ -205,7 +206,7 @@ mod records {
     }
 }
 
-/// Without the `store` feature nothing is noted, so there are no records.
+/// A stub for builds without the `store` feature.
 #[cfg(not(feature = "store"))]
 mod records {
     use super::Origin;

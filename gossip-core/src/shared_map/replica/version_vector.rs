@@ -1,9 +1,9 @@
-//! What a replica knows of a peer's frontiers, and how it learns them.
+//! Reconstructing and comparing a peer's version vector.
 //!
-//! A table of frontiers is as long as there are writers, and its hash has 16 bytes. Two replicas that talk
-//! to each other differ in few origins. So a peer tells its hash, and the frontiers that rose lately. The
-//! replica lays these over its own frontiers. If the result has the peer's hash, the replica knows all of
-//! the peer's frontiers. Otherwise one of the two tells its whole table.
+//! A version vector grows with the number of writers, but replicas usually differ in only a few
+//! origins. A peer therefore sends its 16-byte hash and its recently advanced frontiers, which the
+//! replica overlays on its own. If the result has the peer's hash, it is the peer's vector.
+//! Otherwise one side sends its full vector.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -19,18 +19,18 @@ use super::pull::{Ask, Pull, VectorItem};
 use super::recent_runs::Wanted;
 use crate::identity::Generation;
 
-/// What a replica tells of itself first: replicas with the same summary know the same.
+/// A replica's digest. Replicas with equal digests know the same writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct ReplicaSummary {
-    /// The hash over all frontiers.
+    /// The hash of the version vector.
     pub hash: u128,
-    /// The prune stamp: unknown origins with a generation up to this one are refused.
+    /// The prune stamp: unknown origins up to this generation are rejected.
     pub prune_stamp: Generation,
 }
 
 impl ReplicaSummary {
-    /// The summary as the head of a request for a new delta, or, without `ask`, of a request that only
-    /// tells.
+    /// The digest as the header of a request for a new delta. Without `ask`, the request only
+    /// advertises.
     #[must_use]
     pub fn to_pull(self, ask: bool) -> Pull {
         Pull {
@@ -43,8 +43,8 @@ impl ReplicaSummary {
     }
 }
 
-/// A peer's frontiers and its prune stamp, as far as they are known. Until the peer tells otherwise, they are
-/// taken to be as here.
+/// A peer's frontiers and prune stamp. They are assumed to equal the local ones until the peer
+/// advertises otherwise.
 #[derive(Clone, Debug)]
 pub(super) struct VersionVector {
     frontiers: BTreeMap<Origin, u64>,
@@ -78,7 +78,7 @@ impl VersionVector {
         self.frontiers.iter().map(|(origin, upto)| (*origin, *upto))
     }
 
-    /// Sets a frontier, and keeps the hash true.
+    /// Sets a frontier and updates the hash.
     fn set(&mut self, map: &Map, origin: Origin, frontier: u64) {
         let before = if frontier == 0 {
             self.frontiers.remove(&origin)
@@ -91,13 +91,13 @@ impl VersionVector {
             .wrapping_add(map.logs.contribution(origin, frontier));
     }
 
-    /// Takes over what the peer tells.
+    /// Applies the items that the peer has advertised.
     pub(super) fn learn(&mut self, map: &Map, items: impl Iterator<Item = VectorItem> + Clone) {
         for item in items.clone() {
             let VectorItem::Complete(after, upto) = item else {
                 continue;
             };
-            // `range` panics where a range ends before it begins.
+            // `range` panics on an inverted range.
             if matches!((after, upto), (Some(after), Some(upto)) if upto <= after) {
                 continue;
             }
@@ -119,7 +119,7 @@ impl VersionVector {
 }
 
 impl Map {
-    /// What this replica tells of itself first.
+    /// This replica's digest.
     #[must_use]
     pub const fn summary(&self) -> ReplicaSummary {
         ReplicaSummary {
@@ -128,13 +128,13 @@ impl Map {
         }
     }
 
-    /// The latest position in the apply order. It rises with every change.
+    /// The latest position in the apply order. It increases with every change.
     #[must_use]
     pub fn latest_position(&self) -> u64 {
         self.apply_order.latest()
     }
 
-    /// The frontiers that rose after a position, the latest first, at most `limit`.
+    /// Up to `limit` frontiers that advanced after a position, newest first.
     #[must_use]
     pub fn recent(&self, after: u64, limit: usize) -> SmallVec<[VectorItem; 16]> {
         self.apply_order
@@ -150,14 +150,14 @@ impl Map {
             .collect()
     }
 
-    /// All frontiers of the origins after this one, in order, as a table tells them.
+    /// The frontiers of all origins after `after`, in order.
     pub fn frontiers_after(&self, after: Option<Origin>) -> impl Iterator<Item = VectorItem> {
         self.logs
             .after(after)
             .map(|log| VectorItem::Frontier(log.origin, log.frontier))
     }
 
-    /// The origins after this one that have logs, in order.
+    /// The origins after `after` that have logs, in order.
     pub(crate) fn origins_after(&self, after: Option<Origin>) -> impl Iterator<Item = Origin> {
         self.logs.after(after).map(|log| log.origin)
     }
@@ -176,19 +176,17 @@ impl Map {
         known_here.chain(unknown_here).collect()
     }
 
-    /// Whether a peer with this vector lacks something that this replica has:
-    /// - a version,
-    /// - a higher prune stamp,
-    /// - the knowledge that an origin has been pruned.
+    /// Whether a peer with this vector lacks a version, has a lower prune stamp, or does not know
+    /// that an origin has been pruned.
     pub(super) fn has_news_for(&self, peer: &VersionVector) -> bool {
         let lacks = |log: &OriginLog| peer.frontier(log.origin) < log.frontier;
         self.logs.iter().any(lacks) || self.has_pruned_more_than(peer)
     }
 
-    /// The versions that a peer with these frontiers lacks. `None` if runs do not help it:
-    /// - it does not know that an origin has been pruned,
-    /// - it would refuse an origin as forgotten, or
-    /// - it lacks writes of its own log, which another process must have written.
+    /// The versions that a peer with this vector lacks. `None` if batches cannot help because it
+    /// - does not know that an origin has been pruned,
+    /// - would reject an origin as forgotten, or
+    /// - lacks writes of its own log, which another process must have written.
     pub(super) fn lacking(&self, vector: &VersionVector, peer: Origin) -> Option<Vec<Wanted>> {
         if self.has_pruned_more_than(vector) {
             return None;
@@ -223,20 +221,20 @@ impl Map {
             || self.logs.iter().any(is_forgotten_there)
     }
 
-    /// Whether a peer with this vector needs the live set: one of its frontiers
-    /// is below a floor, or it does not know that an origin has been pruned.
+    /// Whether a peer with this vector needs the live set: it is below a GC watermark, or does not
+    /// know that an origin has been pruned.
     pub(super) fn is_below_a_floor(&self, peer: &VersionVector) -> bool {
         let is_below = |log: &OriginLog| peer.frontier(log.origin) < log.floor;
         self.logs.iter().any(is_below) || self.has_pruned_more_than(peer)
     }
 
-    /// Whether this replica has a higher prune stamp than a peer, or has pruned an origin that is in the peer's vector.
+    /// Whether this replica has a higher prune stamp than a peer, or has pruned one of its origins.
     fn has_pruned_more_than(&self, peer: &VersionVector) -> bool {
         let is_gone = |(origin, upto)| self.is_pruned(origin, upto) || self.refuses(origin);
         self.pruned_origins.prune_stamp() > peer.prune_stamp || peer.iter().any(is_gone)
     }
 
-    /// Whether an origin has been pruned, and nothing of it lives up to this version.
+    /// Whether an origin has been pruned at `upto` or later.
     pub(super) fn is_pruned(&self, origin: Origin, upto: u64) -> bool {
         self.logs.slot(origin).is_none() && upto <= self.pruned_origins.upto(origin)
     }

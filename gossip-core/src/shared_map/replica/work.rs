@@ -1,7 +1,7 @@
 //! Long operations, which run in steps of bounded work.
 //!
-//! The call that starts such an operation does the first step, and that is all of it unless the map or
-//! the delta is large. The caller continues with [`Map::work`] for as long as [`Map::has_work`].
+//! The call that starts an operation runs its first step, which completes it unless the map or the
+//! delta is large. The caller then calls [`Map::work`] while [`Map::has_work`] is true.
 
 use super::Map;
 use super::budget::{Budget, write_cost};
@@ -10,8 +10,8 @@ use super::delta_receiver::ChunkOutcome;
 impl Map {
     /// Whether a delta is being merged, or the writes of an earlier own log are being moved.
     ///
-    /// A busy replica is read and written locally as usual. It neither serves nor accepts chunks, treats
-    /// pushed runs as early, and postpones collection and pruning.
+    /// Local reads and writes work as usual on a busy replica. It neither serves nor accepts
+    /// chunks, treats pushed batches as early, and postpones collection and pruning.
     #[must_use]
     pub const fn is_busy(&self) -> bool {
         self.merge.is_some() || self.retiring.is_some()
@@ -37,8 +37,8 @@ impl Map {
         outcome
     }
 
-    /// Sets the budget of a step, in units of about a sixteenth of a write. Any number is safe; tests use
-    /// small ones to interrupt operations on small maps.
+    /// Sets the budget of a step, in units of about a sixteenth of a write. Any value is safe;
+    /// tests use small ones to interrupt operations on small maps.
     pub fn limit_steps(&mut self, units: usize) {
         self.step = units.max(1);
     }

@@ -1,4 +1,4 @@
-//! One write of a key, in the encoding in which it is kept and travels.
+//! A single write and its encoding, which is the same in memory, in the store and on the wire.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -12,7 +12,7 @@ use crate::command::{MAX_KEY, MAX_VALUE, Policy};
 use crate::hlc::Stamp;
 use crate::wire::{codec, fixed};
 
-/// [`Policy`] in a write. Its own serde form is the public one.
+/// The wire encoding of [`Policy`], whose own serde form is the public one.
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Policy")]
 enum PolicyTag {
@@ -27,29 +27,29 @@ pub enum Replaces {
     /// All earlier writes of its own origin, and those in its context.
     #[default]
     Own,
-    /// Those in its context and no others. A tombstone of this kind takes the place of other origins'
-    /// tombstones. It leaves what its own origin keeps beside them.
+    /// Only the writes in its context. Used by tombstones that remove hidden siblings (M15), so
+    /// that they leave other writes of their own origin intact.
     Context,
 }
 
-/// A write as its origin made it. Its **dot**, the pair (origin, version), identifies it for ever.
+/// A write as its origin made it. Its **dot**, the pair (origin, version), is its permanent id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Write<'a> {
-    /// The key. It comes first and is shorter than 128 bytes, so that it can be found without decoding
+    /// The key. It comes first and is shorter than 128 bytes, so it can be read without decoding
     /// the rest.
     #[serde(serialize_with = "codec::bytes")]
     pub key: &'a [u8],
-    /// The time by the origin's clock: later than everything that the origin had seen, but for what lay in its future.
+    /// The origin's HLC timestamp: later than every stamp that it had seen, except future ones.
     #[serde(with = "fixed")]
     pub stamp: Stamp,
-    /// The origin's number for the write: 1, 2, 3, …
+    /// The sequence number in the origin's log, starting at 1.
     pub version: u64,
-    /// What happens when another origin writes the key without knowing this write.
+    /// How concurrent writes of the key are resolved.
     #[serde(with = "PolicyTag")]
     pub policy: Policy,
     /// Whether it replaces earlier writes of its own origin.
     pub replaces: Replaces,
-    /// Milliseconds after the stamp at which it expires. It loses its value then.
+    /// The TTL in milliseconds, measured from the stamp.
     pub lifetime: Option<u64>,
     /// The value, or `None` for a tombstone.
     #[serde(serialize_with = "codec::optional_bytes")]
@@ -60,9 +60,8 @@ pub struct Write<'a> {
 }
 
 impl<'a> Write<'a> {
-    /// Reads a write that may come from anywhere. `None` unless it takes all of `bytes`, every part has a
-    /// legal size, and every number stands in its shortest form. So [`encode`](Self::encode) gives the
-    /// same bytes again.
+    /// Decodes an untrusted write. `None` unless it spans all of `bytes`, every field is within its
+    /// limits, and every varint is minimal, so [`encode`](Self::encode) reproduces the same bytes.
     #[must_use]
     pub fn decode(bytes: &'a [u8]) -> Option<Self> {
         let (write, rest): (Self, _) = codec::take(bytes)?;
@@ -76,7 +75,7 @@ impl<'a> Write<'a> {
         legal.then_some(write)
     }
 
-    /// Its bytes.
+    /// Encodes the write.
     #[must_use]
     pub fn encode(&self) -> Box<[u8]> {
         let value = self.value.map_or(0, <[u8]>::len);
@@ -88,31 +87,31 @@ impl<'a> Write<'a> {
         encoded.unwrap_or_default().into_boxed_slice()
     }
 
-    /// Its bytes once it has lost its value.
+    /// Encodes the write without its value.
     pub(super) fn encode_expired(self) -> Box<[u8]> {
         let value = None;
         Self { value, ..self }.encode()
     }
 
-    /// Whether this write, being of `origin`, replaces the write with the dot (`other`, `version`).
+    /// Whether this write, made by `origin`, replaces the write with the dot (`other`, `version`).
     #[must_use]
     pub fn replaces(&self, origin: Origin, other: Origin, version: u64) -> bool {
         origin == other && version < self.version && self.replaces == Replaces::Own
             || CausalContext(self.context).covers(other, version)
     }
 
-    /// The key as text: a legal write has a key in UTF-8.
+    /// The key as text. A valid write has a UTF-8 key.
     #[must_use]
     pub fn key_text(&self) -> &'a str {
         core::str::from_utf8(self.key).unwrap_or_default()
     }
 
-    /// When the write dies, in Unix milliseconds. A tombstone without a lifetime is dead since it was
-    /// written. `None` if the write has a value for ever.
+    /// When the write dies, in Unix milliseconds. A tombstone without a TTL is dead from its stamp
+    /// on. `None` for a value without a TTL.
     pub(crate) const fn dies_at(&self) -> Option<u64> {
         let written = self.stamp.time().as_millis();
         match (self.value, self.lifetime) {
-            // A tombstone with a lifetime has expired, or stands for one that hid values.
+            // A tombstone with a TTL is an erased value, or supersedes a hider (M16).
             (_, Some(lifetime)) => Some(written.saturating_add(lifetime)),
             (None, None) => Some(written),
             (Some(_), None) => None,
@@ -120,7 +119,7 @@ impl<'a> Write<'a> {
     }
 }
 
-/// The key in the bytes of a write.
+/// Extracts the key from an encoded write.
 pub(super) fn key_of(bytes: &[u8]) -> &[u8] {
     let length = bytes.first().map_or(0, |length| usize::from(*length));
     bytes.get(1..length.saturating_add(1)).unwrap_or_default()
@@ -129,8 +128,8 @@ pub(super) fn key_of(bytes: &[u8]) -> &[u8] {
 /// The causal context of a write: for each origin, the version up to which the write replaces that
 /// origin's writes of the key.
 ///
-/// It usually leaves out the writer's own origin: see [`Replaces`]. Encoded, it is a sequence of dots of
-/// 16 bytes of origin and a varint each.
+/// It usually omits the writer's own origin: see [`Replaces`]. It is encoded as a sequence of dots,
+/// each a 16-byte origin and a varint.
 #[derive(Clone, Copy, Debug)]
 pub struct CausalContext<'a>(pub &'a [u8]);
 
@@ -146,7 +145,7 @@ impl CausalContext<'_> {
         EncodedItems::read(self.0, |(_, version): &(Origin, u64)| *version > 0).is_some()
     }
 
-    /// The bytes of a context of these dots.
+    /// Encodes a context from its dots.
     #[must_use]
     pub fn encode(dots: &[(Origin, u64)]) -> Vec<u8> {
         let mut bytes = Vec::new();
