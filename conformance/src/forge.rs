@@ -1,85 +1,84 @@
-//! Datagrams that no node would send, byte by byte: a writer of the wire format that shares nothing
-//! with the core's own.
+//! Builds arbitrary datagrams byte by byte, with an encoder that shares no code with the core.
 //!
-//! Numbers are postcard's: varints, seven bits a byte, the lowest first. Ids, generations and region
-//! prefixes are eight bytes, little-endian.
+//! Numbers are postcard varints: seven bits per byte, least significant first. Ids, generations and
+//! region prefixes are eight bytes, little-endian.
 
 use crc::{CRC_32_ISCSI, Crc};
 use gossip_core::Node;
 
-/// Kinds of messages, in the order in which the core declares them.
+/// Message kinds, in the order in which the core declares them.
 pub mod message {
-    /// "I am alive."
+    /// A heartbeat.
     pub const HEARTBEAT: u8 = 0;
-    /// "Are you alive?"
+    /// A liveness probe.
     pub const PING: u8 = 1;
-    /// "I am", with the token of the ping.
+    /// The reply to a ping, with its token.
     pub const PONG: u8 = 2;
-    /// One leg of an exchange.
+    /// One step of an anti-entropy exchange.
     pub const EXCHANGE: u8 = 3;
-    /// News on its way down a tree.
+    /// Updates forwarded down a push tree.
     pub const PUSH: u8 = 4;
-    /// "I hold this name."
+    /// A claim to a node name.
     pub const CLAIM: u8 = 5;
     /// A request for a delta of the shared map.
     pub const MAP_PULL: u8 = 6;
-    /// A part of a delta of the shared map.
+    /// A chunk of a delta of the shared map.
     pub const MAP_CHUNK: u8 = 7;
-    /// A request for missing writes of the map.
+    /// A request for missing map writes.
     pub const MAP_WANT: u8 = 8;
-    /// Writes of the map that were asked for.
+    /// The requested map writes.
     pub const MAP_RUNS: u8 = 9;
-    /// "Has a datagram of this length arrived?"
+    /// A path MTU probe.
     pub const PROBE: u8 = 10;
-    /// A question of a query.
+    /// A query.
     pub const ASK: u8 = 11;
-    /// An answer to it.
+    /// The answer to a query.
     pub const ANSWER: u8 = 12;
 }
 
-/// Kinds of items of legs and pushes, in the order in which the core declares them.
+/// The kinds of items in exchanges and pushes, in the order in which the core declares them.
 pub mod item {
-    /// How far an origin is known.
+    /// The sender's frontier for an origin.
     pub const SUMMARY: u8 = 0;
-    /// A request for what follows of an origin.
+    /// A request for an origin's newer entries.
     pub const WANT: u8 = 1;
-    /// What follows of an origin.
+    /// An origin's newer entries.
     pub const DELTA: u8 = 2;
-    /// Hashes over the equal parts of a region.
+    /// The hashes of the equal subdivisions of a region.
     pub const SPLIT: u8 = 3;
-    /// "That is all I hold in this region."
+    /// A marker that the sender has listed all it holds in a region.
     pub const COMPLETE: u8 = 4;
-    /// "I have removed you."
+    /// A notice that the sender has removed the receiver.
     pub const REMOVED: u8 = 5;
     /// The hash of the shared map.
     pub const MAP_SUMMARY: u8 = 6;
-    /// How far an origin of the shared map is known, or that no other is.
+    /// The sender's frontier for a map origin, or a range without any origins.
     pub const MAP_TOLD: u8 = 7;
-    /// Writes of the shared map.
+    /// A batch of map writes.
     pub const MAP_RUN: u8 = 8;
-    /// "I hold the beginning of this claim."
+    /// A notice that the sender already holds the start of a delta.
     pub const RESUME: u8 = 9;
-    /// A token that was asked for.
+    /// The echo of a requested token.
     pub const ECHO: u8 = 10;
-    /// "My table has no place for you."
+    /// A notice that the sender's member table is full.
     pub const FULL: u8 = 11;
-    /// What the sender's clock shows.
+    /// The sender's wall-clock time.
     pub const CLOCK: u8 = 12;
-    /// "Echo this token with your answer."
+    /// A token that the receiver must echo in its reply.
     pub const PROVE: u8 = 13;
-    /// The logs that the sender holds of a region.
+    /// A filter of the logs that the sender holds in a region.
     pub const FILTER: u8 = 14;
-    /// The counter of the heartbeat that a SYN stands for.
+    /// The counter of the heartbeat that a SYN replaces.
     pub const BEAT: u8 = 15;
-    /// The first kind that no node knows.
+    /// The first unassigned kind.
     pub const UNKNOWN: u8 = 16;
 }
 
-/// Kinds of what tells how far the shared map is known.
+/// The kinds of entries in a `MAP_TOLD` item.
 pub mod told {
-    /// How far an origin is known.
+    /// The sender's frontier for an origin.
     pub const FRONTIER: u8 = 0;
-    /// Between two origins there is no other.
+    /// There is no other origin between two given ones.
     pub const COMPLETE: u8 = 1;
 }
 
@@ -91,12 +90,12 @@ mod piece {
     pub(super) const PRUNED: u8 = 3;
 }
 
-/// Bytes of the frame before the body: version, flags, cluster tag.
+/// The length of the frame header: version, flags and cluster tag.
 pub const HEADER: usize = 6;
-/// Bytes of the frame after the body: the checksum.
+/// The length of the frame trailer, which is the checksum.
 pub const TRAILER: usize = 4;
 
-/// A body in a frame whose header is that of a real datagram of the cluster.
+/// Frames a body, with the header copied from a real datagram of the cluster.
 #[must_use]
 pub fn framed(real: &[u8], body: &[u8]) -> Vec<u8> {
     let mut datagram = real.get(..HEADER).unwrap_or_default().to_vec();
@@ -113,14 +112,14 @@ pub fn body(real: &[u8]) -> &[u8] {
     real.get(HEADER..end).unwrap_or_default()
 }
 
-/// Bytes of a body before its message: the sender's id and generation.
+/// The length of the sender's id and generation at the start of a body.
 pub const SENDER: usize = 16;
 
-/// Bytes of a ticket, which names a question.
+/// The length of a ticket, which identifies a query.
 pub const TICKET: usize = 6;
 
-/// The kind of message that a real datagram carries. A body that is no longer than a sender is a heartbeat, or an answer
-/// if it is as short as a ticket.
+/// The message kind of a real datagram. A body of at most `SENDER` bytes is a heartbeat, or an
+/// answer if it has exactly `TICKET` bytes.
 #[must_use]
 pub fn kind(real: &[u8]) -> Option<u8> {
     let body = body(real);
@@ -138,23 +137,23 @@ pub fn token(ping: &[u8]) -> Option<&[u8]> {
     is_ping.then(|| body(ping).get(SENDER + 1..)).flatten()
 }
 
-/// A body in the making.
+/// A builder for a datagram body.
 #[derive(Clone, Debug, Default)]
 pub struct Body(pub Vec<u8>);
 
-/// How far an origin is known.
+/// An origin and a frontier in its log.
 #[derive(Clone, Copy, Debug)]
 pub struct Known {
     /// The origin's id.
     pub origin: u64,
-    /// Its generation.
+    /// The origin's generation.
     pub generation: u64,
-    /// The last version known.
+    /// The highest known version.
     pub frontier: u64,
 }
 
 impl Known {
-    /// A running node, as one who knows it up to a version.
+    /// The origin of a running node, with the given frontier.
     #[must_use]
     pub fn of(node: &Node, frontier: u64) -> Self {
         Self {
@@ -166,7 +165,7 @@ impl Known {
 }
 
 impl Body {
-    /// A question without a payload, to be answered within two seconds.
+    /// Appends a query with no payload and a timeout of two seconds.
     #[must_use]
     pub fn ask(mut self, ticket: [u8; TICKET], name: &str) -> Self {
         self.0.push(message::ASK);
@@ -174,7 +173,7 @@ impl Body {
         self.varint(2000).bytes(name.as_bytes())
     }
 
-    /// The head of an answer, whose payload follows.
+    /// Appends the header of an answer. The payload follows.
     #[must_use]
     pub fn answer(mut self, ticket: [u8; TICKET]) -> Self {
         self.0.push(message::ANSWER);
@@ -182,32 +181,34 @@ impl Body {
         self
     }
 
-    /// Begins with the sender.
+    /// Starts a body with the sender's id and generation.
     #[must_use]
     pub fn from(id: u64, generation: u64) -> Self {
         Self::default().fixed(id).fixed(generation)
     }
 
-    /// A heartbeat. Of its sender it tells the upper two bytes of the id and the lower four of the generation.
+    /// Turns the body into a heartbeat, which identifies its sender by the upper two bytes of the
+    /// id and the lower four of the generation.
     #[must_use]
     pub fn heartbeat(self, counter: u64) -> Self {
         let hint = self.0.get(6..12).unwrap_or_default();
         Self(hint.to_vec()).varint(counter)
     }
 
-    /// A ping.
+    /// Appends a ping.
     #[must_use]
     pub fn ping(self, token: u32) -> Self {
         self.byte(message::PING).varint(token.into())
     }
 
-    /// The beginning of a pong: the token follows.
+    /// Appends the header of a pong. The token follows.
     #[must_use]
     pub fn pong(self) -> Self {
         self.byte(message::PONG)
     }
 
-    /// The head of a whole leg in push-pull mode, from who has forgotten nobody.
+    /// Appends the header of an untruncated push-pull exchange step, from a sender that has
+    /// forgotten no members.
     #[must_use]
     pub fn exchange(self, leg: u8, hash: u128) -> Self {
         let mut body = self.byte(message::EXCHANGE).byte(leg).byte(2).byte(0);
@@ -215,33 +216,33 @@ impl Body {
         body.byte(0)
     }
 
-    /// In a leg: the sender's clock shows so many milliseconds of Unix time.
+    /// Appends an exchange item with the sender's Unix time in milliseconds.
     #[must_use]
     pub fn clock(self, millis: u64) -> Self {
         let [a, b, c, d, e, f, ..] = millis.to_le_bytes();
         self.byte(item::CLOCK).bytes(&[a, b, c, d, e, f])
     }
 
-    /// "I hold this name since then."
+    /// Appends a claim to have held the sender's name since `born`.
     #[must_use]
     pub fn claim(self, born: u64) -> Self {
         self.byte(message::CLAIM).fixed(born)
     }
 
-    /// The head of a push down the first tree, for the whole id space.
+    /// Appends the header of a push down the first tree, for the whole id space.
     #[must_use]
     pub fn push(self) -> Self {
         self.byte(message::PUSH).byte(0).fixed(0).fixed(u64::MAX)
     }
 
-    /// A write of the shared map: the last one wins, it replaces its origin's own, lives for ever, and
-    /// knew of nothing.
+    /// Appends a last-write-wins map write that replaces its origin's earlier writes, with no TTL
+    /// and an empty causal context.
     #[must_use]
     pub fn write(self, whose: Known, key: &[u8], value: Option<&[u8]>) -> Self {
         self.write_after(whose, key, value, &[])
     }
 
-    /// The same of who knew the key's writes of these origins.
+    /// Like `write`, with a causal context.
     #[must_use]
     pub fn write_after(
         self,
@@ -260,7 +261,7 @@ impl Body {
         body.bytes(&context.0)
     }
 
-    /// Writes of the shared map, each with its length before it, up to a version.
+    /// Appends a batch of length-prefixed map writes, for the versions `(after, whose.frontier]`.
     #[must_use]
     pub fn runs(self, whose: Known, after: u64, writes: &[u8]) -> Self {
         let body = self
@@ -270,14 +271,15 @@ impl Body {
         body.varint(after).varint(whose.frontier).bytes(writes)
     }
 
-    /// One write of the shared map, with its version: the last of a run that begins at `after`.
+    /// Appends a batch that starts after version `after` and contains one write, at
+    /// `whose.frontier`.
     #[must_use]
     pub fn run(self, whose: Known, after: u64, key: &[u8]) -> Self {
         let write = Self::default().write(whose, key, Some(&[]));
         self.runs(whose, after, &Self::default().bytes(&write.0).0)
     }
 
-    /// A request for a delta of the shared map, from who knows nothing of it.
+    /// Appends a request for a map delta, from a sender with an empty map.
     #[must_use]
     pub fn map_pull(self) -> Self {
         let body = self.byte(message::MAP_PULL).varint(0).cursor(0, 0);
@@ -286,39 +288,39 @@ impl Body {
         body.byte(told::COMPLETE).byte(0).byte(0)
     }
 
-    /// A request for all writes of an origin of the shared map up to a version.
+    /// Appends a request for all map writes of an origin, up to its frontier.
     #[must_use]
     pub fn map_want(self, known: Known) -> Self {
         self.byte(message::MAP_WANT).range(known, 0)
     }
 
-    /// One more range of a request for missing writes: those after a version.
+    /// Appends the range `(after, known.frontier]` to a request for missing writes.
     #[must_use]
     pub fn range(self, known: Known, after: u64) -> Self {
         let body = self.fixed(known.origin).fixed(known.generation);
         body.varint(after).varint(known.frontier)
     }
 
-    /// In a SYN or a push: how far an origin of the shared map is known.
+    /// Appends the frontier of a map origin to a SYN or a push.
     #[must_use]
     pub fn map_told(self, known: Known) -> Self {
         let body = self.byte(item::MAP_TOLD).byte(told::FRONTIER);
         body.known(known)
     }
 
-    /// The head of an answer to a request for missing writes. Runs follow.
+    /// Appends the header of a reply to a request for missing writes. Write batches follow.
     #[must_use]
     pub fn map_runs(self) -> Self {
         self.byte(message::MAP_RUNS)
     }
 
-    /// The head of a chunk of a delta of the shared map that goes on when it is asked to.
+    /// Appends the header of a map delta chunk that has more to follow on request.
     #[must_use]
     pub fn map_chunk(self, taker: Known) -> Self {
         self.chunk(taker, 9, 0, 1)
     }
 
-    /// The head of a chunk that is a whole delta of the shared map, with lists.
+    /// Appends the header of a chunk that is a complete map delta, with live sets.
     #[must_use]
     pub fn map_delta(self, taker: Known) -> Self {
         self.chunk(taker, 10, 1, 2)
@@ -336,7 +338,7 @@ impl Body {
         body.varint(1).fixed(0).byte(extent)
     }
 
-    /// In a chunk: of these versions none lives.
+    /// Appends to a chunk an empty live set: no version up to the frontier is live.
     #[must_use]
     pub fn listed(self, known: Known) -> Self {
         let body = self
@@ -346,7 +348,7 @@ impl Body {
         body.varint(0).varint(known.frontier).bytes(&[])
     }
 
-    /// In a chunk: a part of a write of so many bytes, from so many on.
+    /// Appends to a chunk the fragment at `offset` of a write of `total` bytes.
     #[must_use]
     pub fn part(self, whose: Known, total: u32, offset: u32, bytes: &[u8]) -> Self {
         let body = self
@@ -356,13 +358,13 @@ impl Body {
         body.varint(total.into()).varint(offset.into()).bytes(bytes)
     }
 
-    /// In a chunk: how far an origin is known.
+    /// Appends an origin's frontier to a chunk.
     #[must_use]
     pub fn frontier(self, known: Known) -> Self {
         self.byte(piece::FRONTIER).known(known).varint(0)
     }
 
-    /// In a chunk: an origin was forgotten, and nothing of it lives.
+    /// Appends to a chunk an origin that was pruned and has no live writes.
     #[must_use]
     pub fn gone(self, known: Known) -> Self {
         self.byte(piece::PRUNED).known(known)
@@ -375,7 +377,7 @@ impl Body {
         body
     }
 
-    /// The entries of an origin in `(after, upto]`.
+    /// Appends the entries of an origin in `(after, upto]`.
     #[must_use]
     pub fn delta(self, known: Known, after: u64, upto: u64, floor: u64, entries: &[u8]) -> Self {
         let body = self
@@ -386,26 +388,26 @@ impl Body {
         body.varint(floor).bytes(entries)
     }
 
-    /// "That is all I hold in this region."
+    /// Appends a marker that the sender has listed all it holds in a region.
     #[must_use]
     pub fn complete(self, prefix: u64, bits: u8) -> Self {
         self.byte(item::COMPLETE).fixed(prefix).byte(bits)
     }
 
-    /// "I hold these logs of this region. Give me the others."
+    /// Appends a filter of the sender's logs in a region, which requests all others.
     #[must_use]
     pub fn filter(self, prefix: u64, bits: u8, filter: &[u8]) -> Self {
         let region = Self::default().fixed(prefix).byte(bits).0;
         self.byte(item::FILTER).bytes(&[&region, filter].concat())
     }
 
-    /// "I have removed you."
+    /// Appends a notice that the sender has removed this generation of the receiver.
     #[must_use]
     pub fn removed(self, generation: u64) -> Self {
         self.byte(item::REMOVED).fixed(generation)
     }
 
-    /// One entry of a log, to be put into a delta.
+    /// Appends one log entry, for use in a delta.
     #[must_use]
     pub fn entry(self, version: u64, age: u64, key: &[u8], value: Option<&[u8]>) -> Self {
         let body = self.varint(version).varint(age).bytes(key);
@@ -415,34 +417,34 @@ impl Body {
         }
     }
 
-    /// One vote, to be put into the value of the key `[4]`, of who has not removed its subject.
+    /// Appends one vote, for the value of the key `[4]`. The voter has not removed the subject.
     #[must_use]
     pub fn ballot(self, subject: Known, age: u64) -> Self {
         self.known(subject).varint(age).byte(0)
     }
 
-    /// How far an origin is known.
+    /// Appends an origin and its frontier.
     #[must_use]
     pub fn known(self, known: Known) -> Self {
         let body = self.fixed(known.origin).fixed(known.generation);
         body.varint(known.frontier)
     }
 
-    /// A byte.
+    /// Appends a byte.
     #[must_use]
     pub fn byte(mut self, byte: u8) -> Self {
         self.0.push(byte);
         self
     }
 
-    /// Eight bytes, little-endian.
+    /// Appends eight bytes, little-endian.
     #[must_use]
     pub fn fixed(mut self, number: u64) -> Self {
         self.0.extend_from_slice(&number.to_le_bytes());
         self
     }
 
-    /// A number in as few bytes as it takes.
+    /// Appends a varint.
     #[must_use]
     pub fn varint(mut self, mut number: u64) -> Self {
         while number > 0x7f {
@@ -453,7 +455,7 @@ impl Body {
         self
     }
 
-    /// A length, and so many bytes.
+    /// Appends a length-prefixed byte string.
     #[must_use]
     pub fn bytes(self, bytes: &[u8]) -> Self {
         let mut body = self.varint(crate::num::count(bytes.len()));

@@ -1,17 +1,16 @@
 #![doc = include_str!("../README.md")]
-//!
 //! # Modules
 //!
-//! - [`testkit`]: clusters for tests, and the place to begin.
-//! - [`sim`]: a deterministic world in virtual time that drives real nodes through their public
-//!   interface, with every fault that networks, clocks and machines have.
-//! - [`invariant`]: what must hold, as checks over plain data.
-//! - [`suite`]: what every adapter must do, over real sockets.
-//! - [`scenario`]: questions put to a simulated cluster, each answered by figures.
-//! - [`swarm`]: clusters, faults and commands drawn from a seed, and every invariant checked.
-//! - [`map`]: random schedules over replicas of the shared map, with its rules taken away one by one.
-//! - [`attack`]: what an attacker achieves who replays or forges datagrams.
-//! - [`fuzz`]: what the fuzz targets do.
+//! - [`testkit`]: ready-made clusters for tests. Start here.
+//! - [`sim`]: a deterministic simulator that drives real nodes through their public API in virtual
+//!   time, with network, clock and host faults.
+//! - [`invariant`]: the protocol's invariants, as checks over plain data.
+//! - [`suite`]: the test suite that every adapter must pass, over real sockets.
+//! - [`scenario`]: experiments on a simulated cluster that report measurements.
+//! - [`swarm`]: random clusters, faults and commands, checked against every invariant.
+//! - [`map`]: random schedules over shared map replicas, optionally with one rule disabled.
+//! - [`attack`]: the effects of replayed and spoofed datagrams.
+//! - [`fuzz`]: the logic of the fuzz targets.
 
 pub mod attack;
 pub mod forge;

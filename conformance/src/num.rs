@@ -1,6 +1,6 @@
-//! Conversions between number types, named for what they are used for.
+//! Numeric conversions, named after their use.
 //!
-//! The workspace forbids `as`, which truncates in silence; these saturate or are exact.
+//! The workspace forbids `as`, which truncates silently. These functions saturate or are exact.
 
 /// A length or a count, as a 64-bit number.
 pub(crate) fn count(length: usize) -> u64 {

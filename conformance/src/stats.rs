@@ -2,7 +2,7 @@
 
 use crate::num::amount;
 
-/// Numbers to sum up.
+/// A set of numbers with summary statistics.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Sample {
     sorted: Vec<f64>,
@@ -17,13 +17,13 @@ impl FromIterator<f64> for Sample {
 }
 
 impl Sample {
-    /// The least.
+    /// The minimum.
     #[must_use]
     pub fn min(&self) -> Option<f64> {
         self.sorted.first().copied()
     }
 
-    /// The greatest.
+    /// The maximum.
     #[must_use]
     pub fn max(&self) -> Option<f64> {
         self.sorted.last().copied()
@@ -36,14 +36,14 @@ impl Sample {
         (!self.sorted.is_empty()).then(|| sum / amount(self.sorted.len()))
     }
 
-    /// The least number that is not below `percent` per cent of them.
+    /// The percentile, by the nearest-rank method.
     #[must_use]
     pub fn percentile(&self, percent: usize) -> Option<f64> {
         let rank = self.sorted.len().saturating_mul(percent).div_ceil(100);
         self.sorted.get(rank.saturating_sub(1)).copied()
     }
 
-    /// The share of numbers that are at most `limit`.
+    /// The fraction of numbers that are at most `limit`.
     #[must_use]
     pub fn within(&self, limit: f64) -> Option<f64> {
         let within = self.sorted.partition_point(|&number| number <= limit);

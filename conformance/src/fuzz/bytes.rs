@@ -1,5 +1,5 @@
-//! Fuzzer input, taken apart byte by byte. What is no longer there reads as zero, so that every
-//! input means something and cutting one short makes it simpler.
+//! A reader for fuzzer input. Bytes past the end read as zero, so every input is valid and
+//! truncating an input simplifies it.
 
 use core::time::Duration;
 

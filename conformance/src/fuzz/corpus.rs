@@ -1,11 +1,10 @@
-//! The inputs that a fuzz target has collected, kept as one text file for each target.
+//! Fuzz corpora, stored as one text file per target.
 //!
-//! A line is an input in hexadecimal digits. An input that once failed also has a name, after a
-//! space, which says what was wrong. Lines are sorted, so that the same inputs always make the same
-//! file.
+//! Each line is an input in hexadecimal. A regression input also has a name, after a space, that
+//! describes the bug. Lines are sorted, so the same inputs always produce the same file.
 //!
-//! A fuzzer wants a folder with one file for each input: [`unpack`] writes it, [`pack`] reads it
-//! back. The binary `corpus` runs both.
+//! The fuzzer needs a directory with one file per input: [`unpack`] writes it and [`pack`] reads it
+//! back. The `corpus` binary runs both.
 
 use core::fmt::Write as _;
 use std::fs;
@@ -17,9 +16,9 @@ use xxhash_rust::xxh3::xxh3_128;
 /// One input of a fuzz target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Input {
-    /// What the fuzzer feeds to the target.
+    /// The bytes passed to the target.
     pub bytes: Vec<u8>,
-    /// What this input once found, in words joined by hyphens.
+    /// The bug that this input found, in words joined by hyphens.
     pub name: Option<String>,
 }
 
@@ -34,22 +33,22 @@ impl Input {
     }
 }
 
-/// The folder of the repository that holds the corpora of all targets.
+/// The repository's corpus directory.
 #[must_use]
 pub fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus")
 }
 
-/// The file of the repository that holds the corpus of a target.
+/// The packed corpus file of a target.
 #[must_use]
 pub fn file(target: &str) -> PathBuf {
     folder().join(format!("{target}.txt"))
 }
 
-/// Reads a packed corpus. The number of an input's line is its index plus one.
+/// Parses a packed corpus. Inputs are returned in line order.
 ///
 /// # Errors
-/// If a line is neither an input nor an input with a name. The error tells the line.
+/// If a line is malformed. The message gives the line number.
 pub fn parse(text: &str) -> Result<Vec<Input>, String> {
     let lines = text.lines().enumerate();
     lines
@@ -78,8 +77,8 @@ fn parsed(text: &str) -> io::Result<Vec<Input>> {
     parse(text).map_err(|what| io::Error::new(io::ErrorKind::InvalidData, what))
 }
 
-/// Writes a packed corpus. Inputs that occur twice are written once, with the first name in the
-/// alphabet if they have any. The empty input is left out: every fuzzer begins with it.
+/// Formats a packed corpus. Duplicates are written once, under the alphabetically first name if
+/// they have any. The empty input is omitted, because every fuzzer starts with it.
 #[must_use]
 pub fn format(inputs: impl IntoIterator<Item = Input>) -> String {
     let inputs = inputs.into_iter();
@@ -102,11 +101,10 @@ pub fn format(inputs: impl IntoIterator<Item = Input>) -> String {
     text
 }
 
-/// Writes each input of a packed corpus into a file of its own. Files that are already in the folder
-/// stay.
+/// Writes each input of a packed corpus to its own file. Existing files are kept.
 ///
 /// # Errors
-/// If the packed corpus cannot be read or the folder cannot be written.
+/// If the packed corpus cannot be read or the directory cannot be written.
 pub fn unpack(packed: &Path, folder: &Path) -> io::Result<usize> {
     let inputs = parsed(&fs::read_to_string(packed)?)?;
     fs::create_dir_all(folder)?;
@@ -116,12 +114,12 @@ pub fn unpack(packed: &Path, folder: &Path) -> io::Result<usize> {
     Ok(inputs.len())
 }
 
-/// Replaces the inputs without a name of a packed corpus by those of a folder. Inputs with a name
-/// stay, since a fuzzer that minimises a folder renames files to hashes and drops what found faults
-/// long ago. A file whose name is a hash becomes an input without a name.
+/// Replaces the unnamed inputs of a packed corpus with the files in a directory. A file named by a
+/// hash becomes an unnamed input. Named inputs are kept, because corpus minimisation renames files
+/// to hashes and drops old regression inputs.
 ///
 /// # Errors
-/// If the folder or the packed corpus cannot be read, or the packed corpus cannot be written.
+/// If the directory or the packed corpus cannot be read, or the packed corpus cannot be written.
 pub fn pack(folder: &Path, packed: &Path) -> io::Result<usize> {
     let mut inputs = match fs::read_to_string(packed) {
         Ok(text) => parsed(&text)?,

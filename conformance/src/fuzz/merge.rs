@@ -1,5 +1,5 @@
-//! Target `merge`: what replicas make of one origin's log, in whatever order its parts arrive, and of the runs
-//! of the shared map.
+//! Target `merge`: merging a member log whose parts arrive in any order, and the write batches of
+//! the shared map.
 
 use core::time::Duration;
 
@@ -20,14 +20,14 @@ const HELD: usize = 64;
 /// Intervals in which replicas and origin meet in the end.
 const ROUNDS: u32 = 12;
 
-/// An origin writes, restarts its log's history with tombstones and collections, and its datagrams
-/// reach two replicas late, twice, in any order or never. Neither replica ever shows less than it has
-/// shown, or something never written; and once datagrams arrive, both show what the origin shows.
+/// Target `merge`: an origin writes, deletes and collects tombstones, while its datagrams to two
+/// replicas are delayed, duplicated, reordered or lost. No replica may regress or show a value that
+/// was never written, and both must converge once datagrams arrive.
 ///
-/// Or replicas of the shared map write, and ask one another for what they miss: see [`play_script`].
+/// If the first byte is `0xfc`, the rest is a shared map schedule instead: see [`play_script`].
 ///
 /// # Panics
-/// Where a node does, or where replicas merge wrongly.
+/// If a node panics or replicas merge incorrectly.
 pub fn merge(bytes: &[u8]) {
     match bytes.split_first() {
         Some((&SCHEDULE, schedule)) => {

@@ -1,5 +1,5 @@
-//! What the fuzz targets do, as plain functions: the targets themselves are a line each, and
-//! `cargo test` replays their corpus through the same code.
+//! The logic of the fuzz targets, as plain functions. Each target is a one-line wrapper, and `cargo
+//! test` replays its corpus through the same code.
 
 pub(crate) mod bytes;
 pub mod corpus;
@@ -23,7 +23,7 @@ pub use script::script;
 /// When nodes of a fuzzer start: 2026-01-01.
 const WALL: UnixTime = UnixTime::from_millis(1_767_225_600_000);
 
-/// A few nodes that hand one another every datagram at once.
+/// Three nodes on a network without delay or loss.
 #[derive(Debug)]
 pub struct Trio {
     nodes: Vec<Node>,
@@ -44,10 +44,10 @@ const FORMS: Duration = Duration::from_millis(1500);
 const FEW_SAMPLES: u8 = 8;
 
 impl Trio {
-    /// Three nodes that know one another and have a few attributes.
+    /// Creates three nodes that know each other and have a few attributes.
     ///
     /// # Panics
-    /// If such a cluster cannot form, which is a bug of the core.
+    /// If the cluster does not form, which is a bug in the core.
     #[must_use]
     pub fn formed() -> Self {
         let mut cluster = Self::of(|_| {});
@@ -124,7 +124,7 @@ impl Trio {
         }
     }
 
-    /// Lets time pass.
+    /// Advances virtual time.
     pub fn pass(&mut self, time: Duration) {
         let end = self.now.saturating_add(time);
         while let Some(due) = self.nodes.iter().filter_map(Node::poll_timeout).min() {
@@ -152,10 +152,10 @@ impl Trio {
         forge::framed(self.heard.first().map_or(&[], Vec::as_slice), body)
     }
 
-    /// A datagram comes to a node out of the blue, and everything that follows from it is played.
+    /// Delivers a datagram from an outside address to a node, and processes all resulting traffic.
     ///
     /// # Panics
-    /// If it can be read, and is not written the same again.
+    /// If the datagram decodes but does not encode back to the same bytes.
     pub fn deliver(&mut self, number: usize, datagram: &[u8]) {
         if let Ok(read) = Dissection::of(datagram) {
             assert_eq!(read.write(), datagram, "{read}");
@@ -220,10 +220,10 @@ impl Trio {
     }
 }
 
-/// Target `decode`: any bytes, as they are and as the body of a valid frame.
+/// Target `decode`: arbitrary bytes, both raw and as the body of a valid frame.
 ///
 /// # Panics
-/// Where a node does, or where it breaks its contract.
+/// If a node panics or violates its contract.
 pub fn decode(bytes: &[u8]) {
     let mut cluster = Trio::formed();
     let before = cluster.dropped();
@@ -236,12 +236,12 @@ pub fn decode(bytes: &[u8]) {
     }
 }
 
-/// Target `datagrams`: real datagrams, damaged or not, in any order, into nodes among others.
-/// Each step takes four bytes: which datagram, where to change it, how, and what happens. With one byte more the nodes
-/// have a key: then nothing can be forged, and datagrams are replayed instead.
+/// Target `datagrams`: real datagrams, intact or corrupted, delivered to a cluster in any order.
+/// Each step takes four bytes: the datagram, the position to change, the change and the action.
+/// With one extra byte, the cluster is encrypted, so datagrams are replayed instead of forged.
 ///
 /// # Panics
-/// Where a node does, or where it breaks its contract.
+/// If a node panics or violates its contract.
 pub fn datagrams(script: &[u8]) {
     let is_sealed = cfg!(feature = "encryption") && script.len() % 4 == 1;
     let mut cluster = match is_sealed {

@@ -1,4 +1,4 @@
-//! Target `phi`: a neighbour whose heartbeats come at any times whatever.
+//! Target `phi`: a neighbour whose heartbeats arrive at arbitrary times.
 
 use core::time::Duration;
 
@@ -16,11 +16,11 @@ const LONGEST: Duration = Duration::from_secs(30);
 /// Except in the end.
 const SILENCE: Duration = Duration::from_secs(120);
 
-/// One neighbour observes another: however the heartbeats come, phi is finite, not negative, and
-/// never falls while nothing comes.
+/// Target `phi`: for any heartbeat times, phi is finite, non-negative and never falls during
+/// silence.
 ///
 /// # Panics
-/// Where a node does, or where phi is otherwise.
+/// If a node panics or phi violates these properties.
 pub fn phi(bytes: &[u8]) {
     let mut bytes = Bytes(bytes);
     let model = *bytes.pick(&[PhiModel::StudentT, PhiModel::Normal, PhiModel::Exponential]);

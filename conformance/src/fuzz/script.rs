@@ -1,8 +1,8 @@
-//! Target `script`: what happens to a small cluster, read from bytes.
+//! Target `script`: commands and faults for a small cluster, decoded from bytes.
 //!
-//! The bytes become a plan of the swarm, so that all its checks apply: nothing shown goes back or is
-//! made up, and once the faults have ended the cluster comes to rest and agrees with the truth. Some scripts
-//! lie about the shared map, too, in ways that change nothing of that.
+//! The bytes become a swarm plan, so all swarm checks apply: no view regresses or contains invented
+//! data, and after the faults end the cluster converges to the ground truth. Some scripts also
+//! forge shared map messages, which must not affect these properties.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
@@ -40,10 +40,10 @@ const KEEPERS: [u8; 3] = [204, 206, 217];
 /// With these, disks lose what was stored last.
 const FORGETFUL: [u8; 3] = [203, 207, 235];
 
-/// Plays the plan that the bytes stand for.
+/// Runs the plan that the bytes encode.
 ///
 /// # Panics
-/// Where a node does, or where an invariant does not hold.
+/// If a node panics or an invariant is violated.
 pub fn script(bytes: &[u8]) {
     let plan = read(&mut Bytes(bytes));
     if let Some(failure) = Trial::from(plan.clone()).run(Recording::Off).failure {

@@ -1,8 +1,8 @@
-//! All states that three replicas can come to by a few acts: writes, a delete, a collection, a crash
-//! that loses memory, a log that leaves the vector, and any number of deltas in between.
+//! Exhaustive exploration of the states that three replicas reach with a few writes, deletes,
+//! garbage collections, crashes and log prunings, and any number of deltas in between.
 //!
-//! Each act is the real code's. Deltas take effect as a whole here, in one datagram; what becomes of
-//! parts of them is for the random schedules.
+//! Every action runs the real code. Deltas are applied whole, as one datagram; the random schedules
+//! cover partial deltas.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -14,27 +14,27 @@ use gossip_core::{Key, Policy};
 use super::replica::Replica;
 use super::{Flaw, Missing, Replicas};
 
-/// How often each act may happen.
+/// The maximum number of each action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Budget {
-    /// A value is written.
+    /// Writes of a value.
     pub writes: u8,
-    /// The key is deleted.
+    /// Deletes of the key.
     pub deletes: u8,
-    /// A replica collects its tombstones.
+    /// Tombstone collections.
     pub collections: u8,
-    /// A replica restarts without memory.
+    /// Restarts without state.
     pub crashes: u8,
-    /// A replica takes the logs of ended lives out of its vector.
+    /// Prunings, which remove the logs of ended generations from a replica's version vector.
     pub burials: u8,
 }
 
-/// What came of it.
+/// The result of an exploration.
 #[derive(Clone, Debug)]
 pub struct Explored {
-    /// How many states there are.
+    /// The number of distinct states visited.
     pub states: usize,
-    /// What went wrong in the first that went wrong, and the acts that led there.
+    /// The first failure, with the actions that led to it.
     pub failure: Option<(Flaw, Vec<String>)>,
 }
 
@@ -50,8 +50,8 @@ enum Act {
 
 const REPLICAS: usize = 3;
 
-/// Goes through every state that can be reached, until one is wrong. In every state the replicas are
-/// left alone, and must come to agree, with nothing lost and nothing come back.
+/// Visits every reachable state, and stops at the first failure. From each state, the replicas must
+/// converge without losing or resurrecting a value.
 #[must_use]
 pub fn explore(budget: Budget, missing: Missing) -> Explored {
     let mut start = Replicas::draw(0, missing);

@@ -1,11 +1,12 @@
 //! Random schedules over replicas of the shared map.
 //!
-//! A schedule is drawn from one number: two to six replicas write, delete, collect and forget, push
-//! and pull in datagrams that are lost, doubled and overtake one another, are cut off from one
-//! another, restart without memory, take one another for gone. Then they are left alone, and must
-//! agree, with nothing that was replaced come back and nothing lost that a survivor knew.
+//! A seed determines a schedule for two to six replicas. They write, delete, collect tombstones and
+//! prune logs. They push and pull over a network that loses, duplicates and reorders datagrams.
+//! They are partitioned, restart without state and consider each other gone. After the faults end,
+//! they must converge, resurrect no replaced value and lose no value that a survivor knew.
 //!
-//! With a rule taken away ([`Missing`]) the same schedules must fail, or they show nothing.
+//! With a rule disabled ([`Missing`]), some schedules must fail. That shows that they test the
+//! rule.
 
 #![expect(
     clippy::indexing_slicing,
@@ -36,16 +37,16 @@ use truth::{Knowledge, Ledger, Value};
 
 use crate::sim::Fingerprint;
 
-/// What a schedule that went wrong showed.
+/// How a schedule failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Flaw {
-    /// Replicas that know the same, and have been left alone, read differently.
+    /// Replicas that have the same writes read different values.
     Diverged,
-    /// Something came back that had been replaced.
+    /// A replaced value reappeared.
     Resurrected,
-    /// Something was lost that nobody had replaced.
+    /// A value that was never replaced was lost.
     Lost,
-    /// Replicas that were left alone did not come to know the same.
+    /// The replicas did not converge after the faults ended.
     Restless,
 }
 
@@ -110,35 +111,34 @@ struct Flight {
     datagram: Datagram,
 }
 
-/// In schedules from this seed on, replicas keep the runs that came by, ask one another for what they miss,
-/// and leave long contexts out. Those below are as they were before replicas did so: seeds that are written
-/// down show what they showed.
+/// The first seed whose schedules use repair: replicas cache recent write batches, request missing
+/// ones from each other, and omit long contexts. Lower seeds do not, so that recorded seeds keep
+/// their schedules.
 pub const REPAIR: u64 = 1 << 40;
 
-/// In schedules from this seed on, replicas also collect tombstones before their time, as a node does whose map
-/// is full.
+/// The first seed whose schedules also collect tombstones early, as a node with a full map does.
 pub const ROOM: u64 = 1 << 41;
 
-/// In schedules from this seed on, replicas also have stores, from which they come back. A store may have lost its latest
-/// batches.
+/// The first seed whose schedules also restart replicas from stores, which may have lost their
+/// latest batches.
 pub const STORE: u64 = 1 << 42;
 
-/// In schedules from this seed on, values also have TTLs, clocks run ahead, and replicas supersede
+/// The first seed whose schedules also have TTLs and clocks that run ahead, and supersede
 /// tombstones that hide values without waiting for their grace period.
 pub const EXPIRY: u64 = 1 << 43;
 
-/// In schedules from this seed on, replicas also merge deltas, build live sets and move their logs in
-/// steps of a few writes at most, with other actions in between.
+/// The first seed whose schedules also merge deltas, build live sets and move logs in steps of a
+/// few writes, interleaved with other actions.
 pub const STEPS: u64 = 1 << 44;
 
-/// Plays the schedule of a seed, with a rule missing or with all of them.
+/// Runs the schedule of a seed, with the rule `missing` disabled. Returns the failure, if any.
 #[must_use]
 pub fn play(seed: u64, missing: Missing) -> Option<Flaw> {
     Replicas::draw(seed, missing).play()
 }
 
-/// Plays the schedule of a seed, and hashes all that replicas send: to one another, and in the end to
-/// a newcomer that learns all that each of them holds.
+/// Runs the schedule of a seed and hashes everything that the replicas send, including a final full
+/// sync from each of them to a new replica.
 #[must_use]
 pub fn trace(seed: u64, missing: Missing) -> (Option<Flaw>, Fingerprint) {
     let mut world = Replicas::draw(seed, missing);
@@ -579,17 +579,17 @@ fn read(replica: &Replica) -> Vec<(String, Vec<Reading<'_>>)> {
     replica.view()
 }
 
-/// How often schedules failed, and the first seeds that did.
+/// Failure statistics over a range of seeds.
 #[derive(Clone, Debug, Default)]
 pub struct Score {
-    /// How many were played.
+    /// The number of schedules run.
     pub schedules: u64,
-    /// What went wrong: what, how often, and with which seed first.
+    /// For each kind of failure, its count and the first seed that showed it.
     pub failures: std::collections::BTreeMap<Flaw, (u64, u64)>,
 }
 
 impl Score {
-    /// Plays the schedules of `count` seeds from `first` on; until one fails, where that is enough.
+    /// Runs `count` seeds starting at `first`. With `until_failure`, stops at the first failure.
     #[must_use]
     pub fn of(first: u64, count: u64, missing: Missing, until_failure: bool) -> Self {
         let mut tally = Self::default();

@@ -1,4 +1,4 @@
-//! One replica, with a clock of its own and the two ends of its deltas.
+//! One replica, with its own clock, delta sender and delta receiver.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
-//! Schedules that a fuzzer chooses: bytes take the place of chance.
+//! Schedules driven by fuzzer input instead of a random number generator.
 //!
-//! Replicas keep recent runs here. A schedule can do what a random one does, and it can lie: it tells forged
-//! frontiers, asks for forged ranges, and hands over forged runs that nobody can ever apply.
+//! Replicas cache recent write batches here. Besides the actions of a random schedule, a script can
+//! forge frontiers, range requests, and write batches that can never be applied.
 
 use gossip_core::Key;
 use gossip_core::replica::{Wanted, write_wanted};
@@ -18,7 +18,7 @@ const FLYING: usize = 256;
 /// The generation of an origin that is none.
 const NOBODY: u64 = 3 << 16;
 
-/// Plays the schedule that the bytes stand for. The first one chooses the replicas.
+/// Runs the schedule that the bytes encode. The first byte selects the replicas.
 #[must_use]
 pub fn play_script(bytes: &[u8]) -> Option<Flaw> {
     let mut bytes = Bytes(bytes);

@@ -1,4 +1,4 @@
-//! What really happened: who wrote what, and what each write replaced.
+//! The ground truth: who wrote what, and what each write replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

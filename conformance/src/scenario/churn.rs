@@ -1,4 +1,4 @@
-//! A cluster in which nodes come and go all the time.
+//! Recovery from continuous membership churn.
 
 use core::time::Duration;
 
@@ -11,18 +11,18 @@ use crate::num::{amount, real};
 use crate::sim::network::exponential;
 use crate::sim::{Action, HostId, between, chance, pick};
 
-/// Nodes crash, leave and start again.
+/// Nodes repeatedly crash or leave, and restart.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Churn {
-    /// How long the cluster has before.
+    /// How long the cluster runs before the scenario starts.
     pub warm_up: Duration,
-    /// The mean time from one departure to the next.
+    /// The mean time between departures.
     pub every: Duration,
-    /// How long a node is away at most.
+    /// The maximum downtime of a node.
     pub away: Duration,
-    /// For how long nodes depart.
+    /// How long the churn lasts.
     pub lasts: Duration,
-    /// How long to wait until all is well again.
+    /// The maximum time to wait for recovery.
     pub limit: Duration,
 }
 
@@ -33,10 +33,10 @@ const SAMPLE: Duration = Duration::from_millis(200);
 const FAREWELL: Duration = Duration::from_secs(3);
 
 impl Churn {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable`].
+    /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let all = u64::from(setup.nodes);
         let mut cluster = setup.cluster(clock)?;

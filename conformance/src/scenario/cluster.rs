@@ -1,4 +1,4 @@
-//! A cluster to try something on.
+//! The simulated cluster that scenarios run on.
 
 use core::fmt;
 use core::time::Duration;
@@ -18,37 +18,37 @@ use crate::sim::{
     World, between, pick,
 };
 
-/// What all scenarios have in common.
+/// The parameters that all scenarios share.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Setup {
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: u32,
-    /// Over how many datacenters they are spread, one after the other.
+    /// The number of datacenters. Nodes are assigned to them round-robin.
     pub datacenters: u32,
-    /// How many nodes of each datacenter say that they are bridges.
+    /// The number of nodes per datacenter that are configured as bridges.
     pub named_bridges: u32,
-    /// Peers met in a round.
+    /// The number of peers contacted per round.
     pub fanout: u8,
-    /// Members that observe each node.
+    /// The number of observers per node.
     pub neighbours: u8,
-    /// Time between rounds and heartbeats.
+    /// The interval of rounds and heartbeats.
     pub interval: Duration,
-    /// Who sends news to whom.
+    /// The direction of anti-entropy exchanges.
     pub mode: Mode,
-    /// Whether news is pushed at once.
+    /// Whether updates are pushed eagerly.
     pub dissemination: Dissemination,
-    /// The longest datagram that nodes send.
+    /// The maximum datagram size, in bytes.
     pub max_datagram: u16,
-    /// The key that all nodes share; none: plaintext.
+    /// The shared encryption key, or `None` for plaintext.
     #[cfg(feature = "encryption")]
     pub key: Option<[u8; 32]>,
-    /// Independent loss of datagrams.
+    /// The probability that a datagram is lost, independently of others.
     pub loss: f64,
-    /// One-way delay of datagrams.
+    /// The one-way network delay.
     pub delay: Delay,
-    /// What decides everything.
+    /// The random seed, which determines the whole run.
     pub seed: u64,
-    /// How closely nodes are watched.
+    /// Which invariants are checked during the run.
     pub scrutiny: Scrutiny,
 }
 
@@ -90,7 +90,7 @@ pub(crate) const SPLIT: FaultId = FaultId::new(1);
 pub(crate) const LINK: FaultId = FaultId::new(2);
 
 impl Setup {
-    /// What the nodes are started with.
+    /// The configuration of the nodes.
     #[must_use]
     pub fn config(&self) -> Config {
         let mut config = Config::lan();
@@ -115,10 +115,10 @@ impl Setup {
         config
     }
 
-    /// Whether such a cluster can be.
+    /// Validates the setup.
     ///
     /// # Errors
-    /// [`SetupError`] where the configuration does not work.
+    /// [`SetupError`] if the configuration is invalid.
     pub fn check(&self) -> Result<(), SetupError> {
         let mut world = World::new(self.seed, self.delay);
         world
@@ -126,10 +126,10 @@ impl Setup {
             .map(|_| ())
     }
 
-    /// A cluster of machines that start their processes within a second.
+    /// Creates a cluster whose nodes all start within one second.
     ///
     /// # Errors
-    /// [`SetupError`] where the configuration does not work.
+    /// [`SetupError`] if the configuration is invalid.
     pub fn cluster(&self, clock: &Clock) -> Result<Subject, SetupError> {
         let mut world = World::new(self.seed, self.delay);
         world.set_scrutiny(self.scrutiny);
@@ -160,20 +160,20 @@ impl Setup {
         Ok(cluster)
     }
 
-    /// Where a node stands: in its datacenter; of a single one, in one of its halves.
+    /// The site of a node: its datacenter, or one of two halves if there is only one datacenter.
     #[must_use]
     pub fn site(&self, number: u32) -> u32 {
         number % self.datacenters.max(2)
     }
 
-    /// How many intervals these seconds are.
+    /// Converts seconds to intervals.
     #[must_use]
     pub fn rounds(&self, seconds: f64) -> f64 {
         seconds / self.interval.as_secs_f64()
     }
 }
 
-/// Virtual time as seen from outside, for whoever shows progress.
+/// A run's virtual time, shared with other threads for progress reports.
 #[derive(Clone, Debug, Default)]
 pub struct Clock(Arc<AtomicU64>);
 
@@ -189,16 +189,16 @@ impl Clock {
     }
 }
 
-/// Why a scenario could not be played.
+/// Why a scenario could not run.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Unplayable {
-    /// No such cluster can be.
+    /// The setup is invalid.
     Setup(SetupError),
-    /// The nodes did not all come to know one another.
+    /// The nodes did not all discover each other.
     NeverFormed {
-        /// How long they had.
+        /// The time that they were given.
         after: Duration,
-        /// How many of all pairs knew one another in the end.
+        /// The fraction of pairs that knew each other at the end.
         share: f64,
     },
 }
@@ -225,7 +225,7 @@ impl From<SetupError> for Unplayable {
     }
 }
 
-/// A world of equal nodes, and a tally of their verdicts.
+/// A simulated cluster of identical nodes, with a record of their verdicts.
 #[derive(Debug)]
 pub struct Subject {
     pub(crate) world: World,

@@ -1,4 +1,4 @@
-//! How fast crashes are seen by all.
+//! The latency of crash detection.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -11,14 +11,14 @@ use crate::num::{amount, real};
 use crate::sim::{Action, HostId, HostSet, Time};
 use crate::stats::Sample;
 
-/// Some nodes of a cluster at rest crash in the same moment.
+/// Several nodes of an idle cluster crash at the same time.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Crash {
-    /// How long the cluster has before: detection gets better as it learns.
+    /// How long the cluster runs before the crash. Detection improves with more samples.
     pub warm_up: Duration,
-    /// How many crash.
+    /// The number of nodes that crash.
     pub victims: u32,
-    /// How long to wait for the verdicts.
+    /// The maximum time to wait for the verdicts.
     pub limit: Duration,
 }
 
@@ -26,10 +26,10 @@ pub struct Crash {
 const SAMPLE: Duration = Duration::from_millis(100);
 
 impl Crash {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable`].
+    /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let mut cluster = setup.cluster(clock)?;
         cluster.form(setup, self.warm_up)?;

@@ -1,4 +1,4 @@
-//! What crosses between datacenters, and what becomes of them when it does not.
+//! Cross-datacenter traffic, and the effects of losing a datacenter link.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -14,19 +14,19 @@ use crate::sim::network::{Effect, Fault, Scope};
 use crate::sim::{Action, HostId, HostSet, Time, Traffic};
 use crate::stats::Sample;
 
-/// Several datacenters at rest; then writes, crashes, and one of them cut off. What crosses is compared
-/// with what crosses between the same halves, or parts, of a cluster with a single datacenter.
+/// Several datacenters go through an idle phase, writes, crashes and a partition. Their
+/// cross-traffic is compared with that between the same groups of nodes in a single datacenter.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Datacenters {
-    /// How many.
+    /// The number of datacenters.
     pub datacenters: u32,
-    /// How long the cluster has before.
+    /// How long the cluster runs before the scenario starts.
     pub warm_up: Duration,
-    /// How long it is measured at rest, and how long the cut lasts.
+    /// The duration of the idle measurement, and of the partition.
     pub rests: Duration,
-    /// How many writes.
+    /// The number of writes.
     pub writes: u32,
-    /// How long anything may take.
+    /// The time limit of each phase.
     pub limit: Duration,
 }
 
@@ -43,10 +43,10 @@ struct Crossing {
 }
 
 impl Datacenters {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable`].
+    /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let of = |datacenters| Setup {
             datacenters,

@@ -1,4 +1,4 @@
-//! Whether processes that are paused or slow take others down with them.
+//! Whether paused or slow processes cause healthy members to be marked down.
 
 use core::time::Duration;
 
@@ -7,40 +7,40 @@ use super::cluster::{Clock, STAYS, Setup, Subject, Unplayable};
 use super::report::{Panel, Report, steps_up};
 use crate::sim::{Action, HostId, HostSet, Time, between, nanos};
 
-/// Some processes of a cluster at rest are disturbed for a while.
+/// Some processes of an idle cluster are temporarily paused or slowed.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Disturb {
-    /// How long the cluster has before.
+    /// How long the cluster runs before the scenario starts.
     pub warm_up: Duration,
-    /// How many are disturbed.
+    /// The number of affected processes.
     pub victims: u32,
-    /// In which way.
+    /// The kind of disturbance.
     pub how: Disturbance,
-    /// For how long.
+    /// How long the disturbance lasts.
     pub lasts: Duration,
-    /// How long to wait until all are up again.
+    /// The maximum time to wait for all members to be up again.
     pub limit: Duration,
 }
 
-/// In which way a process is disturbed.
+/// How a process is disturbed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disturbance {
-    /// It stops again and again.
+    /// The process pauses repeatedly.
     Pause {
-        /// How long each time.
+        /// The length of each pause.
         pause: Duration,
-        /// How much time from one pause to the next.
+        /// The time from one pause to the next.
         every: Duration,
     },
-    /// It handles everything this late.
+    /// The process handles every input with this delay.
     Slow(Duration),
 }
 
 impl Disturb {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable`].
+    /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let all = u64::from(setup.nodes);
         let mut cluster = setup.cluster(clock)?;

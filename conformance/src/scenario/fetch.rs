@@ -1,4 +1,4 @@
-//! How fast a newcomer fetches a large shared map, and whether others suffer from it.
+//! The duration of a new node's initial map sync, and its effect on the other nodes.
 
 use core::time::Duration;
 
@@ -11,22 +11,22 @@ use crate::num::{amount, count, position, real};
 use crate::sim::network::{Effect, Fault, Scope};
 use crate::sim::{Action, HostId, Time, pick};
 
-/// All nodes of a cluster but one have a large map. Then the last one starts.
+/// A node starts after all others already hold a large map.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Fetch {
-    /// How long the cluster has before.
+    /// How long the cluster runs before the scenario starts.
     pub warm_up: Duration,
-    /// How many keys the map has.
+    /// The number of keys in the map.
     pub keys: u32,
-    /// How many bytes each value has.
+    /// The size of each value, in bytes.
     pub value: usize,
-    /// Bytes in a second that any node gets through to the newcomer, and it to them. `None`: no limit.
+    /// The bandwidth between the new node and any other, in bytes per second. `None` is unlimited.
     pub link: Option<u64>,
-    /// How long a datagram may wait for its turn on that link.
+    /// The maximum queueing delay on that link.
     pub buffer: Duration,
-    /// Writes of all nodes together, in a second, while the newcomer fetches. `None`: none.
+    /// The cluster-wide writes per second during the sync, or `None` for no writes.
     pub rate: Option<f64>,
-    /// How long to wait for the newcomer.
+    /// The maximum time to wait for the sync.
     pub limit: Duration,
 }
 
@@ -37,10 +37,10 @@ const BATCH: u32 = 50;
 const PAUSE: Duration = Duration::from_millis(50);
 
 impl Fetch {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable`].
+    /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let mut cluster = setup.cluster(clock)?;
         cluster.form(setup, self.warm_up)?;

@@ -1,4 +1,4 @@
-//! Whether a death is told in time, whatever came before it.
+//! Whether a crash is detected in time, whatever happened before it.
 
 use core::time::Duration;
 
@@ -10,13 +10,13 @@ use crate::invariant::Violation;
 use crate::sim::{Action, HostId, Untold, between, nanos, pick};
 use crate::stats::Sample;
 
-/// A cluster lives through a random history of deaths, restarts and splits. Then comes a quiet, and one more
-/// node dies.
+/// A cluster goes through a random history of crashes, restarts and partitions. After a quiet
+/// period, one more node crashes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Histories {
-    /// How long the cluster has before.
+    /// How long the cluster runs before the scenario starts.
     pub warm_up: Duration,
-    /// How long to wait until all have told the last death.
+    /// The maximum time to wait for all nodes to report the last crash.
     pub limit: Duration,
 }
 
@@ -31,10 +31,10 @@ const STARTED: u32 = 5;
 const TOLD: u32 = 6;
 
 impl Histories {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable`].
+    /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let mut cluster = setup.cluster(clock)?;
         cluster.form(setup, self.warm_up)?;

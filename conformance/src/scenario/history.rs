@@ -1,4 +1,4 @@
-//! A random history of deaths, restarts and splits.
+//! A random history of crashes, restarts and partitions.
 
 use core::fmt;
 use core::time::Duration;

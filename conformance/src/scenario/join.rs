@@ -1,4 +1,4 @@
-//! How fast, and at what cost, all nodes come to know one another.
+//! The time and traffic that it takes to form a cluster.
 
 use core::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::num::real;
 /// All nodes start within a second and know only the seeds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Join {
-    /// How long they may take.
+    /// The maximum time to wait for the cluster to form.
     pub limit: Duration,
 }
 
@@ -18,10 +18,10 @@ pub struct Join {
 const SAMPLE: Duration = Duration::from_millis(50);
 
 impl Join {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable::Setup`]. A cluster that does not form is a figure here: null.
+    /// [`Unplayable::Setup`]. A cluster that does not form is reported as null, not as an error.
     pub fn play(
         &self,
         setup: &Setup,

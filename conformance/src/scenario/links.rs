@@ -1,4 +1,4 @@
-//! Whether a cluster with missing links comes to one steady view.
+//! Whether a partially connected cluster reaches one stable view.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -12,26 +12,26 @@ use crate::num::narrow;
 use crate::sim::network::{FaultId, Links};
 use crate::sim::{Action, HostId, Seeds, Time};
 
-/// Links of a cluster at rest go missing, and stay so.
+/// Some links of an idle cluster fail permanently.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct MissingLinks {
-    /// How long the cluster has before.
+    /// How long the cluster runs before the scenario starts.
     pub warm_up: Duration,
-    /// Which links.
+    /// The links that fail.
     pub links: Links,
-    /// Whether the gateways say that they are bridges.
+    /// Whether the gateways are configured as bridges.
     pub named: bool,
-    /// How long views may change.
+    /// The time that views are given to settle.
     pub settles: Duration,
-    /// For how long they are then watched.
+    /// How long the views are observed after that.
     pub lasts: Duration,
 }
 
 impl MissingLinks {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable`].
+    /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let (datacenters, gateways) = match self.links {
             Links::Gateways(gateways) => (setup.datacenters.max(2), narrow(gateways)),

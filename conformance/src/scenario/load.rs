@@ -1,4 +1,4 @@
-//! How late writes are read while many are written.
+//! Propagation latency under a sustained write load.
 
 use core::time::Duration;
 
@@ -14,33 +14,33 @@ use crate::num::{amount, count, position, real};
 use crate::sim::{HostId, Metering, Time, between, nanos, pick};
 use crate::stats::Sample;
 
-/// Nodes write at random moments, some so many times a second, to keys drawn at random.
+/// Random nodes write to random keys at random times, with a given mean rate.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Load {
-    /// How long the cluster has to come to rest.
+    /// How long the cluster runs to reach steady state.
     pub warm_up: Duration,
-    /// Writes of all nodes together, in a second.
+    /// The cluster-wide writes per second.
     pub rate: f64,
-    /// How many bytes a value has. A number of eight digits stands at its beginning.
+    /// The size of a value, in bytes. Each value starts with an eight-digit number.
     pub value: usize,
-    /// How many keys are written.
+    /// The number of distinct keys.
     pub keys: u32,
-    /// Whether a key is written again only when all nodes have read its last write.
+    /// Whether a key is rewritten only after all nodes have read its previous write.
     pub one_at_a_time: bool,
-    /// What is written.
+    /// The kind of write.
     pub to: Target,
-    /// How long nodes write.
+    /// How long the load lasts.
     pub lasts: Duration,
 }
 
-/// What nodes write to.
+/// The kind of write in a [`Load`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// Attributes of their own.
+    /// The writer's own attributes.
     Attributes,
-    /// The shared map. The latest value of a key wins.
+    /// The shared map, with last-write-wins.
     Map,
-    /// The shared map. All concurrent values are kept, and each write resolves those that its writer reads.
+    /// The shared map, keeping siblings. Each write resolves the siblings that its writer sees.
     Siblings,
 }
 
@@ -80,10 +80,10 @@ struct Log {
 }
 
 impl Load {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable`].
+    /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let nodes = real(u64::from(setup.nodes));
         let mut cluster = setup.cluster(clock)?;

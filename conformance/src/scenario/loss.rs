@@ -1,4 +1,4 @@
-//! Whether members are held down because datagrams are lost.
+//! Whether packet loss causes members to be marked down.
 
 use core::time::Duration;
 
@@ -9,35 +9,35 @@ use crate::num::{amount, real};
 use crate::sim::network::{Effect, Fault, Scope};
 use crate::sim::{Action, HostSet, Time};
 
-/// A cluster at rest begins to lose datagrams, and then stops to.
+/// An idle cluster goes through a period of packet loss.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Loss {
-    /// How long the cluster has before.
+    /// How long the cluster runs before the scenario starts.
     pub warm_up: Duration,
-    /// The share that is lost.
+    /// The fraction of datagrams lost.
     pub share: f64,
-    /// Whose datagrams.
+    /// The affected nodes.
     pub whose: Whose,
-    /// How long.
+    /// How long the loss lasts.
     pub lasts: Duration,
-    /// How long to wait until all are up again.
+    /// The maximum time to wait for all members to be up again.
     pub limit: Duration,
 }
 
-/// Whose datagrams are lost.
+/// The nodes whose datagrams are lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Whose {
-    /// Everybody's.
+    /// All nodes.
     Everybody,
-    /// What this many nodes send and are sent.
+    /// This number of nodes, in both directions.
     Sick(u32),
 }
 
 impl Loss {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable`].
+    /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let healthy = Setup {
             loss: 0.0,

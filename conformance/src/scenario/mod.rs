@@ -1,7 +1,8 @@
-//! Questions put to a simulated cluster, each answered by figures.
+//! Experiments on a simulated cluster that report measurements.
 //!
-//! A scenario forms a cluster, lets it come to rest, does something to it, and measures. Times are
-//! virtual seconds; bytes are UDP payload, counted where they are sent, lost or not.
+//! A scenario forms a cluster, lets it reach steady state, applies a workload or a fault, and
+//! measures the result. Times are in virtual seconds. Bytes are UDP payload, counted at the sender,
+//! including lost datagrams.
 
 mod churn;
 mod cluster;
@@ -50,28 +51,28 @@ pub use tally::{Sighting, Tally, Verdict};
 
 use crate::sim::{Finding, TraceHash};
 
-/// A question to put to a cluster.
+/// An experiment and its parameters.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Scenario {
     /// All nodes start at once.
     Join(Join),
-    /// One node joins others that have much to tell.
+    /// One node joins a cluster that holds a lot of state.
     Newcomer(Newcomer),
-    /// Nothing changes.
+    /// The cluster is idle.
     Steady(Steady),
-    /// Nodes write.
+    /// Nodes write, one at a time.
     Spread(Spread),
-    /// Nodes ask all others something.
+    /// Nodes query all others.
     Query(Query),
-    /// Nodes write much.
+    /// Nodes write at a sustained rate.
     Load(Load),
-    /// How fast a newcomer fetches a large shared map.
+    /// A new node syncs a large shared map.
     Fetch(Fetch),
     /// Nodes crash.
     Crash(Crash),
     /// Datagrams are lost.
     Loss(Loss),
-    /// The network is cut in two.
+    /// The network is partitioned in two.
     Partition(Partition),
     /// A node restarts.
     Restart(Restart),
@@ -79,28 +80,28 @@ pub enum Scenario {
     Pause(Disturb),
     /// Processes are slow.
     Slow(Disturb),
-    /// Nodes come and go.
+    /// Nodes crash, leave and restart.
     Churn(Churn),
-    /// Random loss, delays and pauses, for long.
+    /// Random loss, delay and pauses over a long time.
     Soak(Soak),
-    /// Several datacenters, and little between them.
+    /// Several datacenters with limited traffic between them.
     Datacenters(Datacenters),
-    /// Links are missing.
+    /// Some links fail.
     Links(MissingLinks),
-    /// A node dies after a random history.
+    /// A node crashes after a random history.
     Histories(Histories),
 }
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome {
-    /// The figures.
+    /// The measurements.
     pub report: Report,
-    /// The curves.
+    /// The plots.
     pub panels: Vec<Panel>,
-    /// The violations of invariants found on the way.
+    /// The invariant violations found during the run.
     pub findings: Vec<Finding>,
-    /// The hash over everything that happened.
+    /// The hash of the run's trace.
     pub trace: TraceHash,
 }
 
@@ -146,7 +147,7 @@ impl Scenario {
         }
     }
 
-    /// The loss that it sets itself, in place of that of the whole run.
+    /// The scenario's own loss rate, if it overrides that of the setup.
     #[must_use]
     pub const fn loss(&self) -> Option<f64> {
         match self {
@@ -156,7 +157,7 @@ impl Scenario {
         }
     }
 
-    /// What several runs come to, where their means and extremes do not say it.
+    /// A summary of several runs, for scenarios where means and extremes are not enough.
     #[must_use]
     pub fn summary(&self, reports: &[Report]) -> Option<Report> {
         match self {
@@ -165,10 +166,10 @@ impl Scenario {
         }
     }
 
-    /// Plays it once.
+    /// Runs the scenario once.
     ///
     /// # Errors
-    /// [`Unplayable`], where it could not be played to its end.
+    /// [`Unplayable`] if the scenario could not run to completion.
     pub fn play(
         &self,
         setup: &Setup,
@@ -197,21 +198,21 @@ impl Scenario {
     }
 }
 
-/// Where to read the memory of this process, if its allocator counts.
+/// Access to this process's heap statistics.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Gauges {
-    /// Bytes in use, and the most there ever were, and all that were ever allocated.
+    /// Reads the statistics. `None` if the allocator does not count.
     pub memory: Option<fn() -> Memory>,
 }
 
-/// The memory of this process, in bytes.
+/// Heap statistics of this process, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
-    /// In use now.
+    /// The current usage.
     pub in_use: u64,
-    /// In use when it was most.
+    /// The peak usage.
     pub peak: u64,
-    /// Allocated ever.
+    /// The total of all allocations.
     pub allocated: u64,
 }
 

@@ -1,4 +1,4 @@
-//! How soon a newcomer knows all that the others hold, and what that costs any one of them.
+//! How long a new node takes to fetch all member state, and the load on each peer.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -11,14 +11,14 @@ use super::report::Report;
 use crate::num::{position, real};
 use crate::sim::{Action, HostId, Time};
 
-/// One node joins a cluster at rest in which each node has attributes.
+/// One node joins an idle cluster in which every node has attributes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Newcomer {
-    /// How long the cluster has to come to rest, once attributes are written.
+    /// How long the cluster runs after the attributes are written.
     pub warm_up: Duration,
-    /// Bytes of the attributes of each node.
+    /// The size of each node's attributes, in bytes.
     pub state: u32,
-    /// How long the newcomer may take.
+    /// The maximum time to wait for the new node.
     pub limit: Duration,
 }
 
@@ -32,10 +32,10 @@ const SAMPLE: Duration = Duration::from_millis(10);
 const WINDOW: usize = 100;
 
 impl Newcomer {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable`].
+    /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let mut cluster = setup.cluster(clock)?;
         cluster.form(setup, Duration::ZERO)?;

@@ -1,4 +1,4 @@
-//! How a cluster that was cut in two grows together again.
+//! Recovery from a network partition.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -13,16 +13,16 @@ use crate::num::{count, real};
 use crate::sim::network::{Effect, Fault, Scope};
 use crate::sim::{Action, HostId, HostSet, Time};
 
-/// A cluster at rest is cut in two; each side writes; the cut is mended.
+/// An idle cluster is partitioned in two, each side writes, and the partition heals.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Partition {
-    /// How long the cluster has before.
+    /// How long the cluster runs before the scenario starts.
     pub warm_up: Duration,
-    /// How many nodes are on the smaller side.
+    /// The number of nodes on the smaller side.
     pub smaller: u32,
-    /// How long the cut lasts.
+    /// How long the partition lasts.
     pub lasts: Duration,
-    /// How long to wait until all is well again.
+    /// The maximum time to wait for recovery.
     pub limit: Duration,
 }
 
@@ -33,10 +33,10 @@ const SAMPLE: Duration = Duration::from_millis(50);
 const AFTERMATH: Duration = Duration::from_secs(10);
 
 impl Partition {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable`].
+    /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let all = u64::from(setup.nodes);
         let stays = setup.interval.saturating_mul(STAYS);

@@ -1,4 +1,4 @@
-//! How fast, and at what cost, a query is answered by all.
+//! The latency and traffic of a query to all members.
 
 use core::time::Duration;
 
@@ -11,16 +11,16 @@ use crate::num::{count, position, real};
 use crate::sim::{Action, Answers, HostId, between, nanos};
 use crate::stats::Sample;
 
-/// A cluster at rest; one node after another asks all others something. Applications answer at once.
+/// Nodes of an idle cluster take turns to query all others. Applications answer immediately.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Query {
-    /// How long the cluster has to come to rest.
+    /// How long the cluster runs to reach steady state.
     pub warm_up: Duration,
-    /// How many queries.
+    /// The number of queries.
     pub queries: u32,
-    /// How many bytes each answer has.
+    /// The size of each answer, in bytes.
     pub answer: usize,
-    /// How long a query may take.
+    /// The query timeout.
     pub timeout: Duration,
 }
 
@@ -36,10 +36,10 @@ struct Asked {
 }
 
 impl Query {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable`].
+    /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let mut cluster = setup.cluster(clock)?;
         cluster.form(setup, self.warm_up)?;

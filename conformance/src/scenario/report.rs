@@ -1,25 +1,25 @@
-//! What a run has found: figures, and curves to plot.
+//! The results of a run: measurements and plots.
 
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use crate::num::count;
 
-/// The figures of one run, in the order in which they are shown.
+/// The measurements of one run, in display order.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Report {
     figures: Vec<(&'static str, Figure)>,
 }
 
-/// One figure.
+/// One measurement.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Figure {
     /// A count.
     Count(u64),
-    /// A measure.
+    /// A real number.
     Real(f64),
-    /// A text.
+    /// A string.
     Text(String),
-    /// It did not come to it: `null` in JSON.
+    /// No value, because the measured event did not occur. `null` in JSON.
     Missing,
 }
 
@@ -54,26 +54,26 @@ impl<T: Into<Self>> From<Option<T>> for Figure {
 }
 
 impl Report {
-    /// With one more figure.
+    /// Appends a measurement.
     #[must_use]
     pub fn with(mut self, key: &'static str, figure: impl Into<Figure>) -> Self {
         self.figures.push((key, figure.into()));
         self
     }
 
-    /// With the figures of another report.
+    /// Appends the measurements of another report.
     #[must_use]
     pub fn and(mut self, other: Self) -> Self {
         self.figures.extend(other.figures);
         self
     }
 
-    /// All figures.
+    /// All measurements, with their keys.
     pub fn figures(&self) -> impl Iterator<Item = (&'static str, &Figure)> {
         self.figures.iter().map(|(key, figure)| (*key, figure))
     }
 
-    /// One figure.
+    /// The measurement with this key.
     #[must_use]
     pub fn figure(&self, key: &str) -> Option<&Figure> {
         self.figures().find(|(k, _)| *k == key).map(|(_, f)| f)
@@ -102,30 +102,30 @@ impl Serialize for Figure {
     }
 }
 
-/// Curves in one coordinate system.
+/// A plot of curves that share their axes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Panel {
-    /// What is shown.
+    /// The title.
     pub title: &'static str,
-    /// What the x axis means.
+    /// The label of the x axis.
     pub x: &'static str,
-    /// What the y axis means.
+    /// The label of the y axis.
     pub y: &'static str,
     /// The curves.
     pub curves: Vec<Curve>,
 }
 
-/// One curve.
+/// One data series of a plot.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Curve {
-    /// Which one.
+    /// The name in the legend.
     pub name: String,
-    /// Its points, from left to right.
+    /// The points, from left to right.
     pub points: Vec<(f64, f64)>,
 }
 
 impl Panel {
-    /// A panel without curves.
+    /// Creates an empty plot.
     #[must_use]
     pub const fn new(title: &'static str, x: &'static str, y: &'static str) -> Self {
         Self {
@@ -136,7 +136,7 @@ impl Panel {
         }
     }
 
-    /// With one more curve.
+    /// Adds a curve.
     #[must_use]
     pub fn with(mut self, name: impl Into<String>, points: Vec<(f64, f64)>) -> Self {
         let name = name.into();

@@ -1,4 +1,4 @@
-//! How fast a restarted node is recognised.
+//! How quickly a restarted node is recognised.
 
 use core::time::Duration;
 
@@ -11,22 +11,22 @@ use crate::num::position;
 use crate::sim::{Action, HostId};
 use crate::stats::Sample;
 
-/// A node of a cluster at rest crashes and starts again, without its memory.
+/// A node of an idle cluster crashes and restarts without its state.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Restart {
-    /// How long the cluster has before.
+    /// How long the cluster runs before the scenario starts.
     pub warm_up: Duration,
-    /// How long the process is away.
+    /// The node's downtime.
     pub away: Duration,
-    /// How long to wait until all have seen the new one.
+    /// The maximum time to wait for all nodes to see the new incarnation.
     pub limit: Duration,
 }
 
 impl Restart {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable`].
+    /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let mut cluster = setup.cluster(clock)?;
         cluster.form(setup, self.warm_up)?;

@@ -1,4 +1,4 @@
-//! Curves over time, for plots.
+//! Samples time series for plots.
 
 use core::time::Duration;
 

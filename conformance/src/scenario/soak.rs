@@ -1,4 +1,4 @@
-//! Whether anybody is ever wrongly held down while the weather changes.
+//! Whether changing network conditions ever cause a healthy member to be marked down.
 
 use core::time::Duration;
 
@@ -11,18 +11,18 @@ use crate::sim::{
     Action, HostId, HostSet, Seeds, Stream, Time, between, chance, nanos, pick, unit,
 };
 
-/// A cluster lives through spells of random loss, delay and pauses.
+/// A cluster goes through periods of random loss, delay and pauses.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Soak {
-    /// How long the cluster has before.
+    /// How long the cluster runs before the scenario starts.
     pub warm_up: Duration,
-    /// How long it goes on.
+    /// The duration of the run.
     pub lasts: Duration,
-    /// The greatest share that is lost.
+    /// The maximum loss rate.
     pub loss: f64,
-    /// The longest that a datagram is delayed beyond the usual.
+    /// The maximum additional delay of a datagram.
     pub delay: Duration,
-    /// The longest pause of a process.
+    /// The maximum length of a process pause.
     pub pause: Duration,
 }
 
@@ -39,10 +39,10 @@ const LOST: FaultId = FaultId::new(2);
 const LATE: FaultId = FaultId::new(3);
 
 impl Soak {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable`].
+    /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let mut rng = Seeds::new(setup.seed).rng(Stream::Plan);
         let most = u64::from(setup.nodes.max(FEWEST));

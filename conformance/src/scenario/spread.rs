@@ -1,4 +1,4 @@
-//! How fast, and at what cost, one write reaches everybody.
+//! The latency and traffic of propagating one write to all nodes.
 
 use core::time::Duration;
 
@@ -11,28 +11,28 @@ use crate::num::{count, position, real};
 use crate::sim::{Action, HostId, between, nanos};
 use crate::stats::Sample;
 
-/// A cluster at rest; one node after another writes something.
+/// Nodes of an idle cluster write, one at a time.
 ///
-/// Rounds are time in intervals: within any interval each node begins exactly one round, so that
-/// the time until the last node knows, divided by the interval, is the number of rounds it took.
+/// Each node starts exactly one round per interval, so the number of rounds is the time until the
+/// last node has the write, divided by the interval.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Spread {
-    /// How long the cluster has to come to rest.
+    /// How long the cluster runs to reach steady state.
     pub warm_up: Duration,
-    /// How many writes.
+    /// The number of writes.
     pub writes: u32,
-    /// What nodes write to.
+    /// The kind of write.
     pub to: Place,
-    /// How long one write may take.
+    /// The time limit for each write.
     pub limit: Duration,
 }
 
-/// What a node writes to.
+/// The kind of write in a [`Spread`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// An attribute of its own.
+    /// The writer's own attribute.
     Attribute,
-    /// The shared map: all write to the same key.
+    /// The shared map. All nodes write the same key.
     Map,
 }
 
@@ -53,10 +53,10 @@ impl Travel {
 }
 
 impl Spread {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable`].
+    /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let nodes = real(u64::from(setup.nodes));
         let mut cluster = setup.cluster(clock)?;

@@ -1,4 +1,4 @@
-//! What a cluster costs when nothing changes.
+//! The resource usage of an idle cluster.
 
 use core::time::Duration;
 // In a browser there is no processor time to measure.
@@ -14,12 +14,12 @@ use super::{Gauges, Outcome};
 use crate::num::real;
 use crate::sim::Metering;
 
-/// A cluster forms, comes to rest, and is measured.
+/// A cluster forms and is measured in steady state.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Steady {
-    /// How long it has to come to rest.
+    /// How long the cluster runs to reach steady state.
     pub warm_up: Duration,
-    /// How long it is measured.
+    /// The duration of the measurement.
     pub lasts: Duration,
 }
 
@@ -30,10 +30,10 @@ const SAMPLE: Duration = Duration::from_secs(1);
 const METERED: Duration = Duration::from_secs(10);
 
 impl Steady {
-    /// Plays the scenario.
+    /// Runs the scenario.
     ///
     /// # Errors
-    /// [`Unplayable`].
+    /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(
         &self,
         setup: &Setup,

@@ -1,43 +1,43 @@
-//! Who held whom down, and whether that was right.
+//! Records which nodes marked which members down, and whether they were right.
 
 use gossip_core::{Event, Generation, UpCause};
 
 use crate::sim::{HostId, Step, Time, World};
 
-/// A change of mind of one node about another.
+/// A change in one node's verdict on another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sighting {
-    /// When.
+    /// The time of the change.
     pub at: Time,
-    /// Whose mind.
+    /// The node whose verdict changed.
     pub observer: HostId,
-    /// About whom.
+    /// The member that the verdict is about.
     pub subject: HostId,
-    /// Which life.
+    /// The subject's generation.
     pub generation: Generation,
-    /// What it now thinks.
+    /// The new verdict.
     pub verdict: Verdict,
 }
 
-/// What one node thinks of another.
+/// One node's verdict on another, classified against the ground truth.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is down, and that is right: it does not run, or cannot be reached.
+    /// Correctly marked down: the member is not running or is unreachable.
     Down,
-    /// It is down; but it runs, and each can reach the other.
+    /// A false positive: the member is running and reachable in both directions.
     WronglyDown,
-    /// It is up again.
+    /// Marked up again.
     UpAgain(UpCause),
 }
 
-/// All changes of mind, but for the first acquaintances.
+/// All verdict changes, except the first time that a node sees a member.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     sightings: Vec<Sighting>,
 }
 
 impl Tally {
-    /// Takes in the events of a step.
+    /// Records the events of a step.
     pub fn note(&mut self, world: &World, step: Step) {
         for event in world.events() {
             let (id, generation, cause) = match event {
@@ -68,19 +68,19 @@ impl Tally {
         }
     }
 
-    /// All changes of mind, in the order in which they happened.
+    /// All verdict changes, in chronological order.
     #[must_use]
     pub fn sightings(&self) -> &[Sighting] {
         &self.sightings
     }
 
-    /// The verdicts about members that were alive and reachable at that moment.
+    /// The down verdicts on members that were alive and reachable at the time.
     pub fn wrong_downs(&self) -> impl Iterator<Item = &Sighting> {
         let wrong = |sighting: &&Sighting| sighting.verdict == Verdict::WronglyDown;
         self.sightings.iter().filter(wrong)
     }
 
-    /// All verdicts, right or wrong.
+    /// All down verdicts, correct or not.
     pub fn downs(&self) -> impl Iterator<Item = &Sighting> {
         let down = |s: &&Sighting| matches!(s.verdict, Verdict::Down | Verdict::WronglyDown);
         self.sightings.iter().filter(down)

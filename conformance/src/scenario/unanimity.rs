@@ -1,4 +1,4 @@
-//! Since when something holds of every node.
+//! Tracks since when a condition has held for every node.
 
 use gossip_core::Node;
 
