@@ -1,28 +1,28 @@
-//! Hashes over parts of the table, kept up to date change by change.
+//! Incrementally maintained hashes over parts of the table.
 //!
-//! The id space is cut into so many equal buckets that about eight members fall into each. The hash of a
-//! region is the sum of its buckets. Without them, an exchange that narrows down a difference would hash the
-//! whole table at each step.
+//! The id space is divided into equal buckets of about eight members or more. The hash of a region
+//! is the sum of its buckets. Without them, narrowing would hash the whole table at each exchange
+//! step.
 //!
-//! The number of buckets is a power of [`PARTS`](super::region::PARTS), as that of regions is, so each region
-//! is smaller than a bucket or consists of whole buckets. It only grows.
+//! Like the number of regions, the number of buckets is a power of [`PARTS`](super::region::PARTS),
+//! so a region is either smaller than a bucket or consists of whole buckets. The number only grows.
 
 use alloc::vec::Vec;
 
 use super::region::{Region, SPLIT_BITS};
 use crate::identity::NodeId;
 
-/// Two to the power of this is how many members a bucket holds on average after buckets are split.
+/// Log2 of the average number of members per bucket just after a split.
 const CROWDED_BITS: u8 = 3;
 
-/// More buckets than two to the power of this are not made: 32,768.
+/// Log2 of the maximum number of buckets, 32,768.
 const MOST_BITS: u8 = 15;
 
-/// The sum of the contributions in each bucket. A small table has no buckets: its members are summed as
-/// quickly.
+/// The sum of the hash contributions in each bucket. A small table has no buckets, since summing
+/// its members is just as fast.
 #[derive(Debug)]
 pub(crate) struct Buckets {
-    /// Two to the power of this is how many buckets there are, if there are any.
+    /// Log2 of the number of buckets, if there are any.
     bits: u8,
     sums: Vec<u128>,
 }
@@ -35,7 +35,8 @@ impl Buckets {
         }
     }
 
-    /// Follows the growth of a table. Tells whether it made new buckets, which are empty.
+    /// Splits the buckets if the table has grown enough. Returns whether it did; the new buckets
+    /// are empty.
     pub(crate) fn grow(&mut self, members: usize) -> bool {
         let next = self.bits.saturating_add(SPLIT_BITS);
         let crowded = 1_usize.checked_shl(u32::from(next.saturating_add(CROWDED_BITS)));
@@ -47,12 +48,12 @@ impl Buckets {
         true
     }
 
-    /// The regions that the buckets stand for.
+    /// The region of each bucket.
     pub(crate) fn regions(&self) -> impl Iterator<Item = Region> + use<> {
         Region::ALL.split(self.bits)
     }
 
-    /// The contribution of an id has changed by this much.
+    /// Adds a change in an id's contribution to its bucket.
     pub(crate) fn add(&mut self, id: NodeId, change: u128) {
         let at = self.position(id);
         debug_assert!(self.sums.is_empty() || at < self.sums.len());

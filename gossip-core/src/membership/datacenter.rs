@@ -1,40 +1,40 @@
-//! Datacenters: gossip stays inside, and a few bridges speak for each of them.
+//! Datacenters and their bridges. Gossip stays within a datacenter, except between bridges.
 //!
-//! A member publishes the name of its datacenter. All members that publish none form one datacenter. Each
-//! datacenter has a [`Ring`] of its own, on which its members are neighbours, meet in rounds, and pass on
-//! what is pushed.
+//! A member publishes the name of its datacenter; those that publish none form one datacenter. Each
+//! datacenter has its own [`Ring`], which determines neighbours, exchange peers and push trees.
 //!
-//! The **bridges** of a datacenter are the first few of its members that take part, in the order of their
-//! ids. Ids are hashes, so this is a rendezvous choice (Thaler and Ravishankar, *Using Name-Based Mappings
-//! to Increase Hit Rates*, 1998): nodes that know the same members know the same bridges, and a bridge
-//! that goes is replaced without moving another. If fewer members take part than there should be bridges,
-//! members that are down fill up, so somebody goes on voting against them.
+//! The **bridges** of a datacenter are its first few live members in id order. Ids are hashes, so
+//! this is rendezvous hashing (Thaler and Ravishankar, *Using Name-Based Mappings to Increase Hit
+//! Rates*, 1998): nodes that know the same members select the same bridges, and replacing one
+//! bridge does not affect the others. If there are too few live members, down members fill the
+//! remaining positions, so that other datacenters keep voting against them (D2).
 //!
-//! Where members *say* that they are bridges, and one of them takes part, only those that say so are bridges:
-//! perhaps no other member reaches another datacenter.
+//! If any live member is *configured* as a bridge, only configured members are bridges, since the
+//! others may be unable to reach another datacenter (D1a).
 //!
-//! The bridges of all datacenters stand on one more ring, on which they observe one another. It holds a few
-//! members for each datacenter, so the traffic between datacenters does not grow with their size.
+//! The bridges of all datacenters form an additional ring, on which they observe each other. It
+//! holds a few members per datacenter, so cross-datacenter traffic is independent of datacenter
+//! size.
 //!
 //! # Invariants
 //!
 //! - Datacenters are sorted by id, and none is empty.
-//! - The ring of bridges holds exactly the bridges of all datacenters.
+//! - The bridge ring holds exactly the bridges of all datacenters.
 //! - The counts of live and down members are the sums over all rings.
 //!
-//! # Costs
+//! # Complexity
 //!
-//! A member that enters or leaves costs O(log n) comparisons and one move within the list of its
-//! datacenter. If that changes the bridges, it costs a few moves within their list. Nothing looks at all
-//! members or all datacenters.
+//! Adding or removing a member costs O(log n) comparisons and one move within its datacenter's
+//! list, plus a few moves in the bridge ring if the bridges change. No operation scans all members
+//! or all datacenters.
 
 use alloc::vec::Vec;
 
 use super::ring::{Liveness, Ring};
 use crate::identity::NodeId;
 
-/// By what this replica tells datacenters apart: a hash of the name, under a key that no peer knows. Two
-/// datacenters of one hash count as one.
+/// A local identifier of a datacenter: the hash of its name under a secret key. Datacenters whose
+/// hashes collide count as one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct DatacenterId(pub(crate) u32);
 
@@ -48,12 +48,12 @@ impl DatacenterId {
 struct Datacenter {
     id: DatacenterId,
     ring: Ring,
-    /// Those of its members that say that they are bridges.
+    /// The members that are configured as bridges.
     named: Ring,
 }
 
 impl Datacenter {
-    /// The members of which the first few are bridges.
+    /// The members from which the bridges are selected.
     fn candidates(&self) -> &Ring {
         if self.named.live().is_empty() {
             &self.ring
@@ -63,16 +63,16 @@ impl Datacenter {
     }
 }
 
-/// All datacenters that have a member which takes part or is down.
+/// All datacenters that have a live or down member.
 #[derive(Debug)]
 pub(crate) struct Datacenters {
     all: Vec<Datacenter>,
     bridges: Ring,
-    /// How many bridges a datacenter should have.
+    /// The target number of bridges per datacenter.
     quota: usize,
     live: usize,
     down: usize,
-    /// Whether bridges have changed, or a member has moved, since the last call of `take_regrouped`.
+    /// Whether bridges have changed or a member has moved since the last `take_regrouped`.
     regrouped: bool,
 }
 
@@ -80,7 +80,7 @@ pub(crate) struct Datacenters {
 static NOBODY: Ring = Ring::new();
 
 impl Datacenters {
-    /// No datacenter yet. `quota` is how many bridges a datacenter should have.
+    /// Creates an empty set. `quota` is the target number of bridges per datacenter.
     pub(crate) const fn new(quota: usize) -> Self {
         debug_assert!(quota <= MOST_BRIDGES);
         Self {
@@ -93,7 +93,7 @@ impl Datacenters {
         }
     }
 
-    /// Gives back the room to grow.
+    /// Releases spare capacity.
     pub(crate) fn trim(&mut self) {
         self.all.shrink_to_fit();
         for datacenter in &mut self.all {
@@ -101,12 +101,12 @@ impl Datacenters {
         }
     }
 
-    /// How many members take part.
+    /// The number of live members.
     pub(crate) const fn live_len(&self) -> usize {
         self.live
     }
 
-    /// How many members are down.
+    /// The number of down members.
     pub(crate) const fn down_len(&self) -> usize {
         self.down
     }
@@ -132,14 +132,14 @@ impl Datacenters {
         &self.bridges
     }
 
-    /// The bridges of a datacenter that take part.
+    /// The live bridges of a datacenter.
     pub(crate) fn bridges_of(&self, datacenter: DatacenterId) -> &[NodeId] {
         let candidates = self.get(datacenter).map_or(&NOBODY, Datacenter::candidates);
         first(candidates.live(), self.quota)
     }
 
-    /// Whether a datacenter has so few members, live and down, that all of them are bridges: too few to
-    /// vouch for one another.
+    /// Whether all members of a datacenter, live and down, are bridges. They are then too few to
+    /// vouch for each other (D6).
     pub(crate) fn is_small(&self, datacenter: DatacenterId) -> bool {
         let Some(datacenter) = self.get(datacenter) else {
             return true;
@@ -148,7 +148,8 @@ impl Datacenters {
         len <= self.quota && datacenter.candidates().len() == len
     }
 
-    /// Whether a member may reach other datacenters: it says that it is a bridge, or nobody beside it does.
+    /// Whether a member may contact other datacenters: it is a configured bridge, or its datacenter
+    /// has no live one.
     pub(crate) fn may_cross(&self, datacenter: DatacenterId, id: NodeId) -> bool {
         let named = self.get(datacenter).map_or(&NOBODY, |here| &here.named);
         named.live().is_empty() || named.contains(Liveness::Live, id)
@@ -159,7 +160,7 @@ impl Datacenters {
         self.all.len()
     }
 
-    /// All datacenters but this one, from the `start`-th on and around.
+    /// All other datacenters, starting at index `start` and wrapping around.
     pub(crate) fn others(
         &self,
         datacenter: DatacenterId,
@@ -178,7 +179,7 @@ impl Datacenters {
         core::mem::take(&mut self.regrouped)
     }
 
-    /// A member is in a datacenter from now on, and may be `named` as a bridge.
+    /// Adds a member to a datacenter. `named` is whether it is a configured bridge.
     pub(crate) fn enter(
         &mut self,
         datacenter: DatacenterId,
@@ -206,7 +207,7 @@ impl Datacenters {
         *count = count.saturating_add(1);
     }
 
-    /// A member is in its datacenter no longer.
+    /// Removes a member from its datacenter.
     pub(crate) fn leave(
         &mut self,
         datacenter: DatacenterId,
@@ -228,7 +229,7 @@ impl Datacenters {
         }
     }
 
-    /// A member has moved from one datacenter to another, or is named as a bridge, or no longer.
+    /// Moves a member to another datacenter, or changes whether it is a configured bridge.
     pub(crate) fn travel(
         &mut self,
         from: (DatacenterId, bool),
@@ -242,7 +243,7 @@ impl Datacenters {
         self.regrouped = true;
     }
 
-    /// Changes the ring of a datacenter, and the ring of bridges accordingly.
+    /// Modifies the ring of a datacenter and updates the bridge ring.
     fn change(&mut self, at: usize, named: bool, change: impl Fn(&mut Ring)) {
         let quota = self.quota;
         let several = self.all.len() > 1;
@@ -280,10 +281,10 @@ impl Datacenters {
     }
 }
 
-/// The most bridges of a datacenter that the configuration allows.
+/// The maximum configurable number of bridges per datacenter.
 const MOST_BRIDGES: usize = 8;
 
-/// The bridges of a datacenter, including the members that are down and fill up.
+/// The bridges of a datacenter, including down members that fill vacant positions.
 fn bridges(ring: &Ring, quota: usize) -> heapless::Vec<(Liveness, NodeId), MOST_BRIDGES> {
     let live = ring.live().iter().map(|id| (Liveness::Live, *id));
     let down = ring.down().iter().map(|id| (Liveness::Down, *id));
@@ -434,7 +435,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whichever members come, go, fall and move: the bridges follow from the members that are there.
+        /// The bridges depend only on the current members, not on the order of changes.
         #[test]
         fn the_bridges_follow_from_the_members_alone(
             steps in proptest::collection::vec((0_u64..40, 0_u32..4, any::<bool>(), 0..4), 1..200),

@@ -1,4 +1,4 @@
-//! One member, as one replica holds it.
+//! A member's record in the table.
 
 use core::net::SocketAddr;
 
@@ -12,36 +12,37 @@ use crate::state::attribute::{
 use crate::state::log::Log;
 use crate::time::{Instant, UnixTime};
 
-/// What a replica holds of a member. It stores nothing that the log tells, except the place, and whether
-/// it is named as a bridge.
+/// The local state of a member. It duplicates nothing from the log except the datacenter and the
+/// bridge flag.
 #[derive(Debug)]
 pub(crate) struct Record {
     pub(crate) id: NodeId,
     pub(crate) log: Log,
-    /// What this node has heard of the member itself last, and when. Together they would take seven bytes more.
+    /// The last direct contact with the member, and its time. A single field would take seven more
+    /// bytes.
     pub(crate) contact: Contact,
     contact_at: Instant,
-    /// Since when the member has its condition, or, if it is live, since when it has declared itself up.
+    /// When the member entered its condition or, if it is live, when it declared itself up.
     pub(crate) since: Instant,
     pub(crate) condition: Condition,
-    /// The member's datacenter, as its log tells it.
+    /// The member's datacenter, cached from its log.
     pub(crate) datacenter_id: DatacenterId,
-    /// Whether the member says that it is a bridge, as its log tells it.
+    /// Whether the member is a configured bridge, cached from its log.
     pub(crate) is_named: bool,
     /// How often the member went down and came up again under the same generation.
     pub(crate) flaps: u16,
-    /// How many of its latest flaps followed one another without a long calm between.
+    /// The number of recent flaps without a long calm period between them.
     pub(crate) unsteady: u8,
-    /// Whether the member has echoed a token of this node from the address that its log names, in its present life. The
-    /// table takes that back when either changes.
+    /// Whether the member has echoed a token from the address in its log. The table resets this
+    /// when the address or generation changes.
     pub(crate) is_proven: bool,
-    /// What the application has been told of the member.
+    /// What has been reported to the application about the member.
     pub(crate) told: Told,
-    /// Whether this node has asked the member before it tells of it, and has no answer yet.
+    /// Whether the member is being probed before it is reported as up, and has not responded yet.
     pub(crate) is_doubted: bool,
-    /// Whether the member runs under a later generation than the one that the application was told of.
+    /// Whether the member has a later generation than the one reported to the application.
     pub(crate) returns: bool,
-    /// The push trees in which this node has served the member's latest news, one bit for each.
+    /// A bit mask of the push trees in which this node has relayed the member's latest update.
     pub(crate) served: u8,
 }
 
@@ -50,35 +51,35 @@ const _: () = assert!(
     "each node has one of each member"
 );
 
-/// What a node has heard of a member itself.
+/// What direct contact with a member has proved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Contact {
-    /// Nothing.
+    /// There was no contact.
     None,
-    /// That it sends.
+    /// The member can send to this node.
     Sends,
-    /// That it hears this node.
+    /// The member also hears this node.
     Hears,
 }
 
-/// How a member counts for this replica.
+/// A member's state in this node's view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Condition {
-    /// It takes part: it is joining, up or leaving.
+    /// Joining, up or leaving.
     Live,
-    /// A verdict says that it is down.
+    /// Marked down by a verdict.
     Down,
-    /// It has announced its departure.
+    /// Left gracefully.
     Left,
-    /// It was removed. Its record is a member tombstone: it says how far the log was known, so that no
-    /// replica brings the member back.
+    /// Removed. The record is a member tombstone, whose frontier keeps other replicas from
+    /// resurrecting the member.
     Removed,
 }
 
-/// What the application has been told of a member.
+/// What has been reported to the application about a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Told {
-    /// Nothing, or its removal.
+    /// Nothing, or that it was removed.
     Never,
     /// That it is up.
     Up,
@@ -87,7 +88,7 @@ pub(crate) enum Told {
 }
 
 impl Record {
-    /// A live member of which nothing else is known yet.
+    /// Creates a live member with an empty log.
     pub(crate) fn new(id: NodeId, now: Instant) -> Self {
         Self {
             id,
@@ -108,7 +109,7 @@ impl Record {
         }
     }
 
-    /// Whether the member takes part by its own word, and the application has not been told so.
+    /// Whether the member declares itself up or leaving but has not been reported as up.
     pub(crate) fn is_untold(&self) -> bool {
         (self.told != Told::Up || self.returns)
             && self.condition == Condition::Live
@@ -116,13 +117,13 @@ impl Record {
             && self.address().is_some()
     }
 
-    /// When the member itself was last heard, as far as that is noted here. Of a ring neighbour the observation knows
-    /// better. `None`: it was never heard.
+    /// When the member was last heard directly, or `None` if never. For a ring neighbour, its
+    /// observation is more current.
     pub(crate) fn heard(&self) -> Option<Instant> {
         (self.contact != Contact::None).then_some(self.contact_at)
     }
 
-    /// The member itself has been heard.
+    /// Records direct contact with the member.
     pub(crate) const fn note_contact(&mut self, now: Instant, contact: Contact) {
         (self.contact, self.contact_at) = (contact, now);
     }
@@ -134,12 +135,12 @@ impl Record {
             .map_or(Declared::Joining, Declared::decode)
     }
 
-    /// Since when the member is up, by its own word.
+    /// When the member came up, according to its log.
     pub(crate) fn up_since(&self) -> Option<UnixTime> {
         decode_up(self.log.get(STATUS)?)
     }
 
-    /// How many neighbours the member observes, and the digest of its settings. `None`: it has the default settings.
+    /// The member's neighbour count and settings digest. `None` if it uses the defaults.
     pub(crate) fn settings(&self) -> Option<(u8, SettingsDigest)> {
         decode_settings(self.log.get(SETTINGS)?)
     }
@@ -150,7 +151,7 @@ impl Record {
             .map_or(DEFAULT_NEIGHBOURS, |(neighbours, _)| neighbours)
     }
 
-    /// The address at which the member is reached, if its log names one that can be sent to.
+    /// The member's address, if its log has a valid destination.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         self.log
             .get(ADDRESS)
@@ -168,19 +169,18 @@ impl Record {
         self.log.get(DATACENTER).map(|value| text(Some(value)))
     }
 
-    /// If this is a member tombstone, the second of Unix time at which the member was removed, by the clock
-    /// of the node that did so.
+    /// For a member tombstone, the time of removal in Unix seconds, by the removing node's clock.
     pub(crate) fn buried(&self) -> Option<u64> {
         Some(buried_at(self.log.generation(), self.log.buried()?))
     }
 
-    /// The member's name as the application is told it.
+    /// The member's name as reported to the application.
     pub(crate) fn display_name(&self) -> Name {
         Name::new(self.name()).unwrap_or_else(|_| Name::placeholder())
     }
 }
 
-/// The second of Unix time at which a generation reaches an age in milliseconds.
+/// The time, in Unix seconds, at which a generation reaches `age` milliseconds.
 pub(crate) const fn buried_at(generation: Generation, age: u64) -> u64 {
     let began = generation.stamp().time().as_millis();
     began.saturating_add(age).div_euclid(1000)

@@ -1,18 +1,18 @@
-//! Who is in the cluster.
+//! Cluster membership.
 //!
-//! | module | |
+//! | Module | Contents |
 //! |---|---|
-//! | [`table`] | all members that a replica knows, and the table hash over them |
+//! | [`table`] | all known members, and the table hash |
 //! | [`member`] | one record of the table |
-//! | [`ring`], [`datacenter`] | which members are neighbours, and which of them are bridges |
+//! | [`ring`], [`datacenter`] | neighbours and bridges |
 //! | [`observers`] | which members observe which |
-//! | [`peers`] | whom a node meets in a round |
-//! | [`region`], `buckets` | parts of the id space, by which exchanges narrow down a difference |
-//! | [`segment`] | parts of the id space, down which pushes travel |
-//! | [`removal`], [`removed_addresses`] | what becomes of members that are gone |
-//! | [`places`] | how many members the table has room for |
+//! | [`peers`] | peer selection for a round |
+//! | [`region`], `buckets` | ranges of ids by which exchanges narrow down a difference |
+//! | [`segment`] | ranges of ids that form the push trees |
+//! | [`removal`], [`removed_addresses`] | removal and member tombstones |
+//! | [`places`] | the capacity of the table |
 //!
-//! [`Table`] is part of the [context](crate::context). The one machine here is
+//! [`Table`] is part of the [context](crate::context). The only component here is
 //! [`Removal`](removal::Removal).
 
 mod buckets;

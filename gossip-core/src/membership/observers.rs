@@ -1,11 +1,11 @@
 //! Which members observe which.
 //!
-//! - Members of one datacenter observe their neighbours on its ring.
-//! - Bridges also observe their neighbours in other datacenters, on the ring of bridges.
+//! - Members of a datacenter observe their neighbours on its ring.
+//! - Bridges also observe their neighbours from other datacenters on the bridge ring.
 //!
-//! Only votes from a member's own datacenter count, with one exception: if the datacenter is so small that
-//! all its members are bridges, the votes of its neighbours on the ring of bridges count, too. Otherwise one
-//! broken link could take down a member that nobody at home can vouch for.
+//! Only votes from a member's own datacenter count, unless that datacenter is so small that all its
+//! members are bridges. Then the votes of its neighbours on the bridge ring count too (D6).
+//! Otherwise one broken link could take down a member that no local member can vouch for.
 
 use alloc::vec::Vec;
 
@@ -16,11 +16,12 @@ use crate::config::DEFAULT_NEIGHBOURS;
 use crate::identity::NodeId;
 use crate::time::Instant;
 
-/// The members that `own` observes and is observed by, sorted by id:
+/// Returns the members that `own` observes and is observed by, sorted by id (F2):
 ///
-/// - the `k` around it on the ring of its datacenter, half on each side, or all if there are fewer;
-/// - while it doubts one of these, also the `k` around it that it has told up: others may have long closed the ring;
-/// - for a bridge, also those of the `k` around it on the ring of bridges that are in other datacenters.
+/// - the nearest `k` on its datacenter's ring, half on each side, or all if there are fewer;
+/// - while it doubts one of these, also the nearest `k` that it has reported as up, because other
+///   nodes may have closed the gap long ago;
+/// - for a bridge, also the remote members among the nearest `k` on the bridge ring.
 pub(crate) fn neighbours(table: &Table, own: NodeId, k: usize) -> Neighbours {
     let mut found = table.home(own).around(own, k, &[]);
     if found
@@ -41,13 +42,13 @@ pub(crate) fn neighbours(table: &Table, own: NodeId, k: usize) -> Neighbours {
     found
 }
 
-/// Whether a member is among the `k` around `own` in the datacenter of both. If it does not take part, the
-/// answer is yes: the caller then looks closer. O(log n).
+/// Whether a member is among the `k` nearest to `own` in their common datacenter. Conservatively
+/// true if it is not live. O(log n).
 pub(crate) fn is_near(table: &Table, own: NodeId, id: NodeId, k: usize) -> bool {
     table.share_datacenter(own, id) && table.home(own).is_near(own, id, k)
 }
 
-/// The members that are down and that `own` would observe if they were not: at most the nearest 16 on each
+/// Returns the down members that `own` would observe if they were live, at most the nearest 16 per
 /// ring. Sorted by id.
 pub(crate) fn fallen_nearby(table: &Table, own: NodeId, k: usize) -> Neighbours {
     let mut found = table.home(own).fallen_nearby(own, k);
@@ -62,7 +63,7 @@ pub(crate) fn fallen_nearby(table: &Table, own: NodeId, k: usize) -> Neighbours 
     found
 }
 
-/// The members that went down after this moment, sorted by id.
+/// Returns the members that went down after `moment`, sorted by id.
 pub(crate) fn fallen_since(table: &Table, moment: Instant) -> Vec<NodeId> {
     let is_fresh = |id: &NodeId| table.get(*id).is_some_and(|record| record.since > moment);
     let mut fallen: Vec<NodeId> = table.down().filter(is_fresh).collect();
@@ -70,8 +71,8 @@ pub(crate) fn fallen_since(table: &Table, moment: Instant) -> Vec<NodeId> {
     fallen
 }
 
-/// The members whose votes about `id` count: those of its neighbours that observe it, including members that have
-/// `just_fallen`. The members that take the places of those need some time before they can have an opinion.
+/// Returns the members whose votes against `id` count: the neighbours that observe it. Members in
+/// `just_fallen` are included, because their replacements have no evidence yet (F23).
 pub(crate) fn observers(table: &Table, id: NodeId, k: usize, just_fallen: &[NodeId]) -> Neighbours {
     let mut found = table.home(id).around(id, k, just_fallen);
     found.retain(|other| observes(table, *other, id, k));
@@ -86,7 +87,8 @@ pub(crate) fn observers(table: &Table, id: NodeId, k: usize, just_fallen: &[Node
     found
 }
 
-/// Whether one of the `k` members around `id` observes it. It does not if it was configured to observe fewer.
+/// Whether `other`, one of the `k` members around `id`, observes it. It may be configured with
+/// fewer neighbours (F49).
 fn observes(table: &Table, other: NodeId, id: NodeId, k: usize) -> bool {
     if usize::from(table.fewest_neighbours()) >= k {
         return true;
@@ -98,7 +100,7 @@ fn observes(table: &Table, other: NodeId, id: NodeId, k: usize) -> bool {
     own >= k || is_near(table, id, other, own)
 }
 
-/// Those of the members found that are in another datacenter than `id`.
+/// Filters `found` to the members outside the datacenter of `id`.
 fn abroad(table: &Table, id: NodeId, found: Neighbours) -> impl Iterator<Item = NodeId> {
     let home = table.datacenter_of(id);
     found

@@ -1,23 +1,23 @@
-//! Whom a node talks to: the peers of a round, and those to whom it hands a push for other datacenters.
+//! Peer selection for rounds (E18, D3) and for pushes to other datacenters (D4).
 //!
-//! In every round a node meets
-//! - `fanout` live members of its own datacenter, each equally often;
-//! - with probability `down / (live + 1)`, one member of its own datacenter that is down. So a partition heals
-//!   however long it lasted;
-//! - with probability `seeds / (live + down)`, counted over all datacenters, one seed. While it knows nobody
-//!   else, it meets all seeds. So islands merge;
-//! - with probability `removed / live`, this node counted, the address of one of the last few members that
-//!   were removed while they were down.
+//! In every round a node starts exchanges with:
 //!
-//! A bridge also meets one bridge of another datacenter, each equally often. And with probability
-//! `down / (live + 1)`, counted over the other datacenters, it meets one member there that is down.
+//! - `fanout` live members of its datacenter, chosen uniformly;
+//! - one down member of its datacenter, with probability `down / (live + 1)`, so that a partition
+//!   heals however long it lasted;
+//! - one seed, with probability `seeds / (live + down)` counted over all datacenters, or all seeds
+//!   while it knows no other member, so that separate clusters merge;
+//! - the address of a member recently removed while down, with probability `removed / live`, where
+//!   `live` includes this node.
 //!
-//! A node that is no bridge meets members that are down elsewhere, too, but less often the larger its own
-//! datacenter is, because it has mostly heard from a bridge before. It meets none if only members that are named as
-//! bridges cross. So what crosses between datacenters in a
-//! round grows with the bridges, and not with the members.
+//! A bridge also contacts one bridge of another datacenter, chosen uniformly, and one down member
+//! of another datacenter with probability `down / (live + 1)`, counted over the other datacenters.
 //!
-//! Here "live" and "down" do not count this node itself.
+//! Other nodes contact remote down members too, but less often the larger their own datacenter is,
+//! since a bridge usually notices a recovery first. They contact none if only configured bridges
+//! cross. Cross-datacenter traffic therefore grows with the bridges, not with the members.
+//!
+//! Except where noted, `live` and `down` exclude this node.
 
 use rand_core::Rng;
 use smallvec::SmallVec;
@@ -29,18 +29,18 @@ use crate::rng::{below, chance};
 /// The peers of one round.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Peers {
-    /// Of the own datacenter.
+    /// Peers in the local datacenter.
     pub(crate) live: SmallVec<[NodeId; 16]>,
     pub(crate) down: Option<NodeId>,
-    /// Of others.
+    /// Peers in other datacenters.
     pub(crate) live_abroad: Option<NodeId>,
     pub(crate) down_abroad: Option<NodeId>,
     pub(crate) seeds: Seeds,
-    /// Its position among the removed members that are still looked for.
+    /// An index into the list of removed addresses.
     pub(crate) removed: Option<usize>,
 }
 
-/// Which seeds a round meets.
+/// The seeds that a round contacts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Seeds {
     /// None.
@@ -52,12 +52,11 @@ pub(crate) enum Seeds {
     All,
 }
 
-/// The most other datacenters to which a writer hands a push: more than anybody runs. Any further ones learn
-/// of it in rounds.
+/// The maximum number of other datacenters to which a writer sends a push. Any beyond that learn of
+/// the update by anti-entropy.
 const MOST_HANDED_OVER: usize = 32;
 
-/// Draws the peers of one round. `seeds` is how many seeds there are, and `removed` how many removed members
-/// are looked for.
+/// Selects the peers of one round, given the number of `seeds` and of `removed` addresses.
 pub(crate) fn choose(
     table: &Table,
     own: NodeId,
@@ -66,7 +65,7 @@ pub(crate) fn choose(
     fanout: usize,
     rng: &mut impl Rng,
 ) -> Peers {
-    // At rest nobody is drawn, and to find the ring would be the dearest step.
+    // An idle node samples no peers, so skip the ring lookup, the most expensive step.
     let (live, down) = if fanout == 0 && table.down_len() == 0 {
         (SmallVec::new(), [].as_slice())
     } else {
@@ -97,12 +96,12 @@ pub(crate) fn choose(
     }
 }
 
-/// With probability `count / of`, the position of one of `count`, each equally likely.
+/// With probability `count / of`, returns a uniformly random index below `count`.
 fn one_of(count: usize, of: usize, rng: &mut impl Rng) -> Option<usize> {
     chance(rng, count, of).then(|| below(rng, count))
 }
 
-/// Draws one live member and one that is down, both of other datacenters.
+/// Selects one live and one down member of other datacenters.
 fn abroad(table: &Table, own: NodeId, rng: &mut impl Rng) -> (Option<NodeId>, Option<NodeId>) {
     if table.datacenters().len() <= 1 || !table.may_cross(own) {
         return (None, None);
@@ -124,7 +123,7 @@ fn abroad(table: &Table, own: NodeId, rng: &mut impl Rng) -> (Option<NodeId>, Op
     }
 }
 
-/// Draws up to `count` different members other than `own`, each equally likely (Floyd's method).
+/// Samples up to `count` distinct members other than `own` uniformly (Floyd's algorithm).
 pub(crate) fn sample(
     members: &[NodeId],
     own: NodeId,
@@ -148,7 +147,7 @@ pub(crate) fn sample(
         .collect()
 }
 
-/// One of the bridges of other datacenters, each equally likely.
+/// Selects a bridge of another datacenter uniformly.
 fn bridge_abroad(table: &Table, own: NodeId, rng: &mut impl Rng) -> Option<NodeId> {
     let bridges = table.datacenters().bridges().live();
     let compatriots = table.datacenters().bridges_of(table.datacenter_of(own));
@@ -168,8 +167,8 @@ fn down_abroad(table: &Table, own: NodeId, nth: usize) -> Option<NodeId> {
     others.flat_map(|(_, ring)| ring.down()).nth(nth).copied()
 }
 
-/// To whom of each other datacenter a push is handed: to a bridge, chosen at random; down another tree
-/// to another one. To nobody, if this node is not one of those that alone cross.
+/// Selects the receivers of a push in other datacenters: a random bridge of each, and a different
+/// one for each tree. Empty if this node does not cross datacenters.
 pub(crate) fn handovers(
     table: &Table,
     own: NodeId,
@@ -213,8 +212,8 @@ mod tests {
 
     const OWN: NodeId = NodeId::from_u64(3);
 
-    /// How many live and how many are down, in each datacenter. Ids count up; the first datacenter has
-    /// no name.
+    /// Builds a table from the live and down counts of each datacenter. Ids are sequential, and the
+    /// first datacenter is unnamed.
     fn table(datacenters: &[(u64, u64)]) -> Table {
         let mut table = Table::new(HashKey::of("c"), SipHasher13::new(), 3);
         let mut ids = (0..).map(NodeId::from_u64);
@@ -233,7 +232,7 @@ mod tests {
         table
     }
 
-    /// How often somebody was met in so many rounds, by kind.
+    /// How often each peer was selected, by kind.
     #[derive(Default)]
     struct Met {
         live: BTreeMap<NodeId, u32>,
@@ -276,8 +275,7 @@ mod tests {
         met
     }
 
-    /// Whether so many of so many trials are what a probability leads to expect, within six standard
-    /// deviations.
+    /// Whether `times` successes in `trials` are within six standard deviations of the expectation.
     fn is_expected(times: u32, trials: u32, probability: f64) -> bool {
         let expected = f64::from(trials) * probability;
         let deviation = libm::sqrt(expected * (1.0 - probability).max(0.0));
@@ -300,7 +298,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(24))]
 
-        /// All that the module promises, for a member of any datacenter, bridge or not.
+        /// Checks all documented probabilities, for bridges and other members.
         #[test]
         fn everybody_is_met_as_often_as_promised(
             sizes in proptest::collection::vec((0_u64..12, 0_u64..8), 1..4),
@@ -357,8 +355,7 @@ mod tests {
             }
         }
 
-        /// To each other datacenter one copy for each tree, to its bridges, different ones where there
-        /// are that many.
+        /// Each other datacenter gets one copy per tree, sent to distinct bridges if it has enough.
         #[test]
         fn a_push_is_handed_to_every_other_datacenter(
             sizes in proptest::collection::vec((0_u64..6, 0_u64..3), 1..6),

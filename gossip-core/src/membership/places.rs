@@ -1,25 +1,25 @@
-//! Places in the table: those for members that live or are down, and as many for those that are gone.
+//! The capacity of the table (N9a).
 //!
-//! Whoever lives has room before whoever is gone. So members that left or were removed do not take the
-//! `max_members` places of the others. They have as many of their own, and are [pruned](super::removal)
-//! by all nodes together before these run out.
+//! Live and down members share `max_members` slots. Members that left or were removed have as many
+//! slots again, so they never keep out a live member. All nodes [prune](super::removal) them
+//! together before those slots run out.
 
 use super::{Condition, Table};
 use crate::config::Config;
 use crate::state::attribute::{BURIED, Declared, STATUS};
 use crate::state::entry::Entries;
 
-/// Which places a member takes.
+/// The capacity pool that a member counts against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Account {
-    /// It takes part, or is down.
+    /// Live or down.
     Living,
-    /// It left, or was removed.
+    /// Left or removed.
     Gone,
 }
 
 impl Account {
-    /// The places of a member of this condition.
+    /// The pool for a member in this condition.
     const fn of(condition: Condition) -> Self {
         match condition {
             Condition::Live | Condition::Down => Self::Living,
@@ -27,8 +27,8 @@ impl Account {
         }
     }
 
-    /// The places that a member takes once `entries` have been laid upon what is known of it. They are all that
-    /// its log says if `is_whole`.
+    /// The pool for a member once `entries` are applied to its log. `is_whole` means that they are
+    /// the entire log.
     pub(crate) fn told_by(entries: &[u8], is_whole: bool) -> Self {
         let mut account = if is_whole && !entries.is_empty() {
             Self::Living
@@ -51,18 +51,19 @@ impl Account {
 }
 
 impl Table {
-    /// How many members take part or are down.
+    /// The number of live or down members.
     pub(crate) const fn living_len(&self) -> usize {
         self.live_len().saturating_add(self.down_len())
     }
 
-    /// How many members left or were removed.
+    /// The number of members that left or were removed.
     pub(crate) fn gone_len(&self) -> usize {
         debug_assert!(self.living_len() <= self.len());
         self.len().saturating_sub(self.living_len())
     }
 
-    /// Whether there is a place for a member, known or not: `held` is how it counts so far.
+    /// Whether `account` has capacity for a member. `held` is its current condition, if it is
+    /// known.
     pub(crate) fn has_place(
         &self,
         config: &Config,
@@ -73,7 +74,7 @@ impl Table {
         let is_moving = held.map(Account::of) != Some(account);
         let is_new = held.is_none();
         match account {
-            // Whoever goes stays where it is, and makes room among the living.
+            // A departing member always keeps its record, and frees a live slot.
             Account::Gone => !is_new || self.gone_len() < places,
             Account::Living => {
                 let is_bounded = !is_new || self.len() < places.saturating_mul(2);
@@ -82,7 +83,7 @@ impl Table {
         }
     }
 
-    /// Whether more members are down than there are places left for those that live.
+    /// Whether there are more down members than free slots for live ones (N9c).
     pub(crate) fn is_crowded(&self, config: &Config) -> bool {
         let places = usize::try_from(config.max_members).unwrap_or(usize::MAX);
         self.living_len().saturating_add(self.down_len()) > places

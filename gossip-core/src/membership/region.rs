@@ -14,7 +14,7 @@ pub(crate) struct Region {
     bits: u8,
 }
 
-/// Two to the power of this is how many parts a region is split into.
+/// Log2 of the number of parts into which a region is split.
 pub(crate) const SPLIT_BITS: u8 = 5;
 /// How many parts a region is split into.
 pub(crate) const PARTS: usize = 1 << SPLIT_BITS;
@@ -64,12 +64,13 @@ impl Region {
         NodeId::from_u64(self.prefix | low_bits(self.bits))
     }
 
-    /// Whether this, which a peer sent, is a region: it has at most 64 bits, and the prefix has no others.
+    /// Validates a region from a peer: it has at most 64 bits, and no prefix bit is set beyond
+    /// them.
     pub(crate) fn is_valid(self) -> bool {
         self.bits <= 64 && self.prefix & low_bits(self.bits) == 0
     }
 
-    /// The regions around this one, from the whole id space down to itself.
+    /// The regions that contain this one, from the whole id space down to itself.
     pub(crate) fn enclosing(self) -> impl Iterator<Item = Self> {
         (0..=self.bits).map(move |bits| Self {
             prefix: self.prefix & !low_bits(bits),
@@ -77,17 +78,17 @@ impl Region {
         })
     }
 
-    /// The quarters of the region, in the order of their ids. There are none if it holds a single id.
+    /// The quarters of the region, in id order. Empty if it is too small.
     pub(crate) fn quarters(self) -> impl Iterator<Item = Self> {
         self.split(2)
     }
 
-    /// The equal parts of the region, in the order of their ids. There are none if the region is too small.
+    /// The `PARTS` equal parts of the region, in id order. Empty if it is too small.
     pub(crate) fn parts(self) -> impl Iterator<Item = Self> {
         self.split(SPLIT_BITS)
     }
 
-    /// The regions within this one that have `more` bits more, in the order of their ids. There are none if the region is
+    /// The subregions whose prefixes are `more` bits longer, in id order. Empty if the region is
     /// too small.
     pub(super) fn split(self, more: u8) -> impl Iterator<Item = Self> {
         debug_assert!(more < 64, "the count of regions fits 64 bits");

@@ -1,26 +1,26 @@
-//! What becomes of members that are gone: a member is removed and leaves a tombstone, and in the end the
-//! tombstone is pruned.
+//! Member removal, member tombstones and their pruning.
 //!
-//! A **member tombstone** says that the member was removed. It stands at a version that the member has not
-//! written, so exchanges find who does not know it yet. Whoever holds the member down takes it over. A member
-//! that lives writes on behind it, and is back. All replicas must prune a tombstone together, since it is part
-//! of the table hash. For that, each node keeps a **prune
-//! time**, a second of Unix time. Every leg of an exchange tells it, and a node takes over a greater one. A
-//! node prunes the tombstones of members that were removed at or before the prune time, and does not accept
-//! them again. The time of removal travels with the tombstone. If two nodes removed a member at different
-//! times, and the prune time lies between, the tombstone stays until the prune time has passed both.
+//! A **member tombstone** records a removal. Its version is one that the member has not written, so
+//! it spreads by anti-entropy. A node that has marked the member down accepts it. A member that is
+//! still alive writes above the tombstone and returns.
 //!
-//! A node raises the prune time if
+//! Tombstones are part of the table hash, so all replicas must prune them together. Each node keeps
+//! a **prune time** in Unix seconds, sends it in every exchange step and merges it by taking the
+//! maximum. Tombstones created at or before the prune time are dropped and not accepted again. A
+//! tombstone carries its time of removal. If two nodes removed a member at different times, the
+//! tombstone stays until the prune time has passed both.
 //!
-//! - it has held a tombstone for longer than `forget_after`, or
-//! - it holds more than `max_tombstones` tombstones, or
-//! - tombstones and members that left take more than half of [their places](super::places).
+//! A node advances the prune time if:
 //!
-//! Members that left at or before the prune time are pruned like tombstones: their logs tell when they left.
+//! - it has held a tombstone for longer than `forget_after`;
+//! - it holds more than `max_tombstones` tombstones; or
+//! - tombstones and members that left use more than half of [their capacity](super::places).
 //!
-//! It never raises the prune time beyond [`LINGERS`] ago: by then, every node that removes a member has done
-//! so. A replica that slept through the prune time may still bring a tombstone back. Nobody hears such a
-//! member, so it goes down and is removed once more.
+//! Members that left at or before the prune time are pruned too; their logs record when they left.
+//!
+//! The prune time stays at least [`LINGERS`] intervals in the past, by when every node has finished
+//! removing the member. A replica that was offline past the prune time may still reintroduce a
+//! member, which is then found silent and removed again.
 
 use alloc::collections::BinaryHeap;
 use alloc::vec::Vec;
@@ -39,38 +39,37 @@ use crate::state::log::Log;
 use crate::time::{Instant, millis, nanos};
 use crate::wire::message::Delta;
 
-/// Intervals for which a tombstone is kept, whatever the bounds say.
+/// The minimum number of intervals for which a tombstone is kept, regardless of the limits.
 const LINGERS: u32 = 64;
 
-/// The fewest records that a node looks after in one round. It is small, because removal after a day and
-/// tombstones after ten are in no hurry.
+/// The minimum number of records checked per round. It can be small, because removal and tombstone
+/// collection take days.
 const TENDED: usize = 4;
 
-/// The most rounds that one turn through the table takes, however large the table is: so no churn outruns
-/// it.
+/// The maximum number of rounds for one pass over the table, so that churn cannot outpace it.
 const TENDING: usize = 64;
 
-/// For so many intervals a member that was never heard is asked for as any other.
+/// Intervals before a node starts to back off from a member that it has never heard (N12a).
 const DOUBTFUL: u32 = 16;
 
-/// The removal of members and of what is left of them. See the [module](self).
+/// The component that removes members and prunes their tombstones. See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Removal {
-    /// Tombstones of members that were removed at or before this second of Unix time are pruned.
+    /// Tombstones created at or before this time, in Unix seconds, are pruned.
     prune_time: u64,
-    /// The addresses of members that were removed while they were down. This node still looks for them.
+    /// The addresses of members that were removed while down, which this node still contacts.
     pub(crate) sought: RemovedAddresses,
-    /// The position in the table of the record that was looked after last.
+    /// The table index of the last record checked.
     tended: usize,
 }
 
 impl Removal {
-    /// Tombstones of members that were removed at or before this second of Unix time are pruned.
+    /// The prune time, in Unix seconds.
     pub(crate) const fn prune_time(&self) -> u64 {
         self.prune_time
     }
 
-    /// Begins an exchange with the address of a removed member: the one at this position, if there is one.
+    /// Starts an exchange with the removed address at index `at`, if there is one.
     pub(crate) fn look_for(&mut self, context: &mut Context, at: usize) {
         let Some((id, address)) = self.sought.get(at) else {
             return;
@@ -82,10 +81,10 @@ impl Removal {
         }
     }
 
-    /// Takes over a prune time that a peer tells, or that has become due here, if it is greater than the own.
-    /// Tells whether it was. [`prune_up_to`] has to follow.
+    /// Raises the prune time to `told`, a peer's or a locally computed value. Returns whether it
+    /// rose, in which case the caller must call [`prune_up_to`].
     ///
-    /// A prune time in the future comes from a clock that is wrong, and is ignored.
+    /// A value in the future comes from a skewed clock and is ignored.
     pub(crate) fn raise_prune_time(&mut self, context: &Context, told: u64) -> bool {
         let second = second(&context.clock, context.now);
         if self.prune_time > second {
@@ -99,7 +98,7 @@ impl Removal {
         is_later
     }
 
-    /// Whether a delta tells of a member whose tombstone was pruned here, or which was pruned when it had left.
+    /// Whether a delta describes a member that left or was removed at or before the prune time.
     pub(crate) fn is_pruned(&self, context: &Context, delta: &Delta<'_>) -> bool {
         let last =
             Entries::new(delta.entries).find(|entry| entry.key == BURIED || says_left(entry));
@@ -109,10 +108,11 @@ impl Removal {
         })
     }
 
-    /// How many records are looked after in this round.
+    /// The number of records to check in this round.
     pub(crate) fn records_this_round(context: &Context) -> usize {
         let members = context.table.len();
-        // While nobody is to be removed, there are only tombstones of attributes, and `max_state` bounds these.
+        // If all members are live, only attribute tombstones need collecting, and `max_state`
+        // bounds those.
         let records = match context.table.are_all_live() {
             true => TENDED,
             false => members.div_ceil(TENDING).max(TENDED),
@@ -120,7 +120,7 @@ impl Removal {
         records.min(members)
     }
 
-    /// Advances to the next record. Tells whether a new turn through the table begins with it.
+    /// Advances to the next record. Returns whether that starts a new pass over the table.
     pub(crate) fn advance(&mut self, context: &Context) -> bool {
         self.tended = self.tended.saturating_add(1);
         let is_first = self.tended >= context.table.len();
@@ -130,12 +130,12 @@ impl Removal {
         is_first
     }
 
-    /// The record to look after now.
+    /// The record to check now.
     pub(crate) fn current<'a>(&self, context: &'a Context) -> Option<&'a Record> {
         context.table.record_at(self.tended)
     }
 
-    /// Removes a member. A tombstone stays, so that nobody brings it back.
+    /// Removes a member, leaving a tombstone so that it is not resurrected.
     pub(crate) fn remove(&mut self, context: &mut Context, id: NodeId) {
         debug_assert_ne!(id, context.own, "a node does not remove itself");
         let record = context.table.get(id);
@@ -150,7 +150,8 @@ impl Removal {
         {
             self.sought.note(id, address);
         }
-        // When a member left, all nodes know alike. When one that is down was removed, each node tells for itself.
+        // All nodes agree on when a member left. For a down member, each uses its own time of
+        // removal.
         let left = record.log.entries().find(says_left);
         let now = context.age_of(generation);
         let age = left.map_or(now, |left| left.age.min(now));
@@ -165,9 +166,11 @@ impl Removal {
     }
 }
 
-/// Whether a member that is down or removed is to be asked for now. One that this node has never heard may not exist:
-/// somebody may have told of it to have traffic sent to its address. So it is asked for less and less: once in *n* times
-/// after [`DOUBTFUL`] times *n* intervals. It may also have been there before this node started, behind a split that lasts.
+/// Whether to contact a down or removed member now (N12a).
+///
+/// A member that was never heard may be forged to direct traffic at its address. After *n* times
+/// [`DOUBTFUL`] intervals, only one attempt in *n* is made. Attempts never stop, because the member
+/// may be behind a partition that predates this node.
 pub(crate) fn may_return(context: &mut Context, id: NodeId) -> bool {
     let unheard = context
         .table
@@ -188,7 +191,7 @@ fn says_left(entry: &Entry<'_>) -> bool {
     entry.key == STATUS && entry.value.is_some_and(is_left)
 }
 
-/// The members that left at or before a second of Unix time.
+/// Returns the members that left at or before `prune_time`.
 pub(crate) fn left_up_to(context: &Context, prune_time: u64) -> Vec<NodeId> {
     let has_left =
         |record: &&Record| record.condition == Condition::Left && record.id != context.own;
@@ -197,7 +200,7 @@ pub(crate) fn left_up_to(context: &Context, prune_time: u64) -> Vec<NodeId> {
     over.map(|record| record.id).collect()
 }
 
-/// Prunes the tombstones of members that were removed at or before a second of Unix time.
+/// Prunes the tombstones created at or before `prune_time`.
 pub(crate) fn prune_up_to(context: &mut Context, prune_time: u64) {
     let (clock, now) = (&context.clock, context.now);
     context
@@ -207,26 +210,27 @@ pub(crate) fn prune_up_to(context: &mut Context, prune_time: u64) {
     context.recent_changes.retain(|id| table.get(id).is_some());
 }
 
-/// Whether a member has left for longer than `remove_after`.
+/// Whether a member left at least `remove_after` ago.
 pub(crate) fn has_left_for_long(context: &Context, record: &Record) -> bool {
     record.condition == Condition::Left
         && record.id != context.own
         && context.now.saturating_since(record.since) >= context.config.remove_after
 }
 
-/// Up to which age the tombstones of attributes in a log are collected, if there are any: they are older than `gc_grace`.
+/// Returns the age up to which a log's attribute tombstones can be collected, if any are older than
+/// `gc_grace`.
 pub(crate) fn collectable(context: &Context, log: &Log) -> Option<u64> {
     let grace = millis(context.config.gc_grace);
     let age = context.age_of(log.generation()).checked_sub(grace)?;
     log.has_tombstone(age).then_some(age)
 }
 
-/// The prune time that this node's tombstones, and the members that left, call for. 0 if it need not rise.
+/// Returns the prune time that the limits on departed members require, or 0 if there is none (N15).
 pub(crate) fn due_prune_time(context: &Context) -> u64 {
     let second = second(&context.clock, context.now);
     let lingers = second.saturating_sub(context.intervals(LINGERS).as_secs());
     let kept = context.config.forget_after.as_secs();
-    // A sixteenth later than needed, so that many tombstones go at a time.
+    // Wait a sixteenth longer than necessary, so that tombstones are pruned in batches.
     let latest = second.saturating_sub(kept.saturating_add(kept.div_euclid(16)));
     let is_overdue = context.table.iter().any(|record| {
         is_removed(record.condition) && gone(&context.clock, context.now, record) <= latest
@@ -237,7 +241,7 @@ pub(crate) fn due_prune_time(context: &Context) -> u64 {
         0
     };
     let of_removed = eldest_of(context, context.config.max_tombstones, is_removed);
-    // Half of the places of those that are gone stay free for those that go meanwhile.
+    // Keep half of the capacity free for members that depart in the meantime.
     let of_gone = eldest_of(context, context.config.max_members.div_euclid(2), is_gone);
     overdue.max(of_removed).max(of_gone).min(lingers)
 }
@@ -250,7 +254,8 @@ const fn is_gone(condition: Condition) -> bool {
     matches!(condition, Condition::Left | Condition::Removed)
 }
 
-/// The second up to which the eldest of those that count go if there are more than `max`, or 0.
+/// Returns the prune time that drops the oldest matching records if there are more than `max`, or
+/// 0.
 fn eldest_of(context: &Context, max: u32, counts: fn(Condition) -> bool) -> u64 {
     let max = usize::try_from(max).unwrap_or(usize::MAX);
     let records = context.table.iter();
@@ -259,10 +264,10 @@ fn eldest_of(context: &Context, max: u32, counts: fn(Condition) -> bool) -> u64 
     if count <= max {
         return 0;
     }
-    // An eighth more than needed, so that many go at a time.
+    // Drop an eighth more than necessary, so that records are pruned in batches.
     let over = count.saturating_sub(max).saturating_add(max.div_euclid(8));
     let at = counted.map(|record| gone(&context.clock, context.now, record));
-    // One more copy of the sort of `core` would take 4 KB of flash.
+    // Another instantiation of `core`'s sort would take 4 kB of flash.
     let at = BinaryHeap::from_iter(at).into_sorted_vec();
     let last = over.min(count).saturating_sub(1);
     at.get(last).copied().unwrap_or(0)
@@ -273,10 +278,10 @@ fn second(clock: &Clock, now: Instant) -> u64 {
     clock.wall(now).as_millis().div_euclid(1000)
 }
 
-/// The second of Unix time at which a member left, or at which the member of a tombstone was removed.
+/// Returns when a member left or was removed, in Unix seconds.
 ///
-/// It is at most the time at which this node learned of it. A later time is a forgery, or comes from a clock that
-/// is wrong.
+/// The result is capped at the time when this node learned of it. A later time is forged or comes
+/// from a skewed clock.
 fn gone(clock: &Clock, now: Instant, record: &Record) -> u64 {
     let ago = now.saturating_since(record.since).as_secs();
     let learned = second(clock, now).saturating_sub(ago);
@@ -342,7 +347,8 @@ mod tests {
         assert_eq!(context.table.hash(), context.table.own_contribution(OWN));
     }
 
-    /// Who has left is pruned by what its own log says, whenever this node has learned of it.
+    /// A member that left is pruned by the time in its log, regardless of when this node learned of
+    /// it.
     #[test]
     fn members_that_left_up_to_the_prune_time_are_pruned_and_not_accepted_again() {
         let (mut removal, mut context) = (Removal::default(), context(|_| {}));
@@ -382,7 +388,7 @@ mod tests {
         raise(&mut removal, &mut context, wall() + 41);
         raise(&mut removal, &mut context, u64::MAX);
         assert_eq!((context.table.len(), removal.prune_time), (4, 0));
-        // Neither is the node's own prune time, if it was set while the clock was ahead.
+        // The node's own prune time is also discarded if it was set while the clock was ahead.
         removal.prune_time = wall() + 1_000_000;
         raise(&mut removal, &mut context, wall() + 10);
         assert_eq!((context.table.len(), removal.prune_time), (3, wall() + 10));

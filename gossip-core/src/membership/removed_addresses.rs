@@ -1,23 +1,24 @@
-//! The addresses of members that were removed while they were down.
+//! The addresses of members that were removed while down (N12).
 //!
-//! A partition may last longer than `remove_after`. Then each side has removed the other. Without seeds on
-//! the other side, no node would look for it any more. So a node goes on to try these addresses now and
-//! then, until the member lives again or there are too many addresses.
+//! If a partition outlasts `remove_after`, each side removes the other, and without seeds there it
+//! would never make contact again. A node therefore retries these addresses occasionally, until the
+//! member returns or newer addresses evict it.
 
 use alloc::collections::VecDeque;
 use core::net::SocketAddr;
 
 use crate::identity::NodeId;
 
-/// How many addresses are remembered. A few are enough: one member that answers brings the others.
+/// The maximum number of addresses. A few suffice, since one member that responds brings the
+/// others.
 const MOST: usize = 32;
 
-/// The members that were removed last, the latest at the end, each once, with their addresses.
+/// The most recently removed members with their addresses, oldest first and without duplicates.
 #[derive(Debug, Default)]
 pub(crate) struct RemovedAddresses(VecDeque<(NodeId, SocketAddr)>);
 
 impl RemovedAddresses {
-    /// A member that was down is removed.
+    /// Records a member that was removed while down.
     pub(crate) fn note(&mut self, id: NodeId, address: SocketAddr) {
         self.forget(id);
         if self.0.len() >= MOST {
@@ -27,7 +28,7 @@ impl RemovedAddresses {
         debug_assert!(self.0.len() <= MOST);
     }
 
-    /// A member is no longer looked for.
+    /// Stops contacting a member.
     pub(crate) fn forget(&mut self, id: NodeId) {
         self.0.retain(|(known, _)| *known != id);
     }

@@ -1,12 +1,12 @@
-//! A ring of ids: which members stand beside which.
+//! The id ring, which determines each member's neighbours.
 //!
-//! Ids are hashes, so a ring is a random arrangement of its members. Two nodes with the same view agree on
-//! every neighbourhood. If their views differ, some heartbeats or votes go to members that do not expect
-//! them. That costs coverage for a moment, and nothing else.
+//! Ids are hashes, so the order is random. Nodes with the same view agree on every neighbourhood.
+//! While views differ, some heartbeats or votes go to members that do not expect them, which only
+//! reduces coverage briefly.
 //!
 //! # Invariants
 //!
-//! - Both lists of a ring are sorted and hold each id at most once.
+//! - Both lists of a ring are sorted and have no duplicates.
 //! - No id is in both.
 
 use alloc::vec::Vec;
@@ -19,26 +19,26 @@ use crate::identity::NodeId;
 /// A neighbourhood. The configuration allows at most 16 neighbours on one ring.
 pub(crate) type Neighbours = SmallVec<[NodeId; 16]>;
 
-/// A node ceases to look for members that are down around it once it has found so many.
+/// The number of nearby down members at which the search for them stops.
 pub(crate) const MOST_FALLEN: usize = 16;
 
-/// How a member counts on a ring.
+/// A member's state on a ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Liveness {
-    /// It takes part.
+    /// Joining, up or leaving.
     Live,
-    /// It is down.
+    /// Marked down.
     Down,
 }
 
-/// The members of a ring that take part, and those that are down.
+/// The live and down members of a ring.
 #[derive(Debug, Default)]
 pub(crate) struct Ring {
     live: Vec<NodeId>,
     down: Vec<NodeId>,
 }
 
-/// Which way around.
+/// A direction around the ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Direction {
     /// Towards greater ids.
@@ -55,12 +55,12 @@ impl Ring {
         }
     }
 
-    /// The members that take part, in the order of their ids.
+    /// The live members, in id order.
     pub(crate) fn live(&self) -> &[NodeId] {
         &self.live
     }
 
-    /// The members that are down, in the order of their ids.
+    /// The down members, in id order.
     pub(crate) fn down(&self) -> &[NodeId] {
         &self.down
     }
@@ -74,7 +74,7 @@ impl Ring {
         self.live.is_empty() && self.down.is_empty()
     }
 
-    /// Puts in a member that is not on the ring.
+    /// Inserts a member, which must not be on the ring.
     pub(crate) fn insert(&mut self, liveness: Liveness, id: NodeId) {
         debug_assert!(!self.contains(Liveness::Live, id) && !self.contains(Liveness::Down, id));
         let list = self.list(liveness);
@@ -84,7 +84,7 @@ impl Ring {
         }
     }
 
-    /// Takes out a member that is on the ring in this way.
+    /// Removes a member, which must be on the ring with this liveness.
     pub(crate) fn remove(&mut self, liveness: Liveness, id: NodeId) {
         let list = self.list(liveness);
         let found = list.binary_search(&id);
@@ -94,7 +94,7 @@ impl Ring {
         }
     }
 
-    /// Gives back the room to grow.
+    /// Releases spare capacity.
     pub(crate) fn trim(&mut self) {
         self.live.shrink_to_fit();
         self.down.shrink_to_fit();
@@ -107,7 +107,7 @@ impl Ring {
         }
     }
 
-    /// Whether a member is on the ring and counts in this way.
+    /// Whether a member is on the ring with this liveness.
     pub(crate) fn contains(&self, liveness: Liveness, id: NodeId) -> bool {
         let list = match liveness {
             Liveness::Live => &self.live,
@@ -116,9 +116,9 @@ impl Ring {
         list.binary_search(&id).is_ok()
     }
 
-    /// The `k` members around `id`, half on each side. It considers the members that take part, and those
-    /// of the down that are among `fallen`, which is sorted. If there are no more than `k`, it returns all of them. Not
-    /// sorted.
+    /// Returns the `k` members nearest to `id`, half on each side, or all if there are fewer.
+    /// Considers live members, and down members in the sorted list `fallen`. The result is
+    /// unsorted.
     pub(crate) fn around(&self, id: NodeId, k: usize, fallen: &[NodeId]) -> Neighbours {
         let half = k.div_euclid(2);
         let (live, down) = (Side::new(&self.live, id), Side::new(fallen, id));
@@ -144,7 +144,8 @@ impl Ring {
         found
     }
 
-    /// Adds to `found` the `k` members around `id` of those that take part and `count`. O(members that do not count).
+    /// Adds to `found` the `k` live members nearest to `id` that satisfy `count`. O(members
+    /// skipped).
     pub(crate) fn add_around(
         &self,
         id: NodeId,
@@ -164,8 +165,8 @@ impl Ring {
         }
     }
 
-    /// Whether two members that take part are among the `k` around each other. If one of them does not
-    /// take part, the answer is yes: the caller then looks closer. O(log n).
+    /// Whether two live members are among each other's `k` nearest. Conservatively true if either
+    /// is not live. O(log n).
     pub(crate) fn is_near(&self, one: NodeId, other: NodeId, k: usize) -> bool {
         let position = |id| self.live.binary_search(&id);
         let (Ok(one), Ok(other)) = (position(one), position(other)) else {
@@ -177,12 +178,12 @@ impl Ring {
         apart.min(around) <= k.div_euclid(2)
     }
 
-    /// The members that are down and that `own` would observe if they were not: on either side, those
-    /// before the `k / 2`-th member that takes part. Those ahead come first, the nearest first. With [`MOST_FALLEN`] of them
-    /// the walk ends, but it takes a step to each side in any case.
+    /// Returns the down members that `own` would observe if they were live: on each side, those
+    /// before the `k / 2`-th live member. Those ahead come first, nearest first. The search stops
+    /// at [`MOST_FALLEN`], but always takes one step to each side.
     ///
-    /// Somebody has to go on voting against them when their old observers are gone. Otherwise a newcomer
-    /// would take them to be alive.
+    /// Votes against them must outlive their original observers, or a new node would consider them
+    /// alive (F36).
     pub(crate) fn fallen_nearby(&self, own: NodeId, k: usize) -> Neighbours {
         let half = k.div_euclid(2);
         let mut found = Neighbours::new();
@@ -202,7 +203,7 @@ impl Ring {
         found
     }
 
-    /// All other members, the nearest in one direction first.
+    /// Iterates over all other members in one direction, nearest first.
     fn walk(&self, from: NodeId, direction: Direction) -> Walk<'_> {
         Walk {
             from,
@@ -225,7 +226,7 @@ struct Walk<'a> {
 #[derive(Clone, Copy)]
 struct Side<'a> {
     ids: &'a [NodeId],
-    /// How many ids are smaller than that of the start.
+    /// The number of ids below the starting id.
     before: usize,
     /// 1 if the start is in the list itself, else 0.
     own: usize,

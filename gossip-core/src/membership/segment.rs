@@ -1,17 +1,17 @@
-//! Segments of the id space: how a push tree divides the members.
+//! Segments of the id space, by which a push tree divides the members.
 //!
-//! A node that serves a segment splits it into parts with about as many members each. It hands each part to a
-//! member of the part, which does the same with it. The part that contains the node itself stays with the node. A
-//! member in doubt relays nothing if another member of its part can: news of a death must not go by way of the
-//! dead.
+//! A node that serves a segment splits it into parts with about equal numbers of members. It
+//! delegates each part to one of its members, which does the same, and keeps the part that contains
+//! itself. A member in doubt is not a delegate if its part has an alternative, so that votes are
+//! not routed through the failed member.
 //!
-//! The parts and their delegates follow from the segment, the tree and the members alone, so all nodes that know
-//! the same members choose alike. Changes of many origins meet in one node, for the same segment of the same
-//! tree, and go on together.
+//! The parts and delegates depend only on the segment, the tree and the members, so nodes that know
+//! the same members choose the same ones. Updates from many origins therefore meet at one node per
+//! segment and tree, and are forwarded together.
 //!
 //! # Invariant
 //!
-//! Every part is smaller than the segment that was split. So a push ends, even if its segment was forged.
+//! Every part is smaller than its segment, so a push terminates even if its segment is forged.
 
 use core::fmt;
 use core::hash::Hasher;
@@ -23,11 +23,12 @@ use smallvec::SmallVec;
 use crate::identity::NodeId;
 use crate::wire::fixed;
 
-/// How many members of a part are tried before one in doubt is taken. If half of a cluster is in doubt, all
-/// of 32 are so once in four billion parts. If all of it is, the search would cost O(members).
+/// The number of candidates tried before a member in doubt is accepted as a delegate. If half of
+/// the cluster is in doubt, that happens once in four billion parts. The limit keeps the search
+/// from being O(members) if all are.
 const DRAWN: usize = 32;
 
-/// The ids from `first` to `last`, both included. A forged segment whose `last` is smaller contains none.
+/// The ids from `first` to `last` inclusive. Empty if `last < first`, as in a forged segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Segment {
     #[serde(with = "fixed")]
@@ -49,38 +50,39 @@ pub(crate) struct Delegation {
     pub(crate) segment: Segment,
 }
 
-/// A segment that was divided.
+/// The result of dividing a segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Division {
     pub(crate) delegations: SmallVec<[Delegation; 16]>,
-    /// The part that stays with the node that divides.
+    /// The part that the dividing node keeps.
     pub(crate) own: Option<Segment>,
 }
 
 /// A push tree.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Tree {
-    /// Its number.
+    /// The index of the tree.
     pub(crate) number: u8,
-    /// The interval in which it stands. Another one has other delegates, so none bears it all.
+    /// The interval to which it applies. Delegates change every interval to spread the load.
     pub(crate) interval: u64,
 }
 
 impl Tree {
-    /// The index of the member that serves a part, among so many.
+    /// Returns the index of a part's delegate among its `members`.
     fn delegate(self, part: Segment, members: usize) -> usize {
         self.draw(members, &[part.first, part.last])
     }
 
-    /// How far from itself in the order of ids a node looks for the one that it tells of its latest news, among so
-    /// many others. It is as far for all nodes, so each is told by one.
+    /// Returns the offset, in id order among `others` members, of the one to which a node
+    /// advertises its latest updates. All nodes use the same offset, so each hears from exactly
+    /// one.
     #[cfg(feature = "map")]
     pub(crate) fn distance(self, others: usize) -> usize {
         self.draw(others, &[]).saturating_add(1)
     }
 
-    /// A number below `n`, or 0. It is drawn anew for each tree, interval and `purpose`, and is the same on all
-    /// nodes.
+    /// Returns a pseudorandom number below `n`, or 0. It depends only on the tree, the interval and
+    /// `purpose`, so it is the same on all nodes.
     fn draw(self, n: usize, purpose: &[NodeId]) -> usize {
         let mut hasher = SipHasher13::new_with_keys(self.interval, u64::from(self.number));
         for id in purpose {
@@ -99,7 +101,7 @@ impl Segment {
         last: NodeId::from_u64(u64::MAX),
     };
 
-    /// A member alone.
+    /// The segment that contains only `id`.
     pub(crate) const fn only(id: NodeId) -> Self {
         Self {
             first: id,
@@ -118,20 +120,20 @@ impl Segment {
             .map_or(0, |by| u128::from(by).saturating_add(1))
     }
 
-    /// The part of these members, which are sorted, that lies in the segment.
+    /// The subslice of the sorted `members` that lies in the segment.
     fn of(self, members: &[NodeId]) -> &[NodeId] {
         let start = members.partition_point(|id| *id < self.first);
         let end = members.partition_point(|id| *id <= self.last);
         members.get(start..end).unwrap_or_default()
     }
 
-    /// Whether no other of these sorted members than `own` lies in the segment.
+    /// Whether the segment contains none of the sorted `members` except `own`.
     pub(crate) fn is_empty_but_for(self, own: NodeId, members: &[NodeId]) -> bool {
         self.of(members).iter().all(|id| *id == own)
     }
 
-    /// `count` parts, each with about as many of the sorted `members`, which are all that lie in the segment.
-    /// Each part is given with its members. There are at least as many members as parts.
+    /// Splits the segment into `count` parts of about equal membership, each with its members.
+    /// `members` are the sorted members in the segment, at least `count` of them.
     fn parts(self, members: &[NodeId], count: usize) -> impl Iterator<Item = (Self, &[NodeId])> {
         debug_assert!(count > 0 && count <= members.len(), "no part is empty");
         let bound = move |n: usize| {
@@ -154,8 +156,8 @@ impl Segment {
     }
 }
 
-/// Divides a segment among those of the sorted `members` that lie in it, without `own`, into `fanout` parts. If it
-/// contains no more than `fanout` members, each of them is served alone.
+/// Divides a segment into `fanout` parts and delegates them to the sorted `members` other than
+/// `own`. If it has at most `fanout` members, each gets a segment of its own.
 pub(crate) fn divide(
     members: &[NodeId],
     own: NodeId,
@@ -200,7 +202,8 @@ pub(crate) fn divide(
     division
 }
 
-/// The widest part that a tree hands to `own`, whoever begins it. `None` if it hands it no part but its own.
+/// Returns the widest part that a tree delegates to `own`, whichever node starts the push. `None`
+/// if `own` is a leaf.
 #[cfg(any(test, feature = "map"))]
 pub(crate) fn served(
     members: &[NodeId],
@@ -243,7 +246,7 @@ mod tests {
         }
     }
 
-    /// Follows a push to its end. How often each member was reached, and by how many hops at most.
+    /// Simulates a push. Returns how often each member was reached, and the maximum number of hops.
     fn follow(
         members: &[NodeId],
         from: Delegation,

@@ -1,22 +1,23 @@
-//! The member table: all that a replica knows about members, itself included.
+//! The member table: everything that a node knows about members, including itself.
 //!
-//! Records live in a slab. A hash index finds a record by its id. `slots` lists all records in the order
-//! of their ids. The rings of the [`Datacenters`] list the members that take part or are down. They hold the ids
-//! themselves, because they are searched all the time.
+//! Records are stored in a slab, with a hash index by id. `slots` lists them in id order. The rings
+//! of the [`Datacenters`] list the live and down members; they store ids directly because they are
+//! searched constantly.
 //!
 //! # Invariants
 //!
-//! - The index and `slots` name each record exactly once.
-//! - A member is on the ring of its datacenter if and only if it is live or down, and counts there as it
-//!   does in its record.
-//! - The table hash is the sum of the contributions of all records, and each bucket that of its region.
+//! - The index and `slots` refer to each record exactly once.
+//! - A member is on its datacenter's ring if and only if it is live or down, with the same state as
+//!   in its record.
+//! - The table hash is the sum of the contributions of all records, and each bucket that of its
+//!   region.
 //! - `state_bytes` is the sum of the sizes of all logs.
 //! - Iteration follows `slots`, so nothing depends on the order of the hash index.
 //!
-//! # Costs
+//! # Complexity
 //!
-//! A look-up is O(1). A change of a log is O(1) beyond the log itself. A member that enters or leaves a list
-//! costs O(log n) comparisons and one move of at most 20n bytes.
+//! A lookup is O(1), and so is a log change apart from the log itself. Adding a member to a list or
+//! removing it costs O(log n) comparisons and one move of at most 20n bytes.
 
 mod index;
 
@@ -42,33 +43,34 @@ use crate::time::Instant;
 use crate::wire::encryption::ReplayWindow;
 use index::{Index, Slot, position};
 
-/// With more members than this a cluster counts as large.
+/// The number of members above which a cluster counts as large.
 const LARGE: usize = 256;
 
-/// All that a replica knows about members. See the [module](self).
+/// The member table. See the [module](self).
 #[derive(Debug)]
 pub(crate) struct Table {
     records: Vec<Record>,
-    /// Which encrypted datagrams of each record have arrived, and under which generation. It follows `records` when it is
-    /// asked, so a cluster without keys pays nothing for it.
+    /// Each record's replay window and the generation that it applies to. Parallel to `records`,
+    /// and grown on demand so that unencrypted clusters pay nothing.
     #[cfg(feature = "encryption")]
     arrived: Vec<(Generation, ReplayWindow)>,
     index: Index,
-    /// Where the records are, in the order of their ids.
+    /// The slots of all records, in id order.
     slots: Vec<Slot>,
     datacenters: Datacenters,
     hash_key: HashKey,
     hash: u128,
     buckets: Buckets,
     state_bytes: usize,
-    /// No member has ever said that it observes fewer neighbours.
+    /// The minimum neighbour count that any member has ever advertised.
     fewest_neighbours: u8,
-    /// The members that have changed since the last call of `take_changes`, while changes are tracked.
+    /// The members changed since the last `take_changes`. `None` unless changes are tracked.
     changes: Option<Vec<NodeId>>,
 }
 
 impl Table {
-    /// An empty table. No peer may know `index_key`. `bridges` is how many a datacenter should have.
+    /// Creates an empty table. `index_key` must be secret. `bridges` is the target number of
+    /// bridges per datacenter.
     pub(crate) const fn new(hash_key: HashKey, index_key: SipHasher13, bridges: usize) -> Self {
         Self {
             records: Vec::new(),
@@ -86,12 +88,12 @@ impl Table {
         }
     }
 
-    /// Begins to remember which members change.
+    /// Starts tracking changed members.
     pub(crate) fn track_changes(&mut self) {
         self.changes.get_or_insert_default();
     }
 
-    /// Ceases to remember which members change.
+    /// Stops tracking changed members.
     pub(crate) fn stop_tracking(&mut self) {
         self.changes = None;
     }
@@ -121,8 +123,8 @@ impl Table {
         self.hash
     }
 
-    /// Whether so many members are known that it costs much when all of them join at once: each tree brings each log to
-    /// each member, and each asks the same seeds.
+    /// Whether the cluster is large enough for a mass join to be expensive: each tree delivers each
+    /// log to each member, and all of them contact the same seeds.
     pub(crate) const fn is_large(&self) -> bool {
         self.records.len() > LARGE
     }
@@ -132,8 +134,8 @@ impl Table {
         self.state_bytes
     }
 
-    /// The fewest neighbours that any member has ever said to observe, or the default. At each verdict it spares the
-    /// look into many logs.
+    /// The minimum of the default neighbour count and any that a member has ever advertised. It
+    /// saves verdicts from reading many logs.
     pub(crate) const fn fewest_neighbours(&self) -> u8 {
         self.fewest_neighbours
     }
@@ -149,8 +151,8 @@ impl Table {
             .map_or(0, |record| contribution_of(&self.hash_key, record))
     }
 
-    /// The hash over the origins of a region. O(buckets in it), or O(members in it) if it is smaller than a
-    /// bucket.
+    /// The hash over the origins of a region. O(buckets in it), or O(members in it) if it is
+    /// smaller than a bucket.
     pub(crate) fn region_hash(&self, region: Region) -> u128 {
         if let Some(buckets) = self.buckets.of(region) {
             return buckets
@@ -182,9 +184,9 @@ impl Table {
         start..end
     }
 
-    /// The smallest region around all records of a region, if it is no larger than one of the region's
-    /// parts; otherwise the region itself. Without it, ids that begin alike would take one leg of an
-    /// exchange for every five bits that they share.
+    /// Shrinks a region to the smallest one that contains all its records, if that is no larger
+    /// than one of its parts (E7). Otherwise ids with a common prefix would cost one exchange step
+    /// per five shared bits.
     pub(crate) fn crowded(&self, region: Region) -> Region {
         let narrow = match self.slots.get(self.span(region)) {
             Some([first, .., last]) => Region::around(self.at(*first).id, self.at(*last).id),
@@ -199,22 +201,22 @@ impl Table {
         self.slots.iter().map(|slot| self.at(*slot))
     }
 
-    /// How many ids new ones were compared with in vain, over all time.
+    /// The total number of hash collisions on insertion.
     pub(crate) const fn collisions(&self) -> u64 {
         self.index.collisions()
     }
 
-    /// How many members take part.
+    /// The number of live members.
     pub(crate) const fn live_len(&self) -> usize {
         self.datacenters.live_len()
     }
 
-    /// How many members are down.
+    /// The number of down members.
     pub(crate) const fn down_len(&self) -> usize {
         self.datacenters.down_len()
     }
 
-    /// Whether all members take part: none is down, has left or was removed.
+    /// Whether all members are live: none is down, has left or was removed.
     pub(crate) const fn are_all_live(&self) -> bool {
         self.live_len() == self.len()
     }
@@ -229,7 +231,7 @@ impl Table {
         &self.datacenters
     }
 
-    /// Whether other members may observe one another across datacenters than at the last call.
+    /// Whether the bridges or a member's datacenter have changed since the last call.
     pub(crate) fn take_regrouped(&mut self) -> bool {
         self.datacenters.take_regrouped()
     }
@@ -245,17 +247,17 @@ impl Table {
         self.datacenter_of(one) == self.datacenter_of(other)
     }
 
-    /// Whether a member is a bridge that takes part.
+    /// Whether a member is a live bridge.
     pub(crate) fn is_bridge(&self, id: NodeId) -> bool {
         self.datacenters.bridges().contains(Liveness::Live, id)
     }
 
-    /// Whether a member may reach other datacenters.
+    /// Whether a member may contact other datacenters.
     pub(crate) fn may_cross(&self, id: NodeId) -> bool {
         self.datacenters.may_cross(self.datacenter_of(id), id)
     }
 
-    /// Whether one member may reach another: both are in the same datacenter, or it is one of those that cross.
+    /// Whether `from` may contact `to`: they share a datacenter, or `from` may cross datacenters.
     pub(crate) fn reaches(&self, from: NodeId, to: NodeId) -> bool {
         self.share_datacenter(from, to) || self.may_cross(from)
     }
@@ -265,7 +267,8 @@ impl Table {
         self.datacenters.ring(self.datacenter_of(id))
     }
 
-    /// How many members take part in the datacenter of a known member. At rest in one datacenter, no record is read.
+    /// The number of live members in a known member's datacenter. Reads no record if there is one
+    /// datacenter and all members are live.
     pub(crate) fn live_at_home(&self, id: NodeId) -> usize {
         debug_assert!(self.get(id).is_some());
         if self.datacenters.len() == 1 && self.are_all_live() {
@@ -289,12 +292,12 @@ impl Table {
         self.slot(id).map(|slot| self.at(slot))
     }
 
-    /// How a member counts, if it is known.
+    /// A member's condition, if it is known.
     pub(crate) fn condition(&self, id: NodeId) -> Option<Condition> {
         self.get(id).map(|record| record.condition)
     }
 
-    /// Whether a member is known and takes part.
+    /// Whether a member is known and live.
     pub(crate) fn is_live(&self, id: NodeId) -> bool {
         self.condition(id) == Some(Condition::Live)
     }
@@ -304,33 +307,35 @@ impl Table {
         self.condition(id) == Some(Condition::Down)
     }
 
-    /// Whether a member is known, and takes part or is down.
+    /// Whether a member is known, and live or down.
     pub(crate) fn is_living(&self, id: NodeId) -> bool {
         matches!(self.condition(id), Some(Condition::Live | Condition::Down))
     }
 
-    /// Whether a member takes part under this generation, as far as this replica knows.
+    /// Whether a member is live under this generation.
     pub(crate) fn is_live_under(&self, id: NodeId, generation: Generation) -> bool {
         self.get(id).is_some_and(|record| {
             record.condition == Condition::Live && record.log.generation() == generation
         })
     }
 
-    /// Whether a live member has this address. O(members), but a seed is found at once where it was among the first members
-    /// that this node has learned of.
+    /// Whether a live member has this address. O(members), but fast for seeds, which are usually
+    /// among the first records.
     pub(crate) fn lives_at(&self, address: SocketAddr) -> bool {
         self.records
             .iter()
             .any(|record| record.condition == Condition::Live && record.address() == Some(address))
     }
 
-    /// The record, for changes of other fields than the log, the condition and the place.
+    /// Returns a record for modification. Do not change its log, condition or datacenter through
+    /// it.
     pub(crate) fn get_mut(&mut self, id: NodeId) -> Option<&mut Record> {
         let slot = self.slot(id)?;
         self.records.get_mut(position(slot))
     }
 
-    /// Which of a member's encrypted datagrams have arrived under this generation. `None`: it is not known under that.
+    /// Returns a member's replay window, or `None` if the member is not known under this
+    /// generation.
     #[cfg(feature = "encryption")]
     pub(crate) fn arrived(
         &mut self,
@@ -357,7 +362,7 @@ impl Table {
         self.records.iter_mut()
     }
 
-    /// Makes a record if there is none. The new member is live.
+    /// Adds a live record if the member is unknown.
     pub(crate) fn ensure(&mut self, id: NodeId, now: Instant) {
         if self.add(id, now) {
             self.datacenters
@@ -365,7 +370,8 @@ impl Table {
         }
     }
 
-    /// Makes a record if there is none, and tells whether it did. The new member is in no datacenter yet.
+    /// Adds a record if the member is unknown, and returns whether it did. The new member is not in
+    /// any datacenter yet.
     fn add(&mut self, id: NodeId, now: Instant) -> bool {
         if self.slot(id).is_some() {
             return false;
@@ -393,7 +399,7 @@ impl Table {
         true
     }
 
-    /// Changes the log of a member, and all that follows from it: the hash, the bytes, the datacenter.
+    /// Modifies a member's log and updates the derived hash, size and datacenter.
     pub(crate) fn change_log<R>(
         &mut self,
         id: NodeId,
@@ -410,7 +416,7 @@ impl Table {
         })
     }
 
-    /// Changes the log of a member as [`change_log`](Self::change_log) does, and may put an earlier one in its place.
+    /// Like [`change_log`](Self::change_log), but the log may be replaced by an earlier one.
     pub(crate) fn replace_log<R>(
         &mut self,
         id: NodeId,
@@ -433,7 +439,7 @@ impl Table {
         Some(result)
     }
 
-    /// What the index makes of an id.
+    /// The index's hash of an id.
     #[cfg(test)]
     pub(crate) fn index_hash(&self, id: NodeId) -> u64 {
         self.index.hash(id)
@@ -444,20 +450,20 @@ impl Table {
         self.buckets.add(id, change);
     }
 
-    /// Applies a claim about a member, known or not. A new member is live.
+    /// Applies a complete delta to a member's log. An unknown member is added as live.
     pub(crate) fn apply(&mut self, id: NodeId, now: Instant, claim: &Claim<'_>) {
         let is_new = self.add(id, now);
         self.change_log(id, |log| log.apply(claim));
         if is_new {
-            // Only now, because the log has told the datacenter.
+            // The datacenter is known only once the log is applied.
             let (datacenter, named) = self.get(id).map_or((DatacenterId::UNSAID, false), seat);
             self.datacenters
                 .enter(datacenter, Liveness::Live, id, named);
         }
     }
 
-    /// A log has changed. If its member publishes another datacenter than before, it moves there. Whether it
-    /// says that it is a bridge may have changed, too, and how many neighbours it observes.
+    /// Refreshes what is cached from a changed log: the datacenter, the bridge flag and the minimum
+    /// neighbour count.
     fn relocate(&mut self, slot: Slot) {
         let Some(record) = self.records.get_mut(position(slot)) else {
             return;
@@ -484,7 +490,7 @@ impl Table {
         }
     }
 
-    /// Changes how a known member counts. Tells whether the condition is another one than before.
+    /// Sets the condition of a known member. Returns whether it changed.
     pub(crate) fn set_condition(&mut self, id: NodeId, now: Instant, condition: Condition) -> bool {
         let record = self.get_mut(id);
         debug_assert!(record.is_some(), "only a known member has a condition");
@@ -511,14 +517,14 @@ impl Table {
         true
     }
 
-    /// Gives back the room to grow.
+    /// Releases spare capacity.
     pub(crate) fn trim(&mut self) {
         self.records.shrink_to_fit();
         self.slots.shrink_to_fit();
         self.datacenters.trim();
     }
 
-    /// Drops the member tombstones that are over. O(members).
+    /// Drops the member tombstones that satisfy `is_over`. O(members).
     pub(crate) fn prune(&mut self, is_over: impl Fn(&Record) -> bool) {
         let is_over = |record: &Record| record.condition == Condition::Removed && is_over(record);
         let over: Vec<NodeId> = self.iter().filter(|r| is_over(r)).map(|r| r.id).collect();
@@ -542,7 +548,7 @@ impl Table {
         }
         let order: Vec<NodeId> = self.iter().map(|record| record.id).collect();
         self.records.retain(|record| stays(&record.id));
-        // The records after those that are gone have moved up.
+        // The remaining records have moved, so their slots are stale.
         self.index.rebuild(&self.records);
         let slots = order.iter().filter_map(|id| self.slot(*id)).collect();
         self.slots = slots;
@@ -550,7 +556,7 @@ impl Table {
     }
 
     fn slot(&self, id: NodeId) -> Option<Slot> {
-        // A node asks most often for its own record, which is the first.
+        // The most frequent lookup is for the node's own record, which is the first.
         if self.records.first().is_some_and(|first| first.id == id) {
             return Some(0);
         }
@@ -571,12 +577,12 @@ fn contribution_of(key: &HashKey, record: &Record) -> u128 {
     key.contribution(record.id, record.log.generation(), record.log.frontier())
 }
 
-/// In which datacenter a member counts, and whether as a named bridge.
+/// A member's datacenter, and whether it is a configured bridge.
 const fn seat(record: &Record) -> (DatacenterId, bool) {
     (record.datacenter_id, record.is_named)
 }
 
-/// How a member of this condition counts on its ring, if it is on one.
+/// The ring state for a condition, or `None` if such members are not on a ring.
 const fn liveness(condition: Condition) -> Option<Liveness> {
     match condition {
         Condition::Live => Some(Liveness::Live),

@@ -11,9 +11,9 @@ use crate::membership::Record;
 /// The position of a record in the slab.
 pub(super) type Slot = u32;
 
-/// Finds records by id. It hashes under a key that no peer knows, so that nobody can pick ids that collide.
+/// Finds records by id. The hash key is secret, so a peer cannot choose ids that collide.
 ///
-/// Nothing depends on the order of the hash table: it is never iterated.
+/// The hash table is never iterated, so nothing depends on its order.
 #[derive(Debug)]
 pub(super) struct Index {
     slots: HashTable<Slot>,
@@ -31,7 +31,7 @@ impl Index {
         }
     }
 
-    /// How many ids new ones were compared with in vain, over all time.
+    /// The total number of hash collisions on insertion.
     pub(super) const fn collisions(&self) -> u64 {
         self.collisions
     }
@@ -79,7 +79,7 @@ impl Index {
 
     fn insert(&mut self, records: &[Record], hash_of_slot: u64, slot: Slot) {
         let key = &self.key;
-        // Only a table that grows asks for the hashes of what is there.
+        // The hasher is called only when the table grows.
         self.slots.insert_unique(hash_of_slot, slot, |slot| {
             id_at(records, *slot).map_or(0, |id| hash(key, id))
         });
@@ -115,7 +115,7 @@ mod tests {
     use crate::time::Instant;
     use std::vec::Vec;
 
-    /// The greatest number of ids in one of 256 places.
+    /// The maximum load among 256 buckets.
     fn most_in_one_place(key: &SipHasher13, ids: impl Iterator<Item = NodeId>) -> usize {
         let mut load = [0; 256];
         for id in ids {
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn ids_that_collide_under_one_key_do_not_under_another() {
-        // An attacker that knows the key of its own node picks ids that all fall into one place there.
+        // An attacker that knows its own node's key picks ids that all share one bucket there.
         let (known, secret) = (
             SipHasher13::new_with_keys(1, 2),
             SipHasher13::new_with_keys(3, 4),
@@ -141,7 +141,7 @@ mod tests {
             most_in_one_place(&secret, crafted.into_iter()) < 40,
             "ten on average"
         );
-        // Ids that begin or end alike do not collide, either.
+        // Ids with a common prefix or suffix do not collide either.
         for shift in [0, 32, 48] {
             let ids = (0..2_560_u64).map(|n| NodeId::from_u64(n << shift));
             assert!(most_in_one_place(&secret, ids) < 40, "ten on average");
@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn ids_picked_to_collide_are_counted() {
         let known = SipHasher13::new_with_keys(1, 2);
-        // The seven bits that the index compares first, and where it begins to look.
+        // The seven tag bits that the index compares first, and the start of its probe sequence.
         let place = |id: &NodeId| hash(&known, *id) & (0x7f << 57 | 0xff);
         let ids = (0..).map(NodeId::from_u64);
         let picked = ids.filter(|id| place(id) == 0).take(100);

@@ -123,7 +123,7 @@ fn pruned_tombstones_leave_no_trace() {
     }
     table.prune(|record| record.id.as_u64().is_multiple_of(2 << 54));
     table.check();
-    // The 167 even multiples of three are gone, the 167 odd ones are not over yet.
+    // The 167 even multiples of three are pruned; the 167 odd ones have not expired.
     assert_eq!(table.len(), 1_000 - 167);
     assert_eq!(
         table.get(NodeId::from_u64(6 << 54)).map(|r| r.condition),
