@@ -1,5 +1,6 @@
 //! A simulated machine and the process on it.
 
+use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::VecDeque;
 
@@ -8,6 +9,7 @@ use gossip_core::{Config, Instant, Node, NodeId, UnixTime};
 use super::arena::Slot;
 use super::disk::Disk;
 use super::hosts::HostId;
+use super::network::{Attachment, Endpoint, Shape};
 use super::time::{Time, nanos};
 use crate::invariant::Fate;
 use crate::invariant::step::Limits;
@@ -28,8 +30,11 @@ pub struct Host {
     pub(crate) lives: u32,
     /// When it was started last.
     pub(crate) started: Option<Time>,
-    /// How often the machine got another address.
-    pub(crate) moves: u16,
+    pub(crate) attachment: Attachment,
+    /// Until when its seeds resolve to dead addresses.
+    pub(crate) stale_dns_until: Time,
+    /// Whether its node still has the dead addresses as seeds.
+    pub(crate) has_stale_seeds: bool,
     /// Where the monotonic clock of the process stood when the world began.
     pub(crate) origin: u64,
     pub(crate) wall: WallClock,
@@ -59,7 +64,7 @@ pub(crate) enum Process {
 /// Datagrams that wait for a paused process.
 #[derive(Debug, Default)]
 pub(crate) struct SocketBuffer {
-    pub(crate) datagrams: VecDeque<(HostId, u16, Slot)>,
+    pub(crate) datagrams: VecDeque<(Endpoint, Slot)>,
     bytes: usize,
 }
 
@@ -69,7 +74,7 @@ const OVERHEAD: usize = 512;
 
 impl SocketBuffer {
     /// Puts a datagram in, unless the buffer is full.
-    pub(crate) fn put(&mut self, datagram: (HostId, u16, Slot), length: usize) -> bool {
+    pub(crate) fn put(&mut self, datagram: (Endpoint, Slot), length: usize) -> bool {
         let bytes = self.bytes.saturating_add(length).saturating_add(OVERHEAD);
         if bytes > SOCKET_BUFFER {
             return false;
@@ -199,7 +204,9 @@ impl Host {
             ended: None,
             lives: 0,
             started: None,
-            moves: 0,
+            attachment: Attachment::new(id),
+            stale_dns_until: Time::START,
+            has_stale_seeds: false,
             origin: 0,
             wall: WallClock::default(),
             lag: Duration::ZERO,
@@ -233,6 +240,18 @@ impl Host {
     #[must_use]
     pub const fn config(&self) -> &Config {
         &self.config
+    }
+
+    /// The address that its node advertises.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.attachment.advertised().address()
+    }
+
+    /// How it is attached to the network.
+    #[must_use]
+    pub const fn shape(&self) -> Shape {
+        self.attachment.shape()
     }
 
     /// Where it stands.

@@ -1,7 +1,6 @@
 //! Names for the machines of the simulated world.
 
 use core::fmt;
-use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use gossip_core::{Name, NodeId};
 
@@ -10,10 +9,6 @@ use crate::num::{narrow, position};
 /// A simulated machine, numbered from 0. Its process comes and goes; the machine stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostId(u32);
-
-/// Every address is in 10.0.0.0/8, so that looking a host up is arithmetic.
-const NETWORK: u32 = 10 << 24;
-const FIRST_PORT: u16 = 7946;
 
 impl HostId {
     /// The host with this number.
@@ -46,22 +41,6 @@ impl HostId {
 
     pub(crate) fn position(self) -> usize {
         position(self.0)
-    }
-
-    /// Where it listens after it has moved `moves` times.
-    pub(crate) fn address(self, moves: u16) -> SocketAddr {
-        let ip = Ipv4Addr::from_bits(NETWORK.saturating_add(self.0).saturating_add(1));
-        SocketAddr::new(IpAddr::V4(ip), FIRST_PORT.saturating_add(moves))
-    }
-
-    /// The host that an address belongs to, and the number of moves after which it listens there.
-    pub(crate) fn of(address: SocketAddr) -> Option<(Self, u16)> {
-        let IpAddr::V4(ip) = address.ip() else {
-            return None;
-        };
-        let number = ip.to_bits().checked_sub(NETWORK)?.checked_sub(1)?;
-        let moves = address.port().checked_sub(FIRST_PORT)?;
-        Some((Self(number), moves))
     }
 }
 
@@ -144,16 +123,6 @@ impl fmt::Debug for HostSet {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_address_leads_back_to_its_host() {
-        for number in [0, 1, 255, 256, 9_999] {
-            let host = HostId::new(number);
-            assert_eq!(HostId::of(host.address(0)), Some((host, 0)));
-            assert_eq!(HostId::of(host.address(3)), Some((host, 3)));
-        }
-        assert_eq!(HostId::of("1.2.3.4:7946".parse().unwrap()), None);
-    }
 
     #[test]
     fn a_set_and_the_others_are_everybody() {

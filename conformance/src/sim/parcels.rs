@@ -1,18 +1,14 @@
 //! Datagrams on their way.
 
 use super::arena::{Arena, Slot};
-use super::hosts::HostId;
+use super::network::Endpoint;
 use crate::num::{narrow, position};
 
 /// A datagram on its way.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Parcel {
-    pub(crate) from: HostId,
-    /// How often the sender had moved: its address then.
-    pub(crate) from_moves: u16,
-    pub(crate) to: HostId,
-    /// How often the receiver must have moved to be there.
-    pub(crate) to_moves: u16,
+    pub(crate) from: Endpoint,
+    pub(crate) to: Endpoint,
     pub(crate) slot: Slot,
     pub(crate) leg: Leg,
 }

@@ -7,6 +7,7 @@ use gossip_core::Event;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::hosts::HostId;
+use super::network::Endpoint;
 use super::time::Time;
 use crate::num::count;
 
@@ -55,9 +56,7 @@ pub struct TraceHash {
 impl TraceHash {
     pub(crate) fn datagram(&mut self, at: Time, from: HostId, to: SocketAddr, bytes: &[u8]) {
         self.datagrams.absorb(bytes);
-        let to = HostId::of(to).map_or(u64::MAX, |(host, moves)| {
-            u64::from(host.number()) << 16 | u64::from(moves)
-        });
+        let to = Endpoint::of(to).map_or(u64::MAX, Endpoint::key);
         self.datagrams.stamp(at, from, to);
     }
 

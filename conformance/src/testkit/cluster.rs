@@ -178,8 +178,7 @@ impl Cluster {
     /// The machine of a running node gets another address, and the node is told so.
     pub fn relocate(&mut self, number: usize) {
         self.act(Action::Move(host(number)));
-        let moves = self.world.host(host(number)).moves;
-        let address = host(number).address(moves);
+        let address = self.world.host(host(number)).address();
         self.command(number, Command::SetAddress { address });
     }
 

@@ -7,8 +7,8 @@ use gossip_core::{Config, Name};
 use super::cluster::{Cluster, host};
 use super::{MILLI, SECOND};
 use crate::num::{narrow, position};
-use crate::sim::network::{Delay, Effect, Scope};
-use crate::sim::{Disk, Durability, World};
+use crate::sim::network::{Delay, Effect, Scope, Shape};
+use crate::sim::{Disk, Durability, Time, World};
 
 /// How long a cluster may take to come to rest after its warm-up.
 const FORMS: Duration = Duration::from_secs(60);
@@ -17,6 +17,7 @@ const FORMS: Duration = Duration::from_secs(60);
 ///
 /// - `Config::lan()`, and the first three nodes as seeds;
 /// - delays of 1 to 10 ms, no loss, seed 1;
+/// - one IPv4 address per host, and no NAT;
 /// - one datacenter, and no disks;
 /// - a warm-up of 20 seconds.
 #[must_use]
@@ -25,6 +26,8 @@ pub struct Options {
     common: Config,
     configs: Vec<Config>,
     sites: Vec<u32>,
+    shapes: Vec<(usize, Shape)>,
+    stale_dns: Vec<(usize, Duration)>,
     spare: usize,
     seed: u64,
     delay: Delay,
@@ -41,6 +44,8 @@ impl Options {
             configs: vec![common.clone(); nodes],
             common,
             sites: vec![0; nodes],
+            shapes: Vec::new(),
+            stale_dns: Vec::new(),
             spare: 0,
             seed: 1,
             delay: Delay::uniform(MILLI, 10 * MILLI),
@@ -86,6 +91,19 @@ impl Options {
             let site = sites.get(number).copied().unwrap_or(0);
             config.datacenter = datacenter(site);
         })
+    }
+
+    /// Attaches a machine to the network in this way. Seeds remain the primary IPv4 addresses;
+    /// [`Shape::addresses`] lists the others.
+    pub fn shape(mut self, number: usize, shape: Shape) -> Self {
+        self.shapes.push((number, shape));
+        self
+    }
+
+    /// Makes the seeds of a machine resolve to dead addresses for this long, from the beginning.
+    pub fn stale_dns(mut self, number: usize, lasts: Duration) -> Self {
+        self.stale_dns.push((number, lasts));
+        self
     }
 
     /// Adds machines that do not start. Their numbers follow those of the nodes that do.
@@ -142,6 +160,14 @@ impl Options {
             if let Some(durability) = self.disks {
                 cluster.world.equip(host(number), Disk::new(durability));
             }
+        }
+        for (number, shape) in self.shapes {
+            cluster.world.set_shape(host(number), shape);
+        }
+        for (number, lasts) in self.stale_dns {
+            cluster
+                .world
+                .set_stale_dns(host(number), Time::START + lasts);
         }
         if self.loss > 0.0 {
             cluster.disturb(Scope::Everywhere, Effect::Loss(self.loss));

@@ -1,10 +1,13 @@
 //! What becomes of a datagram between its sender and its receiver.
 
+mod attachment;
 mod bursts;
 mod damage;
 mod delay;
+mod endpoint;
 mod fault;
 mod links;
+mod shape;
 
 use std::collections::BTreeMap;
 
@@ -14,13 +17,16 @@ use super::hosts::HostId;
 use super::seeds::{Seeds, Stream, chance};
 use super::time::{Time, nanos};
 use crate::num::real;
+pub(crate) use attachment::Attachment;
 pub use bursts::Bursts;
 use bursts::Weather;
 pub(crate) use damage::Damage;
 pub(crate) use delay::exponential;
 pub use delay::{Delay, Tail};
+pub(crate) use endpoint::Endpoint;
 pub use fault::{Effect, Fault, Scope};
 pub use links::{Links, PATTERNS};
+pub use shape::{Nat, Shape, Source, Stack};
 
 /// Names a fault while it lasts. Whoever sets it chooses the number; the fault's random numbers
 /// follow from it, so that leaving one fault out does not change the others.

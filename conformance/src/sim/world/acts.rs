@@ -9,13 +9,14 @@ use crate::sim::action::Action;
 use crate::sim::drive::{Input, give};
 use crate::sim::host::{Process, SocketBuffer, Timer};
 use crate::sim::hosts::HostId;
+use crate::sim::network::Endpoint;
 use crate::sim::parcels::{Leg, Parcel};
 use crate::sim::queue::Due;
 use crate::sim::seeds::{Stream, chance};
 use crate::sim::time::Time;
 
 /// Where forged datagrams come from: an address of no host.
-const STRANGER: HostId = HostId::new(0x00ff_fffe);
+const STRANGER: Endpoint = Endpoint::primary(HostId::new(0x000f_fffe), 0).dead();
 
 impl World {
     pub(super) fn act(&mut self, action: Action) -> Option<HostId> {
@@ -38,19 +39,18 @@ impl World {
                 self.tell_wall(id)
             }
             Action::Move(id) => {
-                let host = self.host_mut(id)?;
-                host.moves = host.moves.saturating_add(1);
+                self.host_mut(id)?.attachment.relocate();
                 None
             }
             Action::Command(id, command) => self.command(id, command).map(|_| id),
-            Action::Forge(id, bytes) => self.forge((STRANGER, 0), id, &bytes),
+            Action::Forge(id, bytes) => self.forge(STRANGER, id, &bytes),
             Action::Lie(id, lie) => {
                 let body = lie.body(&self.hosts, id)?;
                 let datagram = forge::framed(&self.frame, &body.0);
                 let from = lie
                     .comes_from()
                     .and_then(|from| self.hosts.get(from.position()));
-                let from = from.map_or((STRANGER, 0), |host| (host.id(), host.moves));
+                let from = from.map_or(STRANGER, |host| host.attachment.advertised());
                 self.forge(from, id, &datagram)
             }
             Action::Set(id, fault) => {
@@ -64,15 +64,13 @@ impl World {
         }
     }
 
-    /// A datagram that no node sent is on its way, from a host that has moved so often.
-    fn forge(&mut self, from: (HostId, u16), to: HostId, bytes: &[u8]) -> Option<HostId> {
-        let to_moves = self.host_mut(to)?.moves;
+    /// A datagram that no node sent is on its way to the advertised address of a host.
+    fn forge(&mut self, from: Endpoint, to: HostId, bytes: &[u8]) -> Option<HostId> {
+        let to = self.host_mut(to)?.attachment.advertised();
         let slot = self.parcels.arena_mut().store(bytes);
         let number = self.parcels.insert(Parcel {
-            from: from.0,
-            from_moves: from.1,
+            from,
             to,
-            to_moves,
             slot,
             leg: Leg::Network,
         });
@@ -89,11 +87,18 @@ impl World {
         let seed = seeds.node(id.number(), host.lives);
         host.lives = host.lives.saturating_add(1);
         host.started = Some(now);
-        let identity = Identity::new(host.name(), id.address(host.moves));
-        let (config, identity) = (
+        let identity = Identity::new(host.name(), host.address());
+        let (mut config, identity) = (
             host.config().clone(),
             identity.expect("checked when the host was added"),
         );
+        host.has_stale_seeds = now < host.stale_dns_until;
+        let correction = host.has_stale_seeds.then(|| {
+            let known = config.seeds.iter().copied().filter_map(Endpoint::of);
+            let dead = known.map(|seed| seed.dead().address()).collect();
+            let seeds = core::mem::replace(&mut config.seeds, dead);
+            (host.stale_dns_until, Command::SetSeeds { seeds })
+        });
         let (instant, wall) = (host.instant(now), host.wall.read(now));
         let node = match &host.disk {
             None => Node::new(config, identity, seed, instant, wall).map_err(RestoreError::from),
@@ -105,6 +110,9 @@ impl World {
         }
         host.process = Process::Running(Box::new(node));
         host.timer = Timer::UNSET;
+        if let Some((at, command)) = correction {
+            self.schedule(at, Action::Command(id, command));
+        }
         self.settle(id);
         Some(id)
     }
@@ -118,7 +126,7 @@ impl World {
             parting => parting,
         };
         if let Process::Paused(_, buffer) = core::mem::replace(&mut host.process, Process::Off) {
-            for (_, _, slot) in buffer.datagrams {
+            for (_, slot) in buffer.datagrams {
                 self.parcels.arena_mut().free(slot);
             }
         }
@@ -166,11 +174,17 @@ impl World {
         if timer_first {
             self.wake(id);
         }
-        for (from, moves, slot) in buffer.datagrams {
-            self.deliver(id, from.address(moves), slot);
+        for (from, slot) in buffer.datagrams {
+            self.deliver(id, from.address(), slot);
         }
         if !timer_first {
             self.wake(id);
+        }
+        // A process that was paused when its DNS answers were corrected resolves them now.
+        let host = self.host(id);
+        if host.has_stale_seeds && host.stale_dns_until <= self.now {
+            let seeds = host.config().seeds.clone();
+            self.command(id, Command::SetSeeds { seeds });
         }
         Some(id)
     }
@@ -201,6 +215,9 @@ impl World {
         let Process::Running(node) = &mut host.process else {
             return None;
         };
+        if matches!(command, Command::SetSeeds { .. }) {
+            host.has_stale_seeds = false;
+        }
         let write = match &command {
             Command::Set { key, value } => Some((key.clone(), Some(value.clone()))),
             Command::Unset { key } => Some((key.clone(), None)),

@@ -12,7 +12,7 @@ use crate::sim::arena::Slot;
 use crate::sim::drive::{Input, Sent, after_timeout, give};
 use crate::sim::host::Process;
 use crate::sim::hosts::HostId;
-use crate::sim::network::{Delivery, Passage};
+use crate::sim::network::{Delivery, Endpoint, Passage};
 use crate::sim::parcels::{Leg, Parcel};
 use crate::sim::queue::Due;
 use crate::sim::time::Time;
@@ -61,12 +61,11 @@ impl World {
         let mut parcel = self.parcels.take(number)?;
         let now = self.now;
         let length = self.parcels.arena().bytes(parcel.slot).len();
-        let mut host = self.hosts.get_mut(parcel.to.position());
-        let host = host.as_mut().filter(|h| h.moves == parcel.to_moves);
-        let Some(host) = host else {
+        let host = self.hosts.get_mut(parcel.to.host.position())?;
+        if parcel.leg == Leg::Network && !host.attachment.receive(now, parcel.from, parcel.to) {
             self.parcels.arena_mut().free(parcel.slot);
             return None;
-        };
+        }
         match &mut host.process {
             Process::Running(_) if parcel.leg == Leg::Network && !host.lag.is_zero() => {
                 parcel.leg = Leg::Inside;
@@ -75,13 +74,9 @@ impl World {
                 self.queue.push(at, Due::Arrival(number));
                 None
             }
-            Process::Running(_) => self.deliver(
-                parcel.to,
-                parcel.from.address(parcel.from_moves),
-                parcel.slot,
-            ),
+            Process::Running(_) => self.deliver(parcel.to.host, parcel.from.address(), parcel.slot),
             Process::Paused(_, buffer) => {
-                if !buffer.put((parcel.from, parcel.from_moves, parcel.slot), length) {
+                if !buffer.put((parcel.from, parcel.slot), length) {
                     self.parcels.arena_mut().free(parcel.slot);
                 }
                 None
@@ -202,25 +197,23 @@ impl World {
             let bytes = self.parcels.arena().bytes(slot);
             let length = bytes.len();
             host.traffic.send(length);
-            let (from_moves, site) = (host.moves, host.site);
+            let site = host.site;
             self.trace.datagram(now, id, to, bytes);
             let (kind, is_marked) = (forge::kind(bytes), self.marker.look(bytes));
             if self.frame.is_empty() {
                 self.frame = bytes.get(..HEADER).unwrap_or_default().to_vec();
             }
-            let target = HostId::of(to).filter(|(to, _)| to.position() < self.hosts.len());
-            let Some((to, to_moves)) = target else {
+            let Some((source, destination)) = self.route(id, to) else {
                 self.parcels.arena_mut().free(slot);
                 continue;
             };
+            let to = destination.host;
             if self.host(to).site != site {
                 self.crossing.send(length);
             }
             let parcel = Parcel {
-                from: id,
-                from_moves,
-                to,
-                to_moves,
+                from: source,
+                to: destination,
                 slot,
                 leg: Leg::Network,
             };
@@ -245,6 +238,15 @@ impl World {
         }
         // The empty vector goes back, so that its memory is used again.
         self.outputs.transmits = transmits;
+    }
+
+    /// The source and the destination of a datagram, unless there is no route to any host.
+    fn route(&mut self, from: HostId, to: SocketAddr) -> Option<(Endpoint, Endpoint)> {
+        let (now, to) = (self.now, Endpoint::of(to)?);
+        if !self.hosts.get(to.host.position())?.attachment.owns_ip(to) {
+            return None;
+        }
+        Some((self.host_mut(from)?.attachment.send(now, to)?, to))
     }
 
     fn post(&mut self, mut parcel: Parcel, passage: Passage) {

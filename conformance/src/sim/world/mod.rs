@@ -19,7 +19,7 @@ use super::host::{Host, Traffic};
 use super::hosts::HostId;
 use super::inspector::{Finding, Inspector, Scrutiny, Word};
 use super::meter::{Marker, Meter};
-use super::network::{Delay, Network};
+use super::network::{Delay, Network, Shape};
 use super::parcels::Parcels;
 use super::queue::{Due, Queue};
 use super::seeds::{Seeds, Stream, between};
@@ -153,6 +153,29 @@ impl World {
     pub fn equip(&mut self, id: HostId, disk: Disk) {
         if let Some(host) = self.host_mut(id) {
             host.disk = Some(disk);
+        }
+    }
+
+    /// Changes how a machine is attached to the network. If that changes the IP version of its
+    /// advertised address, a running node does not notice.
+    pub fn set_shape(&mut self, id: HostId, shape: Shape) {
+        if let Some(host) = self.host_mut(id) {
+            host.attachment.set_shape(shape);
+        }
+    }
+
+    /// Makes the NAT of a machine replace all its mappings now.
+    pub fn rebind(&mut self, id: HostId) {
+        if let Some(host) = self.host_mut(id) {
+            host.attachment.rebind();
+        }
+    }
+
+    /// Makes a machine's DNS answers stale. A process that starts before `until` has dead addresses
+    /// as seeds, and gets the configured ones through [`Command::SetSeeds`] at that time.
+    pub fn set_stale_dns(&mut self, id: HostId, until: Time) {
+        if let Some(host) = self.host_mut(id) {
+            host.stale_dns_until = until;
         }
     }
 
@@ -302,7 +325,7 @@ impl World {
     /// [`SetupError`] where no node can be made of it.
     pub fn set_config(&mut self, id: HostId, config: Config) -> Result<(), SetupError> {
         let (now, host) = (self.now, self.host(id));
-        let identity = Identity::new(host.name(), id.address(host.moves));
+        let identity = Identity::new(host.name(), host.address());
         let identity = identity.map_err(SetupError::Identity)?;
         let (instant, wall) = (host.instant(now), host.wall.read(now));
         let tried = Node::new(config.clone(), identity, [0; 32], instant, wall);
