@@ -1,4 +1,4 @@
-//! Puts the memory layout where the linker looks for it.
+//! Copies the memory layout into the linker's search path.
 
 use std::path::PathBuf;
 use std::{env, fs};
@@ -6,7 +6,7 @@ use std::{env, fs};
 fn main() {
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets it"));
     fs::copy("memory.x", out.join("memory.x")).expect("the layout can be copied");
-    // Handlers of interrupts by name. There are none.
+    // There are no named interrupt handlers.
     fs::write(out.join("device.x"), "").expect("an empty file can be written");
     println!("cargo::rustc-link-search={}", out.display());
     println!("cargo::rerun-if-changed=memory.x");

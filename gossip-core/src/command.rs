@@ -423,8 +423,8 @@ pub enum CommandError {
     /// This node is leaving, has left, or has lost its name to another node.
     #[error("this node has left the cluster: start a new one")]
     Left,
-    /// The adapter that ran this node has stopped: the node left, was shut down, or lost its socket. Only
-    /// adapters return this error.
+    /// The adapter that ran this node has stopped: the node left, was shut down, or lost its
+    /// socket. Only adapters return this error.
     #[error("this node has stopped: start a new one")]
     Stopped,
     /// This node has [`MAX_BROADCASTS`] broadcasts that have not expired.

@@ -269,7 +269,7 @@ pub enum Event {
         #[cfg_attr(feature = "serde", serde(rename = "ahead_s"))]
         by: ClockDeviation,
     },
-    /// This node's own wall clock agrees with those of its peers again after [`Event::OwnClockDeviates`].
+    /// This node's wall clock agrees with its peers again after [`Event::OwnClockDeviates`].
     OwnClockAgrees,
     /// A member differs from this node in a [setting that must
     /// match](crate::Config#settings-that-must-match-on-all-nodes). The cluster is degraded until

@@ -1,10 +1,10 @@
-//! How lists grow that hold what peers have told.
+//! The growth policy for vectors that hold data from peers.
 //!
-//! They grow by an eighth. The usual twofold growth would take more memory than the bounds promise.
+//! They grow by an eighth, because the usual doubling would exceed the documented memory bounds.
 
 use alloc::vec::Vec;
 
-/// Makes room for this many more items: exactly that, or an eighth of what is there if that is more.
+/// Ensures capacity for `more` items, growing by at least an eighth if it has to grow.
 pub(crate) fn make_room<T>(list: &mut Vec<T>, more: usize) {
     let eighth = list.len().div_euclid(8);
     debug_assert!(list.capacity() >= list.len());
@@ -13,7 +13,7 @@ pub(crate) fn make_room<T>(list: &mut Vec<T>, more: usize) {
     }
 }
 
-/// Makes room for one more item in a list of which there are many: for at least four.
+/// Ensures capacity for one more item, growing by an eighth or by four items, whichever is more.
 pub(crate) fn grow<T>(list: &mut Vec<T>) {
     if list.len() == list.capacity() {
         list.reserve_exact(list.len().div_euclid(8).max(4));

@@ -1,14 +1,14 @@
-//! Hybrid logical time (Kulkarni et al., *Logical Physical Clocks*, 2014): stamps that follow the wall clock
-//! and never run backwards.
+//! A hybrid logical clock (Kulkarni et al., *Logical Physical Clocks*, 2014), whose timestamps
+//! follow the wall clock but never decrease.
 //!
-//! A [`Stamp`] packs 48 bits of Unix milliseconds above a 16-bit counter, so two stamps compare like two
+//! A [`Stamp`] packs 48 bits of Unix milliseconds above a 16-bit counter, so stamps compare as
 //! integers.
 //!
 //! # Invariant
 //!
-//! A [`Clock`] hands out a stamp that is greater than every stamp that it has handed out or seen before, even
-//! if the wall clock stands still or steps back. There is one exception, [`Clock::begin_anew`]: the wall clock was
-//! wrong, and others refuse the stamps that followed it.
+//! Every stamp that a [`Clock`] issues is greater than all that it has issued or observed, even if
+//! the wall clock stalls or steps back. The only exception is [`Clock::begin_anew`], which recovers
+//! from a wrong wall clock whose stamps peers reject.
 
 use core::fmt;
 use core::time::Duration;
@@ -18,18 +18,17 @@ use crate::time::{Instant, UnixTime};
 const COUNTER_BITS: u32 = 16;
 const MAX_MILLIS: u64 = (1 << 48) - 1;
 
-/// A hybrid logical time stamp: 48 bits of Unix milliseconds, then a 16-bit counter.
+/// A hybrid logical clock (HLC) timestamp: 48 bits of Unix milliseconds, then a 16-bit counter.
 ///
-/// Stamps last until the year 10889. The default, [`Stamp::ZERO`], is smaller than any that a clock hands
-/// out.
+/// The range ends in the year 10889. The default, [`Stamp::ZERO`], is less than any issued stamp.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Stamp(u64);
 
 impl Stamp {
-    /// Smaller than every stamp that a clock hands out.
+    /// Less than every stamp that a clock issues.
     pub const ZERO: Self = Self(0);
 
-    /// The first stamp of a millisecond. A time beyond 48 bits counts as the last one.
+    /// The first stamp of a millisecond. Times beyond 48 bits saturate.
     #[must_use]
     pub fn at(time: UnixTime) -> Self {
         Self(time.as_millis().min(MAX_MILLIS) << COUNTER_BITS)
@@ -78,16 +77,16 @@ impl fmt::Display for Stamp {
     }
 }
 
-/// A stamp lies further ahead of the local wall clock than `max_clock_skew`.
+/// A stamp is more than `max_clock_skew` ahead of the local wall clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TooFarAhead {
-    /// How far ahead it lies.
+    /// How far ahead it is.
     pub(crate) ahead: Duration,
 }
 
-/// Hands out rising stamps. See the [module](self).
+/// Issues increasing stamps. See the [module](self).
 ///
-/// It knows what the wall clock showed when it was set last. Since then the monotonic clock moves it on.
+/// It extrapolates the wall clock from its last reading, using the monotonic clock.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
     base: UnixTime,
@@ -106,63 +105,63 @@ impl Clock {
         }
     }
 
-    /// Follows a step of the wall clock. Stamps to come are still greater than those handed out.
+    /// Updates the wall clock. Later stamps still exceed those already issued.
     pub(crate) fn set(&mut self, now: Instant, wall: UnixTime) {
         self.base = wall;
         self.base_at = now;
     }
 
-    /// What the local wall clock shows.
+    /// The current wall-clock time.
     pub(crate) fn wall(&self, now: Instant) -> UnixTime {
         self.base.saturating_add(now.saturating_since(self.base_at))
     }
 
-    /// The stamp of a process that starts, before any other. Two processes may start in the same millisecond, or a coarse
-    /// clock may not tell them apart, so the counter has to differ from start to start.
+    /// Issues the first stamp of a process. `counter` must differ between starts, because two
+    /// processes may start within the same millisecond or the same tick of a coarse clock.
     pub(crate) fn start(&mut self, now: Instant, counter: u16) -> Stamp {
         debug_assert_eq!(self.last, Stamp::ZERO, "this is the first");
         self.last = Stamp(Stamp::at(self.wall(now)).to_bits() | u64::from(counter));
         self.last
     }
 
-    /// An earlier process has given stamps up to this one. If the wall clock was ahead then, this one
-    /// [ran ahead](Self::ran_ahead), too.
+    /// Continues after the last stamp of an earlier process. If that process's wall clock was
+    /// ahead, this clock has [run ahead](Self::ran_ahead) too.
     #[cfg(feature = "store")]
     pub(crate) fn resume(&mut self, last: Stamp) {
         self.last = self.last.max(last);
     }
 
-    /// The stamp that [`tick`](Self::tick) would give.
+    /// The stamp that [`tick`](Self::tick) would issue.
     pub(crate) fn next(&self, now: Instant) -> Stamp {
         Stamp::at(self.wall(now)).max(self.last.next())
     }
 
-    /// A new stamp, greater than every one before.
+    /// Issues a stamp that is greater than all earlier ones.
     pub(crate) fn tick(&mut self, now: Instant) -> Stamp {
         let before = self.last;
         self.last = self.next(now);
-        // Only a caller whose wall clock shows the year 10889 gets the same stamp twice.
+        // Stamps repeat only if the wall clock has reached the year 10889.
         debug_assert!(self.last > before || before.to_bits() == u64::MAX);
         self.last
     }
 
-    /// The greatest stamp that is accepted of another node.
+    /// The greatest stamp that is accepted from a peer.
     pub(crate) fn limit(&self, now: Instant) -> Stamp {
         Stamp::at(self.wall(now).saturating_add(self.max_skew))
     }
 
-    /// Whether the latest stamp is further ahead of the wall clock than `max_clock_skew`: the wall clock was ahead, and has
-    /// been set back.
+    /// Whether the latest stamp is more than `max_clock_skew` ahead of the wall clock, which means
+    /// that the wall clock was ahead and has been corrected.
     pub(crate) fn ran_ahead(&self, now: Instant) -> bool {
         self.last > self.limit(now)
     }
 
-    /// Begins anew at the wall clock. Stamps given before it, and those seen, may be greater than those to come.
+    /// Resets to the wall clock. Later stamps may be less than those issued or observed before.
     pub(crate) fn begin_anew(&mut self, now: Instant) {
         self.last = Stamp::at(self.wall(now));
     }
 
-    /// Accepts a stamp of another node, so that later ticks come after it. Refuses a stamp too far in the
+    /// Observes a peer's stamp, so that later stamps exceed it. Rejects one that is too far in the
     /// future, which would drag this clock along.
     pub(crate) fn observe(&mut self, now: Instant, stamp: Stamp) -> Result<(), TooFarAhead> {
         let wall = self.wall(now).as_millis();

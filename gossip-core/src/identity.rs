@@ -1,4 +1,4 @@
-//! What identifies a node: name, id, generation, address.
+//! Node identity: name, id, generation and address.
 
 use alloc::boxed::Box;
 use core::fmt;
@@ -8,12 +8,10 @@ use siphasher::sip::SipHasher24;
 
 use crate::hlc::Stamp;
 
-/// The longest [`Name`], in bytes. The whole DNS name of any host or pod fits.
+/// The maximum length of a [`Name`] in bytes. Any fully qualified DNS name fits.
 pub const MAX_NAME: usize = 255;
 
-/// A short printable name: of a node, or of a datacenter.
-///
-/// One to [`MAX_NAME`] bytes of UTF-8 without control characters.
+/// The name of a node or a datacenter: 1 to [`MAX_NAME`] bytes of UTF-8 without control characters.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(Box<str>);
 
@@ -35,7 +33,7 @@ impl Name {
         Ok(Self(text.into()))
     }
 
-    /// The name that stands for that of a member which published none.
+    /// The placeholder for a member that has published no name.
     pub(crate) fn placeholder() -> Self {
         Self("?".into())
     }
@@ -99,12 +97,12 @@ impl NodeId {
         self.0
     }
 
-    /// The distance to another id, going up around the ring.
+    /// The distance to another id, in the direction of increasing ids around the ring.
     pub(crate) const fn distance_to(self, other: Self) -> u64 {
         other.0.wrapping_sub(self.0)
     }
 
-    /// The upper half, by which exchanges hint at an id.
+    /// The upper 32 bits, which abbreviate the id in exchanges.
     pub(crate) const fn prefix(self) -> u32 {
         let [a, b, c, d, ..] = self.0.to_be_bytes();
         u32::from_be_bytes([a, b, c, d])
@@ -123,15 +121,17 @@ impl fmt::Debug for NodeId {
     }
 }
 
-/// The [`Stamp`] under which a node writes. What a node writes under a greater generation replaces
-/// everything that it wrote under a smaller one.
+/// The [`Stamp`] that versions a node's state. State from a greater generation replaces all of that
+/// node's state from smaller ones.
 ///
-/// A process begins under the stamp of its start. So every restart raises the generation, without a disk.
+/// A process uses its start time as its first generation, so every restart raises the generation
+/// without needing a disk.
 ///
-/// A running process raises its generation, too, when it finds that peers remember more under its name than
-/// it has written: for example a greater generation, from a time when its clock was ahead. So a generation
-/// orders what a member says, but it does **not** tell when the process started, or how old it is.
-/// [`Event::Broadcast`](crate::Event::Broadcast) names the generation in which a process began.
+/// A running process also raises its generation if its peers know state under its name that it did
+/// not write, such as a greater generation from a time when its clock was ahead. A generation
+/// therefore orders a member's state, but does **not** indicate when its process started.
+/// [`Event::Broadcast`](crate::Event::Broadcast) includes the generation at which a process
+/// started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Generation(Stamp);
 
@@ -145,7 +145,7 @@ impl Generation {
         Self(stamp)
     }
 
-    /// When it began.
+    /// The stamp at which it began.
     #[must_use]
     pub const fn stamp(self) -> Stamp {
         self.0
@@ -158,9 +158,9 @@ impl fmt::Display for Generation {
     }
 }
 
-/// What a node starts with: its name, and the address at which peers reach it.
+/// A node's name and advertised address.
 ///
-/// The id follows from the name. The generation follows from the wall clock at the start.
+/// The id is derived from the name, and the generation from the wall clock at startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     name: Name,
@@ -168,10 +168,10 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// An identity.
+    /// Creates an identity.
     ///
     /// # Errors
-    /// [`IdentityError`] if `name` is not a [`Name`], or if nobody can send to `address`.
+    /// [`IdentityError`] if `name` is not a valid [`Name`], or if peers cannot send to `address`.
     pub fn new(name: &str, address: SocketAddr) -> Result<Self, IdentityError> {
         let name = Name::new(name)?;
         if !is_reachable(&address) {
@@ -180,12 +180,11 @@ impl Identity {
         Ok(Self { name, address })
     }
 
-    /// The identity of a node whose socket is bound to `bound`. It tells peers the address `advertise` if
-    /// that is given, with the port of `bound` instead of port 0, and otherwise `bound`.
+    /// Creates the identity of a node whose socket is bound to `bound`. It advertises `advertise`
+    /// if given, and otherwise `bound`. Port 0 in `advertise` stands for the port of `bound`.
     ///
     /// # Errors
-    /// As [`Identity::new`]. `bound` alone is refused if it stands for all addresses of the machine, as
-    /// `0.0.0.0` does.
+    /// As for [`Identity::new`]. A wildcard `bound` such as `0.0.0.0` requires `advertise`.
     pub fn bound(
         name: &str,
         bound: SocketAddr,
@@ -210,7 +209,7 @@ impl Identity {
         &self.name
     }
 
-    /// The address that peers are told.
+    /// The advertised address.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.address
@@ -224,11 +223,11 @@ pub(crate) fn is_reachable(address: &SocketAddr) -> bool {
     !(ip.is_unspecified() || ip.is_multicast() || broadcast || address.port() == 0)
 }
 
-/// Why an [`Identity`] was refused.
+/// Why an [`Identity`] is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {
-    /// The name is not usable.
+    /// The name is invalid.
     #[error(transparent)]
     Name(#[from] NameError),
     /// Peers cannot send to this address.

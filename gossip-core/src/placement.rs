@@ -1,19 +1,19 @@
-//! Which members own a key: the same answer on every node that knows the same members.
+//! Consistent hashing: maps keys to members, identically on all nodes with the same member list.
 //!
-//! A [`Ring`] is made from the members that may own keys. It says for each key which of them do, best first. When a
-//! member comes or goes, only keys that it owns then, or has owned, change their owners.
+//! A [`Ring`] is built from the members that may own keys, and ranks the owners of each key. When a
+//! member joins or leaves, only the keys that it gains or loses change owners.
 //!
 //! # Act on agreement, not on events
 //!
-//! Nodes learn of a change at different moments. Until all of them have, two nodes may each take themselves for the
-//! owner of a key, or nobody may. So each node shows the digest of the ring that it sees, and acts by it once all show the
-//! same. [`AgreedRing`] does that:
+//! Nodes learn of a membership change at different times. Until all have, a key may have two owners
+//! or none. Each node should therefore advertise the digest of its ring, and switch to that ring
+//! once all members advertise the same digest. [`AgreedRing`] does this:
 //!
 //! ```
 //! use gossip_core::placement::{AgreedRing, Ring};
 //! use gossip_core::{Command, Event, Node};
 //!
-//! /// Call it with each event. What it returns are commands for the node.
+//! /// Call this for each event, and pass the returned commands to the node.
 //! fn on_event(node: &Node, event: &Event, agreed: &mut AgreedRing) -> Vec<Command> {
 //!     if let Some(old) = agreed.settle(node) {
 //!         for shard in 0..1024_u32 {
@@ -23,34 +23,37 @@
 //!         }
 //!     }
 //!     match event {
-//!         Event::Joined { .. } | Event::MemberUp { .. } | Event::MemberDown { .. } | Event::MemberLeft { .. } | Event::Lagged => {
-//!             agreed.show(Ring::of(node))
-//!         }
+//!         Event::Joined { .. }
+//!         | Event::MemberUp { .. }
+//!         | Event::MemberDown { .. }
+//!         | Event::MemberLeft { .. }
+//!         | Event::Lagged => agreed.show(Ring::of(node)),
 //!         _ => Vec::new(),
 //!     }
 //! }
 //! ```
 //!
-//! Agreement is no lock: a node that is cut off goes on by what it knew. See [what gossip must not be
-//! used for](crate::split#what-gossip-must-not-be-used-for).
+//! Agreement is not a lock: a partitioned node keeps acting on its own view. See [what gossip must
+//! not be used for](crate::split#what-gossip-must-not-be-used-for).
 //!
-//! # The rule
+//! # Algorithm
 //!
-//! This is multi-probe consistent hashing (Appleton and O'Reilly, 2015), said as a rule about scores. Keys and members
-//! stand on a circle of 2³² places.
+//! This is multi-probe consistent hashing (Appleton and O'Reilly, 2015), stated in terms of scores.
+//! Keys and members are hashed to points on a circle of 2³² positions.
 //!
-//! - A member of weight *w* stands at 24 *w* places: the upper halves of SipHash-2-4 under the key (0, 1) of its id and
-//!   of the numbers from 0 to 24 *w* - 1, each in eight little-endian bytes.
-//! - A key stands at 21 places, *a* + *i b* for *i* from 0 to 20: *a* and *b* are the upper and the lower half of
-//!   SipHash-2-4 of its bytes under the key (0, 1), and *b* is made odd.
-//! - The score of a member for a key is the shortest way along the circle, in either direction, from a place of the key to
-//!   a place of the member. The lowest score owns the key. Of equal scores the lower id does.
+//! - A member of weight *w* has 24 *w* points. Point *n*, counting from 0, is the upper half of the
+//!   SipHash-2-4, with the key (0, 1), of its id and *n*, each as eight little-endian bytes.
+//! - A key has 21 probes, *a* + *i b* for *i* from 0 to 20. Here *a* and *b* are the upper and
+//!   lower halves of the SipHash-2-4 of its bytes with the key (0, 1), and *b* is made odd.
+//! - A member's score for a key is the shortest distance along the circle, in either direction,
+//!   from any probe to any of the member's points. The lowest score owns the key, and the lower id
+//!   breaks ties.
 //!
-//! The score of a member does not depend on other members. That is why nothing else moves when one of them goes. All
-//! versions of this library place keys alike.
+//! A score does not depend on other members, so no other keys move when a member leaves. Placement
+//! is stable across all versions of this library.
 //!
-//! Members own as many keys as their weights say, with a standard deviation of 2 % beside that of chance. More places
-//! would make it less, and a ring larger.
+//! Members own keys in proportion to their weights, with a standard deviation of 2 % in addition to
+//! sampling noise. More points would reduce it, but make the ring larger.
 
 mod agreed;
 
@@ -64,10 +67,10 @@ use crate::node::{Member, Node, Status};
 
 pub use agreed::AgreedRing;
 
-/// At how many places a key stands.
+/// The number of probes per key.
 const PROBES: usize = 21;
 
-/// At how many places a member stands for each unit of its weight.
+/// The number of points per unit of a member's weight.
 const PLACES: u64 = 24;
 
 /// A member that may own keys.
@@ -76,17 +79,17 @@ const PLACES: u64 = 24;
 pub struct Site {
     /// The member.
     pub id: NodeId,
-    /// How much it takes, compared with others: 1 by default, 0 for a member that is to own nothing any more. Small numbers
-    /// are best: a ring takes 300 bytes for each unit.
+    /// Its relative share of the keys: 1 by default, or 0 to drain it. Prefer small numbers,
+    /// because a ring takes 300 bytes per unit.
     pub weight: u8,
-    /// The datacenter where it stands. Default empty.
+    /// Its datacenter. Empty by default.
     pub datacenter: String,
-    /// What fails together with it inside its datacenter: a rack, a zone, a host. Default empty.
+    /// Its failure domain within the datacenter, such as a rack, zone or host. Empty by default.
     pub zone: String,
 }
 
 impl Site {
-    /// A member of weight 1 that names neither datacenter nor zone.
+    /// A site of weight 1 with no datacenter or zone.
     #[must_use]
     pub const fn new(id: NodeId) -> Self {
         Self {
@@ -97,7 +100,8 @@ impl Site {
         }
     }
 
-    /// A member of weight 1 in its datacenter. Its zone and its weight are the application's own attributes, if it has any.
+    /// A site of weight 1 in the member's datacenter. The application can set the zone and weight
+    /// from attributes of its own.
     #[must_use]
     pub fn of(member: &Member<'_>) -> Self {
         Self {
@@ -107,14 +111,14 @@ impl Site {
     }
 }
 
-/// The members that own keys, and which of them own which.
+/// A consistent hash ring, which maps keys to members.
 #[derive(Clone, Debug)]
 pub struct Ring {
-    /// In the order of their ids.
+    /// Sorted by id.
     owners: Vec<Owner>,
-    /// The places of the owners, in their order on the circle.
+    /// The owners' points, sorted by position.
     places: Vec<Place>,
-    /// For each equal part of the circle the first place in it or behind it.
+    /// For each equal arc of the circle, the index of the first point in or after it.
     parts: Vec<u32>,
     datacenters: usize,
     zones: usize,
@@ -124,7 +128,7 @@ pub struct Ring {
 #[derive(Clone, Copy, Debug)]
 struct Owner {
     id: NodeId,
-    /// The numbers of its datacenter and of its zone.
+    /// The indices of its datacenter and zone.
     datacenter: usize,
     zone: usize,
 }
@@ -136,15 +140,16 @@ struct Place {
 }
 
 impl Ring {
-    /// The ring of all members that are up, each of weight 1 in its datacenter. O(n log n).
+    /// Builds the ring of all members that are up, each with weight 1 in its datacenter. O(n log
+    /// n).
     #[must_use]
     pub fn of(node: &Node) -> Self {
         let is_up = |member: &Member<'_>| matches!(member.status(), Status::Up | Status::Suspect);
         Self::new(node.members().filter(is_up).map(|member| Site::of(&member)))
     }
 
-    /// The ring of these members, in any order. Of two sites with the same id the first counts. O(n log n) of the sum of
-    /// their weights.
+    /// Builds a ring from sites in any order. If an id is repeated, the first site wins. O(n log n)
+    /// in the total weight.
     #[must_use]
     pub fn new(sites: impl IntoIterator<Item = Site>) -> Self {
         let mut sites: Vec<Site> = sites.into_iter().filter(|site| site.weight > 0).collect();
@@ -182,34 +187,34 @@ impl Ring {
         }
     }
 
-    /// How many members own keys.
+    /// The number of members that own keys.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.owners.len()
     }
 
-    /// Whether nobody owns keys.
+    /// Whether no member owns keys.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.owners.is_empty()
     }
 
-    /// A number that two rings share if they were made from the same sites. Others share it once in 2⁶⁴ times.
+    /// A hash of the ring's sites. Different rings collide with probability 2⁻⁶⁴.
     #[must_use]
     pub const fn digest(&self) -> u64 {
         self.digest
     }
 
-    /// The member that owns a key; `None` if there are none. O(1).
+    /// The primary owner of a key, or `None` if the ring is empty. O(1).
     #[must_use]
     pub fn owner(&self, key: &[u8]) -> Option<NodeId> {
         self.owners(key, 1).first().copied()
     }
 
-    /// The `n` members that own a key, or all if there are fewer, best first.
+    /// The `n` owners of a key in order of preference, or all members if there are fewer.
     ///
-    /// They stand in different datacenters, as far as there are any; then in different zones; then they are different
-    /// members. O(n²), and O(members) where few of them stand in another datacenter or zone than the rest.
+    /// Owners are spread over as many datacenters as possible, then over as many zones as possible,
+    /// and are always distinct. O(n²), or O(members) if nearly all share one datacenter or zone.
     #[must_use]
     pub fn owners(&self, key: &[u8], n: usize) -> Vec<NodeId> {
         let n = n.min(self.owners.len());
@@ -251,8 +256,8 @@ impl Ring {
         chosen.iter().map(|owner| owner.id).collect()
     }
 
-    /// Who owns a key in `new` and does not own it here: the members to which it has to be handed over. `n` is how many
-    /// own each key.
+    /// The members that own a key in `new` but not in this ring, and so must receive its data. `n`
+    /// is the number of owners per key.
     #[must_use]
     pub fn moved(&self, new: &Self, key: &[u8], n: usize) -> Vec<NodeId> {
         let old = self.owners(key, n);
@@ -262,16 +267,17 @@ impl Ring {
     }
 }
 
-/// Ways along the circle.
+/// Traversal of the circle.
 impl Ring {
-    /// The next place below this one. Of several that share it, the one with the lowest owner, as on the way up.
+    /// The index of the preceding point. Among colliding points, the one with the lowest owner
+    /// comes first, as it does going up.
     fn below(&self, place: u32) -> u32 {
         let last = u32::try_from(self.places.len()).unwrap_or(u32::MAX);
         let below = place.checked_sub(1).unwrap_or(last.saturating_sub(1));
         self.lowest_beside(below)
     }
 
-    /// The next place on the way down, which has come to this one.
+    /// The index that follows `place` in a downward traversal.
     fn after_going_down(&self, place: u32) -> u32 {
         let next = place.saturating_add(1);
         if self.share(place, next) {
@@ -281,7 +287,7 @@ impl Ring {
         }
     }
 
-    /// The first of the places that share the circle's point with this one.
+    /// The first index among the points at the same position as `place`.
     fn lowest_beside(&self, place: u32) -> u32 {
         let mut lowest = place;
         while lowest > 0 && self.share(lowest.saturating_sub(1), lowest) {
@@ -300,7 +306,7 @@ fn zone_of(site: &Site) -> (&str, &str) {
     (&site.datacenter, &site.zone)
 }
 
-/// Each of these once, in order.
+/// Sorts and deduplicates names.
 fn distinct<'a>(names: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(&'a str, &'a str)> {
     let mut names: Vec<_> = names.collect();
     names.sort_unstable();
@@ -308,12 +314,12 @@ fn distinct<'a>(names: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(&'a str
     names
 }
 
-/// At how many places a member stands.
+/// The number of points of a site.
 fn places_of(site: &Site) -> u64 {
     u64::from(site.weight).saturating_mul(PLACES)
 }
 
-/// One of the places where a member stands.
+/// The position of one of a member's points.
 fn place_of(id: NodeId, number: u64) -> u32 {
     let mut bytes = [0; 16];
     let (first, second) = bytes.split_at_mut(8);
@@ -347,7 +353,8 @@ fn digest(sites: &[Site]) -> u64 {
     core::hash::Hasher::finish(&hasher)
 }
 
-/// For each equal part of the circle the first place in it or behind it. A part has one or two places.
+/// For each equal arc of the circle, the index of the first point in or after it. An arc has one or
+/// two points on average.
 fn parts(places: &[Place]) -> Vec<u32> {
     let shift = shift_of(places.len());
     let mut parts = Vec::new();
@@ -360,7 +367,7 @@ fn parts(places: &[Place]) -> Vec<u32> {
     parts
 }
 
-/// By how much a place is shifted to give its part of the circle.
+/// The shift that converts a position to its arc.
 const fn shift_of(places: usize) -> u32 {
     let parts = places.div_ceil(2).next_power_of_two();
     32_u32.saturating_sub(parts.trailing_zeros())
@@ -371,28 +378,29 @@ fn part_of(at: u32, shift: u32) -> usize {
     usize::try_from(part).unwrap_or(usize::MAX)
 }
 
-/// The members in the order of their scores for a key. A member may come again later, with another of its places.
+/// Iterates over the members in order of their score for a key. A member recurs for each of its
+/// points.
 ///
-/// From each place of the key a way leads up the circle, and one down. Of all the places to which they come next, the
-/// nearest is the next of the order.
+/// Two cursors start at each probe, one in each direction. Each step advances the cursor whose next
+/// point is nearest.
 struct Ranking<'a> {
     ring: &'a Ring,
-    /// How far each way still is from its next place, in the upper half, and whose place that is. One comparison finds the
-    /// nearest, and of equals the lower id.
+    /// For each cursor, the distance to its next point in the upper half and the point's owner in
+    /// the lower half. One comparison finds the nearest and breaks ties by id.
     next: [u64; WAYS],
     ways: [Way; WAYS],
 }
 
 const WAYS: usize = PROBES * 2;
 
-/// A way that is over.
+/// The distance of an exhausted cursor.
 const OVER: u64 = u64::MAX;
 
-/// The way along the circle from one place of the key.
+/// A cursor that moves along the circle from one probe.
 #[derive(Clone, Copy, Debug, Default)]
 struct Way {
     from: u32,
-    /// The number of the next place on the way, and how many are left with it.
+    /// The index of the next point, and the number of points left, including that one.
     next: u32,
     left: u32,
 }
@@ -404,7 +412,7 @@ enum Direction {
 }
 
 impl Direction {
-    /// The ways up have even numbers.
+    /// Cursors with even indices move up.
     const fn of(way: usize) -> Self {
         if way.is_multiple_of(2) {
             Self::Up
@@ -413,7 +421,7 @@ impl Direction {
         }
     }
 
-    /// A place as it stands in [`Ranking::next`].
+    /// Encodes a point as an entry of [`Ranking::next`].
     fn measure(self, from: u32, place: Place) -> u64 {
         let length = match self {
             Self::Up => place.at.wrapping_sub(from),
@@ -493,7 +501,7 @@ impl Iterator for Ranking<'_> {
     }
 }
 
-/// A number as a position in a list.
+/// Converts a `u32` to an index.
 fn position(number: u32) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
@@ -522,7 +530,7 @@ mod tests {
         (0..count).map(|n| format!("key {n}").into_bytes())
     }
 
-    /// The rule of the module's documentation, word for word.
+    /// A literal implementation of the algorithm in the module documentation.
     fn by_the_rule(sites: &[Site], key: &[u8]) -> Vec<NodeId> {
         let (a, b) = halves(SipHasher24::new_with_keys(0, 1).hash(key));
         let from = |i: u32| a.wrapping_add(i.wrapping_mul(b | 1));
@@ -563,7 +571,7 @@ mod tests {
         assert_eq!(ring.digest(), 17_509_554_968_699_328_348);
     }
 
-    /// Of 20,000 members some dozen pairs do.
+    /// With 20,000 members, a few dozen pairs of points collide.
     #[test]
     fn members_that_share_a_place_are_told_apart_by_their_ids() {
         let sites = numbered(20_000);
@@ -632,7 +640,7 @@ mod tests {
             assert_eq!(new.len(), usize::from(old.contains(&gone.id)));
             moved += new.len();
         }
-        // Three owners of fifty: 1,200 of 20,000.
+        // Expected: 3/50 of 20,000 keys, or 1,200.
         assert!((1000..1400).contains(&moved), "{moved}");
         assert_ne!(before.digest(), after.digest());
     }

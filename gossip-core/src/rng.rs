@@ -6,17 +6,17 @@ use rand_core::Rng;
 
 use crate::time::{nanos, part};
 
-/// A uniform choice out of `0..n`, or 0 if `n` is 0. It draws one number in any case.
+/// A uniform integer in `0..n`, or 0 if `n` is 0. Always draws exactly one number.
 pub(crate) fn below(rng: &mut impl Rng, n: usize) -> usize {
     let wide = u64::try_from(n);
     debug_assert!(wide.is_ok(), "a length has at most 64 bits");
     usize::try_from(below_u64(rng, wide.unwrap_or(u64::MAX))).unwrap_or(0)
 }
 
-/// A uniform choice out of `0..n`, or 0 if `n` is 0.
+/// A uniform integer in `0..n`, or 0 if `n` is 0.
 ///
-/// This is the multiply-and-shift of Lemire (*Fast Random Integer Generation in an Interval*, 2019)
-/// without its rejection step: the bias is below n / 2^64.
+/// This is Lemire's multiply-and-shift (*Fast Random Integer Generation in an Interval*, 2019)
+/// without the rejection step, so the bias is below n / 2^64.
 fn below_u64(rng: &mut impl Rng, n: u64) -> u64 {
     let product = u128::from(rng.next_u64()).saturating_mul(u128::from(n));
     let chosen = u64::try_from(product >> 64).unwrap_or(0);
@@ -34,7 +34,7 @@ pub(crate) fn duration_below(rng: &mut impl Rng, limit: Duration) -> Duration {
     Duration::from_nanos(below_u64(rng, nanos(limit)))
 }
 
-/// `base`, lengthened or shortened by less than one of its `parts` equal parts.
+/// `base` plus or minus a uniform jitter of at most `base / parts`.
 pub(crate) fn jitter(rng: &mut impl Rng, base: Duration, parts: u32) -> Duration {
     let spread = part(base, parts);
     let shift = duration_below(rng, spread.saturating_mul(2));

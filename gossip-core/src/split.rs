@@ -1,31 +1,33 @@
-//! Advice for clusters that fall apart, and what gossip must not be used for.
+//! Split-brain resolution, and what gossip must not be used for.
 //!
 //! # What gossip must not be used for
 //!
-//! Each node of a cluster has a view of its own. Views come to agree, but nobody can tell when they do, and while a
-//! network is split each side goes on by itself. So no view says what is true of all nodes at one moment. Do not build
-//! these on it alone:
+//! Each node has its own view of the cluster. Views converge eventually, but no node knows when
+//! they have, and during a partition each side continues independently. Do not build any of these
+//! on gossip alone:
 //!
-//! - **A lock, a lease, a unique leader.** While a cluster is split, each side has an [`oldest`] member, and both of them
-//!   act.
-//! - **A counter that must not skip or repeat**, such as order numbers or a stock that must not be oversold.
-//! - **A decision that cannot be taken back** and that two sides must not take differently.
+//! - **A lock, a lease or a unique leader.** During a partition, each side has an [`oldest`]
+//!   member, and both act.
+//! - **A counter that must not skip or repeat**, such as order numbers or stock that must not be
+//!   oversold.
+//! - **An irreversible decision** that two sides must not make differently.
 //!
-//! Such things need a majority that answers for each step: a consensus protocol (Raft, Paxos), or a store that has one
-//! (etcd, Consul, ZooKeeper, a database). The recipe: let gossip choose the *candidate*, cheaply and without a
-//! coordinator; let the candidate take a lease in that store; send the lease's number, which only rises, with every
-//! write; and have the receiver refuse a lower number than it has seen (a *fencing token*). Then a second candidate does no
-//! harm.
+//! These need a quorum for every step: a consensus protocol (Raft, Paxos), or a store that runs one
+//! (etcd, Consul, ZooKeeper, a database). Gossip can still choose the *candidate*, cheaply and
+//! without a coordinator. The candidate takes a lease in that store and sends the lease's
+//! increasing number with every write, and the receiver rejects numbers below the highest that it
+//! has seen (a *fencing token*). A second candidate is then harmless.
 //!
-//! Gossip alone is enough where two nodes that do the same thing cost work and not truth: caches, refreshed summaries,
-//! compaction, sending a report twice.
+//! Gossip alone is enough if duplicate work is wasteful but not incorrect: filling caches,
+//! refreshing summaries, compaction, or sending a report twice.
 //!
-//! # Advice
+//! # Split-brain resolution
 //!
-//! A side that is cut off can stop itself instead of going on with half of a cluster. [`Split`] says when, by one of the
-//! [strategies](Strategy) that operators of clusters know. It is advice: the node itself goes on whatever the application
-//! does with it. All strategies assume that both sides see the same members that are down, which holds once a split has
-//! been quiet for some intervals; so the advice waits for that.
+//! One side of a partition can shut itself down rather than continue with part of the cluster.
+//! [`Split`] decides which, using one of the usual [strategies](Strategy). The result is only
+//! advice: the node keeps running whatever the application does with it. All strategies assume that
+//! the two sides have complementary views, which holds once the partition has been stable for a few
+//! intervals, so the advice waits for that.
 
 use core::time::Duration;
 
@@ -33,16 +35,17 @@ use crate::identity::NodeId;
 use crate::node::{Member, Node, Status};
 use crate::time::{Instant, UnixTime};
 
-/// The member that has been up for longest, among those that the caller chooses: those of one role, say, or of one
+/// The member that has been up longest among `members`, for example those with one role or in one
 /// datacenter. `None` if none of them is up. O(n).
 ///
-/// All nodes that know the same members agree on it, whatever their clocks show.
+/// All nodes with the same member list get the same result, regardless of their clocks.
 ///
 /// ```
 /// use gossip_core::{Key, Node, NodeId, split::oldest};
 ///
 /// fn scheduler(node: &Node, role: &Key) -> Option<NodeId> {
-///     let schedulers = node.members().filter(|member| member.attribute(role) == Some(b"scheduler"));
+///     let schedulers =
+///         node.members().filter(|member| member.attribute(role) == Some(b"scheduler"));
 ///     oldest(schedulers).map(|member| member.id())
 /// }
 /// ```
@@ -52,9 +55,9 @@ pub fn oldest<'a>(members: impl IntoIterator<Item = Member<'a>>) -> Option<Membe
     up.min_by_key(age)
 }
 
-/// The order of members by age, the oldest first.
+/// The sort key that puts the oldest member first.
 fn age(member: &Member<'_>) -> (UnixTime, NodeId) {
-    // Who has not said since when it is up is the youngest.
+    // A member that has not advertised when it came up counts as the youngest.
     let since = member.up_since();
     (
         since.unwrap_or(UnixTime::from_millis(u64::MAX)),
@@ -62,48 +65,49 @@ fn age(member: &Member<'_>) -> (UnixTime, NodeId) {
     )
 }
 
-/// Which side of a split goes on.
+/// Which side of a partition survives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Strategy {
-    /// The side with more than half of the members. Of two halves, that with the lowest id. Right for clusters that change
-    /// their size.
+    /// The side with more than half of the members, or with the lowest id in a tie. Suits clusters
+    /// whose size changes.
     KeepMajority,
-    /// A side with at least so many members. Right for clusters of a fixed size: take more than half of it, or two sides may
-    /// both go on.
+    /// Any side with at least this many members. Suits clusters of a fixed size. Choose more than
+    /// half of that size, or both sides may survive.
     StaticQuorum(usize),
-    /// The side with the oldest member. Right where that member does what cannot move. If it is alone, the others go on.
+    /// The side with the oldest member, unless that member is alone, in which case the others
+    /// survive. Suits clusters whose oldest member has a role that cannot move.
     KeepOldest,
-    /// None. Right where any split is worth a restart of all.
+    /// Neither side. Suits clusters in which any partition justifies a full restart.
     DownAll,
 }
 
 /// What this node should do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Advice {
-    /// Go on: nobody is down, or this is the side that goes on.
+    /// Continue: no member is down, or this side survives.
     GoOn,
-    /// Wait: members have come or gone lately.
+    /// Wait: the membership changed recently.
     Wait,
-    /// Stop: the other side goes on, or none does.
+    /// Shut down: this side does not survive.
     Stop,
 }
 
-/// Watches one node's view for splits.
+/// A split-brain resolver, which watches one node's view for partitions.
 ///
-/// A member that has crashed looks like a split of one. It is counted until the node removes it, or until the application
-/// [forgets](crate::Command::Forget) it: do that with members that are gone for good.
+/// A crashed member looks like a partition of one. It is counted until the node removes it or the
+/// application [forgets](crate::Command::Forget) it, so forget members that are permanently gone.
 #[derive(Clone, Debug)]
 pub struct Split {
     strategy: Strategy,
     stable_after: Duration,
-    /// The reached and the unreached members, as one number, and since when they are the same.
+    /// A fingerprint of the reachable and down members, and the time since which it is unchanged.
     last: Option<(u64, Instant)>,
 }
 
 impl Split {
-    /// Advice by a strategy, once the same members have been up and down for `stable_after`. Ten intervals are a good
-    /// choice: a split is told by all within six.
+    /// Creates a resolver that applies `strategy` once the same members have been up and down for
+    /// `stable_after`. Ten intervals is a good choice: all nodes detect a partition within six.
     #[must_use]
     pub const fn new(strategy: Strategy, stable_after: Duration) -> Self {
         Self {
@@ -113,7 +117,7 @@ impl Split {
         }
     }
 
-    /// What this node should do now. Call it about once in an interval. O(members).
+    /// Returns the current advice. Call this about once per interval. O(members).
     pub fn review(&mut self, now: Instant, node: &Node) -> Advice {
         let (mut reached, mut down) = (Side::default(), Side::default());
         for member in node.members() {
@@ -143,18 +147,18 @@ impl Split {
     }
 }
 
-/// Whether a member takes part, and this node reaches it.
+/// Whether a member is up in this node's view, even if suspected.
 fn is_reached(member: &Member<'_>) -> bool {
     matches!(member.status(), Status::Up | Status::Suspect)
 }
 
-/// The members on one side of a split.
+/// The members on one side of a partition.
 #[derive(Clone, Copy, Debug, Default)]
 struct Side {
     count: usize,
     sum: u64,
     lowest: Option<NodeId>,
-    /// When its oldest member came up, and which one that is.
+    /// The time at which its oldest member came up, and that member's id.
     oldest: Option<(UnixTime, NodeId)>,
 }
 
@@ -171,7 +175,7 @@ impl Side {
 }
 
 impl Strategy {
-    /// Whether the side of those that are reached goes on.
+    /// Whether the reachable side survives.
     fn keeps(self, reached: &Side, down: &Side) -> bool {
         match self {
             Self::KeepMajority if reached.count == down.count => reached.lowest < down.lowest,
@@ -190,7 +194,7 @@ impl Strategy {
 mod tests {
     use super::*;
 
-    /// A side of these members, each as the second at which it came up. The id is the same number.
+    /// Builds a side. Each number is both a member's id and the second at which it came up.
     fn side(members: &[u64]) -> Side {
         let mut side = Side::default();
         for second in members {
@@ -231,7 +235,7 @@ mod tests {
         assert!(Strategy::KeepOldest.keeps(&few, &many));
         assert!(Strategy::StaticQuorum(3).keeps(&many, &few));
         assert!(!Strategy::StaticQuorum(3).keeps(&few, &many));
-        // The oldest is alone: the others go on.
+        // If the oldest member is alone, the others survive.
         assert!(Strategy::KeepOldest.keeps(&many, &side(&[1])));
         assert!(!Strategy::KeepOldest.keeps(&side(&[1]), &many));
     }

@@ -1,27 +1,28 @@
-//! What a node keeps over restarts.
+//! Persistence of a node's state across restarts.
 //!
-//! A node has no disk. It tells its caller what to store ([`Node::poll_store`](crate::Node::poll_store)), and begins
-//! with what was stored ([`Node::restore`](crate::Node::restore)). A store is any map from bytes to bytes that takes a
-//! [`StoreBatch`] as a whole or not at all: an embedded database, a file with a journal, a page of flash.
+//! A node does no I/O. It returns the changes to store
+//! ([`Node::poll_store`](crate::Node::poll_store)), and restarts from the stored records
+//! ([`Node::restore`](crate::Node::restore)). A store is any map from bytes to bytes that applies a
+//! [`StoreBatch`] atomically: an embedded database, a journalled file or a page of flash.
 //!
-//! # Any earlier state will do
+//! # Any earlier state is valid
 //!
-//! A store may lose its latest batches, as a disk does that was not synced. What is left is what the node knew at an
-//! earlier moment. So the node comes back as one that was away since then, which the protocol knows how to heal. It never
-//! writes under a generation of an earlier life. So it cannot give a second meaning to a write that others have heard of
-//! and it has forgotten.
+//! A store may lose its latest batches, as an unsynced disk does. What remains is an earlier state
+//! of the node, which then restarts as if it had been disconnected since, and catches up through
+//! anti-entropy. It never writes under the generation of an earlier incarnation, so it cannot reuse
+//! the dot of a write that it has lost but its peers have seen.
 //!
 //! # Records
 //!
-//! | key | value | for |
+//! | Key | Value | Purpose |
 //! |---|---|---|
-//! | `Format` | the version of this format, the cluster and the name | refusing the store of another node |
-//! | `Stamp` | the latest stamp | a later generation and later writes, even if the clock has gone back |
-//! | `Attributes` | the attributes that the application has set | showing them from the first word on |
-//! | `Member` and its id | its address | finding the cluster where no seed answers |
-//! | `Pruned` | what the map has forgotten of departed nodes | bringing nothing back |
-//! | `Log` and its origin | how far the log is known, and collected | the same |
-//! | `Write`, its origin and version | the write | the map |
+//! | `Format` | format version, cluster name and node name | rejecting another node's store |
+//! | `Stamp` | the latest stamp | monotonic generations and stamps, even if the clock went back |
+//! | `Attributes` | the attributes set by the application | advertising them from the start |
+//! | `Member`, by id | the member's address | finding the cluster if no seed responds |
+//! | `Pruned` | the prune stamp and pruned origins | not resurrecting deleted keys |
+//! | `Log`, by origin | the frontier and GC watermark | the same |
+//! | `Write`, by origin and version | the write | the map's content |
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -33,19 +34,19 @@ use crate::hlc::Stamp;
 use crate::identity::{Generation, NodeId};
 use crate::shared_map::replica::Origin;
 
-/// The version of the format of the records.
+/// The version of the record format.
 pub(crate) const FORMAT: u8 = 1;
 
-/// Changes of a node's store that belong together: either all of them are stored, or none.
+/// A set of changes to a node's store, which must be applied atomically.
 ///
-/// The order of batches counts. A caller that cannot store one at the moment may keep it and
-/// [append](Self::append) the next one. Together they take no more than a few times the room of what the node holds.
+/// Batches must be applied in order. A caller that cannot store one yet may keep it and
+/// [append](Self::append) the next. The result stays within a small multiple of the node's state.
 #[derive(Clone, Debug, Default)]
 pub struct StoreBatch {
-    /// Segments let a batch grow, and join another, without moving its changes.
+    /// Segments let a batch grow, or be joined with another, without moving its changes.
     segments: Vec<Segment>,
     len: usize,
-    /// How many changes were left when it was settled last.
+    /// The number of changes after the last `settle`.
     settled: usize,
 }
 
@@ -53,7 +54,7 @@ pub struct StoreBatch {
 #[derive(Clone, Debug, Default)]
 struct Segment {
     changes: Vec<Change>,
-    /// The new values, one after the other: a node makes many, and an allocation for each would take the most time.
+    /// The concatenated new values. An allocation per value would dominate the cost of a batch.
     values: Vec<u8>,
 }
 
@@ -80,40 +81,40 @@ impl PartialEq for StoreBatch {
 
 impl Eq for StoreBatch {}
 
-/// A key, and where its new value stands, or `None` if it is gone.
+/// A key and the range of its new value, or `None` for a removal.
 type Change = (KeyBytes, Option<Range<usize>>);
 
-/// The longest key has a kind and three numbers.
+/// An encoded key. The longest has a kind and three numbers.
 type KeyBytes = heapless::Vec<u8, 25>;
 
-/// So many more changes than before are kept until those are dropped that later ones overtake.
+/// The number of changes by which a batch may grow, beyond doubling, before it is compacted.
 const SLACK: usize = 65_536;
 
 impl StoreBatch {
-    /// The changes in their order: a key of at most 25 bytes, with its new value, or `None` if it is gone. Of two changes of
-    /// one key the later counts.
+    /// The changes in order: each is a key of at most 25 bytes with its new value, or `None` for a
+    /// removal. If a key occurs twice, the later change wins.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&[u8], Option<&[u8]>)> {
         let changes = self.segments.iter().flat_map(Segment::iter);
         let mut changes = changes.map(|(key, value)| (key.as_slice(), value));
         (0..self.len).map(move |_| changes.next().unwrap_or_default())
     }
 
-    /// How many changes there are.
+    /// The number of changes.
     #[must_use]
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether nothing has changed.
+    /// Whether there are no changes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Adds the batch that follows this one, so that both are stored as one.
+    /// Appends the next batch, so that both are stored as one.
     ///
-    /// It [settles](Self::settle) the result whenever that has doubled in length. Where such a pause is
-    /// too long, for example under the node's lock, use [`chain`](Self::chain).
+    /// It [compacts](Self::settle) the result whenever that has doubled in length. If such a pause
+    /// is too long, for example under the node's lock, use [`chain`](Self::chain).
     pub fn append(&mut self, later: Self) {
         let was_empty = self.is_empty();
         self.chain(later);
@@ -122,10 +123,11 @@ impl StoreBatch {
         }
     }
 
-    /// Adds the batch that follows this one without settling the result. It copies a few thousand
-    /// changes at most, and moves a pointer for each few thousand more.
+    /// Appends the next batch without compacting the result. It copies at most a few thousand
+    /// changes, and moves one pointer for every few thousand more.
     ///
-    /// To bound its memory, [settle](Self::settle) the result when it [should be](Self::should_settle).
+    /// To bound memory, call [`settle`](Self::settle) when [`should_settle`](Self::should_settle)
+    /// returns `true`.
     pub fn chain(&mut self, mut later: Self) {
         if self.is_empty() {
             *self = later;
@@ -138,18 +140,19 @@ impl StoreBatch {
         }
     }
 
-    /// Whether the batch has grown enough since it was last [settled](Self::settle) to settle it again.
+    /// Whether the batch has grown enough since it was last [compacted](Self::settle) to do so
+    /// again.
     #[must_use]
     pub const fn should_settle(&self) -> bool {
         self.len > self.settled.saturating_mul(2).saturating_add(SLACK)
     }
 
-    /// Drops the changes that later ones overtake, and sorts the others by key. A store has less to write then. O(n log n).
+    /// Compacts the batch: keeps only the last change of each key, and sorts by key. O(n log n).
     pub fn settle(&mut self) {
         self.settle_without(|_| false);
     }
 
-    /// Settles the batch, and also drops the removals of keys that `is_absent` from the store.
+    /// Compacts the batch, and also drops removals of keys that are absent from the store.
     pub(crate) fn settle_without(&mut self, is_absent: impl Fn(&[u8]) -> bool) {
         let unsettled = take(self);
         let mut changes: Vec<_> = unsettled.segments.iter().flat_map(Segment::iter).collect();
@@ -197,14 +200,14 @@ impl StoreBatch {
     }
 }
 
-/// A node cannot begin with what was stored.
+/// Why a node cannot be restored from its store.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreError {
-    /// The configuration cannot work, whatever was stored.
+    /// The configuration is invalid, regardless of the store.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A later version of this library has written the store.
+    /// The store has this newer format, from a later version of this library.
     #[error(
         "the store has format {0}, but this version reads only up to {FORMAT}: run a newer version, or start with an empty store"
     )]
@@ -219,15 +222,15 @@ pub enum RestoreError {
         /// That node's cluster.
         cluster: String,
     },
-    /// A record cannot be read, or contradicts another one. The node has not lost more than this store: the others still
-    /// know the map, unless all of them have stopped.
+    /// A record is malformed or contradicts another. The map can still be fetched from peers,
+    /// unless all of them have stopped.
     #[error(
         "the store is damaged: restore it from a backup, or start with an empty store and resync from the cluster"
     )]
     Damaged,
 }
 
-/// A record of a store cannot be read, or contradicts another one.
+/// A stored record is malformed or contradicts another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Damaged;
 
@@ -237,7 +240,7 @@ impl From<Damaged> for RestoreError {
     }
 }
 
-/// What a record is about.
+/// The key of a stored record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RecordKey {
     Format,
@@ -250,8 +253,8 @@ pub(crate) enum RecordKey {
 }
 
 impl RecordKey {
-    /// One byte for the kind, and eight for each number, the highest first: so the writes of an origin stand together, in
-    /// their order.
+    /// Encodes the kind in one byte and each number in eight big-endian bytes, so that an origin's
+    /// writes are adjacent and sorted by version.
     fn encode(self) -> KeyBytes {
         let of = |origin: Origin| (origin.id.as_u64(), origin.generation.stamp().to_bits());
         let (kind, numbers): (u8, &[u64]) = match self {
@@ -272,7 +275,7 @@ impl RecordKey {
         key
     }
 
-    /// `None` if no version of this format has written it.
+    /// Decodes a key. `None` if it is not valid in this format.
     pub(crate) fn decode(key: &[u8]) -> Option<Self> {
         let (kind, numbers) = key.split_first()?;
         let (numbers, rest) = numbers.as_chunks::<8>();

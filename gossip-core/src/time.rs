@@ -1,19 +1,20 @@
-//! Time as the core sees it: two numbers that the caller supplies.
+//! Monotonic and wall-clock time, both supplied by the caller.
 //!
-//! The core reads no clock. [`Instant`] is the caller's monotonic time, counted from an origin of the caller's
-//! choice. [`UnixTime`] is the wall clock, which is needed only to stamp what is written. Arithmetic on both
-//! saturates, so no input can make it overflow.
+//! The core reads no clock. [`Instant`] is the caller's monotonic time, measured from an origin of
+//! its choice. [`UnixTime`] is the wall clock, which is used for timestamps. Arithmetic on both
+//! saturates, so no input can cause an overflow.
 
 use core::time::Duration;
 
-/// A point on the caller's monotonic time line, in nanoseconds since an arbitrary origin.
+/// A monotonic time, in nanoseconds since an arbitrary origin.
 ///
-/// The origin must stay the same for the life of a [`Node`](crate::Node). The range is 584 years.
+/// The origin must stay the same for the lifetime of a [`Node`](crate::Node). The range is 584
+/// years.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(u64);
 
 impl Instant {
-    /// The origin of the time line.
+    /// The origin, or time zero.
     pub const ORIGIN: Self = Self(0);
 
     /// The point `nanos` nanoseconds after the origin.
@@ -36,13 +37,13 @@ impl Instant {
 
     /// The time from `earlier` to `self`, or zero if `earlier` is later.
     #[must_use]
-    // On a 32-bit machine the code is large, so it should not be repeated at each call.
+    // Inlining this is expensive in code size on 32-bit targets.
     #[cfg_attr(target_pointer_width = "32", inline(never))]
     pub const fn saturating_since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
-    /// The point `by` later. Saturates at the end of the time line.
+    /// The point `by` later. Saturates at the maximum.
     #[must_use]
     #[cfg_attr(target_pointer_width = "32", inline(never))]
     pub fn saturating_add(self, by: Duration) -> Self {
@@ -57,18 +58,19 @@ impl Instant {
     }
 }
 
-/// One of `parts` equal parts of a duration.
+/// Divides a duration by `parts`.
 pub(crate) fn part(whole: Duration, parts: u32) -> Duration {
     debug_assert!(parts > 0);
     whole.checked_div(parts).unwrap_or_default()
 }
 
-/// A duration in nanoseconds. Saturates at 584 years: 128-bit numbers would cost a small machine much code.
+/// A duration in nanoseconds. Saturates at 584 years, because 128-bit arithmetic takes much code on
+/// embedded targets.
 pub(crate) fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// A duration in whole milliseconds, or the most that 64 bits hold.
+/// A duration in whole milliseconds. Saturates.
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
@@ -90,13 +92,13 @@ impl UnixTime {
         self.0
     }
 
-    /// Its milliseconds in six little-endian bytes. Later than the year 10889 is that year.
+    /// Encodes the milliseconds in six little-endian bytes. Saturates in the year 10889.
     pub(crate) fn to_bytes(self) -> [u8; 6] {
         let [a, b, c, d, e, f, ..] = self.0.min((1 << 48) - 1).to_le_bytes();
         [a, b, c, d, e, f]
     }
 
-    /// Reads what [`to_bytes`](Self::to_bytes) wrote.
+    /// Decodes what [`to_bytes`](Self::to_bytes) wrote.
     pub(crate) const fn from_bytes([a, b, c, d, e, f]: [u8; 6]) -> Self {
         Self(u64::from_le_bytes([a, b, c, d, e, f, 0, 0]))
     }

@@ -1,5 +1,4 @@
-//! Text to the host that debugs the board: words and numbers, without the formatting machinery of
-//! `core`, which takes 5 KB of flash.
+//! Semihosting output of text and numbers. It avoids `core::fmt`, which takes 5 KB of flash.
 
 use cortex_m_semihosting::hio;
 
@@ -11,7 +10,7 @@ pub(crate) enum Part {
 }
 use Part::{Number, Text};
 
-/// Prints a line. Where nobody listens, it is lost.
+/// Prints a line, or discards it if no host is attached.
 pub(crate) fn say(line: &[Part]) {
     let Ok(mut host) = hio::hstdout() else { return };
     for part in line {
@@ -25,7 +24,7 @@ pub(crate) fn say(line: &[Part]) {
     let _ = host.write_all(b"\n");
 }
 
-/// A number's digits, written from the end.
+/// Formats a number in decimal at the end of `digits`.
 fn decimal(mut number: u32, digits: &mut [u8; 10]) -> &[u8] {
     let mut first = digits.len();
     for digit in digits.iter_mut().rev() {
@@ -39,7 +38,7 @@ fn decimal(mut number: u32, digits: &mut [u8; 10]) -> &[u8] {
     digits.get(first..).unwrap_or_default()
 }
 
-/// A number that is small enough to be printed.
+/// A number to print, saturated to `u32`.
 pub(crate) fn number(number: impl TryInto<u32>) -> Part {
     Number(number.try_into().unwrap_or(u32::MAX))
 }

@@ -1,4 +1,4 @@
-//! Links between the nodes of one image: a datagram arrives at once, or never.
+//! Simulated links between the nodes, which deliver a datagram immediately or drop it.
 
 use alloc::boxed::Box;
 
@@ -10,7 +10,7 @@ use crate::{MAX_DATAGRAM, address};
 pub(crate) struct Links {
     now: Instant,
     loses_one_in: u32,
-    /// State of the generator that draws what is lost.
+    /// The state of the generator that decides packet loss.
     drawn: u32,
     buffer: [u8; MAX_DATAGRAM],
     pub(crate) sent: u32,
@@ -18,7 +18,7 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    /// Links that lose a datagram in so many.
+    /// Creates links that drop one in `n` datagrams.
     pub(crate) fn losing_one_in(n: u32) -> Self {
         let buffer = [0; MAX_DATAGRAM];
         Self {
@@ -31,13 +31,12 @@ impl Links {
         }
     }
 
-    /// The time.
+    /// The current simulated time.
     pub(crate) fn now(&self) -> Instant {
         self.now
     }
 
-    /// Hands on what the nodes have to send, then lets time pass until one of them has something to
-    /// do. Returns the time.
+    /// Delivers all pending datagrams, then advances to the next deadline. Returns the new time.
     pub(crate) fn step(&mut self, nodes: &mut [Box<Node>]) -> Instant {
         while (0..nodes.len()).any(|n| self.carry(n, nodes)) {}
         let due = nodes.iter().filter_map(|node| node.poll_timeout()).min();
@@ -48,14 +47,14 @@ impl Links {
         self.now
     }
 
-    /// Carries one datagram of a node, if it has one.
+    /// Delivers or drops one datagram from a node. Returns whether it had one.
     fn carry(&mut self, from: usize, nodes: &mut [Box<Node>]) -> bool {
         while nodes[from].poll_event().is_some() {}
         let Some(datagram) = nodes[from].poll_transmit(self.now, &mut self.buffer) else {
             return false;
         };
         self.sent += 1;
-        // Numbers of a linear congruential generator (Numerical Recipes).
+        // A linear congruential generator, with the constants from Numerical Recipes.
         self.drawn = self
             .drawn
             .wrapping_mul(1_664_525)

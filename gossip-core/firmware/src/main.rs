@@ -1,5 +1,5 @@
-//! Three nodes of one cluster in 64 KB of memory, on a Cortex-M3 without an operating system. The links between them are simulated and lose datagrams; time is simulated,
-//! too. `./check` builds it, runs it in qemu and prints its sizes.
+//! A three-node cluster in 64 KB of RAM on a bare-metal Cortex-M3, with simulated time and lossy
+//! simulated links. `./check` builds it, runs it in QEMU and prints its sizes.
 #![no_std]
 #![no_main]
 
@@ -24,11 +24,11 @@ use links::Links;
 #[global_allocator]
 static HEAP: Heap = Heap::empty();
 
-/// Bytes for all that is allocated. More than that is a panic, and exit code 1.
+/// The heap size in bytes. Exhausting it panics, with exit code 1.
 const HEAP_SIZE: usize = 36 * 1024;
-/// The largest datagram, in bytes: the least that the core works with.
+/// The maximum datagram size in bytes, which is the minimum that the core supports.
 const MAX_DATAGRAM: usize = 512;
-/// 2026-01-01: a board without a clock of its own would ask its neighbour.
+/// A fixed start time, 2026-01-01. A real board without a clock would get it from a peer.
 const WALL: UnixTime = UnixTime::from_millis(1_767_225_600_000);
 
 #[entry]
@@ -88,8 +88,8 @@ fn main() -> ! {
     }
 }
 
-/// Says so, and ends with exit code 1. A debugger tells where: to have the image tell it would take
-/// 5 KB of flash for the text, and 3 KB for the places.
+/// Prints a fixed message and exits with code 1. Use a debugger for details: they would cost 5 KB
+/// of flash for messages and 3 KB for locations.
 #[panic_handler]
 fn panic(_: &core::panic::PanicInfo<'_>) -> ! {
     say(&[Text("panicked")]);
@@ -99,7 +99,7 @@ fn panic(_: &core::panic::PanicInfo<'_>) -> ! {
     }
 }
 
-/// Whether every node holds every other one up, and what the first of them said.
+/// Whether every node sees all three as live, and has the first node's attribute.
 fn have_converged(nodes: &[Box<Node>], key: &Key) -> bool {
     nodes.iter().all(|node| {
         let told = |member: &gossip_core::Member<'_>| member.attribute(key) == Some(b"sensor");
@@ -107,7 +107,7 @@ fn have_converged(nodes: &[Box<Node>], key: &Key) -> bool {
     })
 }
 
-/// A node with the smallest tables that make sense.
+/// Creates a node with the smallest useful limits.
 fn node(number: u8) -> Node {
     let mut config = Config::lan();
     config.seeds.push(address(1));
@@ -120,7 +120,7 @@ fn node(number: u8) -> Node {
     config.outbox = 64;
     let names = ["", "one", "two", "three"];
     let identity = legal(Identity::new(names[usize::from(number)], address(number)));
-    // A real board has a source of randomness, or a number of its own and a counter of starts.
+    // A real board would use a hardware RNG, or a serial number and a boot counter.
     legal(Node::new(
         config,
         identity,
@@ -130,7 +130,7 @@ fn node(number: u8) -> Node {
     ))
 }
 
-/// What a constant leads to is legal. `expect` would print the error, and printing takes flash.
+/// Unwraps a result that depends only on constants. `expect` would link the formatting code.
 fn legal<T, E>(result: Result<T, E>) -> T {
     let Ok(legal) = result else {
         panic!("a constant of this program is not legal")

@@ -1,5 +1,5 @@
-//! The interrupts of an LM3S6965, none of which this program serves. Where a device names none,
-//! `cortex-m-rt` sets 240 vectors aside.
+//! The interrupt vectors of the LM3S6965, none of which this program handles. Without this table,
+//! `cortex-m-rt` reserves 240 vectors.
 #![expect(
     unsafe_code,
     reason = "the linker finds it by its name and its section"

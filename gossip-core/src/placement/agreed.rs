@@ -1,4 +1,4 @@
-//! The ring by which a node acts.
+//! Cluster-wide agreement on a ring.
 
 use alloc::vec::Vec;
 use core::mem;
@@ -7,21 +7,22 @@ use super::Ring;
 use crate::command::{Command, Key, Value};
 use crate::node::Node;
 
-/// The ring by which a node acts: the last one that all live members have shown. So all of them place keys alike, and move data
-/// once.
+/// The last ring that all live members advertised. Acting on it makes all members place keys
+/// identically and move data only once.
 ///
-/// Each member shows the digest of the ring that it sees as an attribute. See
-/// [above](super#act-on-agreement-not-on-events) how to use it.
+/// Each member advertises the digest of its current ring as an attribute. See the [module
+/// documentation](super#act-on-agreement-not-on-events) for usage.
 #[derive(Clone, Debug)]
 pub struct AgreedRing {
     attribute: Key,
-    /// The ring whose digest this node shows.
+    /// The ring whose digest this node advertises.
     shown: Option<Ring>,
     agreed: Ring,
 }
 
 impl AgreedRing {
-    /// An empty ring, until all members have agreed on one. All show their digests under the same attribute.
+    /// Starts with an empty ring, until the members agree on one. All members must use the same
+    /// `attribute` for their digests.
     #[must_use]
     pub fn new(attribute: Key) -> Self {
         Self {
@@ -31,15 +32,17 @@ impl AgreedRing {
         }
     }
 
-    /// The ring by which to act.
+    /// The ring to act on.
     #[must_use]
     pub const fn ring(&self) -> &Ring {
         &self.agreed
     }
 
-    /// Shows the others the ring that this node sees now. Returns the commands that do so: none where it shows that already.
-    /// Call it after [`Joined`](crate::Event::Joined), after [`Lagged`](crate::Event::Lagged), and whenever other members own
-    /// keys than before.
+    /// Proposes this node's current ring. Returns the commands that advertise it, or none if it is
+    /// already advertised.
+    ///
+    /// Call this after [`Joined`](crate::Event::Joined), after [`Lagged`](crate::Event::Lagged),
+    /// and whenever the set of sites changes.
     #[must_use]
     pub fn show(&mut self, ring: Ring) -> Vec<Command> {
         let shown = self.shown.as_ref().map(Ring::digest);
@@ -54,9 +57,10 @@ impl AgreedRing {
         [watch].into_iter().chain(set).collect()
     }
 
-    /// Takes the ring that this node shows, once all live members show the same. Returns the one by which it has acted until now:
-    /// [`Ring::moved`] tells who owns which key since. `None` where nothing has changed. Call it after each event. O(1)
-    /// beside the size of this node's own state.
+    /// Adopts the proposed ring if all live members advertise it. Returns the previous ring, for
+    /// use with [`Ring::moved`], or `None` if nothing changed.
+    ///
+    /// Call this after each event. It is linear in this node's own state, not in the cluster size.
     #[must_use]
     pub fn settle(&mut self, node: &Node) -> Option<Ring> {
         let shown = self.shown.as_ref()?;
@@ -64,7 +68,7 @@ impl AgreedRing {
         if digest == self.agreed.digest() || !node.has_agreement(&self.attribute) {
             return None;
         }
-        // The command that shows this ring may not have been given yet.
+        // The command that advertises this ring may not have been applied yet.
         let own = node.member(node.id())?;
         let is_told = own.attribute(&self.attribute) == Some(&digest.to_le_bytes()[..]);
         is_told.then(|| mem::replace(&mut self.agreed, shown.clone()))
@@ -90,7 +94,7 @@ mod tests {
         let identity = Identity::new("a", "10.0.0.1:7946".parse().unwrap()).unwrap();
         let wall = UnixTime::from_millis(1);
         let now = Instant::ORIGIN;
-        // It is the first of its cluster, so it agrees with itself.
+        // It is the only member, so it agrees with itself.
         let mut node = Node::new(Config::lan(), identity, [1; 32], now, wall).unwrap();
         node.handle_timeout(now);
         let mut agreed = AgreedRing::new(Key::new("ring").unwrap());

@@ -1,16 +1,16 @@
-//! The public form of the data that an application handles, with the feature `serde`.
+//! The serde representation of the public types, behind the `serde` feature.
 //!
-//! It is made to be read: by people, by programs in other languages, and by later versions. It has nothing to do with
-//! the wire, whose form `wire` owns.
+//! It is meant to be read by people, by programs in other languages and by later versions. It is
+//! independent of the wire format, which `wire` defines.
 //!
-//! | data | its form |
+//! | Data | Representation |
 //! |---|---|
-//! | ids, generations, stamps, digests, addresses | the text that `Display` writes |
-//! | names, keys | their text |
-//! | values | their text if they are UTF-8, else `{"hex": "00ff"}` |
-//! | durations | seconds, to the microsecond; the name of the field ends in `_s` |
-//! | wall-clock time | milliseconds since 1970; the name of the field ends in `_ms` |
-//! | events, commands | an object whose kind stands under `event` or `command`, in snake case |
+//! | ids, generations, stamps, digests, addresses | their `Display` text |
+//! | names, keys | a string |
+//! | values | a string if they are UTF-8, otherwise `{"hex": "00ff"}` |
+//! | durations | seconds with microsecond precision, in a field ending in `_s` |
+//! | wall-clock times | Unix milliseconds, in a field ending in `_ms` |
+//! | events, commands | an object with a snake-case tag under `event` or `command` |
 
 pub(crate) mod optional_seconds;
 pub(crate) mod seconds;
@@ -75,7 +75,7 @@ impl<'de> Deserialize<'de> for NodeId {
     }
 }
 
-/// The id of the asker, a dash, and the ticket in hexadecimal digits.
+/// Serialises as the requester's id, a dash, and the ticket in hexadecimal.
 impl Serialize for AnswerToken {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&format_args!("{}-{}", self.asker, Hex(&self.ticket.0)))
@@ -135,7 +135,7 @@ fn read_stamp(text: &str) -> Option<Stamp> {
     let millis: u64 = millis.parse().ok()?;
     let counter: u16 = counter.parse().ok()?;
     let first = Stamp::at(UnixTime::from_millis(millis));
-    // A time beyond 48 bits has become an earlier one.
+    // `Stamp::at` saturates times beyond 48 bits.
     let is_legal = first.time().as_millis() == millis;
     is_legal.then(|| Stamp::from_bits(first.to_bits() | u64::from(counter)))
 }
@@ -164,7 +164,7 @@ impl<'de> Deserialize<'de> for UnixTime {
     }
 }
 
-/// Seconds that a clock is ahead; negative if it is behind.
+/// Serialises as seconds: positive if the clock is ahead, negative if it is behind.
 impl Serialize for ClockDeviation {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_f64(match self {
@@ -185,13 +185,13 @@ impl<'de> Deserialize<'de> for ClockDeviation {
     }
 }
 
-/// What is no text.
+/// The representation of a value that is not UTF-8.
 #[derive(serde::Serialize)]
 struct Binary<'a> {
     hex: Hex<'a>,
 }
 
-/// Bytes that are written as hexadecimal digits.
+/// Formats bytes as hexadecimal digits.
 struct Hex<'a>(&'a [u8]);
 
 impl fmt::Display for Hex<'_> {
@@ -213,7 +213,7 @@ fn from_hex(text: &str) -> Option<Vec<u8>> {
     rest.is_empty().then(|| pairs.iter().map(byte).collect())?
 }
 
-/// The bytes of a value, in the form that [`Value`] has.
+/// Serialises bytes in the same way as a [`Value`].
 pub(crate) fn value<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
     match core::str::from_utf8(bytes) {
         Ok(text) => serializer.serialize_str(text),
@@ -245,7 +245,7 @@ impl<'de> Deserialize<'de> for Value {
     }
 }
 
-/// In the form of its [snapshot](Member::snapshot).
+/// Serialises as its [snapshot](Member::snapshot).
 impl Serialize for Member<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.snapshot().serialize(serializer)

@@ -1,4 +1,4 @@
-//! The same as [`seconds`](super::seconds) for a duration that may be missing.
+//! Like [`seconds`](super::seconds), for an optional duration.
 
 use core::time::Duration;
 

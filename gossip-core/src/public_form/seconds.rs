@@ -15,7 +15,8 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
     read(f64::deserialize(deserializer)?).map_err(D::Error::custom)
 }
 
-/// A number of 64 bits has no more than microseconds to give, once it is some weeks long.
+/// Converts seconds to a duration, rounded to microseconds: beyond a few weeks, an `f64` no longer
+/// has nanosecond precision.
 pub(super) fn read(seconds: f64) -> Result<Duration, &'static str> {
     let time = Duration::try_from_secs_f64(seconds);
     let time = time.map_err(|_| "a duration in seconds must be finite and not negative")?;

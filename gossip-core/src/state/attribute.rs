@@ -1,8 +1,7 @@
-//! What the entries of a member's log are about: the keys of the protocol, and how their values are
-//! encoded.
+//! The protocol's keys in a member's log, and the encodings of their values.
 //!
-//! A key whose first byte is below 0x20 belongs to the protocol. Any other key is the application's. A node
-//! keeps and passes on keys that its version does not know, because a frontier claims them, too.
+//! A key whose first byte is below 0x20 belongs to the protocol, and any other to the application.
+//! A node stores and forwards keys that it does not know, because the frontier covers them too.
 
 use core::net::{IpAddr, SocketAddr};
 
@@ -26,33 +25,33 @@ pub(crate) const STATUS: &[u8] = &[2];
 pub(crate) const DATACENTER: &[u8] = &[3];
 /// The member's votes against members that it observes.
 pub(crate) const VOTES: &[u8] = &[4];
-// 5 and 6 are in `broadcast`.
-/// The one entry of a member tombstone. The age of the entry says when the member was removed.
+// Keys 5 and 6 are defined in `broadcast`.
+/// The only entry of a member tombstone. Its age records when the member was removed.
 pub(crate) const BURIED: &[u8] = &[7];
-/// That the member is a bridge of its datacenter.
+/// Marks the member as a bridge of its datacenter.
 pub(crate) const BRIDGE: &[u8] = &[8];
 
-/// How many neighbours the member observes, in one byte, and the digest of its settings, in four. A member with the
-/// default settings does not show it.
+/// The member's neighbour count (one byte) and settings digest (four bytes). Absent if it uses the
+/// default settings.
 pub(crate) const SETTINGS: &[u8] = &[9];
 
 /// The digest of `max_members` and `admit`, in four bytes. Without this entry they are unknown.
 pub(crate) const MEMBERSHIP_SETTINGS: &[u8] = &[10];
 
-/// The key as text, or `None` if it is not one of the application's.
+/// The key as text, or `None` if it is not an application key.
 pub(crate) fn user_key(key: &[u8]) -> Option<&str> {
     core::str::from_utf8(key)
         .ok()
         .filter(|text| !text.chars().any(char::is_control))
 }
 
-/// The status that a member declares of itself.
+/// The status that a member declares for itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Declared {
-    /// It is learning the table.
+    /// It is fetching the member table.
     #[default]
     Joining,
-    /// It takes part.
+    /// It is a full member.
     Up,
     /// It is about to leave.
     Leaving,
@@ -70,7 +69,7 @@ impl Declared {
         }
     }
 
-    /// A status of a later version, which this one does not know, counts as up.
+    /// Decodes a status. An unknown status from a later release counts as `Up`.
     pub(crate) const fn decode(value: &[u8]) -> Self {
         match value {
             [0, ..] | [] => Self::Joining,
@@ -81,14 +80,14 @@ impl Declared {
     }
 }
 
-/// The status of a member that is up since then: the status, and the time in six bytes.
+/// Encodes the `Up` status, followed by the time at which the member came up, in six bytes.
 pub(crate) fn encode_up(since: UnixTime) -> [u8; 7] {
     let [a, b, c, d, e, f] = since.to_bytes();
     let status = Declared::Up.encode().first().copied();
     [status.unwrap_or_default(), a, b, c, d, e, f]
 }
 
-/// Since when a member is up, by its own word.
+/// Decodes the time at which a member reports that it came up.
 pub(crate) fn decode_up(status: &[u8]) -> Option<UnixTime> {
     let is_up = Declared::decode(status) == Declared::Up;
     let since = status.get(1..).and_then(<[u8]>::first_chunk);
@@ -97,13 +96,13 @@ pub(crate) fn decode_up(status: &[u8]) -> Option<UnixTime> {
         .map(|since| UnixTime::from_bytes(*since))
 }
 
-/// The encoded form of the settings that a member shows.
+/// Encodes the settings that a member advertises.
 pub(crate) fn encode_settings(neighbours: u8, digest: SettingsDigest) -> [u8; 5] {
     let [a, b, c, d] = digest.to_bytes();
     [neighbours, a, b, c, d]
 }
 
-/// Reads what [`encode_settings`] wrote. A later version may add to it.
+/// Decodes what [`encode_settings`] wrote, ignoring bytes that a later release may append.
 pub(crate) const fn decode_settings(value: &[u8]) -> Option<(u8, SettingsDigest)> {
     match value {
         [neighbours, a, b, c, d, ..] => {
@@ -113,7 +112,7 @@ pub(crate) const fn decode_settings(value: &[u8]) -> Option<(u8, SettingsDigest)
     }
 }
 
-/// The encoded form of an address: the octets of the IP, then the port.
+/// Encodes an address as its IP octets followed by its port.
 pub(crate) fn encode_address(address: SocketAddr) -> heapless::Vec<u8, 18> {
     let mut bytes = heapless::Vec::new();
     let ip = match address.ip() {
@@ -125,7 +124,7 @@ pub(crate) fn encode_address(address: SocketAddr) -> heapless::Vec<u8, 18> {
     bytes
 }
 
-/// Reads what [`encode_address`] wrote.
+/// Decodes what [`encode_address`] wrote.
 pub(crate) fn decode_address(value: &[u8]) -> Option<SocketAddr> {
     let (ip, port) = value.split_last_chunk::<2>()?;
     let ip = match ip.len() {
@@ -136,45 +135,45 @@ pub(crate) fn decode_address(value: &[u8]) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip, u16::from_be_bytes(*port)))
 }
 
-/// The last address that these entries tell.
+/// The last address in these encoded entries.
 pub(crate) fn told_address(entries: &[u8]) -> Option<SocketAddr> {
     let told = Entries::new(entries).filter(|entry| entry.key == ADDRESS);
     decode_address(told.last()?.value?)
 }
 
-/// One vote as its author publishes it: "I find this member silent."
+/// A published vote: its author's statement that a member does not respond.
 ///
-/// The vote is void once its subject shows a newer generation or an entry beyond `frontier`.
+/// The vote is void once its subject has a newer generation or an entry beyond `frontier`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PublishedVote {
     #[serde(with = "fixed")]
     pub(crate) subject: NodeId,
     #[serde(with = "fixed")]
     pub(crate) generation: Generation,
-    /// How far the author knew the subject's log when it voted.
+    /// The author's frontier for the subject's log when it voted.
     pub(crate) frontier: u64,
-    /// When it voted, in milliseconds since the author's generation began.
+    /// The time of the vote, in milliseconds since the author's generation began.
     pub(crate) age: u64,
 }
 
-/// The most votes that one member may publish at a time. A ring neighbourhood is smaller. Votes beyond
-/// this number are ignored.
+/// The maximum number of votes per member, which exceeds the size of any ring neighbourhood.
+/// Further votes are ignored.
 pub(crate) const MAX_VOTES: usize = 32;
 
-/// The last byte of each vote. It says nothing yet.
+/// The last byte of each vote, which is currently unused.
 const RESERVED: bool = false;
 
-/// Bytes that a vote takes in the memory of a node that holds it, beside those in its author's log.
+/// The memory overhead of a held vote in bytes, in addition to its entry in the author's log.
 pub(crate) const HELD_VOTE_BYTES: usize = 5 * 8;
 
-/// The share of `max_state` that tombstones may take beside a state that is full of attributes.
+/// Tombstones may use `max_state` divided by this, even if attributes fill `max_state`.
 pub(crate) const LEAST_DEAD: usize = 16;
 
-/// What the protocol itself may write beyond `max_state`.
+/// The bytes beyond `max_state` that are reserved for protocol entries.
 const PROTOCOL_RESERVE: usize = 2 * MAX_VALUE;
 
-/// The most bytes that peers accept of a node's log: attributes, the latest tombstones beside them, and what the protocol
-/// writes.
+/// The maximum size of a log that peers accept, in bytes: attributes, recent tombstones and
+/// protocol entries (T4a).
 pub(crate) fn most_of_log(max_state: u32) -> usize {
     let max_state = usize::try_from(max_state).unwrap_or(usize::MAX);
     let dead = max_state.div_euclid(LEAST_DEAD);
@@ -183,7 +182,7 @@ pub(crate) fn most_of_log(max_state: u32) -> usize {
         .saturating_add(PROTOCOL_RESERVE)
 }
 
-/// Encodes votes in their order: the first [`MAX_VOTES`], and of these as many as fit into `limit` bytes.
+/// Encodes votes in order: at most [`MAX_VOTES`], and only as many as fit in `limit` bytes.
 pub(crate) fn encode_votes<'a>(
     votes: impl Iterator<Item = &'a PublishedVote>,
     limit: usize,
@@ -203,7 +202,7 @@ pub(crate) fn encode_votes<'a>(
     value
 }
 
-/// Decodes what [`encode_votes`] wrote. Stops at the first vote that cannot be read.
+/// Decodes what [`encode_votes`] wrote. Stops at the first malformed vote.
 pub(crate) fn decode_votes(mut value: &[u8]) -> impl Iterator<Item = PublishedVote> + '_ {
     core::iter::from_fn(move || {
         let ((vote, _), rest) = take_from_bytes::<(_, bool)>(value).ok()?;

@@ -1,9 +1,9 @@
-//! Broadcasts: events of the application, as entries of their writer's log.
+//! Application broadcasts, stored as entries of their sender's log.
 //!
-//! Each broadcast has a key of its own, made of its number, so no broadcast overwrites another. The
-//! writer ends broadcasts with an entry of another kind, the *end of broadcasts*. It says up to which
-//! number they are over, and overwrites all of them at once. The next end overwrites it in turn. So an
-//! expired broadcast leaves no tombstone behind.
+//! Each broadcast's key is derived from its number, so broadcasts do not overwrite each other. The
+//! sender expires them with an *expiry marker*: one entry that overwrites all broadcasts up to a
+//! number, and that the next marker overwrites in turn. Expired broadcasts therefore leave no
+//! tombstones.
 
 use alloc::vec::Vec;
 
@@ -16,7 +16,7 @@ use crate::wire::fixed;
 
 /// The first byte of a broadcast's key. Its number follows.
 const BROADCAST: u8 = 5;
-/// The key of the end of broadcasts: the number up to which they are over.
+/// The key of the expiry marker, whose value is the number of the last expired broadcast.
 pub(crate) const OVER: &[u8] = &[6];
 
 /// The key of the broadcast with this number.
@@ -25,7 +25,7 @@ pub(crate) fn key(number: u64) -> [u8; 9] {
     [BROADCAST, a, b, c, d, e, f, g, h]
 }
 
-/// The number of the broadcast that has this key, if the key is a broadcast's.
+/// The broadcast number in a key, or `None` if it is not a broadcast's key.
 pub(crate) fn number(key: &[u8]) -> Option<u64> {
     match key {
         [BROADCAST, number @ ..] => Some(u64::from_be_bytes(number.try_into().ok()?)),
@@ -33,30 +33,30 @@ pub(crate) fn number(key: &[u8]) -> Option<u64> {
     }
 }
 
-/// Names a broadcast among all of its writer. The default stands before every broadcast.
+/// Identifies a broadcast among those of its sender. The default precedes every broadcast.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BroadcastNumber {
-    /// The generation in which the writer's process began. Numbers count from there, whatever the
-    /// process has raised its generation to since.
+    /// The generation at which the sender's process started. Numbering continues if the process
+    /// raises its generation.
     #[serde(with = "fixed")]
     pub(crate) incarnation_start: Generation,
     pub(crate) number: u64,
 }
 
 impl BroadcastNumber {
-    /// The value of the entry that ends all broadcasts up to this one.
+    /// Encodes the value of the marker that expires all broadcasts up to this one.
     pub(crate) fn encode(&self) -> Vec<u8> {
         encoded(self)
     }
 }
 
-/// The last broadcast that an entry ends, if it is an end of broadcasts.
+/// The last expired broadcast, if the entry is an expiry marker.
 pub(crate) fn over(entry: &Entry<'_>) -> Option<BroadcastNumber> {
     let value = entry.value.filter(|_| entry.key == OVER)?;
     from_bytes(value).ok()
 }
 
-/// The latest broadcast of which a run tells, be it over or not.
+/// The latest broadcast that these entries mention, expired or not.
 pub(crate) fn latest(entries: Entries<'_>) -> BroadcastNumber {
     let told = |entry: Entry<'_>| {
         over(&entry).or_else(|| {
@@ -80,15 +80,15 @@ pub(crate) fn latest(entries: Entries<'_>) -> BroadcastNumber {
         })
 }
 
-/// What a broadcast says.
+/// The content of a broadcast.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Body<'a> {
     /// See [`BroadcastNumber::incarnation_start`].
     #[serde(with = "fixed")]
     pub(crate) incarnation_start: Generation,
-    /// When it expires, in milliseconds of Unix time by the writer's clock.
+    /// The expiry time in Unix milliseconds, by the sender's clock.
     pub(crate) until: u64,
-    /// What it is about.
+    /// The topic.
     #[serde(borrow)]
     pub(crate) name: &'a str,
     pub(crate) payload: &'a [u8],

@@ -1,7 +1,7 @@
-//! One versioned write, and runs of writes in their encoded form.
+//! Versioned log entries and their encoding.
 //!
-//! Entries are kept in the very bytes in which they travel. A log is a run of entries in version order, so
-//! what a peer lacks is a suffix of the run: to serve a delta is to copy a slice.
+//! Entries are stored in wire format. A log is a *run*: a sequence of encoded entries in version
+//! order. What a peer lacks is a suffix of it, so serving a delta only copies a slice.
 
 use alloc::vec::Vec;
 
@@ -11,17 +11,17 @@ use serde::{Deserialize, Serialize};
 use crate::command::{MAX_KEY, MAX_VALUE};
 use crate::wire::codec;
 
-/// One write of an origin.
+/// One write in an origin's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry<'a> {
-    /// The number that its origin gave it: 1, 2, 3, …
+    /// The sequence number that its origin assigned, starting at 1.
     pub(crate) version: u64,
     /// When it was written, in milliseconds since the origin's generation began.
     pub(crate) age: u64,
-    /// What it is about; see [`attribute`](super::attribute).
+    /// The key; see [`attribute`](super::attribute).
     #[serde(serialize_with = "codec::bytes")]
     pub(crate) key: &'a [u8],
-    /// What it says, or `None` for a tombstone.
+    /// The value, or `None` for a tombstone.
     #[serde(serialize_with = "codec::optional_bytes")]
     pub(crate) value: Option<&'a [u8]>,
 }
@@ -33,21 +33,21 @@ impl Entry<'_> {
     }
 }
 
-/// A run of encoded entries, read one after the other. [`Entries::rest`] tells which bytes are left.
+/// An iterator over encoded entries. [`Entries::rest`] returns the remaining bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Entries<'a>(&'a [u8]);
 
 impl<'a> Entries<'a> {
-    /// Reads a run that [`Entries::check`] has accepted, or that this node wrote.
+    /// Wraps entries that [`Entries::check`] has accepted, or that this node wrote.
     pub(crate) const fn new(run: &'a [u8]) -> Self {
         Self(run)
     }
 
-    /// Whether `run` is a sound run of versions in `(after, upto]`:
+    /// Whether `run` is a valid sequence of entries with versions in `(after, upto]`:
     ///
-    /// - versions rise strictly;
-    /// - keys and values have a legal size;
-    /// - no bytes are left over.
+    /// - versions strictly increase;
+    /// - keys and values are within their size limits;
+    /// - there are no trailing bytes.
     pub(crate) fn check(run: &[u8], after: u64, upto: u64) -> bool {
         let mut last = after;
         let mut entries = Entries::new(run);
@@ -73,7 +73,7 @@ impl<'a> Entries<'a> {
         self.0
     }
 
-    /// The part of the run with versions above `after`.
+    /// The encoded entries with versions above `after`.
     pub(crate) fn after(mut self, after: u64) -> &'a [u8] {
         loop {
             let rest = self.0;
@@ -84,7 +84,7 @@ impl<'a> Entries<'a> {
         }
     }
 
-    /// Each entry with the bytes in which it stands.
+    /// Iterates over the entries together with their encodings.
     pub(crate) fn with_bytes(mut self) -> impl Iterator<Item = (Entry<'a>, &'a [u8])> {
         core::iter::from_fn(move || {
             let run = self.0;
@@ -94,7 +94,7 @@ impl<'a> Entries<'a> {
         })
     }
 
-    /// The longest prefix of the run of at most `limit` bytes, and the version it reaches.
+    /// The longest prefix of whole entries within `limit` bytes, and its last version.
     pub(crate) fn fitting(self, limit: usize) -> (&'a [u8], Option<u64>) {
         let mut end = 0_usize;
         let mut reached = None;

@@ -1,16 +1,18 @@
-//! The log of one origin, as one replica holds it.
+//! A replica of one origin's log.
 //!
-//! A log holds the newest entry of each key. A replica takes over a [`Claim`], which tells everything
-//! that lives above some version; so one claim brings it up to date, however many writes it missed.
+//! A log holds the newest entry of each key. A replica applies a complete delta ([`Claim`]), which
+//! contains every live entry above some version. One delta therefore brings it up to date, however
+//! many writes it missed.
 //!
 //! # Invariants
 //!
-//! - Entries stand in version order, and each key occurs at most once.
-//! - No entry lies above the frontier, and neither does the floor.
-//! - A version at or below the frontier that is not held was overwritten, or was a tombstone at or below
-//!   the floor. The entry that ends [broadcasts](broadcast) overwrites them, too.
-//! - A log changes only in two ways: its origin writes, or a replica applies a whole claim.
-//! - Generation and frontier never go back, compared in this order.
+//! - Entries are in version order, and each key occurs at most once.
+//! - No entry is above the frontier, and neither is the GC watermark (`floor`).
+//! - A version at or below the frontier that is not held was overwritten, or was a tombstone at or
+//!   below the watermark. The marker that expires [broadcasts](broadcast) counts as overwriting
+//!   them.
+//! - A log changes in only two ways: its origin writes, or a replica applies a complete delta.
+//! - The pair (generation, frontier) never decreases.
 
 mod content;
 
@@ -24,7 +26,7 @@ use super::entry::{Entries, Entry};
 use crate::identity::Generation;
 use content::Content;
 
-/// A log is buried under a multiple of this.
+/// The version of a member tombstone is a multiple of this.
 const BURIAL: u64 = 1 << 32;
 
 /// A versioned log with one writer. See the [module](self).
@@ -36,7 +38,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// The empty log of an origin under this generation.
+    /// Creates an empty log for a generation.
     pub(crate) fn new(generation: Generation) -> Self {
         Self {
             generation,
@@ -49,17 +51,17 @@ impl Log {
         self.generation
     }
 
-    /// Everything up to this version is known.
+    /// The max version: everything up to it is known.
     pub(crate) const fn frontier(&self) -> u64 {
         self.frontier
     }
 
-    /// How far the log is known: its generation and its frontier. Of two replicas the greater one knows more.
+    /// The generation and the frontier. Of two replicas, the one with the greater pair knows more.
     pub(crate) const fn known(&self) -> (Generation, u64) {
         (self.generation, self.frontier)
     }
 
-    /// Tombstones up to this version may have been collected.
+    /// The GC watermark: tombstones up to this version may have been collected.
     pub(crate) fn floor(&self) -> u64 {
         self.content.floor()
     }
@@ -100,7 +102,7 @@ impl Log {
         self.size().saturating_sub(old).saturating_add(entry.len())
     }
 
-    /// The origin writes: the entry takes the next version. Returns that version.
+    /// Writes an entry as the origin, and returns the version assigned to it.
     pub(crate) fn write(&mut self, age: u64, key: &[u8], value: Option<&[u8]>) -> u64 {
         debug_assert!(self.frontier < u64::MAX, "an origin counts its own writes");
         self.frontier = self.frontier.saturating_add(1);
@@ -113,9 +115,9 @@ impl Log {
         self.frontier
     }
 
-    /// The origin writes all that lives anew under a later generation.
+    /// Rewrites all live entries under a new generation, as the origin.
     ///
-    /// No tombstone goes along: a later generation replaces the whole log, so what is missing is gone.
+    /// Tombstones are omitted, because a new generation replaces the whole log.
     pub(crate) fn reissue(&mut self, generation: Generation, age: u64) {
         debug_assert_ne!(generation, self.generation, "a generation is issued once");
         let mut run = Vec::new();
@@ -134,13 +136,13 @@ impl Log {
         debug_assert!(self.is_in_order());
     }
 
-    /// The version after which to serve a peer that knows this origin's `generation` up to `frontier`.
-    /// It is 0, which stands for everything, if:
+    /// The version after which to serve a peer that knows this origin's `generation` up to
+    /// `frontier`. It is 0, meaning the whole log, if the peer:
     ///
-    /// - the peer knows another generation;
-    /// - the peer knows less than the floor, so it may hold what a collected tombstone has deleted;
-    /// - the peer knows more than this replica;
-    /// - the peer has buried the log, and holds nothing else of it.
+    /// - knows another generation;
+    /// - is below the GC watermark, so it may hold entries that a collected tombstone deleted;
+    /// - knows more than this replica;
+    /// - holds only a member tombstone.
     pub(crate) fn serve_from(&self, generation: Generation, frontier: u64) -> u64 {
         let continues = generation == self.generation
             && frontier >= self.floor()
@@ -149,8 +151,8 @@ impl Log {
         if continues { frontier } else { 0 }
     }
 
-    /// The least version after which this log serves the same entries as after this one: what is dead is no entry. So
-    /// more replicas can take the delta. It is 0, which stands for everything, below the floor.
+    /// Lowers the start version of a delta past overwritten versions, so that more replicas can
+    /// apply the same entries. Returns 0, meaning the whole log, if `after` is below the watermark.
     pub(crate) fn reach_back(&self, after: u64) -> u64 {
         if after < self.floor() {
             return 0;
@@ -160,12 +162,13 @@ impl Log {
         held.unwrap_or(0).max(self.floor())
     }
 
-    /// The version after which to serve a peer that holds the beginning of a claim: everything up to
-    /// `upto`, of this `generation`, from replicas that knew at least `least_frontier`. It is 0, which
-    /// stands for everything, if the beginning cannot be completed from here.
+    /// The version after which to serve a peer that holds a partial delta: everything up to `upto`
+    /// of this `generation`, from replicas whose frontiers were at least `least_frontier`. It is 0,
+    /// meaning the whole log, if this replica cannot complete that delta.
     ///
-    /// The floor is compared with `least_frontier`: a replica that knew a tombstone no longer held what
-    /// the tombstone deleted, even if the tombstone was collected here since.
+    /// The GC watermark is compared with `least_frontier`, because a replica that knew a tombstone
+    /// no longer held the entry that it deleted, even if the tombstone has since been collected
+    /// here.
     pub(crate) fn resume_from(
         &self,
         generation: Generation,
@@ -183,10 +186,11 @@ impl Log {
         Entries::new(self.entries().after(version))
     }
 
-    /// Takes over a whole claim. A claim from version 0 replaces the log.
+    /// Applies a complete delta. A delta from version 0 replaces the log.
     ///
-    /// The caller has checked that the claim knows no less than this log, and that a claim from another
-    /// version than 0 continues it: same generation, and neither `after` nor `floor` above the frontier.
+    /// The caller has checked that the delta is not behind this log, and that a delta from any
+    /// other version continues it: same generation, and neither `after` nor `floor` above the
+    /// frontier.
     pub(crate) fn apply(&mut self, claim: &Claim<'_>) {
         debug_assert!(
             (claim.generation, claim.frontier) >= (self.generation, self.frontier),
@@ -210,7 +214,7 @@ impl Log {
         run.extend_from_slice(later);
         self.content = Content::new(newest(&run, later), floor);
         self.frontier = self.frontier.max(claim.frontier);
-        // What the origin has collected, nobody need keep.
+        // Replicas need not keep what the origin has collected (T4b).
         self.drop_tombstones(claim.floor);
         self.content.raise_floor(claim.floor);
         debug_assert!(self.is_in_order());
@@ -221,7 +225,7 @@ impl Log {
         self.entries().any(|entry| is_dead(&entry, age))
     }
 
-    /// Drops the tombstones that were written at or before `age`, and raises the floor to them.
+    /// Drops the tombstones written at or before `age`, and raises the GC watermark over them.
     pub(crate) fn collect(&mut self, age: u64) {
         let dead = |entry: &Entry<'_>| is_dead(entry, age);
         let Some(floor) = self.entries().filter(dead).map(|entry| entry.version).max() else {
@@ -237,8 +241,8 @@ impl Log {
         self.earliest_tombstones(usize::MAX).1
     }
 
-    /// Drops the earliest tombstones, so many that `bytes` become free if there are as many, and raises the floor
-    /// to them.
+    /// Drops the oldest tombstones until `bytes` are freed or none are left, and raises the GC
+    /// watermark over them.
     pub(crate) fn collect_earliest(&mut self, bytes: usize) {
         let (floor, _) = self.earliest_tombstones(bytes);
         self.drop_tombstones(floor);
@@ -246,8 +250,8 @@ impl Log {
         debug_assert!(self.is_in_order());
     }
 
-    /// The last version and the size of the earliest tombstones that take `enough` bytes, or of all of them. The
-    /// version is 0 if there are none.
+    /// The last version and total size of the oldest tombstones that add up to `enough` bytes, or
+    /// of all tombstones if they are smaller. The version is 0 if there are none.
     fn earliest_tombstones(&self, enough: usize) -> (u64, usize) {
         let (mut last, mut size) = (0, 0_usize);
         let mut entries = self.entries().with_bytes();
@@ -278,8 +282,8 @@ impl Log {
         self.content = Content::new(run, self.floor());
     }
 
-    /// Makes the log a member tombstone: one entry stays. It says at what age of the generation, in milliseconds, the
-    /// member was removed. Everything before it counts as collected.
+    /// Turns the log into a member tombstone: a single entry whose `age` is the time of the
+    /// removal. All earlier versions count as collected.
     pub(crate) fn bury(&mut self, age: u64) {
         debug_assert!(
             self.frontier > 0,
@@ -295,26 +299,26 @@ impl Log {
         });
     }
 
-    /// The version under which this log would be buried: the next multiple of [`BURIAL`]. Its origin does not write that
-    /// far. Replicas that know different amounts of the log come to the same version.
+    /// The version that this log's member tombstone would have: the next multiple of [`BURIAL`].
+    /// The origin never writes that far, and replicas with different frontiers agree on it.
     pub(crate) const fn burial(&self) -> u64 {
         let last = self.frontier | (BURIAL - 1);
         last.saturating_add(1)
     }
 
-    /// The origin lives, and others have buried its log. It goes on behind that.
+    /// Skips past the version of the member tombstone that peers wrote for this live origin.
     pub(crate) const fn pass_burial(&mut self) {
         self.frontier = self.burial();
     }
 
-    /// The age of the generation at which the member was removed, in milliseconds, if this log is a
-    /// member tombstone.
+    /// The time of the member's removal, in milliseconds since its generation began, if this log is
+    /// a member tombstone.
     pub(crate) fn buried(&self) -> Option<u64> {
         let entry = self.entries().find(|entry| entry.key == BURIED)?;
         Some(entry.age)
     }
 
-    /// Appends an entry in place of the older entry of its key.
+    /// Appends an entry and removes the previous entry of its key.
     fn put(&mut self, entry: Entry<'_>) {
         debug_assert_eq!(
             entry.version, self.frontier,
@@ -333,12 +337,13 @@ impl Log {
         debug_assert!(self.is_in_order());
     }
 
-    /// Whether versions rise strictly up to the frontier, and the floor does not exceed it. O(size).
+    /// Whether versions strictly increase, and neither they nor the GC watermark exceed the
+    /// frontier. O(size).
     fn is_in_order(&self) -> bool {
         self.floor() <= self.frontier && Entries::check(self.content.run(), 0, self.frontier)
     }
 
-    /// Where the entry of a key stands in the run.
+    /// The byte range of a key's entry.
     fn position(&self, key: &[u8]) -> Option<core::ops::Range<usize>> {
         let mut start = 0_usize;
         for (entry, bytes) in self.entries().with_bytes() {
@@ -357,12 +362,13 @@ const fn is_dead(entry: &Entry<'_>, age: u64) -> bool {
     entry.value.is_none() && entry.age <= age
 }
 
-/// Whether entries of a log say that its origin was removed.
+/// Whether these entries contain a member tombstone.
 pub(crate) fn say_buried(mut entries: Entries<'_>) -> bool {
     entries.any(|entry| entry.key == BURIED)
 }
 
-/// The keys of entries with their versions, sorted. They come from one datagram and are few, so each is put in its place.
+/// The sorted keys and versions of some entries. They come from one datagram and are few, so
+/// insertion sort suffices.
 pub(crate) fn keys(entries: Entries<'_>) -> SmallVec<[(&[u8], u64); 8]> {
     let mut keys = SmallVec::new();
     for entry in entries {
@@ -373,10 +379,10 @@ pub(crate) fn keys(entries: Entries<'_>) -> SmallVec<[(&[u8], u64); 8]> {
     keys
 }
 
-/// The newest entry of each key in a run, in version order, without the broadcasts that are over.
+/// The newest entry of each key in `run`, in version order, without expired broadcasts.
 ///
-/// Only the `later` entries at the end of the run can overwrite others. O(n log m) for n entries, of which
-/// m are later.
+/// Only the `later` entries at the end of `run` can overwrite others. O(n log m) for n entries, of
+/// which m are later.
 fn newest(run: &[u8], later: &[u8]) -> Vec<u8> {
     let keys = keys(Entries::new(later));
     let over = Entries::new(run).filter_map(|entry| broadcast::over(&entry));
@@ -389,7 +395,7 @@ fn newest(run: &[u8], later: &[u8]) -> Vec<u8> {
             .is_some_and(|(number, over)| number <= over.number);
         !(overwritten || ended)
     };
-    // Mostly all is kept, and a floor of 0 follows.
+    // Usually every entry is kept, and one byte for a watermark of 0 follows.
     let mut kept = Vec::with_capacity(run.len().saturating_add(1));
     for (entry, bytes) in Entries::new(run).with_bytes() {
         if lives(&entry) {
@@ -399,8 +405,8 @@ fn newest(run: &[u8], later: &[u8]) -> Vec<u8> {
     kept
 }
 
-/// Everything that lives above the version `after` at a replica that knows an origin's log up to
-/// `frontier`.
+/// A complete delta: every live entry above the version `after`, from a replica that knows the
+/// origin's log up to `frontier`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Claim<'a> {
     pub(crate) generation: Generation,
@@ -412,7 +418,7 @@ pub(crate) struct Claim<'a> {
 
 #[cfg(test)]
 impl Log {
-    /// All that this log says above a version.
+    /// The complete delta above a version.
     pub(crate) fn claim_after(&self, after: u64) -> Claim<'_> {
         Claim {
             generation: self.generation(),
@@ -423,7 +429,7 @@ impl Log {
         }
     }
 
-    /// Asserts all invariants, also the one that costs more: no key occurs twice.
+    /// Asserts all invariants, including the expensive one that no key occurs twice.
     fn check(&self) {
         assert!(self.is_in_order(), "{self:?}");
         let keys = keys(self.entries());

@@ -1,23 +1,23 @@
-//! What members publish: versioned logs, one for each origin.
+//! Member state: one versioned, single-writer log per origin.
 //!
-//! A node writes everything that it tells others about itself as an [entry](entry::Entry) of its
-//! [log](log::Log): its address, its status, its attributes, its votes, its broadcasts. Only the origin
-//! writes its log and numbers the entries. All other nodes hold replicas of it.
+//! A node publishes its address, status, attributes, votes and broadcasts as
+//! [entries](entry::Entry) of its [log](log::Log). Only the origin writes its log and assigns
+//! versions. All other nodes hold replicas.
 //!
-//! Two numbers describe what a replica holds of a log:
+//! Two numbers describe a replica of a log:
 //!
-//! - the **frontier** (also called max version): the replica knows everything up to this version. What it
-//!   knows and does not hold was overwritten or collected;
-//! - the **floor** (also called last gc version): tombstones up to this version may have been collected.
+//! - the **frontier** (max version): the replica knows every version up to it. A known version that
+//!   it does not hold was overwritten or collected;
+//! - the **GC watermark** (`floor`): tombstones up to this version may have been collected.
 //!
-//! | module | |
+//! | Module | Contents |
 //! |---|---|
-//! | [`entry`] | one write, and runs of writes in the bytes in which they travel |
-//! | [`log`] | the entries of one origin |
-//! | [`attribute`] | what the protocol itself writes, and its encoding |
-//! | [`broadcast`] | events of the application as entries |
-//! | [`table_hash`] | the hash by which two replicas compare all logs at once |
-//! | [`room`] | the memory that one datagram may cost |
+//! | [`entry`] | A single write, and sequences of writes in wire format |
+//! | [`log`] | The entries of one origin |
+//! | [`attribute`] | The protocol's own keys and their encodings |
+//! | [`broadcast`] | Application broadcasts as log entries |
+//! | [`table_hash`] | The hash with which two replicas compare all logs at once |
+//! | [`room`] | The memory budget of one datagram |
 
 pub(crate) mod attribute;
 pub(crate) mod broadcast;

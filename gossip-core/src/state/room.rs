@@ -1,29 +1,30 @@
-//! How much memory one datagram may cost its receiver.
+//! The memory budget of one incoming datagram (T13).
 //!
-//! A few bytes on the wire can make a node hold many: an unknown member takes a record, and a vote is
-//! indexed beside the log that carries it. So each datagram has a budget that follows from its length,
-//! and a receiver refuses what exceeds it. Senders compute the same budget and divide what they send.
+//! A few bytes on the wire can make a node allocate many: an unknown member needs a record, and a
+//! vote is indexed in addition to its log entry. Each datagram therefore has a budget derived from
+//! its length, and the receiver rejects what exceeds it. Senders compute the same budget and split
+//! their data accordingly.
 
-/// Bytes that every datagram may cost beyond its own length. With it, a newcomer that publishes a full
-/// list of votes fits the budget of its own datagram, so nothing is refused for ever.
+/// The budget that every datagram has in addition to its length, in bytes. It lets a new member
+/// with a full list of votes fit in one datagram's budget, so nothing is rejected forever.
 const ALLOWANCE: usize = 1024;
 
-/// The bytes that a datagram may still make its receiver hold beyond those of the datagram.
+/// The remaining memory budget of a datagram, not counting a copy of its own bytes.
 #[derive(Debug)]
 pub(crate) struct Room(usize);
 
 impl Room {
-    /// The room that a datagram of this many bytes gives.
+    /// The budget of a datagram of this length.
     pub(crate) const fn of(bytes: usize) -> Self {
         Self(bytes.saturating_add(ALLOWANCE))
     }
 
-    /// The bytes that are left.
+    /// The remaining bytes.
     pub(crate) const fn left(&self) -> usize {
         self.0
     }
 
-    /// Takes this many bytes, if they are left. Otherwise takes nothing.
+    /// Spends `bytes` and returns `true` if they are available. Otherwise spends nothing.
     pub(crate) fn take(&mut self, bytes: usize) -> bool {
         let left = self.0.checked_sub(bytes);
         self.0 = left.unwrap_or(self.0);
@@ -49,7 +50,7 @@ mod tests {
 
     #[test]
     fn a_newcomer_with_a_full_list_of_votes_fits_its_own_datagram() {
-        // 32 votes, each of at least 19 bytes on the wire: two ids of 8 bytes and three short numbers.
+        // Each vote takes at least 19 bytes on the wire: two 8-byte ids and three short numbers.
         let (votes, on_the_wire) = (32, 19);
         assert!(Room::of(votes * on_the_wire).take(NEWCOMER + votes * HELD_VOTE_BYTES));
     }

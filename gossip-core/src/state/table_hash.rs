@@ -1,35 +1,35 @@
-//! The table hash: two replicas compare it before they compare anything else.
+//! The table hash, which two nodes compare at the start of every exchange.
 //!
-//! Each origin contributes a keyed 128-bit SipHash of (origin, generation, frontier). The table hash is the
-//! sum of the contributions modulo 2^128 (Bellare and Micciancio, *A New Paradigm for Collision-Free
-//! Hashing*, 1997: AdHash). So
+//! Each origin contributes a keyed 128-bit SipHash of (origin, generation, frontier). The table
+//! hash is the sum of the contributions modulo 2^128 (Bellare and Micciancio, *A New Paradigm for
+//! Collision-Free Hashing*, 1997: AdHash). Therefore:
 //!
-//! - a change costs one subtraction and one addition, whatever the size of the table;
-//! - any set of origins has a hash of its own, by which an exchange narrows down a difference.
+//! - an update costs one subtraction and one addition, whatever the size of the table;
+//! - any subset of origins has its own hash, which lets an exchange narrow down a difference.
 //!
-//! # What an attacker can do
+//! # Security
 //!
-//! An application chooses attributes, but all that is hashed of them is how many writes there were. An
-//! attacker in a cluster without encryption knows the key, which follows from the cluster's name. It can
-//! forge members by the dozen and find sets of logs whose sums make two different tables look alike
-//! (Wagner, *A Generalized Birthday Problem*, 2002). The difference then stays until one of these logs
-//! changes at one of the two nodes.
+//! Applications choose attributes, but only the number of writes is hashed. The key is derived from
+//! the cluster name, so an attacker knows it if the cluster is not encrypted. The attacker can
+//! forge dozens of members and find sets of logs for which two different tables collide (Wagner, *A
+//! Generalized Birthday Problem*, 2002). The difference then persists until one of these logs
+//! changes on one of the two nodes.
 //!
-//! The hashes of single origins and of regions are shortened to a few bytes before they travel. Each sender
-//! shortens them under its own [`Salt`], which changes with its table. So two things that look alike in one
-//! exchange differ in the next, and nobody can construct such things.
+//! The hashes of single origins and of regions are truncated to a few bytes on the wire. Each
+//! sender does this under its own [`Salt`], which changes with its table. A collision in one
+//! exchange therefore does not recur in the next, and cannot be constructed in advance.
 
 use siphasher::sip::SipHasher13;
 use siphasher::sip128::{Hasher128, SipHasher24};
 
 use crate::identity::{Generation, NodeId};
 
-/// The key under which a cluster's nodes hash their tables.
+/// The key for a cluster's table hashes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HashKey(SipHasher24);
 
 impl HashKey {
-    /// The key that follows from the cluster's name.
+    /// Derives the key from the cluster name.
     pub(crate) fn of(cluster: &str) -> Self {
         let mut hasher = SipHasher24::new_with_keys(2, 3);
         core::hash::Hasher::write(&mut hasher, cluster.as_bytes());
@@ -37,7 +37,7 @@ impl HashKey {
         Self(SipHasher24::new_with_keys(a, b))
     }
 
-    /// What an origin that is known up to `frontier` contributes: 0 if nothing is known.
+    /// The contribution of an origin that is known up to `frontier`, or 0 if `frontier` is 0.
     pub(crate) fn contribution(
         &self,
         origin: NodeId,
@@ -52,36 +52,36 @@ impl HashKey {
     }
 }
 
-/// Shortens the hashes that one datagram carries.
+/// The salt for the truncated hashes in one datagram.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Salt(SipHasher13);
 
 impl Salt {
-    /// The salt of a datagram whose sender's table hash is this.
+    /// The salt of a datagram that carries this table hash.
     pub(crate) fn of(hash: &[u8; 16]) -> Self {
         Self(SipHasher13::new_with_key(hash))
     }
 
-    /// The salt of a push, which tells no table hash.
+    /// The salt of a push, which carries no table hash.
     pub(crate) fn of_sender(id: NodeId, generation: Generation) -> Self {
         Self::of(&number_of_life(id, generation).to_le_bytes())
     }
 
-    /// A check by which a receiver tells apart the generations of an origin, and origins whose ids begin
-    /// alike.
+    /// A 16-bit checksum that distinguishes the generations of an origin, and origins with the same
+    /// id prefix.
     pub(crate) fn check(&self, origin: NodeId, generation: Generation) -> u16 {
         let [a, b, ..] = self.shorten(number_of_life(origin, generation));
         u16::from_le_bytes([a, b])
     }
 
-    /// Two numbers by which a filter knows a log.
+    /// The two hashes that represent a log in a filter.
     pub(crate) fn traces(&self, origin: NodeId, generation: Generation, frontier: u64) -> [u32; 2] {
         let bytes = bytes_of_log(origin, generation, frontier);
         let [a, b, c, d, e, f, g, h] = self.0.hash(&bytes).to_le_bytes();
         [[a, b, c, d], [e, f, g, h]].map(u32::from_le_bytes)
     }
 
-    /// The part of a region's hash that travels.
+    /// Truncates a region's hash for the wire.
     pub(crate) fn digest(&self, hash: u128) -> [u8; DIGEST] {
         let [a, b, c, d, ..] = self.shorten(hash);
         [a, b, c, d]
@@ -92,10 +92,10 @@ impl Salt {
     }
 }
 
-/// Bytes of a region's hash that travel.
+/// The length of a truncated region hash, in bytes.
 pub(crate) const DIGEST: usize = 4;
 
-/// What is hashed of a log.
+/// The hash input for a log.
 fn bytes_of_log(origin: NodeId, generation: Generation, frontier: u64) -> [u8; 24] {
     let mut bytes = [0; 24];
     let numbers = [origin.as_u64(), generation.stamp().to_bits(), frontier];
@@ -105,7 +105,7 @@ fn bytes_of_log(origin: NodeId, generation: Generation, frontier: u64) -> [u8; 2
     bytes
 }
 
-/// An id and a generation as one number.
+/// Packs an id and a generation into one number.
 fn number_of_life(id: NodeId, generation: Generation) -> u128 {
     u128::from(id.as_u64()) | u128::from(generation.stamp().to_bits()) << 64
 }

@@ -1,10 +1,10 @@
-//! The canonical encoding: every value has exactly one.
+//! The canonical encoding, in which every value has exactly one representation.
 //!
-//! Postcard writes a number in its shortest form, but it also reads longer ones. Two encodings of one
-//! entry would make two logs of different sizes that claim to be the same. So [`take`] refuses the longer
-//! forms, and what it returns encodes to the same bytes again.
+//! Postcard writes minimal varints, but also accepts longer ones. With two encodings of one entry,
+//! replicas of the same log could differ in size. [`take`] therefore rejects non-minimal forms, so
+//! whatever it returns re-encodes to the same bytes.
 //!
-//! [`append`] writes into a buffer that grows, and a [`Writer`] into one of fixed size.
+//! [`append`] writes to a growable buffer, and a [`Writer`] to a fixed-size one.
 
 use alloc::vec::Vec;
 
@@ -12,19 +12,18 @@ use postcard::ser_flavors::Size;
 use postcard::{serialize_with_flavor, take_from_bytes, to_extend, to_slice};
 use serde::{Deserialize, Serialize, Serializer};
 
-/// Reads one part off the front of some bytes, if it stands there in its shortest form. Returns the part
-/// and the bytes behind it.
+/// Decodes a canonically encoded value from the front of `bytes`. Returns it with the rest.
 pub(crate) fn take<'a, T: Deserialize<'a> + Serialize>(bytes: &'a [u8]) -> Option<(T, &'a [u8])> {
     let (part, rest): (T, _) = take_from_bytes(bytes).ok()?;
     debug_assert!(rest.len() <= bytes.len(), "the rest is a part of the bytes");
     let read = bytes.len().saturating_sub(rest.len());
-    // Only numbers have more than one form, and all others of them are longer.
+    // Only varints have several encodings, and the non-canonical ones are all longer.
     let shortest = serialize_with_flavor(&part, Size::default()).ok()?;
     debug_assert!(shortest <= read, "no form is shorter than the shortest");
     (read == shortest).then_some((part, rest))
 }
 
-/// Appends one part to a buffer that grows.
+/// Appends one value to a growable buffer.
 pub(crate) fn append(bytes: &mut Vec<u8>, part: &impl Serialize) {
     let extended = to_extend(part, core::mem::take(bytes));
     debug_assert!(extended.is_ok(), "extending a Vec cannot fail");
@@ -33,9 +32,9 @@ pub(crate) fn append(bytes: &mut Vec<u8>, part: &impl Serialize) {
     }
 }
 
-/// Writes parts one after the other into a buffer of fixed size.
+/// Encodes a sequence of values into a fixed-size buffer.
 ///
-/// Invariant: `len` bytes of the buffer are written, and they are whole parts.
+/// Invariant: the first `len` bytes of the buffer hold whole values.
 #[derive(Debug)]
 pub(crate) struct Writer<'b> {
     buffer: &'b mut [u8],
@@ -47,7 +46,7 @@ impl<'b> Writer<'b> {
         Self { buffer, len: 0 }
     }
 
-    /// Appends a part if all of it fits. Tells whether it does.
+    /// Appends a value if all of it fits. Returns whether it did.
     pub(crate) fn put(&mut self, part: &impl Serialize) -> bool {
         let Some(free) = self.buffer.get_mut(self.len..) else {
             debug_assert!(false, "no more is written than the buffer holds");
@@ -61,7 +60,7 @@ impl<'b> Writer<'b> {
         true
     }
 
-    /// Appends bytes as they are if all of them fit. Tells whether they do.
+    /// Appends raw bytes if all of them fit. Returns whether they did.
     #[cfg(feature = "queries")]
     pub(crate) fn append(&mut self, bytes: &[u8]) -> bool {
         let end = self.len.saturating_add(bytes.len());
@@ -73,7 +72,7 @@ impl<'b> Writer<'b> {
         true
     }
 
-    /// Appends zeros up to a length, or to the end.
+    /// Pads with zeros up to `len`, or to the end of the buffer.
     pub(crate) fn pad(&mut self, len: usize) {
         let end = len.min(self.buffer.len());
         if let Some(padding) = self.buffer.get_mut(self.len..end) {
@@ -82,13 +81,13 @@ impl<'b> Writer<'b> {
         }
     }
 
-    /// Takes back everything that was written after the first `len` bytes.
+    /// Discards everything after the first `len` bytes.
     pub(crate) fn truncate(&mut self, len: usize) {
         debug_assert!(len <= self.len, "only what is written is taken back");
         self.len = self.len.min(len);
     }
 
-    /// Replaces the first part by one of the same length.
+    /// Overwrites the first value with one of the same length.
     pub(crate) fn rewrite(&mut self, part: &impl Serialize) {
         let rewritten = to_slice(part, self.buffer);
         debug_assert!(
@@ -97,25 +96,25 @@ impl<'b> Writer<'b> {
         );
     }
 
-    /// Bytes that are still free.
+    /// The number of free bytes.
     pub(crate) fn room(&self) -> usize {
         debug_assert!(self.len <= self.buffer.len());
         self.buffer.len().saturating_sub(self.len)
     }
 
-    /// Bytes that are written.
+    /// The number of bytes written.
     pub(crate) const fn len(&self) -> usize {
         self.len
     }
 }
 
-/// Serialises a field of bytes all at once: `#[serde(serialize_with = "codec::bytes")]`. Serde's own way
-/// is byte by byte; it gives the same encoding, but it is slower.
+/// Serialises a byte slice in one call: `#[serde(serialize_with = "codec::bytes")]`. Serde's
+/// default gives the same encoding, but works byte by byte and is slower.
 pub(crate) fn bytes<S: Serializer>(bytes: &&[u8], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(bytes)
 }
 
-/// As [`bytes`], for a field that may be absent.
+/// Like [`bytes`], for an optional field.
 pub(crate) fn optional_bytes<S: Serializer>(
     bytes: &Option<&[u8]>,
     serializer: S,
@@ -123,7 +122,7 @@ pub(crate) fn optional_bytes<S: Serializer>(
     bytes.map(Bytes).serialize(serializer)
 }
 
-/// Bytes as a part of their own, serialised all at once.
+/// A byte slice that is serialised in one call.
 pub(crate) struct Bytes<'a>(pub(crate) &'a [u8]);
 
 impl Serialize for Bytes<'_> {

@@ -1,11 +1,12 @@
-//! Bodies: reading and writing a message and its items.
+//! Encoding and decoding of datagram bodies: a message and its items.
 //!
-//! A body is `sender | message | items…`, each part in its [canonical encoding](super::codec). A heartbeat is
-//! `hint | counter`. It takes no more bytes than the sender of any other message, and is told from it by that. An answer
-//! to a query that says nothing more is a ticket, and shorter still.
+//! A body is `sender | message | items…`, each part in its [canonical encoding](super::codec). Two
+//! short forms are recognised by their length. A heartbeat is `hint | counter`, and is no longer
+//! than the sender field of other messages. An empty answer to a query is only its ticket, and is
+//! shorter still.
 //!
-//! A node reads a body whole before it acts on anything in it: what [`Datagram::read`] returns is valid
-//! to the last byte.
+//! A node validates a whole body before acting on any of it: what [`Datagram::read`] returns is
+//! valid to the last byte.
 
 use postcard::take_from_bytes;
 
@@ -21,50 +22,50 @@ use crate::command::{Key, MAX_VALUE};
 use crate::shared_map::replica::{read_chunk, read_pull, read_wanted};
 use crate::time::UnixTime;
 
-/// A decoded body. All of it has been checked.
+/// A decoded and fully validated body.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Datagram<'a> {
     pub(crate) sender: Sender,
     pub(crate) message: Message,
     pub(crate) items: Items<'a>,
-    /// What the check of the items has found.
+    /// Facts gathered while validating the items.
     pub(crate) found: Found,
 }
 
-/// What a node needs to know of the items before it reads them one by one.
+/// What a node needs to know about the items before it processes them in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Found {
-    /// How many items of unknown kinds stand among them.
+    /// The number of items of unknown kinds.
     pub(crate) skipped: u64,
     /// The token that the first item echoes.
     pub(crate) echo: Option<u32>,
-    /// The token that the sender wants to have echoed.
+    /// The token that the sender wants echoed.
     pub(crate) prove: Option<u32>,
-    /// What the first item about the sender's shared map tells of it.
+    /// The first digest of the sender's shared map.
     pub(crate) map: Option<MapSummary>,
-    /// What the wall clock of the sender shows.
+    /// The sender's wall clock.
     pub(crate) clock: Option<UnixTime>,
-    /// Whether the sender asks by a filter. It waits for an answer, even if it lacks nothing.
+    /// Whether the sender included a filter. It then expects a reply, even if it lacks nothing.
     pub(crate) filter: bool,
-    /// The counter of the heartbeat that an item stands for.
+    /// The counter of a piggybacked heartbeat.
     beat: Option<u64>,
 }
 
-/// Why a body cannot be read.
+/// Why a body cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DecodeError {
-    /// It is a message of a kind that this version does not know.
+    /// The message kind is unknown to this version.
     Unknown,
-    /// It is a heartbeat or a short answer, and nobody knows whose.
+    /// It is a heartbeat or a short answer whose sender cannot be identified.
     Unrecognised,
-    /// It is no message at all.
+    /// It is not a valid message.
     Malformed,
 }
 
-/// The bytes of a [`Sender`], and the most that a heartbeat takes.
+/// The encoded size of a [`Sender`], which is also the maximum size of a heartbeat.
 const SENDER: usize = 16;
 
-/// What stands in place of the sender in a short body.
+/// What identifies the sender of a short body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Short {
     /// In a heartbeat.
@@ -89,7 +90,7 @@ pub(crate) fn write_heartbeat(buffer: &mut [u8], sender: Sender, counter: u64) -
 }
 
 impl<'a> Datagram<'a> {
-    /// The counter, if this is a heartbeat or stands for one.
+    /// The heartbeat counter, if this is a heartbeat or piggybacks one.
     pub(crate) const fn beat(&self) -> Option<u64> {
         match self.message {
             Message::Heartbeat { counter } => Some(counter),
@@ -98,7 +99,7 @@ impl<'a> Datagram<'a> {
         }
     }
 
-    /// Reads any body whole. `recognise` finds out who has sent a short one.
+    /// Decodes and validates any body. `recognise` identifies the sender of a short one.
     pub(crate) fn read(
         body: &'a [u8],
         recognise: impl FnOnce(Short) -> Option<Sender>,
@@ -127,7 +128,7 @@ impl<'a> Datagram<'a> {
         })
     }
 
-    /// Reads a body whole that has no short form.
+    /// Decodes and validates a body that is not in a short form.
     pub(crate) fn decode(body: &'a [u8]) -> Result<Self, DecodeError> {
         let (sender, rest): (Sender, _) = codec::take(body).ok_or(DecodeError::Malformed)?;
         if rest.first().is_some_and(|kind| !is_known(*kind)) {
@@ -148,7 +149,7 @@ impl<'a> Datagram<'a> {
             Message::PathProbe { .. } => rest.iter().all(|byte| *byte == 0).then_some(nothing),
             #[cfg(feature = "queries")]
             Message::Ask { .. } => read_question(rest).map(|_| nothing),
-            // Without a payload it has the short form.
+            // An answer without a payload must use the short form.
             #[cfg(feature = "queries")]
             Message::Answer { .. } => (1..=MAX_VALUE).contains(&rest.len()).then_some(nothing),
         };
@@ -161,7 +162,7 @@ impl<'a> Datagram<'a> {
     }
 }
 
-/// Reads the name and the payload of a question.
+/// Decodes the topic and payload of a query.
 #[cfg(feature = "queries")]
 pub(crate) fn read_question(bytes: &[u8]) -> Option<(Key, &[u8])> {
     let (name, payload): (&str, _) = codec::take(bytes)?;
@@ -169,21 +170,21 @@ pub(crate) fn read_question(bytes: &[u8]) -> Option<(Key, &[u8])> {
     (payload.len() <= MAX_VALUE).then_some((name, payload))
 }
 
-/// What follows the message: the items of an exchange or a push, read one after the other. Items of
-/// unknown kinds are left out.
+/// The bytes after the message. For an exchange or a push, iterates over the items and skips those
+/// of unknown kinds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Items<'a>(&'a [u8]);
 
-/// An item of a kind that this version does not know: the kind, and what it says.
+/// The kind and payload of an item that this version does not know.
 pub(crate) type UnknownItem<'a> = (u8, &'a [u8]);
 
 impl<'a> Items<'a> {
-    /// All of it, as it came.
+    /// The raw bytes.
     pub(crate) const fn bytes(&self) -> &'a [u8] {
         self.0
     }
 
-    /// Reads all items. `None` if one of them is not valid.
+    /// Validates all items. `None` if any is invalid.
     fn check(mut self) -> Option<Found> {
         let mut found = Found::default();
         let mut is_first = true;
@@ -216,7 +217,7 @@ impl<'a> Items<'a> {
     }
 }
 
-/// The bytes behind an item of an unknown kind.
+/// Skips an item of an unknown kind and returns the remaining bytes.
 fn skip(bytes: &[u8]) -> Option<&[u8]> {
     let (_, rest): (UnknownItem<'_>, _) = codec::take(bytes)?;
     Some(rest)
@@ -240,17 +241,17 @@ impl<'a> Iterator for Items<'a> {
     }
 }
 
-/// Where a body is written.
+/// The buffer for encoding a body.
 #[derive(Debug)]
 pub(crate) struct Space<'b> {
-    /// As much as the longest datagram has for a body.
+    /// Space for the body of the largest datagram.
     pub(crate) buffer: &'b mut [u8],
-    /// So many bytes are filled with items. A single item may take more.
+    /// The target size when packing several items. A single item may exceed it.
     pub(crate) fill: usize,
 }
 
 impl<'b> Space<'b> {
-    /// All of a buffer.
+    /// A space whose target size is the whole buffer.
     #[cfg(any(test, feature = "map", feature = "queries"))]
     pub(crate) const fn all(buffer: &'b mut [u8]) -> Self {
         let fill = buffer.len();
@@ -262,13 +263,13 @@ impl<'b> Space<'b> {
 #[derive(Debug)]
 pub(crate) struct Encoder<'b> {
     writer: Writer<'b>,
-    /// The bytes of the head.
+    /// The length of the header.
     head: usize,
     fill: usize,
 }
 
 impl<'b> Encoder<'b> {
-    /// Begins a body. `None` if not even its head fits.
+    /// Starts a body. `None` if not even its header fits.
     pub(crate) fn new(space: Space<'b>, sender: Sender, message: Message) -> Option<Self> {
         let Space { buffer, fill } = space;
         let mut writer = Writer::new(buffer);
@@ -277,8 +278,8 @@ impl<'b> Encoder<'b> {
         fits.then_some(Self { writer, head, fill })
     }
 
-    /// Writes the head of a body whose rest another function writes. Returns the length of the head, and
-    /// the room behind it.
+    /// Writes the header of a body whose rest the caller encodes. Returns the header's length and
+    /// the remaining buffer.
     #[cfg(any(feature = "map", feature = "queries"))]
     pub(crate) fn split(
         space: Space<'b>,
@@ -292,19 +293,21 @@ impl<'b> Encoder<'b> {
         Some((len, buffer.get_mut(len..)?))
     }
 
-    /// Replaces the head by one of the same length.
+    /// Overwrites the header with one of the same length.
     pub(crate) fn rewrite_head(&mut self, sender: Sender, message: Message) {
         self.writer.rewrite(&(sender, message));
     }
 
-    /// Appends an item that counts as a part of the head: the next one may still take the whole buffer.
+    /// Appends an item that counts as part of the header, so the next may still use the whole
+    /// buffer.
     pub(crate) fn extend_head(&mut self, item: &Item<'_>) {
         debug_assert!(self.is_empty(), "the head comes first");
         self.item(item);
         self.head = self.writer.len();
     }
 
-    /// Appends an item if it fits: up to the fill, or behind the head into the whole buffer. Tells whether it does.
+    /// Appends an item and returns whether it fit. The first item may use the whole buffer; later
+    /// ones must stay within `fill`.
     pub(crate) fn item(&mut self, item: &Item<'_>) -> bool {
         debug_assert!(
             !matches!(item, Item::Delta(delta) if !delta.adds_up()),
@@ -319,27 +322,27 @@ impl<'b> Encoder<'b> {
         fits
     }
 
-    /// Fills the rest with zeros, up to the fill.
+    /// Pads with zeros up to `fill`.
     pub(crate) fn pad(&mut self) {
         self.writer.pad(self.fill);
     }
 
-    /// Bytes that are free for further items.
+    /// The number of bytes available for further items.
     pub(crate) const fn room(&self) -> usize {
         self.fill.saturating_sub(self.writer.len())
     }
 
-    /// Bytes that are free for a single item behind the head.
+    /// The number of bytes available if the next item is the only one.
     pub(crate) fn room_for_one(&self) -> usize {
         self.writer.room()
     }
 
-    /// Whether nothing has been written behind the head yet.
+    /// Whether nothing follows the header yet.
     pub(crate) const fn is_empty(&self) -> bool {
         self.writer.len() == self.head
     }
 
-    /// Bytes that are written.
+    /// The number of bytes written.
     pub(crate) const fn len(&self) -> usize {
         self.writer.len()
     }
@@ -489,7 +492,7 @@ pub(crate) mod tests {
             DecodeError::Malformed,
             "a ping carries no items"
         );
-        // The greatest kind of one byte: no version knows it yet.
+        // The highest one-byte kind, which no version uses yet.
         buffer[16] = 127;
         assert_eq!(
             Datagram::decode(&buffer[..len]).unwrap_err(),
@@ -507,7 +510,7 @@ pub(crate) mod tests {
         let known: std::vec::Vec<_> = Datagram::decode(&body).unwrap().items.collect();
         let known = std::format!("{known:?}");
         let later = [ITEM_KINDS, 3, 0, 1, 2, 127, 0];
-        // First, in the middle and last: behind the head, the delta and the end.
+        // Insert unknown items before and after the known ones.
         let delta = body.len() - Datagram::decode(&body).unwrap().items.0.len();
         body.splice(delta..delta, later);
         body.extend(later);
@@ -529,7 +532,7 @@ pub(crate) mod tests {
         assert!(Datagram::decode(&longer).is_err(), "no kind has two bytes");
     }
 
-    /// A body with items of most kinds, for damage to be done to.
+    /// A body with several kinds of items, for corruption tests.
     pub(crate) fn rich_body() -> std::vec::Vec<u8> {
         let mut buffer = [0; 512];
         let head = Message::Exchange(ExchangeHead {

@@ -1,7 +1,8 @@
-//! Datagrams taken apart, for people who watch the wire.
+//! A datagram dissector, for inspecting captured traffic.
 //!
-//! A [`Dissection`] reads what a node would read. It prints a line for the message and one for each item. It
-//! can also be written again. Since every number has only one form, that gives the same bytes.
+//! A [`Dissection`] decodes a datagram as a node would, and prints one line for the message and one
+//! per item. It can also re-encode the datagram, which yields the same bytes because the encoding
+//! is canonical.
 
 mod text;
 
@@ -18,13 +19,14 @@ use crate::identity::{Generation, NodeId};
 use crate::shared_map::replica::{Run, Write, read_chunk, read_pull, read_wanted};
 use crate::state::entry::Entries;
 
-/// What a plaintext datagram says.
+/// A decoded plaintext datagram, for inspection.
 ///
-/// Its [`Display`](core::fmt::Display) has a line for the message, and indented lines for each item and for
-/// each entry of a delta. Text from other nodes is escaped, and cut if it is long.
+/// Its [`Display`](core::fmt::Display) output has one line for the message, and an indented line
+/// for each item and each entry of a delta. Text from other nodes is escaped, and truncated if it
+/// is long.
 ///
-/// It shows what a node would read. Without the feature `map`, that is nothing of the shared map: messages of
-/// the map are [`Unreadable::Unknown`], and writes of the map that travel with other news are left out.
+/// It shows what a node of this build would decode. Without the `map` feature, map messages are
+/// [`Unreadable::Unknown`], and map writes within other messages are omitted.
 ///
 /// ```
 /// # use gossip_core::{Config, Dissection, Identity, Instant, Node, UnixTime};
@@ -46,14 +48,14 @@ pub struct Dissection<'a> {
     datagram: Datagram<'a>,
 }
 
-/// Why a datagram cannot be taken apart.
+/// Why a datagram cannot be dissected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Unreadable {
     /// It is too short to be a datagram of this protocol.
     #[error("too short for a datagram: pass the whole UDP payload")]
     Short,
-    /// It is of another version of the protocol, or of another protocol.
+    /// It uses another protocol version, or another protocol.
     #[error("protocol version {0}, or another protocol: use a release that supports it")]
     Version(u8),
     /// It has flags that this version does not know.
@@ -68,13 +70,13 @@ pub enum Unreadable {
     /// It is a message of a kind that this version does not know.
     #[error("unknown message type: use a newer release")]
     Unknown,
-    /// It is undamaged, but no node sends such a message.
+    /// Its checksum is valid, but its message is malformed.
     #[error("valid checksum but malformed message: another program sent it")]
     Malformed,
 }
 
 impl<'a> Dissection<'a> {
-    /// Takes a datagram of any cluster apart. O(n) in its length.
+    /// Dissects a datagram of any cluster. O(n) in its length.
     ///
     /// # Errors
     /// [`Unreadable`] says why a node would drop it.
@@ -96,8 +98,8 @@ impl<'a> Dissection<'a> {
         Ok(Self { tag, datagram })
     }
 
-    /// The node that the datagram names as its sender. `None` for a heartbeat, which only hints at it, and for an answer to
-    /// a query that has no payload.
+    /// The sender's id. `None` for a heartbeat, which carries only a part of it, and for an empty
+    /// answer to a query.
     #[must_use]
     pub const fn sender(&self) -> Option<NodeId> {
         if self.is_short() {
@@ -106,7 +108,7 @@ impl<'a> Dissection<'a> {
         Some(self.datagram.sender.id)
     }
 
-    /// The sender's generation. `None` where the sender is not named.
+    /// The sender's generation. `None` if the datagram does not name its sender.
     #[must_use]
     pub const fn generation(&self) -> Option<Generation> {
         if self.is_short() {
@@ -115,7 +117,7 @@ impl<'a> Dissection<'a> {
         Some(self.datagram.sender.generation)
     }
 
-    /// Whether the datagram has a form that does not name its sender.
+    /// Whether the datagram uses a short form, which does not name its sender.
     const fn is_short(&self) -> bool {
         match self.datagram.message {
             Message::Heartbeat { .. } => true,
@@ -125,7 +127,7 @@ impl<'a> Dissection<'a> {
         }
     }
 
-    /// Writes the datagram again, part by part. The result is the same bytes that were read.
+    /// Re-encodes the datagram from its decoded parts. The result equals the original bytes.
     #[must_use]
     pub fn write(&self) -> Vec<u8> {
         let Datagram {
@@ -189,7 +191,8 @@ impl<'a> Dissection<'a> {
     }
 }
 
-/// A sender of whom no more than this is known. The rest of its id and its generation are zeros.
+/// A placeholder for the sender of a short body. The unknown bits of its id and generation are
+/// zero.
 fn stand_in(short: Short) -> Sender {
     match short {
         Short::Hint(hint) => {
@@ -232,7 +235,7 @@ impl<'a> Iterator for AllItems<'a> {
 }
 
 impl AnyItem<'_> {
-    /// Writes the item again. A run is written entry by entry.
+    /// Re-encodes the item, including each of its entries or writes.
     fn append_to(self, body: &mut Vec<u8>) {
         let mut run = Vec::new();
         match self {
@@ -281,7 +284,7 @@ mod tests {
         }
     }
 
-    /// A body with this head. `write` writes what stands behind it.
+    /// Builds a body with this message. `write` encodes what follows it.
     fn body(message: Message, write: impl FnOnce(&mut [u8]) -> usize) -> Vec<u8> {
         let mut body = Vec::new();
         codec::append(&mut body, &SENDER);
@@ -293,7 +296,7 @@ mod tests {
         body
     }
 
-    /// An exchange, a push, a request of the map and a delta of it.
+    /// An exchange, a push, a map request and a map delta.
     fn bodies() -> [Vec<u8>; 4] {
         let (one, other) = (origin(1), origin(2));
         let mut map = Map::new(one, CLUSTER, 0);
@@ -369,7 +372,7 @@ mod tests {
                 let at = at % body.len();
                 match how {
                     0 => body[at] = byte,
-                    // This makes a longer form of a number that ends here.
+                    // Turn a varint that ends here into a non-minimal one.
                     1 => {
                         body[at] |= 0x80;
                         body.insert(at + 1, 0);

@@ -1,19 +1,19 @@
-//! The encrypted frame: XChaCha20-Poly1305 under a key that the members share.
+//! The encrypted frame: XChaCha20-Poly1305 under a key that all members share.
 //!
-//! A sealed frame is `header (6) | addressee (8), random (16) | sealed: sequence (8), body | tag (16)`. The
-//! header, and with it the cluster's tag, is authenticated along with the body.
+//! The layout is `header (6) | addressee (8), random (16) | sealed: sequence (8), body | tag (16)`.
+//! The header, which includes the cluster tag, is authenticated as associated data.
 //!
-//! **The addressee** is the receiver in its present life, hashed ([`Addressee`]). It is the beginning of the
-//! nonce, so it takes no byte of its own, and whoever changes it breaks the seal. What was sealed for one life
-//! of one node is worth nothing to another node, nor to a later life of the same.
+//! **The addressee** is a hash of the receiver's id and generation ([`Addressee`]). It is the start
+//! of the nonce, so it costs no extra bytes and is authenticated. A datagram sealed for one
+//! incarnation of a node cannot be replayed to another node, or to a later incarnation.
 //!
-//! **Nonces** have 128 random bits, so nodes with the same key need not agree on who uses which. A virtual
-//! machine that is cloned while it runs draws the same bits twice, and two different bodies under one nonce
-//! would give each other away. So a keyed hash of the body is mixed in. Then only the same body for the same
-//! receiver can get the same nonce, and an eavesdropper learns no more than that it was the same.
+//! **Nonces** have 128 random bits, so nodes that share a key need no coordination. A cloned
+//! virtual machine draws the same bits as its original, however, and nonce reuse would reveal both
+//! bodies. A keyed hash of the body is therefore mixed in. Only the same body for the same receiver
+//! can then repeat a nonce, and an eavesdropper learns only that it was repeated.
 //!
-//! **The sequence** rises with every datagram that a node seals. A receiver drops a number that it has
-//! seen before, and one that is too old to tell. One that is too far ahead has to be confirmed
+//! **The sequence number** increases with every datagram that a node seals. A receiver drops
+//! duplicates and numbers below its window, and requires confirmation of numbers that are far ahead
 //! ([`ReplayWindow`]).
 
 use alloc::boxed::Box;
@@ -34,41 +34,41 @@ const NONCE: usize = ADDRESSEE + RANDOM;
 const ADDRESSEE: usize = 8;
 const RANDOM: usize = 16;
 const SEQUENCE: usize = 8;
-/// Bytes of a sealed frame before the body.
+/// The length of a sealed frame before the body.
 pub(crate) const SEALED_HEAD: usize = HEADER + NONCE + SEQUENCE;
-/// Bytes of a sealed frame after the body.
+/// The length of a sealed frame after the body.
 pub(crate) const SEALED_TAIL: usize = 16;
 
 const _: () = assert!(SEALED_HEAD + SEALED_TAIL == MOST_FRAME);
 
-/// For whom a datagram is sealed.
+/// The intended receiver of a sealed datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Addressee([u8; ADDRESSEE]);
 
 impl Addressee {
-    /// Whoever receives it.
+    /// Any receiver.
     pub(crate) const ANYBODY: Self = Self([0; ADDRESSEE]);
 
-    /// One node in one life. The hash is no secret: it only has to differ from life to life.
+    /// One incarnation of one node. The hash is not secret; it only has to differ between them.
     pub(crate) fn of(life: Sender) -> Self {
         let (id, generation) = (life.id.as_u64(), life.generation.stamp().to_bits());
         let life = (u128::from(id) << 64) | u128::from(generation);
         let hash = SipHasher::new_with_keys(0, 2).hash(&life.to_le_bytes());
-        // Zeros are for anybody.
+        // Zero is reserved for `ANYBODY`.
         Self(hash.max(1).to_le_bytes())
     }
 }
 
-/// What the seal of a datagram says, beside that a member has made it.
+/// The authenticated metadata of a sealed datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Seal {
     pub(crate) to: Addressee,
     pub(crate) sequence: u64,
 }
 
-/// The keys that a node holds. It seals with the first one, and opens with any of them.
+/// A node's keys. The first one encrypts, and any of them decrypts.
 ///
-/// Invariant: it holds at most [`MAX_KEYS`], each once.
+/// Invariant: it holds at most [`MAX_KEYS`] keys, without duplicates.
 pub(crate) struct Keyring {
     keys: Vec<(SecretKey, XChaCha20Poly1305)>,
     encryption: Encryption,
@@ -89,22 +89,22 @@ impl core::fmt::Debug for Keyring {
     }
 }
 
-/// Why a keyring was not changed.
+/// Why a keyring change failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeyError {
-    /// It does not hold the key.
+    /// The key is not installed.
     Unknown,
-    /// It seals with the key.
+    /// The key is the primary key.
     InUse,
-    /// It holds as many keys as it may.
+    /// The keyring is full.
     TooMany,
 }
 
 impl Keyring {
-    /// A ring of the first [`MAX_KEYS`] of these keys. `seed` is the node's own: all its randomness comes
-    /// from it.
+    /// Creates a keyring from the first [`MAX_KEYS`] keys. All its randomness derives from the
+    /// node's `seed`.
     pub(crate) fn new(keys: &[SecretKey], encryption: Encryption, seed: [u8; 32]) -> Self {
-        // The node draws everything else from the seed with another cipher, so this stream is its own.
+        // The node's other generator uses a different cipher, so this stream is independent.
         let mut nonces = ChaCha20Rng::from_seed(seed);
         nonces.set_stream(1);
         let mut mixing = [0; 16];
@@ -126,7 +126,7 @@ impl Keyring {
         ring
     }
 
-    /// Whether this node seals what it sends.
+    /// Whether outgoing datagrams are encrypted.
     pub(crate) fn seals(&self) -> bool {
         !self.keys.is_empty() && self.encryption >= Encryption::Prefer
     }
@@ -136,7 +136,7 @@ impl Keyring {
         self.keys.is_empty() || self.encryption < Encryption::Require
     }
 
-    /// Whether there is no key to try.
+    /// Whether there are no keys.
     pub(crate) fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
@@ -145,7 +145,7 @@ impl Keyring {
         self.encryption = encryption;
     }
 
-    /// Accepts one more key. A key that is already held stays where it is.
+    /// Installs a key. Does nothing if it is already installed.
     pub(crate) fn add(&mut self, key: SecretKey) -> Result<(), KeyError> {
         if self.position(&key).is_some() {
             return Ok(());
@@ -158,14 +158,14 @@ impl Keyring {
         Ok(())
     }
 
-    /// Seals with this key from now on.
+    /// Makes an installed key the one that encrypts.
     pub(crate) fn make_primary(&mut self, key: &SecretKey) -> Result<(), KeyError> {
         let at = self.position(key).ok_or(KeyError::Unknown)?;
         self.keys.swap(0, at);
         Ok(())
     }
 
-    /// Stops accepting a key.
+    /// Removes a key other than the primary one.
     pub(crate) fn remove(&mut self, key: &SecretKey) -> Result<(), KeyError> {
         match self.position(key) {
             None => Err(KeyError::Unknown),
@@ -181,8 +181,9 @@ impl Keyring {
         self.keys.iter().position(|(held, _)| held == key)
     }
 
-    /// Seals a body of `len` bytes that stands behind [`SEALED_HEAD`] bytes. The header is written already.
-    /// Returns the length of the whole frame, or `None` if there is no key or not enough room.
+    /// Encrypts in place a body of `len` bytes at offset [`SEALED_HEAD`]. The header must already
+    /// be written. Returns the frame's length, or `None` if there is no key or the buffer is too
+    /// small.
     pub(crate) fn seal(
         &mut self,
         buffer: &mut [u8],
@@ -218,8 +219,8 @@ impl Keyring {
         SEALED_HEAD.checked_add(len)?.checked_add(SEALED_TAIL)
     }
 
-    /// Opens a sealed frame into `opened`. Returns what its seal says, and its body. `None` if no key fits, or
-    /// if somebody has tampered with it.
+    /// Decrypts a frame into `opened`, and returns its metadata and body. `None` if no key
+    /// authenticates it.
     pub(crate) fn open<'o>(
         &self,
         datagram: &[u8],
@@ -242,35 +243,36 @@ impl Keyring {
     }
 }
 
-/// The furthest that a number may be ahead of the latest one and be believed. Whoever has a key could otherwise
-/// make a receiver take all that a member sends for replays, by one datagram with the greatest number.
+/// The largest jump in sequence numbers that is accepted without confirmation. Otherwise one
+/// datagram with the maximum number, from any key holder, would make a receiver treat all of a
+/// member's traffic as replays.
 const LEAP: u64 = 1 << 16;
 
-/// The sequence number of datagrams that show nothing of whether their sender lives. Whoever has got one may keep it for
-/// later.
+/// The sequence number of datagrams that are not evidence of their sender's liveness, and so may be
+/// replayed.
 const NO_NUMBER: u64 = 0;
 
-/// What a sequence number says of its datagram.
+/// The classification of a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Arrival {
     New,
-    /// It was sent before one that has arrived. So it does not show that its sender still lives.
+    /// It was sent before a datagram that has already arrived, so it does not prove liveness.
     Late,
-    /// It has no number, so nobody can tell how often it has arrived.
+    /// It has no number, so replays cannot be detected.
     Unnumbered,
-    /// It has arrived before, or is so old that nobody can tell.
+    /// It is a duplicate, or too old for the window.
     Replay,
-    /// It is so far ahead that its sender has to confirm it.
+    /// It is more than `LEAP` ahead, so its sender has to confirm it.
     Leap,
 }
 
-/// The replay window over a sender's sequence numbers (RFC 4303, section 3.4.3). Whatever was sent before the first
-/// datagram that is noted counts as a replay.
+/// The replay window over a sender's sequence numbers (RFC 4303, section 3.4.3). Anything sent
+/// before the first recorded datagram counts as a replay.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReplayWindow {
-    /// The highest number that has arrived; 0 before the first one.
+    /// The highest number received, or 0 before the first.
     latest: u64,
-    /// Bit n: the datagram n before the latest has arrived.
+    /// Bit `n` is set if the number `latest - n` has been received.
     seen: u64,
 }
 
@@ -284,7 +286,7 @@ impl ReplayWindow {
         self.latest == 0
     }
 
-    /// Notes that a datagram has arrived, unless its number has to be confirmed.
+    /// Classifies a sequence number and records it, unless it needs confirmation.
     pub(crate) fn note(&mut self, sequence: u64) -> Arrival {
         if sequence == NO_NUMBER {
             return Arrival::Unnumbered;
@@ -314,7 +316,7 @@ impl ReplayWindow {
         }
     }
 
-    /// The sender is at this number now.
+    /// Resets the window to a confirmed sequence number.
     pub(crate) const fn confirm(&mut self, sequence: u64) {
         (self.latest, self.seen) = (sequence, u64::MAX);
     }

@@ -1,14 +1,14 @@
-//! Ids, generations and stamps on the wire: eight little-endian bytes each.
+//! The wire encoding of ids, generations and stamps: eight little-endian bytes each.
 //!
-//! A field of these types says `#[serde(with = "fixed")]`. Without it, its type would have to be serialised by itself. That is
-//! its public form, which is made for people (`public_form`).
+//! Mark such fields with `#[serde(with = "fixed")]`. The types' own serde implementations produce
+//! the human-readable form (`public_form`).
 
 use serde::{Deserializer, Serializer};
 
 use crate::hlc::Stamp;
 use crate::identity::{Generation, NodeId};
 
-/// What is a number of 64 bits.
+/// A type that converts to and from a `u64`.
 pub(crate) trait Fixed {
     fn to_number(&self) -> u64;
     fn of_number(number: u64) -> Self;

@@ -1,31 +1,30 @@
-//! The plaintext frame: `version (1) | flags (1) | cluster tag (4) | body | CRC-32C (4)`, with numbers in
-//! little-endian order.
+//! The plaintext frame: `version (1) | flags (1) | cluster tag (4) | body | CRC-32C (4)`, with
+//! little-endian numbers.
 //!
-//! - The checksum (CRC-32C, with the polynomial of RFC 3720) covers everything before it. It catches damage,
-//!   not malice.
-//! - The cluster tag keeps two clusters apart that meet by accident. It is no secret.
-//! - With the flag [`SEALED`], a nonce, a ciphertext and an authentication tag stand in place of body and
-//!   checksum.
+//! - The checksum (CRC-32C, with the polynomial of RFC 3720) covers everything before it. It
+//!   detects corruption, not tampering.
+//! - The cluster tag separates clusters that reach each other by accident. It is not secret.
+//! - If the [`SEALED`] flag is set, a nonce, a ciphertext and an authentication tag replace the
+//!   body and the checksum.
 
 use crc::{CRC_32_ISCSI, Crc, Table};
 use siphasher::sip::SipHasher24;
 
-/// The protocol version. A node drops datagrams of another version. In the first one, encrypted datagrams did not say
-/// for whom they were.
+/// The protocol version. A node drops datagrams of any other version.
 pub(crate) const VERSION: u8 = 2;
 /// The flag of a frame whose body is encrypted.
 pub(crate) const SEALED: u8 = 1;
-/// Bytes that the largest kind of frame adds to a body. An entry must fit a datagram with such a frame, or
-/// nobody could pass it on once the cluster is encrypted.
+/// The overhead of the largest kind of frame, in bytes. Every entry must fit in a datagram with
+/// this overhead, or it could not be forwarded once the cluster enables encryption.
 pub(crate) const MOST_FRAME: usize = 6 + 24 + 8 + 16;
-/// Bytes before the body.
+/// The length of a plaintext frame before the body.
 pub(crate) const HEADER: usize = 6;
-/// Bytes after the body.
+/// The length of a plaintext frame after the body.
 pub(crate) const TRAILER: usize = 4;
 
 const CRC: Crc<u32, Table<1>> = Crc::<u32, Table<1>>::new(&CRC_32_ISCSI);
 
-/// Four bytes hashed from the cluster's name.
+/// A four-byte hash of the cluster name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClusterTag([u8; 4]);
 
@@ -51,19 +50,19 @@ impl ClusterTag {
     }
 }
 
-/// Why a datagram is not a frame of this cluster.
+/// Why a frame was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refused {
     Length,
-    /// It has this version.
+    /// It has this unsupported version.
     Version(u8),
     Flags,
     Cluster,
     Checksum,
-    /// It is encrypted, and no key of this node opens it.
+    /// It is encrypted, and none of this node's keys decrypts it.
     #[cfg(feature = "encryption")]
     Key,
-    /// It is not encrypted, although this node requires that.
+    /// It is plaintext, but this node requires encryption.
     #[cfg(feature = "encryption")]
     Plaintext,
 }
@@ -74,7 +73,7 @@ pub(super) fn check_header(tag: ClusterTag, max: usize, datagram: &[u8]) -> Resu
         return Err(Refused::Length);
     }
     let [version, flags, cluster @ ..] = datagram.first_chunk::<HEADER>().ok_or(Refused::Length)?;
-    // Of another cluster it does not matter which version it has.
+    // Check the cluster first: another cluster's version is irrelevant.
     if *cluster != tag.0 {
         return Err(Refused::Cluster);
     }
@@ -84,7 +83,7 @@ pub(super) fn check_header(tag: ClusterTag, max: usize, datagram: &[u8]) -> Resu
     Ok(*flags)
 }
 
-/// The body of a received plaintext frame. It borrows from the datagram.
+/// Validates a plaintext frame and returns its body.
 pub(crate) fn open(tag: ClusterTag, max: usize, datagram: &[u8]) -> Result<&[u8], Refused> {
     let flags = check_header(tag, max, datagram)?;
     let (covered, checksum) = datagram
@@ -100,14 +99,13 @@ pub(crate) fn open(tag: ClusterTag, max: usize, datagram: &[u8]) -> Result<&[u8]
     Ok(body)
 }
 
-/// The part of `buffer` into which a body may be written: all of it without the frame's share.
+/// The part of `buffer` that is available for the body.
 pub(crate) fn body(buffer: &mut [u8]) -> &mut [u8] {
     let end = buffer.len().saturating_sub(TRAILER);
     buffer.get_mut(HEADER..end).unwrap_or_default()
 }
 
-/// Puts the frame around a body of `len` bytes that stands where [`body`] said. `None` if the buffer is too
-/// small for it.
+/// Frames a body of `len` bytes that was written to [`body`]. `None` if the buffer is too small.
 pub(crate) fn seal(tag: ClusterTag, buffer: &mut [u8], len: usize) -> Option<&[u8]> {
     let covered = HEADER.checked_add(len)?;
     let total = covered.checked_add(TRAILER)?;

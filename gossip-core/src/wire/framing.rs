@@ -10,7 +10,7 @@ use super::frame::{self, ClusterTag, Refused};
 use super::frame::{HEADER, SEALED, check_header};
 use super::message::Sender;
 
-/// Puts frames on and takes them off, encrypted or not.
+/// Adds and removes frames, both plaintext and encrypted.
 #[derive(Debug)]
 pub(crate) struct Framing {
     pub(crate) tag: ClusterTag,
@@ -22,13 +22,13 @@ pub(crate) struct Framing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Opened<'a> {
     pub(crate) body: &'a [u8],
-    /// What its seal says, if it was encrypted.
+    /// The authenticated metadata, if the frame was encrypted.
     #[cfg(feature = "encryption")]
     pub(crate) seal: Option<Seal>,
 }
 
 impl Framing {
-    /// The body of a received frame. A decrypted body is put into `room`.
+    /// Validates a frame and returns its body. An encrypted body is decrypted into `room`.
     #[cfg(feature = "encryption")]
     pub(crate) fn open<'a>(
         &self,
@@ -49,13 +49,13 @@ impl Framing {
         Ok(Opened { body, seal: None })
     }
 
-    /// The body of a received frame.
+    /// Validates a frame and returns its body.
     #[cfg(not(feature = "encryption"))]
     pub(crate) fn open<'a>(&self, max: usize, datagram: &'a [u8]) -> Result<Opened<'a>, Refused> {
         frame::open(self.tag, max, datagram).map(|body| Opened { body })
     }
 
-    /// The part of `buffer` into which a body may be written: all of it without the frame's share.
+    /// The part of `buffer` that is available for the body.
     pub(crate) fn body<'b>(&self, buffer: &'b mut [u8]) -> &'b mut [u8] {
         #[cfg(feature = "encryption")]
         if self.keyring.seals() {
@@ -65,9 +65,9 @@ impl Framing {
         frame::body(buffer)
     }
 
-    /// Puts the frame around a body of `len` bytes that stands where [`Framing::body`] said. `None` if the
-    /// buffer is too small for it. An encrypted frame is for this receiver alone, if it is known, and says whether it
-    /// shows that this node lives.
+    /// Frames a body of `len` bytes that was written to [`Framing::body`]. `None` if the buffer is
+    /// too small. An encrypted frame is bound to the receiver `to`, if known, and has a sequence
+    /// number if it is evidence of liveness (`shows_life`).
     #[cfg_attr(
         not(feature = "encryption"),
         expect(unused_variables, reason = "plaintext is for whoever reads it")

@@ -1,13 +1,12 @@
-//! The kinds of messages, and the kinds of items that follow them.
+//! The kinds of messages, and of the items that follow them.
 //!
-//! A message says in its head what kind of datagram it is. The heads of an exchange and of a push are
-//! followed by [`Item`]s.
+//! A message identifies the kind of a datagram. Exchanges and pushes are followed by [`Item`]s.
 //!
-//! Kinds of messages and items are only ever appended, so that versions can mix during an upgrade:
+//! Kinds are only ever appended, so that releases can coexist during an upgrade:
 //!
 //! - A node drops and counts a message of an unknown kind.
-//! - A node skips and counts an item of an unknown kind. An item of the twelfth kind or a later one is a
-//!   kind, a length, and so many bytes.
+//! - A node skips and counts an item of an unknown kind. For this purpose, items from the twelfth
+//!   kind on are length-prefixed.
 
 use serde::{Deserialize, Serialize};
 
@@ -29,88 +28,88 @@ pub(crate) struct Sender {
     pub(crate) generation: Generation,
 }
 
-/// Six of the sixteen bytes of a [`Sender`]: the upper two of the id and the lower four of the generation.
+/// An abbreviated [`Sender`]: the upper two bytes of the id and the lower four of the generation.
 ///
-/// A heartbeat names its sender so. It says something only to those who know the sender, and they find it by these
-/// bytes. Of two lives the lower four bytes differ: they are the clock's milliseconds within a minute and a counter that
-/// begins at random.
+/// Heartbeats use it, because they matter only to nodes that already know the sender. The lower
+/// four bytes differ between incarnations: they hold about a minute's range of milliseconds and a
+/// counter that starts at random.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Hint(pub(crate) [u8; HINT]);
 
-/// The bytes of a [`Hint`].
+/// The length of a [`Hint`].
 pub(crate) const HINT: usize = 6;
 
 impl Hint {
-    /// The hint at a node in a life.
+    /// The hint for a node's id and generation.
     pub(crate) const fn at(id: NodeId, generation: Generation) -> Self {
         let [.., a, b] = id.as_u64().to_le_bytes();
         let [c, d, e, f, ..] = generation.stamp().to_bits().to_le_bytes();
         Self([a, b, c, d, e, f])
     }
 
-    /// All ids at which it may hint.
+    /// The range of ids that match this hint.
     pub(crate) fn region(self) -> Region {
         let [a, b, ..] = self.0;
         Region::with_first_bytes(u16::from_le_bytes([a, b]))
     }
 }
 
-/// What a datagram says.
+/// The kind and header of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Message {
-    /// "I am alive." A node sends it to its ring neighbours every interval. The counter rises by one each
-    /// time. Its body has a shorter form than all others: a [`Hint`] and the counter.
+    /// Sent to each ring neighbour once per interval, with a counter that increases by one each
+    /// time. Encoded in a short form: a [`Hint`] and the counter.
     Heartbeat { counter: u64 },
-    /// "Are you alive?"
+    /// A liveness probe.
     Ping { token: u32 },
-    /// "I am alive", in answer to a ping.
+    /// The response to a ping.
     Pong { token: u32 },
-    /// One leg of an exchange. Items follow.
+    /// One step of an anti-entropy exchange. Items follow.
     Exchange(ExchangeHead),
-    /// News on its way down a push tree. Deltas follow.
+    /// Updates on their way down a push tree. Deltas follow.
     Push(PushHead),
-    /// To a node of the same name: "I have held it since my process started, at this time."
+    /// Claims a name against another node that uses it. `since` is the sender's process start.
     NameClaim {
         #[serde(with = "fixed")]
         since: Generation,
     },
-    /// "This is how far I know the shared map." A request of the map follows.
+    /// A map delta request, with the sender's frontiers.
     MapPull,
-    /// A part of a delta of the shared map follows.
+    /// A chunk of a map delta.
     MapChunk,
-    /// "I lack these writes of the shared map." The versions follow.
+    /// A request for missing map writes. Version ranges follow.
     MapWant,
-    /// Writes of the shared map that the receiver has asked for. Runs follow.
+    /// The response to `MapWant`. Write batches follow.
     MapRuns,
-    /// "Has a datagram of this length arrived?" Zeros follow. The answer is a pong.
+    /// A path MTU probe, padded with zeros. The response is a pong.
     PathProbe { token: u32 },
-    // Whoever appends a kind takes the attributes off these two, so that it has one number in all nodes. They spare a
-    // microcontroller what reads them.
-    /// "What do you say to this? Say it within so many milliseconds, under this ticket." The question's name and
-    /// payload follow.
+    // Remove the `cfg` attributes from the next two variants when appending a kind, so that its
+    // number is the same in all builds. They only save code size on microcontrollers.
+    /// A query, to be answered with `ticket` within `left` milliseconds. The topic and payload
+    /// follow.
     #[cfg(feature = "queries")]
     Ask { ticket: Ticket, left: u16 },
-    /// "I say this to what you have asked." The payload follows. An answer without a payload has a shorter form, which is
-    /// its [`Ticket`] alone.
+    /// An answer to a query. The payload follows. An empty answer has a short form, which is only
+    /// its [`Ticket`].
     #[cfg(feature = "queries")]
     Answer { ticket: Ticket },
 }
 
-/// Names a question, and the member that is asked: its place among those that are asked, and a secret of the query.
-/// Nobody else knows it, so nobody else can answer.
+/// Identifies a query and one of its targets: the target's index, combined with a secret of the
+/// query. Only the target learns it, so no other node can answer in its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Ticket(pub(crate) [u8; TICKET]);
 
-/// The bytes of a [`Ticket`]. No heartbeat is as short, so an answer of a ticket alone is told from it by that.
+/// The length of a [`Ticket`]. Every heartbeat is longer, so the length identifies an empty answer.
 pub(crate) const TICKET: usize = 6;
 
-/// Whether this node keeps a shared map. A node without one skips unread what others say of theirs.
+/// Whether this build has the shared map. Without it, map items are skipped unparsed.
 pub(super) const HAS_MAP: bool = cfg!(feature = "map");
 
-/// Whether this node knows messages of this kind, the first byte of a message. A node without a shared map
-/// knows no messages about it, and one without queries knows none of theirs. No message of the first kind begins so, since a heartbeat has a form of its own.
+/// Whether this build knows a message kind, which is the first byte of a message. Map and query
+/// kinds need their features. Kind 0 never occurs, because heartbeats use a short form.
 ///
-/// A kind that is appended to [`Message`] is added here. Otherwise every node would drop it as unknown.
+/// Add every new kind of [`Message`] here, or all nodes will drop it as unknown.
 pub(super) const fn is_known(kind: u8) -> bool {
     match kind {
         1..=5 | 10 => true,
@@ -120,35 +119,36 @@ pub(super) const fn is_known(kind: u8) -> bool {
     }
 }
 
-/// How many kinds of items this version knows. Every node knows the eleven kinds of the first version. An
-/// item of a later kind, up to kind 127, tells its length.
+/// The number of item kinds that this version knows. All versions know the first eleven. Later
+/// kinds, up to 127, are length-prefixed.
 pub(crate) const ITEM_KINDS: u8 = 16;
 
-/// The head of one leg of an exchange.
+/// The header of one step of an exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ExchangeHead {
-    /// 1 is the SYN, 2 the ACK, 3 the ACK2. Further legs narrow down old differences.
+    /// The step: 1 is the SYN, 2 the ACK, 3 the ACK2. Further steps narrow down old differences.
     pub(crate) leg: u8,
     /// The mode of the node that sent the SYN.
     pub(crate) mode: ModeTag,
-    /// Whether this datagram is the whole leg.
+    /// Whether this datagram is the whole step.
     pub(crate) extent: Extent,
-    /// The sender's table hash at this moment.
+    /// The sender's current table hash.
     pub(crate) hash: [u8; 16],
-    /// The second of Unix time up to which member tombstones are forgotten. 0 while none is forgotten.
+    /// The Unix time in seconds up to which member tombstones are forgotten, or 0 if none are.
     pub(crate) prune_time: u64,
 }
 
-/// How much of its leg a datagram is.
+/// A datagram's position within its exchange step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Extent {
-    /// It is the whole leg.
+    /// It is the whole step.
     Whole,
-    /// The leg has further datagrams.
+    /// More datagrams follow.
     Part,
     /// It is the last of several.
     Last,
-    /// It is the last datagram of a leg that leaves something out: ask again, or ask another node.
+    /// It is the last, but the step is incomplete: the receiver should ask again, or ask another
+    /// node.
     Truncated,
 }
 
@@ -170,59 +170,60 @@ impl From<Mode> for ModeTag {
     }
 }
 
-/// The head of a push. The receiver passes the deltas on to the members of the segment.
+/// The header of a push. The receiver forwards the deltas to the members of the segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PushHead {
-    /// The number of the tree, among those that run in parallel.
+    /// The index of the push tree, of several in parallel.
     pub(crate) tree: u8,
-    /// The segment of the id space that the receiver serves.
+    /// The segment of the id space that is delegated to the receiver.
     pub(crate) segment: Segment,
 }
 
 /// A part of an exchange or a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Item<'a> {
-    /// "This is how far I know this origin."
+    /// The sender's frontier for an origin.
     Summary(Summary),
-    /// "I know this origin so far. Send me what follows." With frontier 0: "Send me all of it."
+    /// A request for an origin's entries above a frontier. Frontier 0 requests the whole log.
     Want(Summary),
-    /// "Here is what follows."
+    /// Entries of one origin's log.
     #[serde(borrow)]
     Delta(Delta<'a>),
-    /// "These are my hashes over the equal parts of this region."
+    /// The sender's hashes of the equal parts of a region.
     #[serde(borrow)]
     Split(Split<'a>),
-    /// "This datagram names every origin that I hold in this region."
+    /// States that this datagram names every origin that the sender holds in a region.
     Complete(Region),
     /// Reserved: never sent, and ignored on receipt.
     Removed(#[serde(with = "fixed")] Generation),
-    /// "This is my shared map."
+    /// The digest of the sender's shared map.
     MapSummary(MapSummary),
-    /// "This is how far I know this origin's writes of the shared map."
+    /// A part of the version vector of the sender's shared map.
     MapTold(VectorItem),
-    /// "Here are its latest writes."
+    /// A batch of map writes.
     #[serde(borrow)]
     MapRun(Run<'a>),
-    /// "I hold this origin's log so far, but not the rest that would let me use it."
+    /// A request for the rest of a partial delta.
     Resume(Resume),
-    /// "You have asked me for this token, so I am where I say I am." It stands first in a SYN.
+    /// Echoes the receiver's address validation token. It is the first item of a SYN.
     Echo(u32),
-    // Every later kind is written as a slice of bytes, so that a node that does not know it can skip it.
-    /// "My table has no place for you." It says nothing more yet.
+    // All later kinds are encoded as byte slices, so that older nodes can skip them.
+    /// The sender's member table has no capacity for the receiver. The payload is unused.
     #[serde(borrow, serialize_with = "codec::bytes")]
     Full(&'a [u8]),
-    /// "My wall clock shows this": [`CLOCK`] bytes of Unix milliseconds in little-endian order.
+    /// The sender's wall clock: [`CLOCK`] little-endian bytes of Unix milliseconds.
     Clock(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
-    /// "Echo this token with your answer, so that I know that you are where I have asked": [`TOKEN`] bytes, in
-    /// little-endian order.
+    /// An address validation token for the receiver to echo in its reply: [`TOKEN`] little-endian
+    /// bytes.
     Prove(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
-    /// "I hold these logs of this region. Give me the others." See [`filter`](crate::sync::filter).
+    /// A filter of the logs that the sender holds in a region, requesting all others. See
+    /// [`filter`](crate::sync::filter).
     Filter(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
-    /// "This SYN is my heartbeat, too": its counter, in little-endian order and without the upper bytes that are zero.
+    /// A heartbeat piggybacked on a SYN: its little-endian counter, without trailing zero bytes.
     Beat(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
 }
 
-/// The bytes of an [`Item::Beat`], of those of its counter in little-endian order.
+/// The payload of an [`Item::Beat`], given the counter's little-endian bytes.
 pub(crate) fn write_beat(mut counter: &[u8]) -> &[u8] {
     while let [lower @ .., 0] = counter {
         counter = lower;
@@ -230,27 +231,27 @@ pub(crate) fn write_beat(mut counter: &[u8]) -> &[u8] {
     counter
 }
 
-/// The counter that an [`Item::Beat`] tells.
+/// Decodes the counter of an [`Item::Beat`].
 pub(crate) fn read_beat(bytes: &[u8]) -> Option<u64> {
     let mut counter = [0; 8];
     counter.get_mut(..bytes.len())?.copy_from_slice(bytes);
     (bytes.last() != Some(&0)).then_some(u64::from_le_bytes(counter))
 }
 
-/// The bytes of a token in [`Item::Prove`].
+/// The length of the token in an [`Item::Prove`].
 pub(crate) const TOKEN: usize = 4;
 
-/// The bytes of a time in [`Item::Clock`].
+/// The length of the time in an [`Item::Clock`].
 pub(crate) const CLOCK: usize = 6;
 
-/// The time that an [`Item::Clock`] tells.
+/// Decodes the time of an [`Item::Clock`].
 pub(crate) fn read_clock(bytes: &[u8]) -> Option<UnixTime> {
     let bytes = <[u8; CLOCK]>::try_from(bytes).ok()?;
     Some(UnixTime::from_bytes(bytes))
 }
 
 impl Item<'_> {
-    /// Whether a node may act on the item. It may come from anywhere.
+    /// Whether an untrusted item is valid.
     pub(super) fn is_valid(&self) -> bool {
         match self {
             Self::Delta(delta) => delta.is_valid(),
@@ -273,49 +274,49 @@ impl Item<'_> {
     }
 }
 
-/// What a node tells of its shared map first.
+/// The digest of a node's shared map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MapSummary {
-    /// The sum over all frontiers.
+    /// The hash of the version vector.
     pub(crate) hash: [u8; 16],
-    /// The prune stamp: unknown origins at or below it are refused.
+    /// The prune stamp: unknown origins at or below it are rejected.
     #[serde(with = "fixed")]
     pub(crate) prune_stamp: Generation,
 }
 
-/// How far a node knows an origin, in eight bytes. Frontier 0 means not at all.
+/// A node's frontier for an origin, typically in eight bytes. Frontier 0 means unknown.
 ///
-/// Two nodes mostly know the same origins, so a summary only hints at its origin:
+/// Two nodes mostly know the same origins, so the origin is abbreviated:
 ///
-/// - A receiver that knows the origin under this generation finds it by the upper bits of its id, and
-///   confirms it by `check`.
-/// - A receiver that does not know it asks for everything that begins with these bits.
+/// - A receiver that knows the origin under this generation finds it by `prefix` and confirms it by
+///   `check`.
+/// - Any other receiver requests all origins with this prefix.
 ///
-/// A hint that misleads costs a log that is sent in vain. It does no more harm, because deltas name their
-/// origins in full.
+/// A false match costs only a log that is sent needlessly, because deltas name their origins in
+/// full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Summary {
     /// The upper half of the origin's id.
     #[serde(with = "postcard::fixint::le")]
     pub(crate) prefix: u32,
-    /// A check of id and generation. See [`Salt::check`](crate::state::table_hash::Salt::check).
+    /// A checksum of the id and generation: [`Salt::check`](crate::state::table_hash::Salt::check).
     #[serde(with = "postcard::fixint::le")]
     pub(crate) check: u16,
     pub(crate) frontier: u64,
 }
 
-/// The beginning of a claim that has arrived in part.
+/// Describes the prefix of a delta that has arrived, in order to request the rest (T8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Resume {
     /// The origin, and the version up to which its log has arrived.
     pub(crate) told: Summary,
-    /// The lowest frontier of the replicas that the beginning is from. A replica that has collected
-    /// tombstones above it cannot continue the claim.
+    /// The lowest frontier among the replicas that supplied the prefix. A replica whose GC
+    /// watermark is above it cannot continue the delta.
     pub(crate) least_frontier: u64,
 }
 
-/// Entries of one origin's log in version order: everything that lives with versions in `(after, upto]`,
-/// out of a log that is known up to `frontier`.
+/// All live entries of one origin with versions in `(after, upto]`, in version order, from a log
+/// that is known up to `frontier`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Delta<'a> {
     #[serde(with = "fixed")]
@@ -325,17 +326,17 @@ pub(crate) struct Delta<'a> {
     pub(crate) after: u64,
     pub(crate) upto: u64,
     pub(crate) frontier: u64,
-    /// Tombstones up to here may be missing.
+    /// The GC watermark: tombstones up to this version may be missing.
     pub(crate) floor: u64,
     #[serde(serialize_with = "codec::bytes")]
     pub(crate) entries: &'a [u8],
 }
 
-/// The most bytes that a delta takes beyond its entries.
+/// The maximum size of a delta without its entries, in bytes.
 pub(crate) const DELTA_HEAD: usize = 1 + 8 + 8 + 4 * 10 + 5;
 
 impl Delta<'_> {
-    /// Whether the versions add up and the entries are well-formed.
+    /// Whether the versions are consistent and the entries are well-formed.
     fn is_valid(&self) -> bool {
         self.adds_up() && Entries::check(self.entries, self.after, self.upto)
     }
@@ -346,7 +347,7 @@ impl Delta<'_> {
     }
 }
 
-/// Sub-hashes of a region: 4 bytes for each of its equal parts, in the order of the ids. See
+/// The hashes of a region's equal parts, 4 bytes each, in id order. See
 /// [`Salt::digest`](crate::state::table_hash::Salt::digest).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Split<'a> {
@@ -359,7 +360,7 @@ pub(crate) struct Split<'a> {
 mod tests {
     use super::*;
 
-    /// Whether this node has the feature that a message is about.
+    /// Whether this build has the feature that a message belongs to.
     fn has_feature(message: &Message) -> bool {
         match message {
             Message::MapPull | Message::MapChunk | Message::MapWant | Message::MapRuns => HAS_MAP,
@@ -378,7 +379,7 @@ mod tests {
     #[test]
     fn a_kind_is_known_if_there_is_a_message_of_it() {
         for kind in 0..=u8::MAX {
-            // Zeros behind the kind make a message of whatever kind there is.
+            // Any existing kind decodes if zeros follow it.
             let mut bytes = [0; 64];
             bytes[0] = kind;
             let message = codec::take::<Message>(&bytes).map(|(message, _)| message);

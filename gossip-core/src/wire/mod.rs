@@ -1,19 +1,19 @@
-//! What travels: a frame around a message, and a message with items.
+//! The wire format: frames, messages and items.
 //!
-//! A datagram is one [frame] around one body. A body is a [`Message`](message::Message), which a list of
-//! [`Item`](message::Item)s may follow.
+//! A datagram is one [frame] around one body. A body is a [`Message`](message::Message), optionally
+//! followed by a list of [`Item`](message::Item)s.
 //!
-//! - [message] has the kinds of messages and items.
-//! - [datagram] reads and writes bodies.
-//! - [frame] is the frame in plaintext, [encryption] the encrypted one. [framing] chooses between them.
-//! - [codec] is the encoding of every single part, [fixed] that of ids, generations and stamps.
-//! - [dissect] explains a datagram to people.
+//! - [message] defines the kinds of messages and items.
+//! - [datagram] encodes and decodes bodies.
+//! - [frame] is the plaintext frame and [encryption] the encrypted one. [framing] selects one.
+//! - [codec] encodes single values, and [fixed] encodes ids, generations and stamps.
+//! - [dissect] renders a datagram as text.
 //!
 //! # Invariants
 //!
-//! - Encoding appends an item only if all of it fits, so no datagram outgrows its limit.
-//! - Decoding borrows from the datagram and allocates nothing.
-//! - Every value has one encoding. What decodes, encodes to the same bytes again.
+//! - Encoding appends an item only if all of it fits, so no datagram exceeds its limit.
+//! - Decoding borrows from the datagram and does not allocate.
+//! - The encoding is canonical: whatever decodes re-encodes to the same bytes.
 
 pub(crate) mod codec;
 pub(crate) mod datagram;

@@ -1,4 +1,4 @@
-//! The thread that writes, and what others share with it.
+//! The writer thread and the state that it shares with the store.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -10,45 +10,45 @@ use gossip_core::StoreBatch;
 use crate::NotStored;
 use crate::file::File;
 
-/// The wait after a write that has failed.
+/// The delay before a failed commit is retried.
 const RETRY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Writer {
     state: Mutex<State>,
-    /// Wakes the thread that writes: something waits, or the store is closed.
+    /// Wakes the writer thread when batches are pending or the store is closing.
     called: Condvar,
-    /// Wakes those who wait for a batch: a write has ended.
+    /// Wakes the callers of `wait` after each commit attempt.
     written: Condvar,
-    /// Wakes the thread that settles: much is waiting, or the writer has ended.
+    /// Wakes the compaction thread when the pending batch has grown or the writer has exited.
     crowded: Condvar,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// The batches that have not been written, as one.
+    /// The pending batches, merged into one.
     waiting: StoreBatch,
     /// The number of the latest batch.
     latest: u64,
-    /// The number of the latest batch on the disk.
+    /// The number of the latest durable batch.
     stored: u64,
     failure: Option<String>,
     is_closing: bool,
-    /// Whether the earlier part of `waiting` has been taken out to be settled.
+    /// Whether the earlier part of `waiting` has been taken out for compaction.
     is_settling: bool,
     has_ended: bool,
     tasks: Vec<Waker>,
 }
 
 impl State {
-    /// Puts an earlier batch in front of those that wait.
+    /// Prepends an earlier batch to the pending ones.
     fn put_back(&mut self, batch: StoreBatch) {
         let later = std::mem::replace(&mut self.waiting, batch);
         self.waiting.chain(later);
     }
 }
 
-/// Stops the thread that settles when the one that writes ends, even by a panic.
+/// Stops the compaction thread when the writer thread exits, even by a panic.
 struct Ending<'a>(&'a Writer);
 
 impl Drop for Ending<'_> {
@@ -59,12 +59,12 @@ impl Drop for Ending<'_> {
 }
 
 impl Writer {
-    /// Nothing here panics while it holds the lock.
+    /// Ignores poisoning, because nothing panics while holding the lock.
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Callers hold the lock of a node, so this never settles a batch itself.
+    /// Queues a batch. Never compacts it, because callers hold a node's lock.
     pub(crate) fn append(&self, batch: StoreBatch) -> u64 {
         let mut state = self.lock();
         let is_first = state.waiting.is_empty();
@@ -73,7 +73,7 @@ impl Writer {
         state.latest += 1;
         let number = state.latest;
         drop(state);
-        // Waking a thread takes longer than all the rest.
+        // Waking a thread costs more than the rest of this function.
         if is_first {
             self.called.notify_one();
         }
@@ -118,10 +118,11 @@ impl Writer {
         Poll::Pending
     }
 
-    /// Writes until the store is closed and all is written, or the last attempt has failed.
+    /// Commits batches until the store is closed and either all are durable or the last attempt has
+    /// failed.
     pub(crate) fn run(&self, file: File) {
         thread::scope(|scope| {
-            // Without this thread, batches are still settled before each attempt to write them.
+            // If spawning fails, batches are still compacted before each commit attempt.
             let settler = thread::Builder::new().name("gossip-settle".to_owned());
             let _ = settler.spawn_scoped(scope, || self.settle_waiting());
             let _ending = Ending(self);
@@ -129,7 +130,8 @@ impl Writer {
         });
     }
 
-    /// Settles what waits whenever it has doubled, which bounds its memory while the disk hangs.
+    /// Compacts the pending batch whenever it has doubled, which bounds memory while the disk
+    /// hangs.
     fn settle_waiting(&self) {
         loop {
             let is_idle = |state: &mut State| !state.has_ended && !state.waiting.should_settle();
@@ -156,7 +158,7 @@ impl Writer {
             let written = file.write(&batch);
             let mut state = self.lock();
             if written.is_err() {
-                // What is being settled follows this batch, so it has to be put back first.
+                // The batch that is being compacted follows this one, so it must be put back first.
                 let waited = self.called.wait_while(state, |state| state.is_settling);
                 state = waited.unwrap_or_else(PoisonError::into_inner);
             }
@@ -181,8 +183,8 @@ impl Writer {
         }
     }
 
-    /// Waits until there is something to write, and some time after a failure. Returns all of that, and the number of the last
-    /// batch. `None` once the store is closed and all is written.
+    /// Blocks until batches are pending, and for `RETRY` after a failure. Returns them with the
+    /// number of the last one, or `None` once the store is closed and drained.
     fn take(&self) -> Option<(StoreBatch, u64)> {
         let mut state = self.lock();
         if state.failure.is_some() {
@@ -205,7 +207,7 @@ mod tests {
 
     use super::*;
 
-    /// A writer whose disk hangs while the same keys are overwritten until it is time to settle.
+    /// Simulates a hung disk while the same keys are overwritten until compaction is due.
     #[test]
     fn appending_leaves_the_settling_to_another_thread() {
         let identity = Identity::new("a", "127.0.0.1:1".parse().unwrap()).unwrap();

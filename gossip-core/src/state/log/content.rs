@@ -1,12 +1,12 @@
-//! The entries of a log and its floor, in one allocation.
+//! A log's entries and GC watermark in a single allocation.
 //!
-//! Each node holds a log of each member, and most floors are 0. So the floor stands behind the entries in as few bytes as it
-//! needs, the least significant first. The last byte says how many these are.
+//! Every node holds a log per member, and most watermarks are 0. The watermark therefore follows
+//! the entries in as few little-endian bytes as it needs, and the last byte holds their count.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-/// Encoded entries and a floor. Logs change rarely, so there is no room to grow.
+/// Encoded entries and a GC watermark. Logs change rarely, so there is no spare capacity.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Content(Box<[u8]>);
 
@@ -33,7 +33,7 @@ impl Content {
         bytes.rfold(0, |floor, byte| floor << 8 | u64::from(*byte))
     }
 
-    /// Takes out the entries and the floor.
+    /// Takes the entries and the GC watermark, leaving it empty.
     pub(super) fn take(&mut self) -> (Vec<u8>, u64) {
         let (len, floor) = (self.run().len(), self.floor());
         let mut run = core::mem::take(&mut self.0).into_vec();
