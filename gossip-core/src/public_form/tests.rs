@@ -1,7 +1,7 @@
-//! What the public form looks like, and that it is read back.
+//! Snapshot and round-trip tests of the serde representation.
 //!
-//! `listing.jsonl` has the form of each kind of event and command. It shows in review what a change does to the readers of
-//! this form. A test that fails prints the lines that it expects.
+//! `listing.jsonl` holds an example of each event and command, so that a change to the format is
+//! visible in review. A failing test prints the expected lines.
 
 use std::borrow::ToOwned;
 use std::collections::BTreeSet;
@@ -200,7 +200,7 @@ fn events() -> Vec<Event> {
     ]
 }
 
-/// Commands of every kind, apart from those that bear an encryption key.
+/// Commands of every kind, except those that carry an encryption key.
 fn commands() -> Vec<Command> {
     let (key, value) = (key("role"), text("db"));
     vec![
@@ -264,7 +264,7 @@ fn commands() -> Vec<Command> {
     ]
 }
 
-/// The names of all kinds, as serde tells them to whoever asks for another one.
+/// The names of all variants, extracted from serde's error for an unknown one.
 fn kinds<T: DeserializeOwned + fmt::Debug>(tag: &str) -> BTreeSet<String> {
     let refused = from_str::<T>(&json!({ tag: "?" }).to_string()).unwrap_err();
     let refused = refused.to_string();

@@ -1,4 +1,4 @@
-//! Nodes that talk to each other, word for word.
+//! A recorded session between real nodes, datagram by datagram.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -24,10 +24,10 @@ pub(super) fn address(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
 
-/// A datagram on its way.
+/// A sent datagram.
 #[derive(Clone, Debug)]
 pub(super) struct Sent {
-    /// In milliseconds since the beginning.
+    /// Milliseconds since the start.
     pub(super) at: u64,
     pub(super) from: SocketAddr,
     pub(super) to: SocketAddr,
@@ -35,15 +35,15 @@ pub(super) struct Sent {
     pub(super) is_lost: bool,
 }
 
-/// Nodes that reach one another at once. The first has port 1, the second port 2, and so on.
+/// Nodes on a network without latency. The first has port 1, the second port 2, and so on.
 #[derive(Default)]
 pub(super) struct Network {
     pub(super) nodes: Vec<Node>,
-    /// What the nodes have told their applications: when, and the port of the node.
+    /// The emitted events, each with its time and its node's port.
     pub(super) events: Vec<(u64, u16, Event)>,
-    /// What the first of these nodes sends to the second is lost.
+    /// Datagrams from the first of these ports to the second are dropped.
     pub(super) cut: Option<(u16, u16)>,
-    /// This node has died.
+    /// The port of a crashed node.
     pub(super) dead: Option<u16>,
 }
 
@@ -66,14 +66,14 @@ impl Network {
         node.handle_command(at(now), command).unwrap();
     }
 
-    /// A datagram arrives, if there is a node at its address.
+    /// Delivers a datagram, if there is a node at its address.
     pub(super) fn deliver(&mut self, now: u64, from: SocketAddr, to: SocketAddr, bytes: &[u8]) {
         if let Some(node) = self.nodes.get_mut(usize::from(to.port()) - 1) {
             node.handle_datagram(at(now), from, bytes);
         }
     }
 
-    /// Does what is due at this moment. Returns what was sent.
+    /// Runs everything that is due at `now`, and returns the datagrams sent.
     pub(super) fn step(&mut self, now: u64) -> Vec<Sent> {
         let mut all = Vec::new();
         loop {
@@ -116,7 +116,7 @@ impl Network {
     }
 }
 
-/// When something happens in the conversation, in milliseconds.
+/// The times of the scripted steps, in milliseconds.
 const JOINS: u64 = 2000;
 const WRITES: u64 = 62_000;
 const THIRD_JOINS: u64 = 64_000;
@@ -125,11 +125,12 @@ const WHOLE: u64 = 76_000;
 const LEAVES: u64 = 80_000;
 const END: u64 = 81_000;
 
-/// The nodes by their ports.
+/// The node names, in port order.
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// `b` joins `a`, and they are at rest for a minute. `b` writes into the map. `c` joins. What `b` sends to `a` is lost for a
-/// while, so `a` votes against `b`, which refutes that. Then `b` leaves.
+/// Runs the script: `b` joins `a`, and they idle for a minute. `b` writes to the map. `c` joins.
+/// Datagrams from `b` to `a` are dropped for a while, so `a` votes against `b`, which refutes the
+/// vote. Then `b` leaves.
 fn record() -> (Vec<Sent>, Network) {
     let mut network = Network::default();
     let mut sent = Vec::new();
@@ -161,7 +162,7 @@ fn name_of(address: SocketAddr) -> &'static str {
     NAMES[usize::from(address.port()) - 1]
 }
 
-/// A datagram in words.
+/// Renders a datagram as text.
 fn spoken(sent: &Sent) -> String {
     let (from, to) = (name_of(sent.from), name_of(sent.to));
     let (at, len) = (sent.at, sent.bytes.len());
@@ -175,7 +176,7 @@ fn says(sent: &Sent) -> Value {
     datagram(&sent.bytes).value
 }
 
-/// Whether a datagram brings an entry with this key, or a run of the map.
+/// Whether a datagram's decoded items contain this text.
 fn brings(sent: &Sent, what: &str) -> bool {
     says(sent)["items"].to_string().contains(what)
 }
@@ -246,7 +247,7 @@ fn the_recorded_conversation_is_what_nodes_say() {
             "to": name_of(sent.to),
             "bytes": hex(&sent.bytes),
         });
-        // A minute of the same takes no explanation.
+        // The idle minute is repetitive, so it is not decoded.
         if !(4000..WRITES).contains(&sent.at) {
             step["says"] = says(sent);
         }

@@ -1,4 +1,4 @@
-//! A datagram, taken apart to the last byte.
+//! Annotated byte-by-byte dumps of datagrams.
 
 use std::format;
 use std::string::{String, ToString};
@@ -14,10 +14,10 @@ use crate::wire::codec;
 use crate::wire::frame::{HEADER, TRAILER};
 use crate::wire::message::{HINT, Item, Message, Sender, TICKET};
 
-/// The bytes of a [`Sender`]. A body that is no longer has a short form.
+/// The encoded size of a [`Sender`]. A body of at most this length uses a short form.
 const SENDER: usize = 16;
 
-/// All parts of a datagram in plaintext.
+/// Splits a plaintext datagram into its parts.
 pub(super) fn datagram(bytes: &[u8]) -> Part {
     let (header, rest) = bytes.split_at(HEADER);
     let (body, checksum) = rest.split_at(rest.len() - TRAILER);
@@ -89,7 +89,7 @@ fn body_of(body: &[u8]) -> Vec<Part> {
     parts
 }
 
-/// A line for each part that consists of no others: its bytes, its name and its value.
+/// Renders one line per leaf part, with its bytes, name and value.
 pub(super) fn dump(part: &Part) -> String {
     let mut text = String::new();
     for part in &part.parts {
@@ -98,7 +98,7 @@ pub(super) fn dump(part: &Part) -> String {
     text
 }
 
-/// How many bytes stand in a line.
+/// The number of bytes per line.
 const WIDTH: usize = 8;
 
 fn append(part: &Part, depth: usize, text: &mut String) {
@@ -116,7 +116,7 @@ fn append(part: &Part, depth: usize, text: &mut String) {
     if let (Some((_, variant)), [kind, rest @ ..]) = (part.variant, &*part.parts) {
         line(&kind.bytes, &format!("{indent}{name}: {variant}"));
         for part in rest {
-            // The fields of a structure stand right behind its kind.
+            // A struct's fields directly follow its variant tag.
             let inside = match (&*part.name, part.variant, &*part.parts) {
                 ("", None, [_, ..]) => &part.parts,
                 _ => core::slice::from_ref(part),
@@ -151,7 +151,7 @@ fn append(part: &Part, depth: usize, text: &mut String) {
     lines.for_each(|bytes| line(bytes, ""));
 }
 
-/// The text that a value in hexadecimal digits stands for, if people can read it.
+/// The text that a hexadecimal value encodes, if it is printable.
 fn printable(value: &Value) -> Option<String> {
     let digits = value.as_str()?;
     let is_hex = digits.len() % 2 == 0 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());

@@ -1,4 +1,4 @@
-//! Reads `docs/ENCODING.md`: its tables, and the blocks that the tests write.
+//! Parses the tables of `docs/ENCODING.md` and updates its generated blocks.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::trace::Part;
 
-/// A file of this package.
+/// The path of a file in this package.
 pub(super) fn path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(name)
 }
@@ -20,10 +20,10 @@ pub(super) fn read(name: &str) -> String {
     fs::read_to_string(path(name)).unwrap_or_default()
 }
 
-/// Asserts that a file holds this text, or writes it if that is asked for.
+/// Asserts that a file contains exactly this text, or writes it if `GOSSIP_WRITE` is set.
 pub(crate) fn assert_holds(name: &str, text: &str) {
     if env::var_os("GOSSIP_WRITE").is_some() {
-        // Another test may read it at this moment.
+        // Replace it atomically, because another test may be reading it.
         let new = path(&format!("{name}.new"));
         fs::write(&new, text).unwrap();
         fs::rename(new, path(name)).unwrap();
@@ -53,7 +53,7 @@ pub(super) fn tables(page: &str) -> BTreeMap<String, Vec<Vec<String>>> {
             rows = 0;
         } else if let Some(row) = line.strip_prefix('|').filter(|_| rows != usize::MAX) {
             rows += 1;
-            // The first two are the head and the line below it.
+            // Skip the header row and the separator.
             if rows > 2 {
                 let cells = row.split('|').map(|cell| cell.trim().replace('`', ""));
                 let table = tables.entry(heading.clone()).or_default();
@@ -66,7 +66,7 @@ pub(super) fn tables(page: &str) -> BTreeMap<String, Vec<Vec<String>>> {
     tables
 }
 
-/// Puts a text into the block of this name: one that begins with "```text NAME".
+/// Replaces the content of the code block that starts with "```text NAME".
 pub(super) fn put_block(page: &mut String, name: &str, text: &str) {
     let fence = format!("```text {name}\n");
     let begin = page
@@ -77,7 +77,7 @@ pub(super) fn put_block(page: &mut String, name: &str, text: &str) {
     page.replace_range(begin..end, text);
 }
 
-/// What the code writes for each type: a row for each field, or for each kind.
+/// The encoding of each type according to the code: one row per field or variant.
 pub(super) fn definitions<'a>(
     parts: impl Iterator<Item = &'a Part>,
 ) -> BTreeMap<String, Vec<Vec<String>>> {
@@ -92,7 +92,7 @@ pub(super) fn definitions<'a>(
         .collect()
 }
 
-/// Whether one of the encodings in a cell is that of something that is not there.
+/// Whether a cell contains an absent optional field, whose encoding is therefore unknown.
 fn has_gap(cell: &str) -> bool {
     cell.split(", ").any(|field| field.ends_with("optional"))
 }
@@ -107,7 +107,7 @@ fn collect(part: &Part, found: &mut BTreeMap<String, BTreeMap<usize, Vec<String>
     }
     let rows = found.entry(part.encoding.clone()).or_default();
     let mut note = |at: usize, row: Vec<String>| {
-        // What is not there does not show how it is encoded.
+        // An absent field does not show its encoding.
         let is_shown = |row: &Vec<String>| !row.last().is_some_and(|cell| has_gap(cell));
         match rows.get(&at).filter(|row| is_shown(row)) {
             None => drop(rows.insert(at, row)),
@@ -133,14 +133,14 @@ fn collect(part: &Part, found: &mut BTreeMap<String, BTreeMap<usize, Vec<String>
     }
 }
 
-/// A value as JSON. Other packages of a build decide whether objects keep their order, so the keys are sorted.
+/// Renders JSON with sorted keys, because key order depends on the features of the build.
 pub(super) fn json(value: &Value) -> String {
     let mut value = value.clone();
     value.sort_all_objects();
     value.to_string()
 }
 
-/// A file of vectors: JSON with a line for each of them.
+/// Renders a file of test vectors as JSON, one vector per line.
 pub(crate) fn lines(about: &str, lists: &[(&str, Vec<Value>)]) -> String {
     let mut text = format!("{{\n\"about\": {}", Value::from(about));
     for (name, vectors) in lists {

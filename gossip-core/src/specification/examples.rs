@@ -1,4 +1,4 @@
-//! One datagram of each kind, with all kinds of items among them.
+//! One example datagram per message kind. Together they contain every item kind.
 
 use std::vec::Vec;
 
@@ -33,7 +33,7 @@ use crate::{Config, SettingsDigest};
 
 /// The cluster of all examples.
 pub(super) const CLUSTER: &str = "test";
-/// When they take place: the first millisecond of 2026.
+/// The time of all examples: the first millisecond of 2026.
 pub(super) const MILLIS: u64 = 1_767_225_600_000;
 
 pub(super) fn id(name: &str) -> NodeId {
@@ -44,7 +44,7 @@ pub(super) const fn generation(bits: u64) -> Generation {
     Generation::new(crate::Stamp::from_bits(bits))
 }
 
-/// The node `a`, in the life that began with the examples.
+/// The node `a`, which started at `MILLIS`.
 pub(super) fn a() -> Sender {
     let generation = Generation::new(stamp(MILLIS, 0x7178));
     Sender {
@@ -53,7 +53,7 @@ pub(super) fn a() -> Sender {
     }
 }
 
-/// The node `b`, which began two seconds later.
+/// The node `b`, which started two seconds later.
 pub(super) fn b() -> Sender {
     let generation = Generation::new(stamp(MILLIS + 2000, 0x0102));
     Sender {
@@ -66,7 +66,7 @@ fn origin(node: Sender) -> Origin {
     node.into()
 }
 
-/// A datagram around a body of these parts.
+/// Wraps a body in a plaintext frame.
 pub(super) fn framed(body: &[u8]) -> Vec<u8> {
     let mut buffer = [&[0; HEADER], body, &[0; TRAILER]].concat();
     let sealed = frame::seal(ClusterTag::of(CLUSTER), &mut buffer, body.len());
@@ -79,7 +79,7 @@ fn encoded(value: &impl Serialize) -> Vec<u8> {
     bytes
 }
 
-/// A datagram of `a`: the message, and what follows it.
+/// A datagram from `a` with this message and payload.
 pub(super) fn from_a(message: Message, rest: &[Vec<u8>]) -> Vec<u8> {
     framed(&[encoded(&a()), encoded(&message), rest.concat()].concat())
 }
@@ -117,7 +117,7 @@ fn body() -> broadcast::Body<'static> {
     }
 }
 
-/// The first broadcast of `a`, which is over.
+/// The first broadcast of `a`, which has expired.
 fn over() -> BroadcastNumber {
     BroadcastNumber {
         incarnation_start: a().generation,
@@ -125,7 +125,7 @@ fn over() -> BroadcastNumber {
     }
 }
 
-/// An entry of each kind that the first ones lack.
+/// A log with every kind of entry that `log_of_a` lacks.
 fn rare_entries() -> Log {
     let mut log = Log::new(a().generation);
     log.write(0, DATACENTER, Some(b"east"));
@@ -141,7 +141,7 @@ fn rare_entries() -> Log {
     log
 }
 
-/// All that a log says.
+/// A whole log as one delta.
 fn whole(origin: NodeId, log: &Log) -> Delta<'_> {
     Delta {
         origin,
@@ -180,7 +180,7 @@ fn leg(leg: u8, extent: Extent) -> Message {
     })
 }
 
-/// Two writes of the map by `a`. The second has seen one by `b`.
+/// Two map writes by `a`. The second has a write by `b` in its context.
 fn writes() -> [Vec<u8>; 2] {
     let context = CausalContext::encode(&[(origin(b()), 7)]);
     let write = Write {
@@ -204,7 +204,7 @@ fn writes() -> [Vec<u8>; 2] {
     [write, deleted].map(|write| write.encode().into_vec())
 }
 
-/// A datagram of each kind, by the name that the specification gives it.
+/// One datagram per kind, with its name in the specification.
 pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
     let hint = Hint::at(a().id, a().generation).0.to_vec();
     let ticket = Ticket([0, 0, 0xd1, 0x5e, 0xa5, 0xed]);
@@ -402,7 +402,7 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
     .into()
 }
 
-/// Values that the datagrams lack, so that all kinds of everything are there.
+/// Examples of the remaining types and variants, which no datagram contains.
 pub(super) fn others() -> Vec<Part> {
     let mut parts = [trace(&vote()), trace(&body()), trace(&over())].to_vec();
     parts.push(trace(&Message::Heartbeat { counter: 1 }));

@@ -1,4 +1,4 @@
-//! The node that `docs/MINIMAL.md` describes, and that it is enough: real nodes hold it up.
+//! The node that `docs/MINIMAL.md` describes, and tests that real nodes keep it up.
 
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
@@ -29,19 +29,20 @@ use crate::wire::message::{
 };
 use crate::{Config, Node, SettingsDigest};
 
-/// A node that does no more than it has to.
+/// A node that implements only the required part of the protocol.
 pub(super) struct Minimal {
     own: NodeId,
     seed: SocketAddr,
-    /// All logs that it knows, its own included.
+    /// All known logs, including its own.
     logs: BTreeMap<NodeId, Log>,
-    /// Where it has sent a SYN that was not answered yet.
+    /// The addresses with an unanswered SYN.
     asked: Vec<SocketAddr>,
-    /// Who has answered it, the latest last. They know it, so they take what it pushes.
+    /// The peers that have replied, most recent last. They know this node, so they accept its
+    /// pushes.
     answered: Vec<SocketAddr>,
-    /// Who has echoed a token of this node.
+    /// The addresses that have echoed this node's token.
     proven: Vec<SocketAddr>,
-    /// When something has come from an address last.
+    /// When each address was last heard from.
     heard: BTreeMap<SocketAddr, u64>,
     is_up: bool,
     beats: u64,
@@ -106,7 +107,7 @@ impl Minimal {
         })
     }
 
-    /// Says how far it knows every log. With a token it also tells its own log.
+    /// Sends a SYN with all its frontiers. With a token, it also includes its own log.
     fn ask(&mut self, to: SocketAddr, token: Option<u32>) {
         let own = self.logs[&self.own].clone();
         let mut items = Vec::new();
@@ -137,7 +138,8 @@ impl Minimal {
             .collect()
     }
 
-    /// Writes its status and hands that to two members that have answered it, one for each tree. They pass it on to all.
+    /// Writes its status and pushes it to two members that have replied, one per tree. They forward
+    /// it to all others.
     fn declare(&mut self, now: u64, status: &[u8]) {
         let log = self.logs.get_mut(&self.own).unwrap();
         let began = log.generation().stamp().time().as_millis();
@@ -217,14 +219,14 @@ impl Minimal {
         }
     }
 
-    /// Answers a SYN with all that it knows, once the sender has proved its address.
+    /// Answers a SYN with all its logs, once the sender has validated its address.
     fn on_syn(&mut self, now: u64, from: SocketAddr, read: &Datagram<'_>, head: &ExchangeHead) {
         let Sender { id, generation } = read.sender;
         let is_known = |log: &Log| log.generation() == generation;
         if head.hash == self.hash() && self.logs.get(&id).is_some_and(is_known) {
             return;
         }
-        let token = u32::from(from.port()) * 1_000_002; // Others cannot guess a real one.
+        let token = u32::from(from.port()) * 1_000_002; // A real token must be unguessable.
         if read.found.echo == Some(token) {
             self.proven.push(from);
         }
@@ -271,7 +273,7 @@ impl Minimal {
         }
     }
 
-    /// Takes a delta that continues what it knows, or begins anew.
+    /// Applies a delta that continues or replaces a known log.
     fn learn(&mut self, now: u64, delta: &Delta<'_>) {
         let known = self.logs.get(&delta.origin);
         let (generation, frontier) = known.map_or((Generation::ZERO, 0), |log| {
@@ -313,7 +315,7 @@ impl Minimal {
         }
     }
 
-    /// Others remember a later life than this one, or more of it. It begins another one.
+    /// Raises its generation above one that peers remember.
     fn outlive(&mut self, now: u64, life: Generation) {
         let next = stamp(MILLIS + now, 0).max(life.stamp().next());
         let log = self.logs.get_mut(&self.own).unwrap();
@@ -322,7 +324,7 @@ impl Minimal {
         self.declare(now, &status);
     }
 
-    /// What it does once in each interval.
+    /// Runs one round.
     fn on_interval(&mut self, now: u64) {
         self.map.on_interval();
         let members = self.others();
@@ -338,7 +340,7 @@ impl Minimal {
         let mut heartbeat = Hint::at(id, generation).0.to_vec();
         codec::append(&mut heartbeat, &self.beats);
         for (_, to) in members {
-            // A heartbeat says that its receiver is heard.
+            // A heartbeat implies that its receiver has been heard from.
             if self.heard.get(&to).is_some_and(|at| at + 10_000 > now) {
                 self.out.push((to, framed(&heartbeat)));
             } else {
@@ -348,7 +350,7 @@ impl Minimal {
     }
 }
 
-/// All that a log says.
+/// A whole log as one delta.
 fn whole(origin: NodeId, log: &Log) -> Delta<'_> {
     Delta {
         origin,
@@ -361,7 +363,8 @@ fn whole(origin: NodeId, log: &Log) -> Delta<'_> {
     }
 }
 
-/// Plays real nodes and the minimal one, which is at port 9. What it sends to the first node is lost if `is_cut`.
+/// Runs the real nodes and the minimal one, which has port 9. If `is_cut`, its datagrams to the
+/// first node are dropped.
 pub(super) fn play(network: &mut Network, minimal: &mut Minimal, from: u64, to: u64, is_cut: bool) {
     for now in from..to {
         if now % 1000 == 0 {

@@ -20,10 +20,10 @@ use crate::wire::codec;
 use crate::wire::message::{Item, MapSummary, Message, PushHead};
 use crate::{Generation, Key};
 
-/// A write and its name.
+/// The id of a write: its origin and version.
 type Dot = (Origin, u64);
 
-/// What is known of the map.
+/// The frontiers and writes of a map.
 #[derive(Default)]
 struct Known {
     frontiers: BTreeMap<Origin, u64>,
@@ -34,9 +34,9 @@ struct Known {
 #[derive(Default)]
 pub(super) struct MinimalMap {
     known: Known,
-    /// The delta that is on its way.
+    /// The delta in progress.
     stream: Option<Stream>,
-    /// How many parts of deltas have come.
+    /// The number of chunks received.
     parts: u32,
 }
 
@@ -44,18 +44,18 @@ pub(super) struct MinimalMap {
 struct Stream {
     from: Option<SocketAddr>,
     session: u32,
-    /// For how many intervals nothing of it has come.
+    /// The number of intervals since the last chunk.
     idle: u32,
     cursor: Cursor,
     known: Known,
-    /// The bytes of a write that has come in part.
+    /// A partially reassembled write.
     begun: Vec<u8>,
-    /// The versions that live of each origin, and the last one of which that is told.
+    /// For each origin, the last version that the live set covers, and the live versions.
     live: BTreeMap<Origin, (u64, BTreeSet<u64>)>,
 }
 
 impl MinimalMap {
-    /// Takes a run if it follows on what is known.
+    /// Applies a batch if it is contiguous with the frontier.
     pub(super) fn on_run(&mut self, run: &Run<'_>) {
         let known = self.known.frontiers.entry(run.origin).or_default();
         if run.after > *known {
@@ -72,7 +72,7 @@ impl MinimalMap {
         *known = run.upto.max(*known);
     }
 
-    /// What a SYN tells of it.
+    /// The map digest for a SYN.
     pub(super) fn summary(&self) -> Option<MapSummary> {
         let key = HashKey::of(CLUSTER);
         let parts =
@@ -87,7 +87,7 @@ impl MinimalMap {
         })
     }
 
-    /// Gives up a delta of which nothing comes.
+    /// Abandons a stalled delta.
     pub(super) fn on_interval(&mut self) {
         if let Some(stream) = &mut self.stream {
             stream.idle += 1;
@@ -95,13 +95,13 @@ impl MinimalMap {
         self.stream.take_if(|stream| stream.idle > 3);
     }
 
-    /// Another map differs. Returns a request for all of it, unless that is on its way.
+    /// Handles a differing digest. Returns a request for the whole map, unless one is in progress.
     pub(super) fn on_difference(&self) -> Option<Pull> {
         let is_free = self.stream.is_none();
         is_free.then(|| pull(0, Cursor::default()))
     }
 
-    /// Takes a part of a delta. Returns the request with which it goes on, if there is one to send.
+    /// Handles a chunk. Returns the next request, if one is due.
     pub(super) fn on_chunk(&mut self, own: Origin, from: SocketAddr, chunk: &[u8]) -> Option<Pull> {
         let (head, pieces) = read_chunk(chunk).unwrap();
         self.parts += 1;
@@ -144,7 +144,7 @@ impl MinimalMap {
         }
     }
 
-    /// A whole delta takes the place of all that is known of others.
+    /// Replaces all remote state with a complete delta.
     fn replace(&mut self, own: Origin, stream: Stream) {
         let Stream {
             mut known, live, ..
@@ -187,7 +187,7 @@ impl MinimalMap {
         latest.and_then(|(_, write)| write.value)
     }
 
-    /// Writes a key.
+    /// Writes a key locally.
     fn write(&mut self, own: Origin, now: u64, key: &str, value: &str) {
         let living = self.living(key);
         let others = living.iter().map(|(dot, _)| *dot);
@@ -246,7 +246,7 @@ impl Stream {
     }
 }
 
-/// The versions that pairs of numbers mean.
+/// Decodes the run-length encoded versions of a live set segment.
 fn versions(mut at: u64, mut runs: &[u8]) -> Vec<u64> {
     let mut versions = Vec::new();
     while let Some(((skipped, meant), rest)) = codec::take::<(u64, u64)>(runs) {
@@ -257,7 +257,7 @@ fn versions(mut at: u64, mut runs: &[u8]) -> Vec<u64> {
     versions
 }
 
-/// A request by a node that tells nothing of its own map.
+/// A request that advertises an empty map.
 fn pull(session: u32, cursor: Cursor) -> Pull {
     Pull {
         session,
@@ -269,7 +269,7 @@ fn pull(session: u32, cursor: Cursor) -> Pull {
 }
 
 impl Minimal {
-    /// Writes a key, and hands all writes of this node to a member, which passes them on.
+    /// Writes a key and pushes all of this node's writes to a member, which forwards them.
     fn put(&mut self, now: u64, to: SocketAddr, key: &str, value: &str) {
         let own = self.sender().into();
         self.map.write(own, now, key, value);
@@ -316,7 +316,7 @@ fn a_minimal_node_reads_and_writes_the_map() {
         network.start(0, name, seeds);
     }
     network.run(0, 3000);
-    // More than fits a few datagrams, so that it has to ask for more.
+    // Write more than a few datagrams hold, so that the delta needs several requests.
     for n in 0..100 {
         let value = std::format!("{n:0900}");
         put(

@@ -1,7 +1,8 @@
-//! The specification follows the code.
+//! Tests that keep the specification in step with the code.
 //!
-//! `docs/ENCODING.md` says how everything is encoded, and `vectors/` holds examples for other implementations. These tests
-//! compare both with what the code does, so neither can drift from it. When a change is meant, this writes them anew:
+//! `docs/ENCODING.md` specifies the encoding, and `vectors/` holds test vectors for other
+//! implementations. These tests compare both with the code. After an intended change, regenerate
+//! them:
 //!
 //! ```sh
 //! GOSSIP_WRITE=1 cargo test -p gossip-core --all-features --lib -- specification vectors
@@ -38,7 +39,7 @@ use trace::Part;
 
 const ENCODING: &str = "docs/ENCODING.md";
 
-/// The first cells of each row.
+/// The first `cells` cells of each row.
 fn first<'a>(rows: &'a [Vec<String>], cells: usize) -> Vec<&'a [String]> {
     let first = |row: &'a Vec<String>| row.get(..cells).unwrap_or(row);
     rows.iter().map(first).collect()
@@ -130,7 +131,8 @@ fn limits_and_defaults_are_those_of_the_code() {
     assert_eq!(said("Settings"), settings, "{ENCODING} says something else");
 }
 
-/// What the code says of a constant: `Duration::from_millis(50)` is "50 ms".
+/// A constant's value in the source, as the specification writes it: `Duration::from_millis(50)` is
+/// "50 ms".
 fn constant(file: &str, name: &str) -> Option<String> {
     let source = read(&format!("src/{file}"));
     let line = source
@@ -155,7 +157,8 @@ fn timers_and_counts_are_those_of_the_code() {
     }
 }
 
-/// What is behind a value with this encoding. `None` if the bytes do not begin with such a value.
+/// Skips a value with this encoding and returns the rest. `None` if the bytes do not start with
+/// such a value.
 fn behind<'a>(encoding: &str, bytes: &'a [u8]) -> Option<&'a [u8]> {
     fn rest<'a, T: Deserialize<'a> + Serialize>(bytes: &'a [u8]) -> Option<&'a [u8]> {
         codec::take::<T>(bytes).map(|(_, rest)| rest)
@@ -173,7 +176,7 @@ fn behind<'a>(encoding: &str, bytes: &'a [u8]) -> Option<&'a [u8]> {
     }
 }
 
-/// A test of the store begins a node with the same example.
+/// A store test restores a node from the same example.
 #[test]
 fn stored_records_are_those_of_the_table() {
     let tables = tables(&read(ENCODING));
@@ -187,7 +190,7 @@ fn stored_records_are_those_of_the_table() {
         let numbers = row[0].split(", ").count() - 1;
         assert_eq!(key.len(), 2 + 16 * numbers, "{ENCODING}: {row:?}");
 
-        // Behind each field its encoding stands in brackets.
+        // Each field is followed by its encoding in parentheses.
         let fields = row[1].split('(').skip(1);
         let encodings = fields.map(|field| field.split([',', ')']).next().unwrap());
         let value = datagram::unhex(value);

@@ -1,4 +1,4 @@
-//! What stands inside of fields of bytes.
+//! Decoding of the values that are nested inside byte fields.
 
 use std::string::{String, ToString};
 use std::vec::Vec;
@@ -18,7 +18,7 @@ use crate::state::broadcast::{self, Body};
 use crate::state::entry::Entry;
 use crate::wire::codec;
 
-/// The values of one type that stand one after the other up to the last byte.
+/// Decodes a sequence of values of one type, up to the last byte.
 pub(super) fn sequence<'a, T: Serialize + Deserialize<'a>>(mut bytes: &'a [u8]) -> Vec<Part> {
     let mut parts = Vec::new();
     while !bytes.is_empty() {
@@ -29,8 +29,8 @@ pub(super) fn sequence<'a, T: Serialize + Deserialize<'a>>(mut bytes: &'a [u8]) 
     parts
 }
 
-/// Takes a field of bytes apart if something stands in them. `of` is what has the field, and `before` are the fields before
-/// it.
+/// Splits a byte field into its nested parts, if it has any. `of` is the containing type, and
+/// `before` are the preceding fields.
 pub(super) fn nested(of: &str, before: &[Part], part: Part) -> Part {
     let kind = before.first().and_then(|kind| kind.value.as_str());
     let inside = match (of, &*part.name) {
@@ -68,27 +68,27 @@ fn dots(bytes: &[u8]) -> Vec<Part> {
     parts
 }
 
-/// The bytes behind their length.
+/// The content of a length-prefixed field.
 fn content(part: &Part) -> &[u8] {
     let (content, rest) = codec::take::<&[u8]>(&part.bytes).unwrap();
     assert!(rest.is_empty());
     content
 }
 
-/// A number of fixed length.
+/// A fixed-length number.
 pub(super) fn number(bytes: &[u8]) -> Part {
     let highest_first: Vec<u8> = bytes.iter().rev().copied().collect();
     let encoding = std::format!("fixed {}", bytes.len());
     Part::raw(&encoding, bytes).with_value(hex(&highest_first).into())
 }
 
-/// A field of bytes that holds one value, and says what that says.
+/// A byte field that holds one nested value, and takes that value as its own.
 fn holding_one(part: Part, inside: Part) -> Part {
     let value = inside.value.clone();
     holding(part, [inside].into()).with_value(value)
 }
 
-/// A field of bytes that holds a list.
+/// A byte field that holds a list.
 fn holding(part: Part, inside: Vec<Part>) -> Part {
     let length = part.bytes.len() - content(&part).len();
     let length = Part::raw("varint 32", &part.bytes[..length])
@@ -104,7 +104,7 @@ fn holding(part: Part, inside: Vec<Part>) -> Part {
     }
 }
 
-/// What an entry of a log says.
+/// The meaning of a log entry, as JSON.
 pub(super) fn says(key: &[u8], value: Option<&[u8]>) -> Value {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).to_string();
     let Some(value) = value else {
@@ -148,7 +148,7 @@ pub(super) fn says(key: &[u8], value: Option<&[u8]>) -> Value {
     }
 }
 
-/// A stamp of so many milliseconds and this counter.
+/// The stamp with these milliseconds and this counter.
 pub(super) fn stamp(millis: u64, counter: u16) -> Stamp {
     Stamp::from_bits(millis << 16 | u64::from(counter))
 }

@@ -1,7 +1,7 @@
-//! What the code writes, part by part: names, encodings, bytes and values.
+//! Traces how a value is encoded: the name, encoding, bytes and value of each part.
 //!
-//! A [`Tracer`] is a serializer, as postcard's is. It is handed the same fields in the same order, and notes them. So the
-//! names and the order in the tables of the specification are those of the code.
+//! A [`Tracer`] is a serde serializer that receives the same fields in the same order as postcard,
+//! and records them. The specification's tables are checked against this record.
 
 use std::format;
 use std::string::{String, ToString};
@@ -17,18 +17,18 @@ use serde_json::{Map, Value};
 use super::datagram::unhex;
 use super::nested::{nested, says};
 
-/// A part of what is written.
+/// A part of an encoded value.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Part {
-    /// The name of the field. Empty if it has none.
+    /// The field name, or empty if it has none.
     pub(super) name: String,
-    /// How it is encoded, in the words of the specification.
+    /// The name of its encoding in the specification.
     pub(super) encoding: String,
     pub(super) bytes: Vec<u8>,
     pub(super) value: Value,
-    /// The parts that it consists of, if any.
+    /// The nested parts, if any.
     pub(super) parts: Vec<Self>,
-    /// The kind, if it is one of several.
+    /// The index and name of its enum variant.
     pub(super) variant: Option<(u32, &'static str)>,
 }
 
@@ -43,11 +43,11 @@ impl Part {
         self
     }
 
-    /// A part that consists of others, which have names.
+    /// A part that consists of named parts.
     pub(super) fn of(encoding: &str, parts: Vec<Self>) -> Self {
         let mut value = Map::new();
         for part in &parts {
-            // The fields of what follows a kind stand beside the kind, unless that is a kind, too.
+            // Flatten a variant's fields next to its `kind`, unless they have a `kind` too.
             match (&*part.name, &part.value) {
                 ("", Value::Object(fields)) if !fields.contains_key("kind") => {
                     value.extend(fields.clone());
@@ -66,7 +66,7 @@ impl Part {
         }
     }
 
-    /// Parts of the same kind, one after the other.
+    /// A sequence of parts of the same type.
     pub(super) fn list(encoding: &str, parts: Vec<Self>) -> Self {
         Self {
             encoding: encoding.to_string(),
@@ -77,7 +77,7 @@ impl Part {
         }
     }
 
-    /// Bytes that stand for themselves.
+    /// Uninterpreted bytes.
     pub(super) fn raw(encoding: &str, bytes: &[u8]) -> Self {
         leaf(encoding, bytes.to_vec(), hex(bytes).into())
     }
@@ -96,7 +96,7 @@ fn leaf(encoding: &str, bytes: Vec<u8>, value: Value) -> Part {
     }
 }
 
-/// What the code writes for a value.
+/// Traces the encoding of a value.
 pub(super) fn trace(value: &(impl Serialize + ?Sized)) -> Part {
     let part = value.serialize(Tracer).unwrap();
     let mut written = Vec::new();
@@ -117,7 +117,7 @@ pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// A number as the specification defines `varint`: written here once more, apart from the code.
+/// Encodes a `varint` as the specification defines it, independently of postcard.
 pub(super) fn varint(mut number: u64) -> Vec<u8> {
     let mut bytes = Vec::new();
     loop {
@@ -131,7 +131,7 @@ pub(super) fn varint(mut number: u64) -> Vec<u8> {
     }
 }
 
-/// Bytes with their length before them.
+/// Prefixes bytes with their length.
 pub(super) fn with_length(bytes: &[u8]) -> Vec<u8> {
     let length = u64::try_from(bytes.len()).unwrap();
     [varint(length), bytes.to_vec()].concat()
@@ -140,7 +140,7 @@ pub(super) fn with_length(bytes: &[u8]) -> Vec<u8> {
 /// See the [module](self).
 struct Tracer;
 
-/// The parts of something that is not finished.
+/// A compound value that is being serialised.
 struct Unfinished {
     encoding: String,
     variant: Option<(u32, &'static str)>,
@@ -182,7 +182,7 @@ impl Unfinished {
     }
 }
 
-/// How the specification calls a type.
+/// The name of a type in the specification.
 fn word(name: &str) -> &str {
     match name {
         "Ask" => "MapAsk",
@@ -194,7 +194,7 @@ fn word(name: &str) -> &str {
     }
 }
 
-/// What an entry with these fields says. It takes no bytes.
+/// A zero-length part that explains the entry with these fields.
 fn meaning(fields: &[Part]) -> Part {
     let content = |part: &Part| part.value.as_str().map(unhex);
     let [_, _, key, value] = fields else {
@@ -276,7 +276,7 @@ impl Serializer for Tracer {
         value: &T,
     ) -> Result<Part, Error> {
         let part = value.serialize(self)?;
-        // The one newtype: its bytes are no number.
+        // The only newtype. Its bytes are not a number.
         assert_eq!(name, "Ticket");
         Ok(leaf("6 bytes", part.bytes.clone(), hex(&part.bytes).into()))
     }
@@ -325,7 +325,7 @@ impl Serializer for Tracer {
         Ok(Unfinished::variant(name, index, variant))
     }
 
-    // The protocol has none of these. Whoever needs one says here how the specification calls it.
+    // The protocol uses none of these types. To add one, give it a name in the specification here.
 
     fn serialize_i8(self, _: i8) -> Result<Part, Error> {
         unimplemented!()
@@ -398,7 +398,7 @@ impl SerializeTuple for Unfinished {
         self.push("", value)
     }
 
-    /// A tuple of bytes is a number in little-endian order. It is told as one: the highest digit first.
+    /// A tuple of bytes is a little-endian number, and is rendered most significant digit first.
     fn end(self) -> Result<Part, Error> {
         if !self.parts.iter().all(|part| part.encoding == "byte") {
             return Ok(Part::list("pair", self.parts));
@@ -409,7 +409,7 @@ impl SerializeTuple for Unfinished {
     }
 }
 
-/// The names that the specification gives to fields without names.
+/// The specification's names for unnamed fields.
 fn name_of(variant: Option<(u32, &str)>, index: usize) -> &'static str {
     match (variant, index) {
         (Some((_, "Frontier")), 1) => "origin",

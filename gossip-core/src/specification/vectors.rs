@@ -1,4 +1,4 @@
-//! The vectors that other implementations read, apart from the recorded conversation.
+//! The test vectors for other implementations, except for the recorded session.
 
 use std::string::{String, ToString};
 use std::vec::Vec;
@@ -61,7 +61,7 @@ fn datagrams_are_read_as_the_vectors_say() {
         ("cluster", changed(2, 0)),
         ("checksum", changed(20, 0)),
         ("malformed", unframed(&|body| body.push(0))),
-        // 5 in two bytes, as no node writes it.
+        // A non-minimal, two-byte encoding of 5.
         (
             "malformed",
             unframed(&|body| body.splice(17.., [0x85, 0]).for_each(drop)),
@@ -170,7 +170,7 @@ fn hashes_are_those_of_the_vectors() {
     assert_holds("vectors/hashes.json", &lines(about, &lists));
 }
 
-/// What a log says with versions in `(after, upto]`.
+/// The delta with a log's versions in `(after, upto]`.
 fn part(of: NodeId, log: &Log, after: u64, upto: u64) -> Delta<'_> {
     let rest = log.after(after).rest();
     let tail = log.after(upto).rest();
@@ -268,7 +268,8 @@ fn logs_are_merged_as_the_vectors_say() {
 fn maps_are_merged_as_the_vectors_say() {
     let origins = [a(), b()].map(Origin::from);
     let replica = |own: Origin| Map::new(own, CLUSTER, 0);
-    // Who writes, what, and whether the other one has heard of it before it writes next.
+    // The writer, value and policy, and whether the other node receives the write before its next
+    // one.
     type Step = (usize, Option<&'static str>, Policy, bool);
     const LAST: Policy = Policy::LastWriteWins;
     const KEEP: Policy = Policy::KeepSiblings;

@@ -1,5 +1,5 @@
-//! The map as a whole: what is read, what is told, how it travels. `conformance` plays random schedules
-//! over the same code.
+//! Tests of the replica's reads, events and replication. `conformance` runs random schedules over
+//! the same code.
 
 mod contexts;
 mod expiry;
@@ -82,7 +82,7 @@ fn collect(map: &mut Map, time: u64) {
     map.check();
 }
 
-/// `to` learns all that `from` knows, in datagrams of `room` bytes. Returns how many that took.
+/// Syncs `to` from `from` in datagrams of `room` bytes. Returns the number of datagrams.
 fn learn_in(to: &mut Map, from: &Map, room: usize) -> usize {
     let (me, it) = (to.own(), from.own());
     let (mut sender, mut receiver) = (DeltaSender::default(), DeltaReceiver::default());
@@ -225,7 +225,7 @@ fn values_expire_on_every_replica_and_stay_dead() {
     b.collect(Duration::ZERO);
     assert_eq!(b.writes(), 0);
     meet(&mut a, &mut b);
-    // Every replica knows by itself when it dies.
+    // Each replica expires it independently.
     a.tick(UnixTime::from_millis(1_100));
     meet(&mut a, &mut b);
     assert_eq!((get(&a, "session"), get(&b, "session")), (None, None));
@@ -306,7 +306,8 @@ fn a_chunk_from_before_a_write_does_not_end_a_delta_from_after_it() {
         };
         let late = ask(&a, &b, &receiver, vec![VectorItem::Complete(None, None)]);
         take(&mut b, &mut receiver, &late[0]);
-        // What the first chunk began is replaced before the rest arrives, and is asked for again.
+        // The write that the first chunk started is replaced before the rest arrives, and the delta
+        // is requested again.
         put(&mut a, 3, "x", "3");
         let again = ask(&a, &b, &receiver, Vec::new());
         take(&mut b, &mut receiver, &again[0]);
@@ -389,7 +390,7 @@ fn a_live_set_that_is_made_anew_goes_on_where_the_delta_has_come_to() {
     let (mut buffer, mut live_sets) = ([0; 500], Vec::new());
     for n in 0.. {
         if n == 2 {
-            // So much dies that not all of it is kept.
+            // Cause more deaths than the replica records.
             for time in 3_000..4_100 {
                 forget(&mut a, "k1", time);
                 put(&mut a, time, "k1", "x");
@@ -421,7 +422,7 @@ fn a_push_is_applied_only_where_it_follows_on_what_is_known() {
     assert_eq!(b.apply_push(&run), Pushed::Applied);
     assert_eq!(b.apply_push(&run), Pushed::Known);
     assert_eq!(a.summary(), b.summary());
-    // b replaces what c does not know.
+    // b replaces a write that c does not know.
     put(&mut b, 4, "y", "4");
     let run = b.poll_push(1000, 1000, &mut buffer).unwrap();
     assert_eq!(
@@ -438,7 +439,7 @@ fn a_push_is_applied_only_where_it_follows_on_what_is_known() {
 fn a_run_whose_writes_build_on_one_another_needs_nothing_else() {
     let (mut a, mut b) = (map(1), map(2));
     keep(&mut a, 1, "k", "first");
-    // Two writes that the collected tombstone of another replica takes the place of, in one run.
+    // One batch with two writes, the second of which supersedes another replica's tombstone.
     put(&mut b, 2, "k", "second");
     learn(&mut a, &b);
     let text = key("k");
@@ -506,7 +507,7 @@ fn tombstones_from_the_future_make_room() {
     assert_eq!(a.dead_bytes(), 0);
 }
 
-/// The hash covers the frontiers alone, so it stays where a peer only forgets origins that it had pruned.
+/// The hash covers only the frontiers, so it does not change when a peer forgets pruned origins.
 #[test]
 fn a_peer_whose_prune_stamp_has_risen_is_asked_although_it_has_a_session() {
     let (mut a, mut b) = (map(1), map(2));
@@ -575,7 +576,7 @@ fn a_sender_puts_no_more_into_a_datagram_than_a_receiver_accepts() {
         assert!(takes <= room, "{takes} bytes beside it, of {room}");
         assert_eq!(b.apply_push(&run), Pushed::Applied);
     }
-    // `learn` fails where a taker refuses.
+    // `learn` panics if the receiver rejects a chunk.
     let mut c = map(1001);
     learn(&mut c, &a);
     assert_eq!(a.summary(), c.summary());

@@ -137,7 +137,7 @@ fn an_end_of_broadcasts_overwrites_them_and_leaves_nothing_behind() {
 
     log.write(0, broadcast::OVER, Some(&ending(2)));
     assert_eq!((numbers(&log), log.floor()), (std::vec![3], 0));
-    // A replica that knew the broadcasts and one that knew none come to hold the same.
+    // A replica that knew the broadcasts converges with one that did not.
     replica.apply(&log.claim_after(replica.frontier()));
     assert_eq!(replica.content.run(), log.content.run());
     let mut late = Log::default();
@@ -149,8 +149,8 @@ fn an_end_of_broadcasts_overwrites_them_and_leaves_nothing_behind() {
 }
 
 proptest! {
-    /// In whatever order broadcasts, ends of broadcasts and other writes come, and wherever the
-    /// replica stood before: one claim makes it hold what the origin holds, byte for byte.
+    /// For any interleaving of broadcasts, expiry markers and other writes, and any earlier state
+    /// of the replica, one delta makes it byte-identical to the origin.
     #[test]
     fn after_one_claim_a_replica_holds_the_same_broadcasts(
         steps in proptest::collection::vec((0_u8..4, 0_u64..5), 1..60),
@@ -187,8 +187,8 @@ proptest! {
         replica.check();
     }
 
-    /// Whatever was written and collected, and wherever the replica stood before: one claim makes
-    /// it show what the origin shows.
+    /// For any writes and collections, and any earlier state of the replica, one delta gives it the
+    /// origin's values.
     #[test]
     fn one_claim_brings_a_replica_up_to_date(
         writes in proptest::collection::vec((0_u8..6, any::<Option<u8>>(), any::<bool>()), 1..60),
@@ -218,7 +218,8 @@ proptest! {
     }
 }
 
-/// Replicas that know different amounts of a log bury it under the same version, and its origin goes on behind that.
+/// Replicas with different frontiers give a member tombstone the same version, and the origin
+/// continues above it.
 #[test]
 fn all_bury_a_log_under_the_same_version() {
     let mut log = Log::new(generation(1));

@@ -1,4 +1,4 @@
-//! What a datagram says, in words.
+//! The text rendering of a dissected datagram.
 
 use alloc::format;
 use core::fmt;
@@ -218,7 +218,7 @@ impl fmt::Display for AnyItem<'_> {
     }
 }
 
-/// A hint at an origin, and how far it is known.
+/// Displays an abbreviated origin with its frontier.
 struct Hint<'a>(&'a Summary);
 
 impl fmt::Display for Hint<'_> {
@@ -232,7 +232,7 @@ impl fmt::Display for Hint<'_> {
     }
 }
 
-/// A place in a stream of the map.
+/// Displays the cursor of a map delta.
 struct At(Cursor);
 
 impl fmt::Display for At {
@@ -261,7 +261,7 @@ impl fmt::Display for Ticket {
     }
 }
 
-/// A writer of the map.
+/// Displays the origin of map writes.
 struct Whose<'a>(&'a Origin);
 
 impl fmt::Display for Whose<'_> {
@@ -270,10 +270,10 @@ impl fmt::Display for Whose<'_> {
     }
 }
 
-/// Text from another node: escaped, and cut if it is long.
+/// Displays text from another node, escaped and truncated.
 struct Text<'a>(&'a [u8]);
 
-/// How many bytes of a text are printed.
+/// The maximum number of bytes of text to display.
 const SHOWN: usize = 48;
 
 impl fmt::Display for Text<'_> {

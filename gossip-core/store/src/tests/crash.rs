@@ -85,7 +85,7 @@ impl History {
         (0..count).map(change).collect()
     }
 
-    /// With a chance of 1 in `odds`, fails the disk within the next `span` operations.
+    /// With a chance of 1 in `odds`, makes the disk fail within the next `span` operations.
     fn arm(&mut self, odds: usize, span: usize) {
         let fails = below(&mut self.rng, odds) == 0;
         let count = below(&mut self.rng, span);

@@ -1,4 +1,4 @@
-//! Contexts that leave out what is much, and what stands for it.
+//! Truncated contexts, and the GC watermarks that compensate for them.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +32,7 @@ fn a_key_that_hundreds_write_in_turn_stays_small() {
 
 #[test]
 fn what_a_context_leaves_out_does_not_come_back() {
-    // d writes, a replaces it, b that, c that. The context of c names neither d nor a.
+    // d writes, and a, b and c overwrite it in turn. c's context names neither d nor a.
     let mut maps: Vec<Map> = (0..5).map(map).collect();
     for map in &mut maps {
         map.limit_contexts(0);
@@ -57,7 +57,7 @@ fn what_a_context_leaves_out_does_not_come_back() {
 
 #[test]
 fn a_replica_whose_writes_a_live_set_has_dropped_tells_live_sets_itself() {
-    // As before, but the taker knows what a wrote, and a fourth node lacks that and knows what d wrote.
+    // As above, but the receiver knows a's write, and a fourth node knows only d's.
     let mut maps: Vec<Map> = (0..6).map(map).collect();
     for map in &mut maps {
         map.limit_contexts(0);
@@ -120,7 +120,7 @@ fn a_delta_ends_while_its_keys_are_overwritten() {
     let [giver, other, taker] = rest else {
         unreachable!()
     };
-    // The taker is away, while the others overwrite one another's writes.
+    // The receiver is disconnected while the others overwrite each other's writes.
     let mut time = 1000;
     let mut overwrite = |giver: &mut Map, other: &mut Map, n: u64| {
         for by in [0, 1, 2] {

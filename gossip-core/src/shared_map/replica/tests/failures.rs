@@ -1,4 +1,4 @@
-//! The failures that others are known for: what comes back, what is lost, who never agrees.
+//! Classic replication failures: resurrected deletes, lost writes and permanent divergence.
 
 use super::*;
 
@@ -25,7 +25,7 @@ fn a_replica_that_drops_a_collected_tombstone_raises_its_floor() {
     delete(&mut a, 100, "k");
     learn(&mut b, &a);
     collect(&mut b, 1_000);
-    // a is below the floor of b's own log, and its tombstone is not listed any more.
+    // a is below the GC watermark of b's log, and the live set no longer lists its tombstone.
     learn(&mut a, &b);
     assert_eq!(a.writes(), 0);
     meet(&mut a, &mut c);
@@ -43,7 +43,7 @@ fn a_write_after_a_collected_delete_does_not_hide_what_the_delete_had_replaced()
     let mut buffer = Vec::new();
     a.drop_unpushed();
     keep(&mut a, 1_100, "k", "new");
-    // It replaces a's delete, and does not tell what that had replaced.
+    // It replaces a's delete, but its context omits what that delete had replaced.
     let run = a.poll_push(1000, 1000, &mut buffer).unwrap();
     assert_eq!(b.apply_push(&run), Pushed::Applied);
     learn(&mut c, &b);
@@ -52,8 +52,8 @@ fn a_write_after_a_collected_delete_does_not_hide_what_the_delete_had_replaced()
     }
 }
 
-/// A context names an origin up to a version, and a tombstone that stands for others leaves what its own
-/// origin keeps beside it.
+/// A context covers an origin up to a version, but a superseding tombstone must spare the siblings
+/// that the origin keeps.
 #[test]
 fn a_tombstone_that_takes_the_place_of_another_leaves_what_that_ones_origin_keeps() {
     let (mut a, mut b, mut c) = (map(1), map(2), map(3));
@@ -64,7 +64,7 @@ fn a_tombstone_that_takes_the_place_of_another_leaves_what_that_ones_origin_keep
     learn(&mut a, &c);
     collect(&mut a, 1_000);
     assert_eq!(a.frontier(a.own()), 2, "it takes the place of c's");
-    // b has written once more without knowing any of that, and before the delete.
+    // b makes a concurrent write, with a stamp before the delete.
     put(&mut b, 100, "k", "older than the delete");
     for _ in 0..2 {
         meet(&mut a, &mut b);
@@ -94,7 +94,7 @@ fn replicas_that_knew_different_amounts_of_a_departed_node_agree_when_its_log_is
     put(&mut a, 40, "k", "old");
     meet(&mut a, &mut b);
     meet(&mut a, &mut c);
-    // c deletes it, which only b hears, and departs. What was left of it is collected.
+    // c deletes the key, syncs only with b, and departs. b collects the tombstone.
     delete(&mut c, 50, "k");
     learn(&mut b, &c);
     collect(&mut b, 1_000);
@@ -165,7 +165,7 @@ fn a_mass_delete_on_twenty_nodes_stays() {
     for n in 0..500 {
         delete(&mut nodes[7], 1_000 + n, &n.to_string());
     }
-    // Half of them learn of it in time.
+    // Half of them receive the delete in time.
     for n in 8..17 {
         let [seventh, node] = nodes.get_disjoint_mut([7, n]).unwrap();
         meet(seventh, node);
@@ -197,7 +197,7 @@ fn the_later_of_a_delete_and_a_concurrent_write_stands() {
         put(&mut b, written, "k", "new");
         meet(&mut a, &mut b);
         assert_eq!(get(&a, "k").as_deref(), expected);
-        // Also when the tombstone is collected, on one side first.
+        // The result survives collecting the tombstone, first on one side only.
         for _ in 0..3 {
             collect(&mut a, 1_000_000);
             meet(&mut a, &mut b);
@@ -232,7 +232,7 @@ fn a_member_that_was_away_for_longer_than_others_remember_drops_what_they_droppe
         meet(&mut b, &mut c);
         meet(&mut a, &mut c);
     }
-    // c is cut off. b writes and departs; what it wrote is deleted, and b is forgotten.
+    // c is partitioned. b writes and departs; its write is deleted, and b is forgotten.
     delete(&mut a, 100, "k");
     collect(&mut a, 1_000);
     a.close(b.own());
@@ -278,7 +278,7 @@ fn a_node_whose_log_another_process_has_written_opens_a_new_one() {
     assert_eq!(a.summary(), b.summary());
 }
 
-/// A tombstone that hides a value is superseded by one that deletes no more than it did.
+/// A tombstone that hides a value is superseded by one that deletes nothing more.
 #[test]
 fn a_write_after_a_delete_outlives_the_collection_of_that_delete() {
     let (mut a, mut b) = (map(1), map(2));
@@ -286,7 +286,7 @@ fn a_write_after_a_delete_outlives_the_collection_of_that_delete() {
     delete(&mut b, 20, "k");
     meet(&mut a, &mut b);
     assert_eq!(get(&b, "k"), None);
-    // a writes it again, which b has not heard of when it collects its delete.
+    // a writes the key again. b has not received that when it collects its tombstone.
     put(&mut a, 900, "k", "news");
     collect(&mut b, 1_000);
     assert_eq!(b.dead_bytes(), b.bytes(), "the hidden value is gone");
@@ -300,7 +300,7 @@ fn a_write_after_a_delete_outlives_the_collection_of_that_delete() {
     assert_eq!(get(&a, "k").as_deref(), Some("news"));
 }
 
-/// A value that takes several datagrams may expire between two of them.
+/// A value that spans several datagrams may expire between two of them.
 #[test]
 fn a_value_that_expires_half_way_does_not_halt_its_delta() {
     let (mut a, mut b) = (map(1), map(2));
@@ -330,7 +330,7 @@ fn a_value_that_expires_half_way_does_not_halt_its_delta() {
     assert_eq!(get(&b, "long"), None);
 }
 
-/// The taker takes a log for forgotten that the live set does not name, if it is no later than the prune stamp.
+/// The receiver treats a log at or below the prune stamp as forgotten if the live set omits it.
 #[test]
 fn a_live_set_that_was_begun_is_told_to_the_end_though_the_taker_needs_it_no_more() {
     let [mut giver, mut taker, mut third] =
@@ -351,7 +351,7 @@ fn a_live_set_that_was_begun_is_told_to_the_end_though_the_taker_needs_it_no_mor
     let mut stream = Stream::default();
     let chunk = stream.ask(&taker, &giver, table(&taker));
     assert_eq!(stream.take(&mut taker, &giver, &chunk), ChunkOutcome::Ask);
-    // The taker rises above the floor by another way, and tells that.
+    // The receiver passes the GC watermark through another peer, and advertises that.
     learn(&mut taker, &third);
     put(&mut third, 7_001, "new", "v");
     learn(&mut giver, &third);
@@ -363,7 +363,7 @@ fn a_live_set_that_was_begun_is_told_to_the_end_though_the_taker_needs_it_no_mor
     }
 }
 
-/// Each request that tells frontiers begins a session, and each session makes a live set of its own.
+/// Each request with frontiers starts a session, and each session builds its own live set.
 #[test]
 fn two_live_sets_for_one_request_are_not_taken_for_one() {
     let (mut giver, mut taker) = (map(1), map(2));
@@ -379,7 +379,7 @@ fn two_live_sets_for_one_request_are_not_taken_for_one() {
     let mut stream = Stream::default();
     let chunk = stream.ask(&taker, &giver, table(&taker));
     assert_eq!(stream.take(&mut taker, &giver, &chunk), ChunkOutcome::Ask);
-    // The next request comes twice, and only the first answer arrives.
+    // The next request is duplicated, and only the first response arrives.
     let chunk = stream.ask(&taker, &giver, table(&taker));
     put(&mut giver, 2_001, "k0", "again");
     stream.ask(&taker, &giver, table(&taker));
@@ -410,13 +410,13 @@ fn a_live_set_that_is_made_anew_takes_the_room_of_the_one_before() {
     assert_eq!(waiting, [waiting[0]; 5]);
 }
 
-/// All frontiers of a replica, as a request tells them.
+/// A replica's full version vector, as the items of a request.
 pub(super) fn table(map: &Map) -> Vec<VectorItem> {
     let complete = [VectorItem::Complete(None, None)].into_iter();
     complete.chain(map.frontiers_after(None)).collect()
 }
 
-/// Both ends of a delta that comes in short chunks, one for each request.
+/// Both ends of a delta that is sent in short chunks, one per request.
 #[derive(Default)]
 struct Stream {
     sender: DeltaSender,
@@ -439,7 +439,7 @@ impl Stream {
         self.receiver.accept(taker, me, it, &head, pieces, LIMIT)
     }
 
-    /// Takes this chunk, and asks for all that follow.
+    /// Accepts this chunk, then requests and accepts the rest of the delta.
     fn finish(&mut self, taker: &mut Map, giver: &Map, mut chunk: Vec<u8>) {
         for _ in 0..100 {
             match self.take(taker, giver, &chunk) {

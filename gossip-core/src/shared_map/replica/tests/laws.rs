@@ -1,10 +1,10 @@
-//! The laws of merging, over replicas with random pasts.
+//! The algebraic laws of merging, over replicas with random histories.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// Some replicas with a random past: writes and deletes, some of which they learned of each other.
+/// Replicas with random histories of writes, deletes and syncs.
 fn pasts() -> impl Strategy<Value = Vec<Map>> {
     let step = (0..4_usize, 0..4_usize, 0..3_u8, any::<bool>(), 0..6_u8);
     proptest::collection::vec(step, 0..40).prop_map(|steps| {
@@ -36,7 +36,7 @@ fn pasts() -> impl Strategy<Value = Vec<Map>> {
     })
 }
 
-/// A replica that knows what each of these knows, learned in their order.
+/// A new replica that has synced from each of these in order.
 fn merged(maps: &[&Map], room: usize) -> Map {
     let mut all = map(9);
     for map in maps {
@@ -45,8 +45,8 @@ fn merged(maps: &[&Map], room: usize) -> Map {
     all
 }
 
-/// `to` learns all that `from` knows, in datagrams that come in any order, twice or late, as `picks`
-/// says. Returns all of them.
+/// Syncs `to` from `from`, with datagrams reordered and duplicated according to `picks`. Returns
+/// all datagrams.
 fn learn_in_any_order(to: &mut Map, from: &Map, picks: &[usize]) -> Vec<Vec<u8>> {
     let (me, it) = (to.own(), from.own());
     let (mut sender, mut receiver) = (DeltaSender::default(), DeltaReceiver::default());
@@ -84,7 +84,7 @@ fn learn_in_any_order(to: &mut Map, from: &Map, picks: &[usize]) -> Vec<Vec<u8>>
     sent
 }
 
-/// `to` takes in a datagram; what became of its own log, if a delta was applied.
+/// Delivers a chunk to `to`. Returns the state of its own log if a delta was applied.
 fn take(to: &mut Map, receiver: &mut DeltaReceiver, from: Origin, chunk: &[u8]) -> Option<OwnLog> {
     let (head, pieces) = read_chunk(chunk).unwrap();
     let me = to.own();
@@ -96,10 +96,10 @@ fn take(to: &mut Map, receiver: &mut DeltaReceiver, from: Origin, chunk: &[u8]) 
     }
 }
 
-/// A write that lives: whose, which, and what it says.
+/// A live write's origin, version and value.
 type Living = (Origin, u64, Option<Vec<u8>>);
 
-/// What lives, and what is known.
+/// A replica's digest and live writes.
 fn content(map: &Map) -> (ReplicaSummary, Vec<Living>) {
     let mut held: Vec<_> = map
         .held()
@@ -156,7 +156,7 @@ proptest! {
         let mut all = map(9);
         for from in &maps[..2] {
             learn_in_any_order(&mut all, from, &picks);
-            // What did not come in the end is asked for again.
+            // Request whatever never arrived.
             learn(&mut all, from);
         }
         prop_assert_eq!(content(&all), content(&whole));
@@ -216,7 +216,7 @@ fn a_delta_goes_on_though_its_taker_tells_of_later_states_meanwhile() {
                 n == 2 || reply.goes_on == Some(true),
                 "the session is known"
             );
-            // The taker writes, and its summary tells of that before it asks again.
+            // The receiver writes, and advertises its new digest before its next request.
             put(&mut b, n, "of b", "value");
             let summary = b.summary().to_pull(ask);
             sender.on_pull(

@@ -1,8 +1,8 @@
-//! Metadata follows what lives.
+//! Metadata stays proportional to the live data.
 
 use super::*;
 
-/// Members come, write some keys each, and go; what they wrote is deleted.
+/// Each member joins, writes some keys and leaves, and its keys are deleted.
 fn churn(members: u64, keys: u64) -> Map {
     let mut a = map(0);
     for n in 1..=members {
@@ -61,7 +61,7 @@ fn memory_follows_what_lives_with_ten_thousand_members_and_a_hundred_thousand_ke
     );
 }
 
-/// A batch of tombstones that hide values, which have to stay, keeps no others from being collected early.
+/// Tombstones that hide values must stay, but do not block the early collection of others.
 #[test]
 fn tombstones_that_have_to_stay_stand_in_no_others_way() {
     let (mut a, mut b) = (map(1), map(2));

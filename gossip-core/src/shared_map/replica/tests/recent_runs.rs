@@ -1,11 +1,11 @@
-//! Runs that come early, twice, or not at all.
+//! Batches that are reordered, duplicated or lost.
 
 use super::*;
 use crate::shared_map::replica::{RecentRuns, Wanted, read_wanted, write_wanted};
 use alloc::vec::Vec;
 use proptest::prelude::*;
 
-/// A run that owns its bytes.
+/// A batch that owns its bytes.
 #[derive(Clone, Debug)]
 struct Sent {
     origin: Origin,
@@ -25,7 +25,7 @@ impl Sent {
     }
 }
 
-/// What a replica has written since the last time, one run for each `limit` bytes.
+/// Drains a replica's unpushed writes, in batches of at most `limit` bytes.
 fn pushed(map: &mut Map, limit: usize) -> Vec<Sent> {
     let mut buffer = Vec::new();
     let mut sent = Vec::new();
@@ -40,7 +40,7 @@ fn pushed(map: &mut Map, limit: usize) -> Vec<Sent> {
     sent
 }
 
-/// Runs of three writers, each of which replaces what the others wrote.
+/// Batches from three writers that overwrite each other in turn.
 fn chain(writes: usize) -> (Vec<Sent>, Map) {
     let mut writers = [map(1), map(2), map(3)];
     let mut sent = Vec::new();
@@ -93,7 +93,7 @@ fn an_early_run_is_applied_the_moment_that_what_it_waits_for_is_known() {
         assert!(taker.summary() != truth.summary());
         let taken = runs.take(&mut taker, &run.run(), Some(0));
         assert!(taken.is_first, "it is passed on, early or not");
-        // The first two runs build on nothing.
+        // The first two batches have no dependencies.
         let is_early = run.after > 0 || run.origin == origin(3, 1);
         assert_eq!(matches!(taken.pushed, Pushed::Early(..)), is_early);
         runs.check(&taker);
@@ -169,7 +169,7 @@ fn a_peer_gets_the_runs_that_it_asks_for_and_dead_writes_with_them() {
 fn a_write_that_another_writer_has_replaced_is_pushed_all_the_same() {
     let (mut a, mut b, mut c) = (map(1), map(2), map(3));
     put(&mut a, 1, "k", "first");
-    // b learns it by a delta before a pushes it, and replaces it.
+    // b receives it in a delta before a pushes it, and replaces it.
     learn(&mut b, &a);
     put(&mut b, 2, "k", "second");
     learn(&mut a, &b);
@@ -222,8 +222,8 @@ fn an_early_run_is_not_told_of_and_once_dropped_is_not_asked_for_again() {
     assert!(runs.has_early());
     assert_eq!(runs.last_of_next(None), Some((applied.origin, 1)));
     assert_eq!(runs.last_of_next(Some(applied.origin)), None);
-    // What it builds on never comes. Peers that have asked for the run meanwhile hold it for longer, so asking
-    // for it again would keep it going round for ever.
+    // Its dependency never arrives. Peers that fetched the batch later hold it for longer, so
+    // requesting it again would keep it circulating forever.
     for _ in 0..17 {
         runs.begin_round(&mut taker);
     }
@@ -254,7 +254,7 @@ fn an_early_run_is_tried_again_after_a_delta_and_in_each_round() {
 }
 
 proptest! {
-    /// However runs are lost, doubled and reordered, asking for what is missing brings it all.
+    /// Under any loss, duplication and reordering, repair requests deliver every batch.
     #[test]
     fn asking_for_what_is_missing_ends_with_everything(
         order in proptest::collection::vec(0..40_usize, 0..80),

@@ -30,7 +30,7 @@ impl Observed {
         }
     }
 
-    /// Asserts that the events so far lead to what is read.
+    /// Asserts that replaying the events so far yields the readable state.
     fn check_events(&mut self) {
         while let Some(change) = self.map.poll_change() {
             assert_ne!(change, MapChange::Lagged);
@@ -122,7 +122,7 @@ fn delta(to: &Map, from: &Map) -> Vec<Vec<u8>> {
     }
 }
 
-/// Hands all chunks to a replica. Returns whether they have taken effect.
+/// Delivers all chunks to a replica. Returns whether the delta has been applied.
 fn receive(to: &mut Map, from: Origin, chunks: &[Vec<u8>]) -> bool {
     let mut receiver = DeltaReceiver::default();
     let mut outcome = ChunkOutcome::Elsewhere;

@@ -1,4 +1,4 @@
-//! Deltas whose live sets take many chunks, with random acts in their midst. Nothing is lost and nothing comes back.
+//! Deltas with long live sets under random interference. No write is lost or resurrected.
 
 use alloc::collections::BTreeMap;
 
@@ -15,13 +15,13 @@ const GIVER: usize = 0;
 const TAKER: usize = 1;
 const THIRD: usize = 2;
 
-/// Each key below `DEPARTED` was first written by a node that has left, and each other one by the giver.
+/// Keys below `DEPARTED` were first written by departed nodes, and the others by the sender.
 const DEPARTED: usize = 30;
 const KEYS: usize = 230;
 
-/// What may happen in the midst of a delta.
+/// The actions that can interleave with a delta.
 const ACTS: [fn(&mut World); 14] = [
-    // The taker asks without frontiers and with them, and tells a summary, which begins another session.
+    // The receiver requests with or without frontiers, or sends a digest, which starts a session.
     |world| world.requests.push(world.request(false)),
     |world| world.requests.push(world.request(true)),
     |world| {
@@ -41,10 +41,11 @@ const ACTS: [fn(&mut World); 14] = [
             world.take(&chunk);
         }
     },
-    // A request is answered at once, and the answer arrives.
+    // A request is answered immediately, and the response arrives.
     |world| _ = world.round_trip(false),
     |world| _ = world.round_trip(true),
-    // A request comes twice while the giver writes. The first answer arrives, and the second is late.
+    // A request is duplicated while the sender writes. The first response arrives, and the second
+    // is delayed.
     |world| {
         let request = world.request(true);
         let first = world.serve(&request, 1);
@@ -55,7 +56,7 @@ const ACTS: [fn(&mut World); 14] = [
             world.take(&chunk);
         }
     },
-    // Newcomers ask the giver, which drops sessions to make room for theirs.
+    // New nodes send requests, which evict the sender's sessions.
     |world| {
         for id in (100..).take(5 + below(&mut world.rng, 4)) {
             let (giver, pull) = (&world.maps[GIVER], map(id).pull(true));
@@ -65,7 +66,7 @@ const ACTS: [fn(&mut World); 14] = [
     |world| world.write_any(GIVER),
     |world| world.write_any(THIRD),
     |world| tidy(&mut world.maps[below(&mut world.rng, 3)], world.time),
-    // Whole deltas go by other ways.
+    // Complete deltas travel between other pairs of replicas.
     |world| world.learn(TAKER, THIRD),
     |world| {
         let ways = [(GIVER, THIRD), (THIRD, GIVER), (GIVER, TAKER)];
@@ -81,16 +82,17 @@ struct World {
     rng: ChaCha8Rng,
     time: u64,
     maps: [Map; 3],
-    /// The last write of each key. `None` stands for a delete.
+    /// The last write of each key. `None` is a delete.
     model: BTreeMap<String, Option<String>>,
-    /// The two ends of the giver's deltas for the taker, and what is on its way between them.
+    /// The two ends of the delta under test, and the datagrams in flight between them.
     sender: DeltaSender,
     receiver: DeltaReceiver,
     requests: Vec<Request>,
     chunks: Vec<Vec<u8>>,
 }
 
-/// One of the datagrams on their way, most often the latest. It may come again later. What is never picked is lost.
+/// Picks a datagram in flight, usually the latest. It may be picked again; one that is never picked
+/// is lost.
 fn arrive<T: Clone>(rng: &mut ChaCha8Rng, on_the_way: &mut Vec<T>) -> Option<T> {
     let age = below(rng, 3) * below(rng, 5);
     let at = on_the_way.len().saturating_sub(1 + age);
@@ -101,7 +103,7 @@ fn arrive<T: Clone>(rng: &mut ChaCha8Rng, on_the_way: &mut Vec<T>) -> Option<T> 
     Some(datagram)
 }
 
-/// Collects all tombstones, prunes the empty logs of the departed, and forgets all but two of those.
+/// Collects all tombstones, prunes the empty logs of departed nodes, and forgets all but two.
 fn tidy(map: &mut Map, time: u64) {
     collect(map, time);
     for id in (10..).take(DEPARTED) {
@@ -113,7 +115,7 @@ fn tidy(map: &mut Map, time: u64) {
 }
 
 impl World {
-    /// Three replicas that agree. Logs with live values lie below their prune stamp.
+    /// Three converged replicas, with logs that hold live values below their prune stamp.
     fn new() -> Self {
         let mut world = Self {
             rng: ChaCha8Rng::seed_from_u64(0),
@@ -131,7 +133,7 @@ impl World {
             world.model.insert(format!("k{n}"), Some("old".into()));
             learn(&mut world.maps[GIVER], &writer);
         }
-        // Every other version of the giver's log is dead, so its live set takes three segments.
+        // Every other version of the sender's log is dead, so its live set takes three segments.
         for n in (DEPARTED..KEYS)
             .flat_map(|n| [n, KEYS])
             .chain([9, 12, 15, 18])
@@ -155,7 +157,8 @@ impl World {
         self.model.insert(text, value);
     }
 
-    /// The giver has the even keys and the third replica the odd ones. So each write has seen the one before it.
+    /// The sender writes the even keys and the third replica the odd ones, so no writes of a key
+    /// are concurrent.
     fn write_any(&mut self, who: usize) {
         let keys = [DEPARTED, KEYS, KEYS][below(&mut self.rng, 3)];
         let n = 2 * below(&mut self.rng, keys.div_euclid(2)) + usize::from(who == THIRD);
@@ -174,7 +177,7 @@ impl World {
         (self.receiver.pull(taker, self.maps[GIVER].own()), told)
     }
 
-    /// The giver answers with so many chunks at most.
+    /// Answers a request with at most `window` chunks.
     fn serve(&mut self, (pull, told): &Request, window: usize) -> Vec<Vec<u8>> {
         let (giver, taker) = (&self.maps[GIVER], self.maps[TAKER].own());
         let reply = self
@@ -193,7 +196,7 @@ impl World {
         chunks
     }
 
-    /// Tells whether the chunk was of use.
+    /// Delivers a chunk, and returns whether it was accepted.
     fn take(&mut self, chunk: &[u8]) -> bool {
         let (head, pieces) = read_chunk(chunk).unwrap();
         let [giver, taker, _] = &mut self.maps;
@@ -214,25 +217,27 @@ impl World {
 
     fn play(&mut self, seed: u64) {
         self.rng = ChaCha8Rng::seed_from_u64(seed);
-        // The taker misses some writes of the third replica, which the giver learns of and tidies up after.
+        // The receiver misses writes of the third replica, which the sender receives before it
+        // collects garbage.
         for _ in 0..4 {
             self.write_any(THIRD);
         }
         self.learn(GIVER, THIRD);
         tidy(&mut self.maps[GIVER], self.time);
         if chance(&mut self.rng, 1, 8) {
-            // Or it is a newcomer, and misses everything.
+            // Or the receiver is new, and misses everything.
             self.maps[TAKER] = Map::new(origin(4, 5_000), "", 0);
         }
         self.round_trip(true);
-        // Each seed has its own mix of acts: what one act breaks, another may mend before it shows.
+        // Each seed has its own mix of actions, because one action may mask a bug that another
+        // exposes.
         let weights = ACTS.map(|act| vec![act; [0, 0, 1, 3][below(&mut self.rng, 4)]]);
         let mut acts = weights.concat();
         acts.push(|world| _ = world.round_trip(false));
         for _ in 0..below(&mut self.rng, 60) {
             acts[below(&mut self.rng, acts.len())](self);
         }
-        // The delta that waits goes on undisturbed, as long as the giver has anything to tell.
+        // Finish the staged delta without interference, as long as the sender has anything to send.
         let ends = |_| {
             self.receiver.peer().is_none() || !(self.round_trip(false) || self.round_trip(true))
         };
