@@ -1,7 +1,7 @@
-//! A time that the wall clocks of a majority of the members have passed.
+//! Finds a time that the wall clocks of a majority of the members have passed (M4a).
 //!
-//! The node picks a target time and counts the members that advertise a clock beyond it. A correct
-//! clock never takes that back, so the count can span as many rounds as a large cluster needs.
+//! The node picks a target time and counts the members that advertise a later clock. A correct
+//! clock never goes back, so the count can span as many rounds as a large cluster needs.
 
 use alloc::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What the application writes to the map, and what it is told of it.
+//! The application's map commands and change events.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -14,11 +14,11 @@ use crate::event::Event;
 use crate::hlc::Stamp;
 use crate::time::millis;
 
-/// An overwrite may exceed `max_map` by `max_map` divided by this if its value is not longer. The
-/// dots of the writes that it replaces take space, too.
+/// An overwrite whose value is not longer may exceed `max_map` by `max_map` divided by this,
+/// because the dots of the replaced writes take space too.
 const OVERWRITE_SLACK_DIVISOR: usize = 8;
 
-/// What a write does if there are several values.
+/// How a write treats existing siblings.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Siblings {
     Refuse,
@@ -26,7 +26,7 @@ enum Siblings {
     Keep,
 }
 
-/// What a write of this policy does.
+/// How a write with this policy treats existing siblings.
 fn several(policy: Policy) -> Siblings {
     match policy {
         Policy::LastWriteWins | Policy::KeepSiblings => Siblings::Refuse,
@@ -102,15 +102,15 @@ impl SharedMap {
         self.write(context, key, put, Siblings::Replace)
     }
 
-    /// The policy of a key's value. An unread value counts if none is read: the clock that hides it
-    /// may be wrong, and a delete must still hold once the clock is corrected.
+    /// The policy of a key's value, falling back to a hidden value: the clock that hides it may be
+    /// wrong, and a delete must still hold once the clock is corrected.
     fn policy_of(&self, key: &Key) -> Option<Policy> {
         let key = key.as_str().as_bytes();
         let read = self.map.get(key).map(|reading| reading.policy);
         read.or_else(|| self.map.held_policy(key))
     }
 
-    /// Refuses a value that would grow the map beyond `max_map`. `max_bytes` is an upper bound on
+    /// Rejects a value that would grow the map beyond `max_map`. `max_bytes` is an upper bound on
     /// the size of the write.
     fn check_capacity(
         &self,
@@ -174,7 +174,7 @@ impl SharedMap {
         Ok(())
     }
 
-    /// Has the application told of changes of keys that begin with one of these, and of no others.
+    /// Limits change events to keys with one of these prefixes.
     pub(crate) fn watch(&mut self, prefixes: Vec<Key>) -> Result<(), CommandError> {
         if prefixes.len() > MAX_WATCHED {
             return Err(CommandError::TooManyWatched);
@@ -183,7 +183,7 @@ impl SharedMap {
         Ok(())
     }
 
-    /// Whether the application is told of a change. It is always told of a loss.
+    /// Whether a change is reported to the application. Data loss and lag always are.
     fn is_watched(&self, change: &MapChange) -> bool {
         let key = match change {
             MapChange::Value(changed) => &changed.key,
@@ -194,7 +194,7 @@ impl SharedMap {
         self.watched.is_empty() || self.watched.iter().any(begins)
     }
 
-    /// Tells the application what has changed.
+    /// Emits events for the replica's queued changes.
     pub(super) fn tell_changes(&mut self, context: &mut Context) {
         while let Some(change) = self.map.poll_change() {
             if !self.is_watched(&change) {

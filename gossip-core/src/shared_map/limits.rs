@@ -1,4 +1,4 @@
-//! What this node accepts of other nodes' maps, and the room of what lives in its own.
+//! The map's size and clock limits, derived from the configuration.
 
 use core::time::Duration;
 
@@ -8,26 +8,27 @@ use crate::hlc::Stamp;
 use crate::identity::NodeId;
 use crate::state::room::Room;
 
-/// The most bytes that a node may fill the map with.
+/// The configured `max_map`, in bytes.
 pub(super) fn max_map(context: &Context) -> usize {
     usize::try_from(context.config.max_map).unwrap_or(usize::MAX)
 }
 
-/// What this node accepts in a datagram of so many bytes.
+/// The limits for a chunk of this length.
 pub(super) fn limits(context: &Context, bytes: usize) -> ApplyLimits {
-    // Empty logs, and pruned origins.
+    // Allow `max_tombstones` each for empty logs and pruned origins.
     let of_the_gone = context.config.max_tombstones.saturating_mul(2);
     let of_the_gone = usize::try_from(of_the_gone).unwrap_or(usize::MAX);
     ApplyLimits {
         stamp: context.clock.limit(context.now),
-        // Sides of a split fill their maps apart. Whoever starts anew has to take all that others hold then.
+        // The sides of a partition fill their maps independently, and a new node must be able to
+        // load the merged result (M12c).
         bytes: max_map(context).saturating_mul(4),
         logs: context.table.len().saturating_add(of_the_gone),
         room: Room::of(bytes).left(),
     }
 }
 
-/// The most bytes that a map may have with the runs of others: as much again as a node may fill it with.
+/// The size up to which the map accepts pushed values: twice `max_map`.
 pub(super) fn most_with_runs(context: &Context) -> usize {
     max_map(context).saturating_mul(2)
 }
@@ -41,7 +42,7 @@ pub(super) fn used_bytes(context: &Context, map: &Map) -> usize {
     values.saturating_sub(exempt)
 }
 
-/// Counts, and tells the application, that a stamp is too far ahead.
+/// Counts and reports a stamp that is too far in the future.
 pub(super) fn refuse_stamp(context: &mut Context, id: NodeId, stamp: Stamp) {
     let wall = context.clock.wall(context.now).as_millis();
     let ahead = stamp.time().as_millis().saturating_sub(wall);

@@ -1,30 +1,29 @@
-//! The shared map of a node: local writes, pushed writes, and the exchange of what differs.
+//! Replication of the shared map: local writes, eager push and anti-entropy.
 //!
-//! [`SharedMap`] is the machine. It owns this node's [replica] of the map and gives every input to the part
-//! that deals with it:
-//! - `commands` does what the application wants, and tells it what has changed,
-//! - `sending` answers requests with deltas,
-//! - `receiving` asks one peer at a time for a delta, and asks again for what does not arrive,
-//! - `pushing` sends new writes down a tree,
-//! - `repair` keeps the runs that came by lately, and asks for those that are missing,
-//! - `first_sync` finds out when this node has the whole map for the first time,
-//! - `stepping` schedules the steps of long operations, such as merging a large delta,
-//! - `writing` writes the messages,
-//! - `limits` derives the size limits from the configuration,
-//! - `overflow` reports peers whose writes exceed those limits,
-//! - `reclaim` frees expired values and tombstones, and `clock_quorum` confirms expiry for it,
-//! - `upkeep` looks after the logs of nodes that are gone.
+//! [`SharedMap`] owns this node's [replica] and routes every input to the module that handles it:
+//! - `commands` executes the application's commands and emits change events;
+//! - `sending` answers requests with deltas;
+//! - `receiving` requests a delta from one peer at a time, and requests lost chunks again;
+//! - `pushing` sends new writes down a push tree;
+//! - `repair` keeps the recent batches and requests missing ones;
+//! - `first_sync` detects when this node first has the complete map;
+//! - `stepping` schedules the steps of long operations, such as merging a large delta;
+//! - `writing` encodes the messages;
+//! - `limits` derives the size limits from the configuration;
+//! - `overflow` reports peers whose writes exceed those limits;
+//! - `reclaim` frees expired values and tombstones, and `clock_quorum` confirms expiry for it;
+//! - `upkeep` closes and prunes the logs of departed nodes.
 //!
-//! The conversation:
-//! - A SYN tells the map's summary (hash and prune stamp), unless the map is empty, and the frontiers that
-//!   rose lately.
-//! - A node that sees a difference sends the peer what the peer lacks, and asks for what it lacks itself. A peer
-//!   that has missed only the latest gets runs, another one a delta.
-//! - If the frontiers that were told do not explain the peer's hash, the node tells all of its own
-//!   frontiers, which may take several datagrams.
-//! - A delta is asked for a window of datagrams at a time, from one peer at a time. The window adapts to what
-//!   arrives.
-//! - New writes go down a push tree. What is missed there is asked for by name.
+//! The protocol:
+//! - A SYN carries the map's digest (hash and prune stamp) and its recently advanced frontiers,
+//!   unless the map is empty.
+//! - A node that sees a difference sends what the peer lacks and requests what it lacks itself. A
+//!   peer that missed only recent writes gets batches; any other gets a delta.
+//! - If the advertised frontiers do not account for the peer's hash, the node sends its full
+//!   version vector, which may take several datagrams.
+//! - A delta is requested from one peer at a time, in windows of datagrams that adapt to loss and
+//!   latency.
+//! - New writes travel down a push tree. Lost ones are requested by version range.
 
 #[cfg(feature = "map")]
 mod clock_quorum;

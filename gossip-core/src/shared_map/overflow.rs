@@ -7,23 +7,23 @@ use crate::event::Event;
 use crate::identity::NodeId;
 use crate::time::Instant;
 
-/// Intervals for which a refusal is reported, and between two events. A refused delta is requested
-/// again well within this time, so the report lasts for as long as the condition does.
+/// The number of intervals for which a rejection is reported, and between two events. A rejected
+/// delta is requested again well within this time, so the report lasts as long as the condition.
 const REPORT_INTERVALS: u32 = 60;
 
-/// The largest number of peers that are tracked.
+/// The maximum number of tracked peers.
 const MAX_TRACKED_PEERS: usize = 16;
 
-/// Reports deltas that were refused for their size.
+/// Reports deltas that were rejected for their size.
 #[derive(Debug, Default)]
 pub(super) struct Overflow {
-    /// Each peer with the end of its report, the latest last.
+    /// Each peer with the end of its report, oldest first.
     peers: Vec<(NodeId, Instant)>,
     next_event: Instant,
 }
 
 impl Overflow {
-    /// The number of peers whose latest delta was refused.
+    /// The number of peers whose latest delta was rejected.
     pub(super) const fn peers(&self) -> usize {
         self.peers.len()
     }

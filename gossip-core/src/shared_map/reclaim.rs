@@ -1,4 +1,4 @@
-//! When a node frees the memory of expired values and tombstones.
+//! Scheduling of expiry and tombstone collection.
 //!
 //! Each call handles a bounded number of writes. Further [steps](super::stepping) do the rest.
 
@@ -26,8 +26,8 @@ const SUPERSEDE_GROWTH: usize = 4;
 pub(super) struct Reclaim {
     /// Origin of the monotonic clock on which the replica measures TTLs.
     started: Option<Instant>,
-    /// The largest size of the cluster that this process or its store has seen. Nodes that are cut
-    /// off remove the others in time, and must not mistake themselves for a majority then.
+    /// The largest cluster size that this process or its store has seen. Partitioned nodes
+    /// eventually remove the others, and must not then mistake themselves for a majority.
     peak_members: usize,
     pub(super) quorum: ClockQuorum,
     /// Whether the map is over its limit while it holds expired values.
@@ -65,15 +65,15 @@ impl Reclaim {
         self.needs_clocks = map.expired_bytes() > 0 && map.bytes() > max_map(context);
     }
 
-    /// Whether the node should meet random peers. An idle cluster exchanges clocks only between
-    /// ring neighbours, which are no majority of a large one.
+    /// Whether the node should exchange with random peers. An idle cluster exchanges clocks only
+    /// between ring neighbours, which are not a majority of a large cluster.
     pub(super) const fn needs_clocks(&self) -> bool {
         self.needs_clocks
     }
 
     /// Decides whether this node supersedes the tombstones that hide values. One node is enough,
-    /// and its write reaches the others within a round. So the chance starts at one in the number
-    /// of members, and grows until it is certain.
+    /// and its write reaches the others within a round, so the probability starts at one in the
+    /// number of members and grows until it is certain (M15).
     fn draw_superseding(&mut self, context: &mut Context, map: &Map) {
         if !map.has_hidden_values() {
             self.hidden_rounds = 0;

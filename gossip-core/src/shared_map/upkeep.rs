@@ -1,5 +1,4 @@
-//! What a node does for its map from time to time: it closes the logs that nobody writes any more, and
-//! prunes those that have been empty for long.
+//! Periodic maintenance: closes logs that have lost their writer, and prunes old empty logs.
 
 use smallvec::SmallVec;
 
@@ -9,25 +8,26 @@ use crate::identity::Generation;
 use crate::membership::Condition;
 use crate::rng;
 
-/// The fewest logs that one round looks at.
+/// The minimum number of logs examined per round.
 const LEAST_LOGS: usize = 4;
 
-/// The most rounds until every log has been looked at.
+/// The maximum number of rounds for a pass over all logs.
 const MOST_ROUNDS: usize = 16;
 
-/// In how many rounds one node of the cluster prunes, on average, while there is room for empty logs.
+/// The average number of rounds between two prunes in the whole cluster, while the empty logs are
+/// within their limit.
 const PRUNE_ROUNDS: usize = 16;
 
-/// Looks after the logs of the map, a few in each round.
+/// Examines the map's logs, a few per round.
 #[derive(Debug, Default)]
 pub(super) struct Upkeep {
-    /// The log that was looked at last; `None` before a pass over all logs begins.
+    /// The last log examined, or `None` at the start of a pass.
     last: Option<Origin>,
 }
 
 impl Upkeep {
-    /// Looks at the next few logs: closes those of nodes that are gone or have a later generation. Then
-    /// prunes empty logs, if it is this node's turn.
+    /// Closes those of the next few logs whose nodes are gone or have a later generation. Then
+    /// prunes empty logs, if this node is drawn.
     pub(super) fn tend_logs(&mut self, context: &mut Context, map: &mut Map) {
         let turn = map.logs().div_ceil(MOST_ROUNDS).max(LEAST_LOGS);
         let (mut met, mut last) = (0_usize, None);
@@ -45,14 +45,14 @@ impl Upkeep {
     }
 }
 
-/// Whether it is this node's turn to do what one node of the cluster does in so many rounds, on average.
+/// A random draw that, on average, one node of the cluster wins every `rounds` rounds.
 fn is_drawn(context: &mut Context, rounds: usize) -> bool {
     let nodes = context.table.live_len().saturating_add(1);
     rng::chance(&mut context.rng, 1, nodes.saturating_mul(rounds))
 }
 
-/// Prunes empty logs. Not every node does so in every round: the node that is drawn writes a prune marker,
-/// and the others take the change over with its live set.
+/// Prunes empty logs if this node is drawn. It then writes a prune marker, and the other nodes
+/// adopt the change with its live set.
 fn prune(context: &mut Context, map: &mut Map) {
     let max = usize::try_from(context.config.max_tombstones).unwrap_or(usize::MAX);
     let is_crowded = map.has_more_empty_logs_than(max);
@@ -70,11 +70,12 @@ fn prune(context: &mut Context, map: &mut Map) {
     }
 }
 
-/// Opens a new own log if other nodes would refuse the one at hand, or if another process writes it, too.
+/// Opens a new own log if peers would reject the current one, or if another process writes it too.
 pub(super) fn keep_own_log_open(context: &mut Context, map: &mut Map, standing: OwnLog) {
     if standing != OwnLog::Sound || map.is_outdated() {
-        // A contested log leaves the vector, so deltas that were made for this life would leave a gap in it. One that this
-        // node has forgotten itself only seems contested, and is refused from now on.
+        // A contested log leaves the version vector, so deltas built for this generation would
+        // leave a gap in it (M23). A log that this node has itself forgotten only seems contested,
+        // and is rejected from now on.
         if standing == OwnLog::Contested && !map.is_outdated() {
             context.stale.generation = true;
         } else {
@@ -86,7 +87,8 @@ pub(super) fn keep_own_log_open(context: &mut Context, map: &mut Map, standing: 
     }
 }
 
-/// Whether nobody writes a log any more: it began in the future, or its node is gone or has a later generation.
+/// Whether a log has lost its writer: its generation is in the future, or its node is gone or has a
+/// later generation.
 fn is_closed(context: &Context, origin: Origin) -> bool {
     let is_future = origin.generation.stamp() > context.clock.limit(context.now);
     is_future

@@ -1,4 +1,4 @@
-//! Runs on their way down a tree.
+//! Batches on their way down a push tree.
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn own_writes_are_pushed_applied_and_told() {
     assert_eq!((key.as_str(), *writer), ("k", OWN));
 }
 
-/// Writes a value. Returns the push that hands the run to a node, to be served to everybody.
+/// Writes a value. Returns a push that delegates the batch for the whole cluster.
 fn put_and_push(side: &mut Side, key: &str) -> Vec<u8> {
     side.put(key, "value");
     side.flush();
@@ -35,7 +35,7 @@ fn put_and_push(side: &mut Side, key: &str) -> Vec<u8> {
     body
 }
 
-/// How many runs each push carries.
+/// The number of batches in each push.
 fn pushed(side: &mut Side) -> Vec<usize> {
     let messages = side.messages();
     let runs = messages.iter().map(|message| match message {
@@ -200,7 +200,7 @@ fn while_an_answer_comes_in_nothing_of_it_is_asked_for_again() {
     for (_, want) in b.datagrams() {
         a.take(b.peer(), &want);
     }
-    // A round trip is reckoned with 20 ms. The link takes 30 ms for each datagram.
+    // The RTT estimate is 20 ms, and the link takes 30 ms per datagram.
     let answer = a.datagrams();
     assert!(answer.len() > 10);
     for (_, runs) in &answer[..8] {
@@ -215,14 +215,14 @@ fn while_an_answer_comes_in_nothing_of_it_is_asked_for_again() {
     assert_eq!(b.context.metrics.map_repairs_asked, 2, "the rest is lost");
 }
 
-/// A node, another one that has asked it for a delta of so many writes, and the chunks of that delta.
+/// A node with `writes` writes, a node that has requested a delta from it, and the delta's chunks.
 fn on_its_way(writes: u32) -> (Side, Side, Vec<(SocketAddr, Vec<u8>)>) {
     let (mut a, mut b) = pair(|_| ());
     for n in 0..writes {
         a.put(&n.to_string(), &"v".repeat(300));
     }
     for _ in 0..10 {
-        // So long that no runs are left to answer with.
+        // Age out the recent batches, so that the response is a delta.
         a.tend(None);
     }
     a.messages();
@@ -254,7 +254,7 @@ fn a_delta_with_a_hole_is_asked_for_again_once_no_part_of_it_comes() {
         b.map.on_gap_due(&mut b.context);
         b.messages().len()
     };
-    // Each takes 50 ms on the link, and the third is lost.
+    // Each chunk takes 50 ms on the link, and the third is lost.
     for (n, (_, chunk)) in chunks[..10].iter().enumerate() {
         b.wait(50);
         if n != 2 {

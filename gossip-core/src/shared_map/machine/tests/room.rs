@@ -1,13 +1,13 @@
-//! Values have room before tombstones.
+//! Values take priority over tombstones in a full map.
 
 use super::*;
 
-/// Bytes of the writes that have a value.
+/// The size of the writes that have a value.
 fn living(side: &Side) -> usize {
     side.map.map().bytes() - side.map.map().dead_bytes()
 }
 
-/// Keys with short values, until the map is full. Returns how many.
+/// Writes short values until the map is full. Returns their number.
 fn fill(side: &mut Side) -> u64 {
     let mut n = 0;
     while side
@@ -39,7 +39,7 @@ fn a_full_map_is_emptied_by_deletes_and_filled_anew_at_once() {
         assert_eq!(living(&b), 0);
         assert!(b.map.map().bytes() <= max + max / 16);
         let again = fill(&mut a);
-        // The versions of later writes take a byte more.
+        // Later writes have longer version numbers, by one byte.
         assert!(again * 100 >= n * 95, "{again} fit, and {n} did before");
         for n in 0..again {
             a.map
