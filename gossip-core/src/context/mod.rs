@@ -1,19 +1,21 @@
-//! What all machines of a node share, and the notes of what is to be done.
+//! The state that all components of a node share, and their recorded effects.
 //!
-//! A machine owns its state and changes that of no other machine. It takes facts and a `&mut Context`, which holds
+//! A component owns its state and modifies no other's. It receives its input and a `&mut Context`,
+//! which holds:
 //!
-//! - **facts**: the settings, this node's identity, the time, the member table, the recent changes;
-//! - **tools**: the clock, random numbers, the counters;
-//! - **notes**: messages to send, events to tell, deadlines, and facts that have become stale.
+//! - **shared state**: the configuration, this node's identity, the time, the member table and the
+//!   recent changes;
+//! - **services**: the clock, the random number generator and the metrics;
+//! - **effects**: messages to send, events to emit, deadlines, and derived state that is stale.
 //!
-//! A machine returns what another machine must hear of. Everything else that follows from an input it
-//! notes here, and the node carries that out at the end of the input, in the order of the notes.
+//! A component returns what other components need to know, and records all other effects here. The
+//! node applies them in order at the end of the input.
 //!
 //! # Invariants
 //!
-//! - The time never runs backwards.
-//! - This node is in its own table, and its log there is of its own generation.
-//! - Between two inputs no message and no event is noted, and at most the verdicts are stale.
+//! - Time never runs backwards.
+//! - This node is in its own table, with a log of its current generation.
+//! - Between inputs, no message or event is queued here, and only the verdicts may be stale.
 
 mod outgoing;
 pub(crate) mod paths;
@@ -56,88 +58,88 @@ use recent_changes::RecentChanges;
 use skew::SkewReports;
 pub(crate) use timers::{Timer, Timers};
 
-/// The most bytes of a datagram that are not the key and the value of its only entry.
+/// The maximum bytes of a single-entry datagram besides the entry's key and value.
 const OVERHEAD: usize = MOST_FRAME + HEAD + DELTA_HEAD + 40;
 
-/// The most bytes of sender and message.
+/// The maximum bytes of the sender and the message header.
 pub(crate) const HEAD: usize = 16 + 40;
 
-/// Own writes made within this time share datagrams.
+/// Local writes within this time share datagrams.
 const BATCH: Duration = Duration::from_millis(2);
 
-/// Messages that the list keeps room for between two inputs: more than a round or a heartbeat makes.
+/// The message capacity kept between inputs: more than a round or a heartbeat needs.
 const KEPT_MESSAGES: usize = 24;
 
-/// Events that the list keeps room for between two inputs. At rest there are none.
+/// The event capacity kept between inputs. An idle node emits none.
 const KEPT_EVENTS: usize = 4;
 
-/// The facts, tools and notes that all machines share. See the [module](self).
-// Between two inputs a node leaves the caches, and each further page that it reads costs as much as all that a heartbeat
-// computes. So what is read at rest stands here, and only the rest is boxed.
+/// The state and effects that all components share. See the [module](self).
+// A node is evicted from the caches between inputs, and each extra page that it reads costs as much
+// as processing a heartbeat. So what an idle node reads is inline, and the rest is boxed.
 #[derive(Debug)]
 pub(crate) struct Context {
-    /// The settings, which are valid.
+    /// The validated configuration.
     pub(crate) config: Config,
     /// This node's id.
     pub(crate) own: NodeId,
     /// The generation of this node's log.
     pub(crate) generation: Generation,
-    /// The generation in which this process started. It stays when the generation is raised.
+    /// The generation with which this process started. Raising the generation does not change it.
     pub(crate) incarnation_start: Generation,
-    /// The address that this node's log names.
+    /// The address in this node's log.
     pub(crate) address: SocketAddr,
-    /// The latest time that an input has told.
+    /// The latest time of any input.
     pub(crate) now: Instant,
-    /// The wall clock, and the stamps that follow it.
+    /// The wall clock and hybrid logical clock.
     pub(crate) clock: Clock,
-    /// All random numbers but the secrets.
+    /// The source of all randomness except secrets.
     pub(crate) rng: ChaCha8Rng,
     /// All members, this node included, and their logs.
     pub(crate) table: Table,
-    /// The members whose logs changed lately.
+    /// The members whose logs changed recently.
     pub(crate) recent_changes: RecentChanges,
-    /// What is due later.
+    /// The pending deadlines.
     pub(crate) timers: Timers,
-    /// What must be derived anew at the end of this input.
+    /// What must be recomputed at the end of this input.
     pub(crate) stale: Stale,
-    /// What is counted.
+    /// The node's counters.
     pub(crate) metrics: Metrics,
-    /// How long datagrams may be.
+    /// Path MTU discovery.
     pub(crate) paths: Paths,
-    /// Whose wrong clocks were reported lately.
+    /// The rate limiter for clock skew events.
     skew: Box<SkewReports>,
-    /// What the clocks of peers show.
+    /// Samples of peers' clocks.
     peer_clocks: PeerClocks,
-    /// When it was told last that a member finds no place here.
+    /// When `TableFull` was last emitted.
     told_full: Option<Instant>,
-    /// When it was told last that this node finds no place at a member.
+    /// When `Refused` was last emitted.
     told_refused: Option<Instant>,
-    /// When it was told last that a node speaks another version of the protocol.
+    /// When `VersionMismatch` was last emitted.
     told_version: Option<Instant>,
     /// Messages to send.
     messages: Vec<Outgoing>,
-    /// Events to tell.
+    /// Events to emit.
     events: Vec<Event>,
 }
 
-/// What must be derived anew at the end of an input, because a fact that it follows from has changed.
+/// The derived state that must be recomputed at the end of an input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stale {
-    /// The own generation: peers remember a greater one.
+    /// This node's generation, because peers know a greater one.
     pub(crate) generation: bool,
     /// The ring neighbours of this node.
     pub(crate) neighbours: bool,
-    /// The timer of the observations. Where other messages than heartbeats put the next step off, it is not stale:
-    /// then the timer fires once without need.
+    /// The observation timer. Messages other than heartbeats postpone a deadline without setting
+    /// this, so the timer may fire once spuriously.
     pub(crate) deadlines: bool,
-    /// Who is down.
+    /// The verdicts.
     pub(crate) verdicts: bool,
     /// The votes that this node publishes.
     pub(crate) own_votes: bool,
 }
 
 impl Stale {
-    /// Marks everything that follows from which members live.
+    /// Marks everything stale that depends on the liveness of members.
     pub(crate) const fn all_of_liveness(&mut self) {
         self.neighbours = true;
         self.deadlines = true;
@@ -146,7 +148,7 @@ impl Stale {
     }
 }
 
-/// What a [`Context`] is made of, by name.
+/// The arguments of a new [`Context`].
 #[derive(Debug)]
 pub(crate) struct Parts {
     pub(crate) config: Config,
@@ -160,7 +162,7 @@ pub(crate) struct Parts {
 }
 
 impl Context {
-    /// The context of a node that starts: nothing is noted, and nothing is due.
+    /// Creates the context of a starting node, with no effects or deadlines.
     pub(crate) fn new(parts: Parts) -> Self {
         let Parts {
             config,
@@ -201,50 +203,50 @@ impl Context {
         }
     }
 
-    /// Notes a message to be sent.
+    /// Queues a message.
     pub(crate) fn send(&mut self, message: Outgoing) {
         self.messages.push(message);
     }
 
-    /// Whether the node with this id may speak to this one, and be a member. This node itself always may.
+    /// Whether the admission list allows this id. This node is always allowed.
     pub(crate) fn admits(&self, id: NodeId) -> bool {
         id == self.own || self.config.admit.admits_id(id)
     }
 
-    /// Notes a ping to a member. Its token is even: the member may ping in turn.
+    /// Queues a ping to a member. Its even token allows a reciprocal ping.
     pub(crate) fn ping(&mut self, to: NodeId) {
         let token = self.rng.next_u32() & !1;
         self.send(Outgoing::Ping { to, token });
     }
 
-    /// Notes a ping to a member that has just sent something. Its token is odd: the member only answers. Otherwise
-    /// two nodes could ping each other in turn without end.
+    /// Queues a reciprocal ping (F4a). Its odd token asks only for a `Pong`, so that two nodes
+    /// cannot ping each other endlessly.
     pub(crate) fn ping_in_turn(&mut self, to: NodeId) {
         let token = self.rng.next_u32() | 1;
         self.send(Outgoing::Ping { to, token });
     }
 
-    /// Notes a word to a member that has answered a ping: its answer has arrived, so it is heard. A pong without a token
-    /// says so. It is no longer than the answer, and is not answered.
+    /// Queues a `Pong` with token 0, which confirms to a member that its response was heard. It is
+    /// no larger than that response and is not answered.
     pub(crate) fn confirm(&mut self, to: NodeId) {
         let to = Receiver::Member(to);
         self.send(Outgoing::Pong { to, token: 0 });
     }
 
-    /// Takes back the pings to a member that were noted during this input.
+    /// Cancels the pings to a member that were queued during this input.
     pub(crate) fn withdraw_pings(&mut self, to: NodeId) {
         let is_ping = |message: &Outgoing| matches!(message, Outgoing::Ping { to: asked, .. } if *asked == to);
         self.messages.retain(|message| !is_ping(message));
     }
 
-    /// Notes a SYN to whoever is at an address, unless that is this node's own address.
+    /// Queues a SYN to an address, unless it is this node's own.
     pub(crate) fn begin_exchange(&mut self, to: SocketAddr) {
         if to != self.address {
             self.begin_exchange_at(Receiver::Anybody(to));
         }
     }
 
-    /// Notes a SYN to a member, if the member has an address.
+    /// Queues a SYN to a member, if it has an address.
     pub(crate) fn begin_exchange_with(&mut self, id: NodeId) {
         if let Some(address) = self.table.get(id).and_then(Record::address)
             && address != self.address
@@ -253,13 +255,13 @@ impl Context {
         }
     }
 
-    /// Notes a SYN to a receiver that is not this node.
+    /// Queues a SYN. The receiver must not be this node.
     pub(crate) fn begin_exchange_at(&mut self, to: Receiver) {
         count(&mut self.metrics.exchanges);
         self.send(Outgoing::Syn { to });
     }
 
-    /// Notes a SYN to each seed.
+    /// Queues a SYN to each seed.
     pub(crate) fn ask_all_seeds(&mut self) {
         for index in 0..self.config.seeds.len() {
             if let Some(seed) = self.config.seeds.get(index) {
@@ -268,7 +270,7 @@ impl Context {
         }
     }
 
-    /// Notes a SYN to one of the seeds: to each in its turn. Each node begins with another one.
+    /// Queues a SYN to one seed, in rotation. Different nodes start at different seeds.
     pub(crate) fn ask_a_seed(&mut self, turn: usize) {
         let first = usize::try_from(self.own.prefix()).unwrap_or(0);
         let index = first.wrapping_add(turn);
@@ -278,7 +280,7 @@ impl Context {
         }
     }
 
-    /// Where a receiver is reached, and in which life it is known, if it is.
+    /// Resolves a receiver to its address and, if known, its id and generation.
     pub(crate) fn locate(&self, receiver: Receiver) -> Option<(SocketAddr, Option<Sender>)> {
         match receiver {
             Receiver::Anybody(address) => Some((address, None)),
@@ -293,30 +295,30 @@ impl Context {
         }
     }
 
-    /// The name of a member, as the application is told it.
+    /// A member's name as reported to the application.
     pub(crate) fn name_of(&self, id: NodeId) -> Name {
         let record = self.table.get(id);
         record.map_or_else(Name::placeholder, Record::display_name)
     }
 
-    /// Tells the application that a neighbour is suspected no longer.
+    /// Emits `SuspicionCleared`.
     pub(crate) fn tell_cleared(&mut self, id: NodeId) {
         let name = self.name_of(id);
         self.tell(Event::SuspicionCleared { id, name });
     }
 
-    /// Notes an event for the application.
+    /// Queues an event for the application.
     pub(crate) fn tell(&mut self, event: Event) {
         self.events.push(event);
     }
 
-    /// A stamp of this member lies too far ahead. Counts it, and tells it.
+    /// Counts and reports a member's stamp that was rejected as too far ahead.
     pub(crate) fn refuse_skew(&mut self, id: NodeId, address: Option<SocketAddr>, ahead: Duration) {
         count(&mut self.metrics.refused_skew);
         self.tell_skew(id, address, ClockDeviation::Ahead(ahead));
     }
 
-    /// Notes [`Event::ClockSkew`], unless it was told of the same member not long ago.
+    /// Emits [`Event::ClockSkew`], rate-limited per member.
     fn tell_skew(&mut self, id: NodeId, address: Option<SocketAddr>, by: ClockDeviation) {
         let quiet = self.intervals(60);
         if self.skew.take_due(self.now, id, quiet) {
@@ -326,10 +328,10 @@ impl Context {
         }
     }
 
-    /// A peer tells what its wall clock shows. If that is wrong, and the own clock agrees with those of most peers, the
-    /// application is told.
+    /// Records a sample of a peer's wall clock. Reports the peer if it is skewed while the local
+    /// clock agrees with the majority (C5).
     pub(crate) fn note_peer_clock(&mut self, peer: NodeId, wall: UnixTime) {
-        // Who is gone may have gone with a wrong clock, and cannot tell that it is right.
+        // A member that is not live cannot replace a skewed sample, so drop it.
         let condition = |id| self.table.condition(id);
         let is_gone = |id| condition(id).is_some_and(|condition| condition != Condition::Live);
         if !self.table.are_all_live() {
@@ -348,7 +350,7 @@ impl Context {
         }
     }
 
-    /// Takes over what the own wall clock shows now.
+    /// Sets the local wall clock.
     pub(crate) fn set_clock(&mut self, wall: UnixTime) {
         let (now, known) = (self.now, self.clock.wall(self.now));
         self.clock.set(now, wall);
@@ -356,7 +358,7 @@ impl Context {
         self.review_own_clock();
     }
 
-    /// The own clock was set, or a peer has told its own. Tells the application what that says of the own clock.
+    /// Emits an event if the local clock has started or stopped deviating from those of peers.
     fn review_own_clock(&mut self) {
         let (now, max_skew) = (self.now, self.config.max_clock_skew);
         let wall = self.clock.wall(now);
@@ -368,7 +370,7 @@ impl Context {
         }
     }
 
-    /// What the clocks of peers show now, as far as this node knows them.
+    /// The current time by the median of the peers' clocks, as far as they are known.
     pub(crate) fn common_time(&self) -> UnixTime {
         let wall = self.clock.wall(self.now).as_millis();
         UnixTime::from_millis(wall.saturating_add_signed(self.clock_ahead().saturating_neg()))
@@ -387,21 +389,20 @@ impl Context {
             .is_any_known(self.now, self.clock.wall(self.now))
     }
 
-    /// The earliest and the latest time that the own wall clock and those of peers show now, as far as this node knows
-    /// them.
+    /// The earliest and latest current time among the local clock and the known clocks of peers.
     pub(crate) fn range_of_clocks(&self) -> [UnixTime; 2] {
         let wall = self.clock.wall(self.now);
         self.peer_clocks.range(self.now, wall)
     }
 
-    /// By how many milliseconds the own wall clock is ahead of those of peers.
+    /// How far the local wall clock is ahead of the peers' median, in milliseconds.
     pub(crate) fn clock_ahead(&self) -> i64 {
         let (now, peers) = (self.now, self.peers_met());
         self.peer_clocks.ahead(now, self.clock.wall(now), peers)
     }
 
-    /// Whether the own wall clock agrees with those of most peers. The clocks of `silent` members are forgotten, and
-    /// those members do not count: they cannot tell that their clocks have come right.
+    /// Whether the local wall clock agrees with most peers. `silent` members are excluded and their
+    /// samples dropped, since they cannot report that their clocks were corrected.
     pub(crate) fn clock_agrees(&mut self, silent: &[NodeId]) -> bool {
         self.peer_clocks.forget(|id| silent.contains(&id));
         let (now, max_skew) = (self.now, self.config.max_clock_skew);
@@ -410,7 +411,7 @@ impl Context {
             .agree(now, self.clock.wall(now), peers, max_skew)
     }
 
-    /// How far the next stamp would be ahead, if the clocks of peers would not follow it.
+    /// How far ahead the next stamp would be, if peers would reject it (C3).
     #[cfg(feature = "map")]
     pub(crate) fn stamp_is_refused(&self) -> Option<Duration> {
         let (now, peers) = (self.now, self.peers_met());
@@ -420,8 +421,8 @@ impl Context {
         is_refused.then(|| Duration::from_millis(ahead.unsigned_abs()))
     }
 
-    /// How many live members this node meets in its rounds: those of its own datacenter, and the bridges of others if it
-    /// is a bridge itself.
+    /// The number of live members that this node contacts in rounds: those of its datacenter and,
+    /// for a bridge, the remote bridges.
     fn peers_met(&self) -> usize {
         let datacenters = self.table.datacenters();
         let bridges = datacenters.bridges().live();
@@ -435,7 +436,7 @@ impl Context {
         home.saturating_add(abroad)
     }
 
-    /// There is no place for a member that lives. Notes [`Event::TableFull`], unless it was told not long ago.
+    /// Emits [`Event::TableFull`] for a rejected live member, rate-limited.
     pub(crate) fn tell_full(&mut self, id: NodeId, name: Name) {
         if self.is_quiet_over(self.told_full) {
             self.told_full = Some(self.now);
@@ -443,7 +444,7 @@ impl Context {
         }
     }
 
-    /// A member has no place for this node. Notes [`Event::Refused`], unless it was told not long ago.
+    /// Emits [`Event::Refused`] for a member that has no capacity for this node, rate-limited.
     pub(crate) fn tell_refused(&mut self, id: NodeId, address: SocketAddr) {
         if self.is_quiet_over(self.told_refused) {
             self.told_refused = Some(self.now);
@@ -451,8 +452,7 @@ impl Context {
         }
     }
 
-    /// A node of this cluster speaks another version of the protocol. Notes [`Event::VersionMismatch`], unless it was told
-    /// not long ago.
+    /// Emits [`Event::VersionMismatch`] for a node with another protocol version, rate-limited.
     pub(crate) fn tell_version(&mut self, address: SocketAddr, version: u8) {
         if self.is_quiet_over(self.told_version) {
             self.told_version = Some(self.now);
@@ -460,37 +460,38 @@ impl Context {
         }
     }
 
-    /// Whether what was told last at this time may be told again: once in 60 intervals.
+    /// Whether an event last emitted at `told` may be emitted again. The limit is once per 60
+    /// intervals.
     fn is_quiet_over(&self, told: Option<Instant>) -> bool {
         told.is_none_or(|at| self.now.saturating_since(at) >= self.intervals(60))
     }
 
-    /// Takes the messages that have been noted, in their order.
+    /// Drains the queued messages, in order.
     pub(crate) fn drain_messages(&mut self) -> impl Iterator<Item = Outgoing> + '_ {
         self.messages.drain(..)
     }
 
-    /// Takes the events that have been noted, in their order.
+    /// Drains the queued events, in order.
     pub(crate) fn drain_events(&mut self) -> impl Iterator<Item = Event> + '_ {
         self.events.drain(..)
     }
 
-    /// Gives back the memory of lists that a large input has filled. What the next input mostly needs is
-    /// kept, so that it need not allocate.
+    /// Shrinks the lists after a large input, keeping enough capacity that a typical input does not
+    /// allocate.
     pub(crate) fn release_lists(&mut self) {
         debug_assert!(self.messages.is_empty() && self.events.is_empty());
         self.messages.shrink_to(KEPT_MESSAGES);
         self.events.shrink_to(KEPT_EVENTS);
     }
 
-    /// Gives back the room to grow, but for so many messages.
+    /// Releases spare capacity, except for `messages` messages.
     pub(crate) fn trim(&mut self, messages: usize) {
         self.messages.shrink_to(messages);
         self.events.shrink_to(0);
         self.table.trim();
     }
 
-    /// Writes one more entry into the own log. It is pushed together with others of the same moment.
+    /// Appends an entry to this node's log and schedules a batched push.
     pub(crate) fn write(&mut self, key: &[u8], value: Option<&[u8]>) {
         let (generation, frontier) = self.known(self.own);
         debug_assert_eq!(generation, self.generation);
@@ -509,20 +510,19 @@ impl Context {
         own.map(|own| &own.log)
     }
 
-    /// Has everything that this node writes within a moment pushed together.
+    /// Schedules a push of this node's writes within `BATCH`.
     pub(crate) fn flush_soon(&mut self) {
         let at = self.now.saturating_add(BATCH);
         self.timers.advance(Timer::Flush, at);
     }
 
-    /// The generation and the frontier up to which a member's log is known. Both are zero of an unknown
-    /// member.
+    /// The known generation and frontier of a member's log. Both are zero for an unknown member.
     pub(crate) fn known(&self, id: NodeId) -> (Generation, u64) {
         let record = self.table.get(id);
         record.map_or((Generation::ZERO, 0), |record| record.log.known())
     }
 
-    /// Milliseconds since the own generation began, by the wall clock.
+    /// Milliseconds since this node's generation began, by the wall clock.
     pub(crate) fn age(&self) -> u64 {
         self.age_of(self.generation)
     }
@@ -533,7 +533,7 @@ impl Context {
         self.clock.wall(self.now).as_millis().saturating_sub(began)
     }
 
-    /// How this node introduces itself in a datagram.
+    /// This node's identity in a datagram.
     pub(crate) const fn sender(&self) -> Sender {
         Sender {
             id: self.own,
@@ -546,25 +546,25 @@ impl Context {
         self.config.dissemination == Dissemination::Eager
     }
 
-    /// Whether as many logs of a large cluster change within an interval as this node remembers: many members join, or a
-    /// split heals. Then each datagram for each change matters.
+    /// Whether a large cluster is churning (P8g), as in a mass join or a healing partition. Every
+    /// datagram per change then matters.
     pub(crate) fn churns(&self) -> bool {
         self.table.is_large() && self.changes_much()
     }
 
-    /// Whether as many logs have changed within an interval as a node remembers.
+    /// Whether the changes of the last interval fill the list of recent changes.
     pub(crate) fn changes_much(&self) -> bool {
         let changes = self.recent_changes.since(self.now, self.config.interval);
         changes.count() >= recent_changes::CAPACITY
     }
 
-    /// The members whose logs changed within so many intervals, the latest change first.
+    /// The members whose logs changed within `intervals`, most recent first.
     pub(crate) fn changed_within(&self, intervals: u32) -> impl Iterator<Item = NodeId> + '_ {
         self.recent_changes
             .since(self.now, self.intervals(intervals))
     }
 
-    /// Whether this node has not announced itself yet.
+    /// Whether this node is still joining.
     pub(crate) fn joins(&self) -> bool {
         let own = self.table.get(self.own);
         own.is_some_and(|own| own.declared() == Declared::Joining)
@@ -582,12 +582,12 @@ impl Context {
         self.config.interval.saturating_mul(n)
     }
 
-    /// The time so many intervals from now.
+    /// The time `n` intervals from now.
     pub(crate) fn in_intervals(&self, n: u32) -> Instant {
         self.now.saturating_add(self.intervals(n))
     }
 
-    /// The time so many intervals ago.
+    /// The time `n` intervals ago.
     pub(crate) fn intervals_ago(&self, n: u32) -> Instant {
         self.now.saturating_sub(self.intervals(n))
     }
@@ -597,7 +597,7 @@ impl Context {
         self.now.saturating_add(Duration::from_nanos(1))
     }
 
-    /// When the next interval ends. Its length varies a little, so that nodes do not fall into step.
+    /// The end of the next interval, with jitter so that nodes do not synchronise.
     pub(crate) fn next_interval(&mut self) -> Instant {
         let interval = jitter(&mut self.rng, self.config.interval, 100);
         self.now.saturating_add(interval)
@@ -618,24 +618,25 @@ impl Context {
         self.lengths(to).fill
     }
 
-    /// How long datagrams to this address may be.
+    /// The datagram size limits for this address.
     pub(crate) fn lengths(&self, to: SocketAddr) -> Lengths {
         self.paths.lengths(to, Lengths::of(&self.config))
     }
 
-    /// The most bytes that key and value of an entry may have together: an entry has to fit a datagram.
+    /// The maximum combined size of an entry's key and value, so that it fits in a datagram.
     pub(crate) fn entry_limit(&self) -> usize {
         debug_assert!(self.max_datagram() > OVERHEAD);
         self.max_datagram().saturating_sub(OVERHEAD)
     }
 
-    /// The most bytes of entries that fit a datagram of a usual length together.
+    /// The maximum combined size of entries that share a regular datagram.
     pub(crate) fn entries_limit(&self) -> usize {
         debug_assert!(self.fill() > OVERHEAD);
         self.fill().saturating_sub(OVERHEAD)
     }
 
-    /// An interval has passed: searches paths that may drop long datagrams. `enough` is how many pings make a silence.
+    /// Runs path MTU discovery, once per interval. `enough` is the number of unanswered pings that
+    /// establishes silence.
     pub(crate) fn search_paths(&mut self, enough: Option<u32>) {
         let (now, interval, most) = (self.now, self.config.interval, self.max_datagram());
         let (found, probes) = self
@@ -663,7 +664,7 @@ pub(crate) fn count(counter: &mut u64) {
     *counter = counter.saturating_add(1);
 }
 
-/// Adds so many to a counter.
+/// Adds `n` to a counter.
 pub(crate) fn add(counter: &mut u64, n: usize) {
     let n = u64::try_from(n).unwrap_or(u64::MAX);
     *counter = counter.saturating_add(n);

@@ -1,7 +1,7 @@
-//! Intentions: what a machine wants to be said, and to whom.
+//! Messages that are queued but not yet encoded.
 //!
-//! An [`Outgoing`] is an intention. It becomes a [`Message`](crate::wire::message::Message) when the caller
-//! polls it, so that the datagram tells the state at the moment at which it leaves.
+//! An [`Outgoing`] becomes a [`Message`](crate::wire::message::Message) only when the caller polls
+//! it, so that the datagram carries the latest state.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -20,30 +20,30 @@ use crate::wire::message::{ModeTag, Sender};
 #[cfg(feature = "map")]
 use alloc::sync::Arc;
 
-/// An intention: a message that is yet to be written.
+/// A message that is queued but not yet encoded.
 #[derive(Debug)]
 pub(crate) enum Outgoing {
-    /// This node lives.
+    /// A heartbeat.
     Heartbeat { to: Receiver },
-    /// Asks a member whether it lives.
+    /// A liveness probe.
     Ping { to: NodeId, token: u32 },
-    /// Asks whether a datagram of a length arrives.
+    /// A path MTU probe.
     PathProbe(PathProbe),
-    /// Answers a ping or a probe.
+    /// The response to a ping or a path probe.
     Pong { to: Receiver, token: u32 },
-    /// A ping to a node that has yet to prove its address.
+    /// A ping that validates an address (V2).
     Challenge { to: Receiver, token: u32 },
-    /// Tells a node of the same name since when this node holds it.
+    /// This node's claim to its name, sent to another node with that name (N18).
     NameClaim { to: Receiver },
-    /// Begins an exchange.
+    /// The first step of an exchange.
     Syn { to: Receiver },
-    /// Begins an exchange anew, with a node that has asked for a proof of this node's address.
+    /// A SYN that is resent with the token of a challenge (V4).
     SynWithEcho { to: Receiver, token: u32 },
-    /// Begins an exchange, and is the heartbeat to a neighbour.
+    /// A SYN that doubles as the heartbeat to a neighbour (E18b).
     SynWithBeat { to: Receiver },
-    /// A later leg of an exchange.
+    /// A later step of an exchange.
     Answer(Answer),
-    /// News on its way down a tree, to the member that serves a segment.
+    /// Updates for the delegate of a segment in a push tree.
     Push {
         tree: u8,
         delegation: Delegation,
@@ -52,13 +52,13 @@ pub(crate) enum Outgoing {
     /// A message about the shared map.
     #[cfg(feature = "map")]
     Map(MapOutgoing),
-    /// A question or an answer.
+    /// A query request or response.
     #[cfg(feature = "queries")]
     Query(QueryOutgoing),
 }
 
 impl Outgoing {
-    /// Whether the message is about who lives, and carries no state.
+    /// Whether the message concerns only liveness and carries no state.
     pub(crate) const fn is_liveness(&self) -> bool {
         match self {
             Self::Heartbeat { .. }
@@ -79,7 +79,7 @@ impl Outgoing {
         }
     }
 
-    /// Who is to receive it.
+    /// The destination of the message.
     pub(crate) const fn receiver(&self) -> Receiver {
         match self {
             Self::Heartbeat { to }
@@ -100,7 +100,7 @@ impl Outgoing {
         }
     }
 
-    /// Whether the receiver asks again where the message does not arrive, or is asked again.
+    /// Whether the message belongs to a request or response that is repeated if it is lost.
     pub(crate) const fn is_repeated(&self) -> bool {
         match self {
             Self::Syn { .. }
@@ -121,7 +121,7 @@ impl Outgoing {
         }
     }
 
-    /// Whether periodic rounds repair what this message would have repaired, or it is repeated soon.
+    /// Whether the message can be dropped, because rounds repair its loss or it is repeated soon.
     pub(crate) const fn is_repair(&self) -> bool {
         match self {
             Self::Answer(_) | Self::PathProbe(_) => true,
@@ -142,23 +142,23 @@ impl Outgoing {
     }
 }
 
-/// Who is to receive a message. Where datagrams are encrypted, nobody else can make use of it.
+/// The destination of a message. With encryption, no other node can use the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Receiver {
-    /// Whoever is at this address: a seed, say.
+    /// Any node at this address, such as a seed.
     Anybody(SocketAddr),
-    /// The node that was heard from this address, in the life in which it spoke.
+    /// The node and generation that was heard from this address.
     Peer(SocketAddr, Sender),
-    /// The same, but somebody else may have repeated there what that node once said. Whoever it is may keep the answer for
-    /// later, so the answer is no sign of life.
+    /// Like `Peer`, but the message from there may have been a replay. An attacker could store the
+    /// response for later, so it must not count as evidence of liveness.
     #[cfg(feature = "encryption")]
     Repeater(SocketAddr, Sender),
-    /// A member, wherever it is when the message leaves, and in the life in which it is known then.
+    /// A member, at the address and generation known when the message is encoded.
     Member(NodeId),
 }
 
 impl Receiver {
-    /// Whether what it gets shows that this node lives.
+    /// Whether messages to this receiver count as evidence that this node is alive.
     pub(crate) const fn is_shown_life(self) -> bool {
         #[cfg(feature = "encryption")]
         if matches!(self, Self::Repeater(..)) {
@@ -170,7 +170,7 @@ impl Receiver {
 
 #[cfg(any(test, feature = "map"))]
 impl Receiver {
-    /// The address, unless only the table knows it.
+    /// The address, unless it must be looked up in the table.
     pub(crate) const fn address(self) -> Option<SocketAddr> {
         match self {
             Self::Anybody(address) | Self::Peer(address, _) => Some(address),
@@ -192,29 +192,29 @@ impl Receiver {
     }
 }
 
-/// Origins with news, and the version after which the entries of each are news.
+/// Updated origins, each with the version above which its entries are new.
 pub(crate) type News = SmallVec<[(NodeId, u64); 2]>;
 
-/// A leg after the SYN. It may take several datagrams.
+/// An exchange step after the SYN. It may take several datagrams.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) to: Receiver,
-    /// The token that the receiver wants to have echoed.
+    /// The token to echo to the receiver.
     pub(crate) echo: Option<u32>,
     pub(crate) leg: u8,
     pub(crate) mode: ModeTag,
-    /// What remains to be said, the next thing last.
+    /// The remaining items, in reverse sending order.
     pub(crate) plan: Vec<Planned>,
-    /// How many datagrams of this leg have been sent.
+    /// The number of datagrams sent so far.
     pub(crate) sent: u32,
-    /// How many it may take.
+    /// The maximum number of datagrams.
     pub(crate) most: u32,
-    /// Whether the plan leaves something out, because it would be too much.
+    /// Whether the plan omits something for lack of space.
     pub(crate) truncated: bool,
 }
 
 impl Answer {
-    /// A leg to a member that follows no leg of that member. It may take `most` datagrams.
+    /// Creates a step of at most `most` datagrams that does not respond to an earlier one.
     pub(crate) const fn unasked(to: NodeId, leg: u8, plan: Vec<Planned>, most: u32) -> Self {
         Self {
             to: Receiver::Member(to),
@@ -229,31 +229,32 @@ impl Answer {
     }
 }
 
-/// A part of an answer.
+/// An item planned for a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Planned {
-    /// Tells how far this origin is known.
+    /// The local frontier of an origin.
     Summary(NodeId),
-    /// Asks for what follows of this origin.
+    /// A request for an origin's newer entries.
     Want(NodeId),
-    /// Asks for the whole log of an origin of which only the upper half of the id is known.
+    /// A request for the whole log of an origin, identified by the upper half of its id.
     WantUnknown(u32),
-    /// Gives what follows a version of this origin; all of it if the floor has risen above the version.
+    /// An origin's entries above `after`, or its whole log if the GC watermark has passed that
+    /// version.
     Delta { origin: NodeId, after: u64 },
-    /// Gives what follows a version of this origin, even below the floor. The receiver holds the part
-    /// before, and can tell from the floors whether the two belong together.
+    /// An origin's entries above `after`, even below the GC watermark. The receiver has staged the
+    /// prefix, and checks whether the two can be combined (T7).
     Rest { origin: NodeId, after: u64 },
-    /// Tells the sub-hashes of a region.
+    /// The digests of the parts of a region.
     Split(Region),
-    /// Tells a member that it was removed, although it is live here.
+    /// A member tombstone, sent to its member although that is live in this node's view (N11).
     Burial(NodeId),
-    /// Names all origins of a region.
+    /// A list of all origins in a region.
     List(Region),
-    /// Asks for all of a region that this node does not hold.
+    /// A filter that requests all logs of a region that this node lacks.
     Filter(Region),
-    /// Tells what the own wall clock shows.
+    /// The local wall clock.
     Clock,
-    /// Tells the receiver that the table has no place for it.
+    /// A notice that the table has no capacity for the receiver.
     Full,
 }
 
@@ -261,36 +262,36 @@ pub(crate) enum Planned {
 #[cfg(feature = "map")]
 #[derive(Debug)]
 pub(crate) enum MapOutgoing {
-    /// So many chunks of a delta, in the session with a peer that has this number.
+    /// The next `left` chunks of the delta for a session, identified by peer and number.
     Chunks {
         to: Receiver,
         session: (Origin, u32),
         left: u32,
     },
-    /// A request for a delta. It tells this much of the own knowledge.
+    /// A request for a delta, with part of this node's version vector.
     Pull {
         to: Receiver,
         peer: Origin,
         told: Vec<VectorItem>,
     },
-    /// The whole version vector after an origin. It may ask for a delta.
+    /// The version vector from the origin after `after`, optionally with a request for a delta.
     Vector {
         to: Receiver,
         after: Option<Origin>,
         ask: bool,
     },
-    /// Runs on their way down a tree, without so many of the first: these are sent.
+    /// Write batches for the delegate of a segment. The first `sent` have already been sent.
     Push {
         tree: u8,
         delegation: Delegation,
         runs: Arc<[SharedRun]>,
         sent: usize,
     },
-    /// How far this node has the runs of some origins.
+    /// This node's latest versions for some origins.
     Told { to: NodeId, told: Vec<VectorItem> },
-    /// Asks for versions that this node lacks.
+    /// A request for missing versions.
     Want { to: Receiver, wanted: Vec<Wanted> },
-    /// Runs that a peer has asked for, each as its origin and its last version, the next one last.
+    /// Requested write batches, each as its origin and last version, in reverse sending order.
     Runs {
         to: Receiver,
         runs: Vec<(Origin, u64)>,
@@ -299,7 +300,7 @@ pub(crate) enum MapOutgoing {
 
 #[cfg(feature = "map")]
 impl MapOutgoing {
-    /// Who is to receive it.
+    /// The destination of the message.
     pub(crate) const fn receiver(&self) -> Receiver {
         match self {
             Self::Chunks { to, .. }
@@ -313,13 +314,13 @@ impl MapOutgoing {
     }
 }
 
-/// A message of a query. What it says is looked up when it is written.
+/// A query message. Its contents are looked up when it is encoded.
 #[cfg(feature = "queries")]
 #[derive(Debug)]
 pub(crate) enum QueryOutgoing {
-    /// A question to a member.
+    /// A request to a member.
     Ask { to: NodeId, ticket: Ticket },
-    /// The answer to what a member has asked.
+    /// The response to a member's request.
     Answer {
         to: SocketAddr,
         asker: Sender,
@@ -329,7 +330,7 @@ pub(crate) enum QueryOutgoing {
 
 #[cfg(feature = "queries")]
 impl QueryOutgoing {
-    /// Who is to receive it.
+    /// The destination of the message.
     const fn receiver(&self) -> Receiver {
         match self {
             Self::Ask { to, .. } => Receiver::Member(*to),
@@ -338,7 +339,7 @@ impl QueryOutgoing {
     }
 }
 
-/// A run that several messages carry.
+/// A write batch that is shared by several messages.
 #[cfg(feature = "map")]
 #[derive(Clone, Debug)]
 pub(crate) struct SharedRun {

@@ -1,18 +1,21 @@
-//! Paths: how long a datagram to an address may be.
+//! Path MTU discovery (W8a).
 //!
-//! Tunnels and some networks drop long datagrams and say nothing. So datagrams are filled to a length that any path
-//! carries ([`Config::safe_datagram`]), and only an entry that needs more takes more. Whether these arrive shows in one
-//! way only: the receiver goes on asking for them. So a path is *searched* when long datagrams of repair go to the same
-//! address again and again. Each turn sends two probes, a short one and a long one, and both are to be answered by a
-//! pong. If only the short ones are answered, the next search goes for a shorter length (RFC 8899, 5.3: packetization
-//! layer path MTU discovery). What was found holds until it is found otherwise.
+//! Tunnels and some networks silently drop large datagrams. Datagrams are therefore filled only to
+//! a size that every path should carry ([`Config::safe_datagram`]), unless a single entry needs
+//! more. The only sign of a lower path MTU is that the receiver keeps requesting the same data, so
+//! a path is *searched* when large repair datagrams go to one address repeatedly.
 //!
-//! Invariants:
-//! - One path is searched at a time, with one long probe in a turn. So a node sends no more than one longest datagram an
-//!   interval for this, and at rest nothing but to see whether a narrow path carries more again.
-//! - No length is below [`LEAST`]. A cluster works over a path that carries as much.
-//! - Nothing is concluded while the short probes are not answered either: then the peer is gone. And the long ones have
-//!   to be as many as make chance an unlikely explanation, at the loss measured now.
+//! Each turn of a search sends a small and a large probe, both to be answered by a `Pong`. If only
+//! the small ones are answered, the search continues with a smaller size (RFC 8899, 5.3:
+//! packetization layer path MTU discovery). A result holds until a later search replaces it.
+//!
+//! # Invariants
+//!
+//! - One path is searched at a time, with one large probe per interval. An idle node probes only to
+//!   check whether a low path MTU has risen.
+//! - No limit is below [`LEAST`]. A cluster works over any path that carries that size.
+//! - Nothing is concluded if the small probes go unanswered too, since the peer is then gone. A
+//!   size fails only after enough large probes to rule out chance at the current loss rate.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -25,45 +28,46 @@ use smallvec::SmallVec;
 use crate::config::Config;
 use crate::time::Instant;
 
-/// The least length that a search comes to: the least that `max_datagram` may be.
+/// The smallest result of a search, in bytes, which is the minimum of `max_datagram`.
 const LEAST: usize = 512;
 
-/// The lengths that are tried, below the longest datagram that was sent: [`Config::safe_datagram`] of the default, and
-/// steps of a fifth.
+/// The sizes tried below the largest datagram sent: the default [`Config::safe_datagram`], then
+/// steps of about a fifth.
 const STEPS: [usize; 5] = [1200, 1000, 800, 650, LEAST];
 
-/// So many answers to the short probes show that the peer is there.
+/// The number of responses to small probes that shows that the peer is present.
 const HEARD: u32 = 3;
 
-/// So many intervals after a search that has found nothing the next one begins at the earliest.
+/// The minimum number of intervals between a search without a new result and the next one.
 const SPACING: u32 = 10;
 
-/// A path is searched once long datagrams went there in so many intervals, none of which is further than [`AGAIN`]
-/// from the one before.
+/// A path is searched only after it carried large datagrams in this many intervals, each within
+/// [`AGAIN`] of the previous one.
 const INTERVALS: u8 = 3;
 
-/// And once they have gone there for so many intervals: where peers have joined or a partition has healed, all is
-/// answered by then.
+/// The minimum span of that traffic, in intervals. The transfers after a join or a healed partition
+/// have finished by then.
 const LASTING: u32 = 10;
 
-/// In a cluster of 1000 nodes two members meet each other about once in 160 intervals.
+/// The gap, in intervals, after which counting restarts. In a cluster of 1000 nodes, two members
+/// exchange about once in 160 intervals.
 const AGAIN: u32 = 300;
 
-/// For so many intervals a path that carries all is not searched again, and a narrow one: something may wait for it to
-/// carry more.
+/// Intervals before a path is searched again. `SURE_IF_NARROW` applies if its MTU is low, since an
+/// entry may be waiting for it to rise.
 const SURE: u32 = 300;
 const SURE_IF_NARROW: u32 = 60;
 
-/// The most paths that are remembered: of those that may have to be searched, and of those that are narrow.
+/// The maximum number of candidates for a search. `NARROW` bounds the paths with a known low MTU.
 const SUSPECTS: usize = 32;
 const NARROW: usize = 4096;
 
-/// How long datagrams to an address may be.
+/// The datagram size limits for an address, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lengths {
-    /// So far they are filled with entries.
+    /// The size up to which datagrams are filled with entries.
     pub(crate) fill: usize,
-    /// So long they may be for a single entry.
+    /// The maximum size for a single entry.
     pub(crate) most: usize,
 }
 
@@ -82,32 +86,33 @@ impl Lengths {
     }
 }
 
-/// What is known of the paths to some addresses, and the search that is under way.
+/// The known path MTUs, and the search in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Paths {
-    /// The longest datagram that arrives, where longer ones do not. Sorted by address: a `BTreeMap` would take 5 KB of flash.
+    /// The paths with a low MTU and their limits, sorted by address. A `BTreeMap` would take 5 kB
+    /// of flash.
     limits: Vec<(SocketAddr, usize)>,
-    /// Where long datagrams go, or any over a narrow path.
+    /// The paths that recently carried large datagrams, or any datagram if their MTU is low.
     suspects: Vec<Suspect>,
-    /// Whether any suspect has ever been one in [`INTERVALS`] intervals. Until then no round looks at them.
+    /// Whether any suspect has ever reached [`INTERVALS`]. Until then, rounds skip the list.
     has_frequent: bool,
     search: Option<Search>,
     /// When the next search may begin.
     next: Instant,
 }
 
-/// A path that may have to be searched.
+/// A candidate for a search.
 #[derive(Debug)]
 struct Suspect {
     to: SocketAddr,
-    /// Since when datagrams go there, and in how many intervals. A search begins this anew.
+    /// When the traffic began, and the number of intervals with traffic. A search resets both.
     since: Instant,
     intervals: u8,
-    /// When the last of these was counted.
+    /// When `intervals` was last incremented.
     counted: Instant,
-    /// The longest of these datagrams.
+    /// The largest datagram sent.
     longest: usize,
-    /// When the path was searched last, and up to which length nothing is in doubt since.
+    /// When the path was last searched, and the size up to which the result holds.
     searched: Option<(Instant, usize)>,
 }
 
@@ -129,20 +134,20 @@ impl Suspect {
 pub(crate) struct PathProbe {
     pub(crate) to: SocketAddr,
     pub(crate) token: u32,
-    /// How long the datagram is to be. 0: as short as it can be.
+    /// The size of the datagram. 0 means as small as possible.
     pub(crate) len: usize,
 }
 
-/// What a search has found that was not known before.
+/// A changed path MTU.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Found {
     pub(crate) address: SocketAddr,
-    /// The longest datagram that arrives. `None`: all do.
+    /// The largest datagram that arrives. `None` if there is no limit.
     pub(crate) limit: Option<usize>,
 }
 
 impl Paths {
-    /// How long datagrams to this address may be, if a path that carries all of them carries the `usual` ones.
+    /// Returns the size limits for an address, given the `usual` ones for an unrestricted path.
     pub(crate) fn lengths(&self, to: SocketAddr, usual: Lengths) -> Lengths {
         let limit = self.limit(to);
         let tried = self.search.as_ref().filter(|search| search.to == to);
@@ -170,12 +175,12 @@ impl Paths {
             .binary_search_by_key(&to, |(address, _)| *address)
     }
 
-    /// How many paths are known to drop long datagrams.
+    /// The number of paths with a known low MTU.
     pub(crate) fn narrow(&self) -> usize {
         self.limits.len()
     }
 
-    /// A datagram has gone to an address that asked for it, or is asked by it.
+    /// Records a request or response of `len` bytes that was sent to an address.
     pub(crate) fn note_sent(
         &mut self,
         now: Instant,
@@ -198,8 +203,8 @@ impl Paths {
         self.suspects.push(suspect);
     }
 
-    /// Takes the suspect at this address off the list. A new one has the place of that which has been quiet for the
-    /// longest time.
+    /// Removes and returns the suspect for an address. If there is none, creates one, evicting the
+    /// least recently active if the list is full.
     fn take_suspect(&mut self, now: Instant, to: SocketAddr) -> Suspect {
         if let Some(at) = self.suspects.iter().position(|suspect| suspect.to == to) {
             return self.suspects.swap_remove(at);
@@ -212,15 +217,17 @@ impl Paths {
         Suspect::new(now, to)
     }
 
-    /// A pong has come.
+    /// Handles a `Pong`, which may answer a probe.
     pub(crate) fn on_pong(&mut self, from: SocketAddr, token: u32) {
         if let Some(search) = self.search.as_mut().filter(|search| search.to == from) {
             search.on_pong(token);
         }
     }
 
-    /// An interval has passed. Tells what a search has found, and what to probe now. `most` is the longest datagram
-    /// that this node may send, and `enough` how many pings make a silence. `None`: too much is lost to say anything.
+    /// Advances the search by one interval. Returns any changed MTU, and the probes to send.
+    ///
+    /// `most` is the maximum datagram size. `enough` is the number of unanswered pings that
+    /// establishes silence, or `None` if the loss is too high to conclude anything.
     pub(crate) fn on_round(
         &mut self,
         now: Instant,
@@ -247,7 +254,7 @@ impl Paths {
         (found, self.search.as_mut().map(Search::probe))
     }
 
-    /// Begins to search the path that needs it most.
+    /// Starts a search of the due path with the most traffic.
     fn begin(
         &self,
         now: Instant,
@@ -276,7 +283,7 @@ impl Paths {
         let due = frequent.filter(is_due);
         let suspect = due.max_by_key(|suspect| suspect.intervals)?;
         let limit = self.limit(suspect.to);
-        // The longest that is sent over a narrow path says nothing.
+        // If the MTU is low, the sizes sent are already capped, so start from the maximum.
         let length = match limit {
             Some(_) => most,
             None => suspect.longest.min(most),
@@ -293,16 +300,16 @@ impl Paths {
         })
     }
 
-    /// A search is over. Tells what it has found, if that is new.
+    /// Stores the result of a finished search, and returns it if it changed.
     fn conclude(&mut self, now: Instant, search: &Search) -> Option<Found> {
         let address = search.to;
         let first = search.sent.first().copied();
-        // If nothing has arrived, the peer is gone, and what was known before holds.
+        // If nothing arrived, the peer is gone and the previous limit holds.
         let limit = match search.arrived {
             Some(arrived) => Some(arrived).filter(|_| Some(arrived) != first),
             None => search.limit,
         };
-        // Longer datagrams than these are not sent over a narrow path.
+        // With a low MTU, larger datagrams are never sent, so the result holds for all sizes.
         let upto = search.arrived.filter(|_| limit.is_none());
         self.take_suspect(now, address);
         self.suspects.push(Suspect {
@@ -317,27 +324,28 @@ impl Paths {
     }
 }
 
-/// A search under way.
+/// A search in progress.
 #[derive(Debug)]
 struct Search {
     to: SocketAddr,
-    /// The token of the first probe. The others count up from it: the short one of each turn, then the long one.
+    /// The token of the first probe. Later ones count up from it: each turn's small probe, then its
+    /// large one.
     token: u32,
-    /// The length that is tried.
+    /// The size being tried.
     length: usize,
-    /// What the last search has found. Longer ones are tried once each.
+    /// The result of the previous search. Larger sizes are tried only once each.
     limit: Option<usize>,
-    /// The length of each long probe so far.
+    /// The size of each large probe so far.
     sent: SmallVec<[usize; 8]>,
-    /// In how many turns the present length was tried.
+    /// The number of turns at the current size.
     tried: u32,
-    /// How many of the short probes beside these were answered.
+    /// The number of small probes answered in those turns.
     heard: u32,
-    /// The longest that has arrived.
+    /// The largest probe that has arrived.
     arrived: Option<usize>,
 }
 
-/// What follows on a turn of a search.
+/// Whether a search continues after a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     GoOn,
@@ -345,7 +353,7 @@ enum Step {
 }
 
 impl Search {
-    /// The length that is tried, once a longer one has failed.
+    /// The size being tried, if a larger one has failed.
     fn below_what_failed(&self) -> Option<usize> {
         let first = self.sent.first()?;
         (self.length < *first).then_some(self.length)
@@ -378,7 +386,7 @@ impl Search {
         }
     }
 
-    /// A turn is over.
+    /// Evaluates the last turn.
     fn step(&mut self, enough: Option<u32>) -> Step {
         if self.arrived.is_some() {
             return Step::Over;
@@ -402,7 +410,7 @@ impl Search {
                 Step::GoOn
             }
             None => {
-                // Nothing shorter would help.
+                // This is already the minimum size.
                 self.arrived = Some(LEAST);
                 Step::Over
             }
@@ -427,8 +435,8 @@ mod tests {
         Instant::ORIGIN.saturating_add(INTERVAL.saturating_mul(interval))
     }
 
-    /// Sends a datagram of such a length in each interval. The path carries datagrams up to another length, and of
-    /// these what `arrives` says of a number. Returns what was found, and when.
+    /// Sends a datagram of `len` bytes per interval over a path with the MTU `carries`, on which
+    /// `arrives` decides the loss. Returns each result with its interval.
     fn play(
         paths: &mut Paths,
         intervals: core::ops::Range<u32>,
@@ -499,7 +507,7 @@ mod tests {
     fn what_is_lost_by_chance_is_probed_again() {
         let mut paths = Paths::default();
         let mut probes = 0;
-        // Of each pair the long one is lost, four times.
+        // The large probe of the first four pairs is lost.
         let arrives = || {
             probes += 1;
             probes % 2 == 1 || probes > 8
@@ -545,8 +553,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
-        /// Whatever is lost, and however long datagrams are that a path carries: no length is below the least, and
-        /// one longer than the path carries does not stay.
+        /// For any loss and path MTU, no limit is below `LEAST`, and none stays above the MTU.
         #[test]
         fn lengths_stay_within_their_bounds(
             carries in LEAST..1400, len in LEAST + 1..1400, lost in 0_u32..4, seed in any::<u64>(),

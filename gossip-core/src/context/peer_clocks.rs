@@ -1,13 +1,13 @@
-//! What the wall clocks of peers show, and so how wrong this node's own is.
+//! Samples of peers' wall clocks, from which the local skew is estimated (C2).
 //!
-//! Each told time is kept as its offset from this node's monotonic clock, which never steps. So a step of the own
-//! wall clock shows at once, and no message is needed to notice it. Of all offsets the middle one counts: a few wrong
-//! clocks do not move it. Only [`PeerClocks::range`] follows each of them.
+//! Each sample is stored as an offset from the local monotonic clock, so a step of the local wall
+//! clock shows immediately, without any message. The estimate is the median, which a few skewed
+//! clocks cannot move. Only [`PeerClocks::range`] uses the extremes.
 //!
-//! A told time is as old as its datagram, so offsets are short by the delay of the network. Deviations below
-//! [`DELAYS`] say nothing.
+//! A sample is as old as its datagram, so offsets are too small by the network delay. Deviations
+//! below [`DELAYS`] are therefore ignored.
 //!
-//! Invariant: at most [`KEPT`] offsets are kept, at most one of each peer.
+//! Invariant: at most [`KEPT`] offsets are stored, one per peer.
 
 use core::time::Duration;
 
@@ -15,16 +15,16 @@ use crate::event::ClockDeviation;
 use crate::identity::NodeId;
 use crate::time::{Instant, UnixTime, part};
 
-/// The most peers whose clocks are remembered. Five wrong ones of nine would be believed.
+/// The maximum number of samples. It takes five skewed clocks out of nine to move the median.
 const KEPT: usize = 9;
 
-/// How long a told time is remembered. A monotonic clock drifts by less than a second meanwhile.
+/// How long a sample is kept. A monotonic clock drifts by less than a second in that time.
 const LASTS: Duration = Duration::from_secs(600);
 
-/// The longest delay that is expected of a datagram.
+/// The maximum expected delay of a datagram.
 const DELAYS: Duration = Duration::from_secs(2);
 
-/// The clock of a peer.
+/// A sample of a peer's clock.
 #[derive(Clone, Copy, Debug)]
 struct Offset {
     peer: NodeId,
@@ -45,22 +45,22 @@ impl Offset {
 #[derive(Debug, Default)]
 pub(super) struct PeerClocks {
     offsets: heapless::Vec<Offset, KEPT>,
-    /// What the own clock showed before it was set last.
+    /// The local clock before its last step.
     before: Option<Offset>,
-    /// Whether the application knows that the own clock is wrong.
+    /// Whether a deviation of the local clock has been reported.
     is_told: bool,
 }
 
-/// What the application is to be told of the own clock.
+/// A change of the local clock to report to the application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OwnClock {
-    /// It differs so much from those of peers.
+    /// It deviates from the peers' clocks by this amount.
     Deviates(ClockDeviation),
     /// It agrees with them again.
     IsRight,
 }
 
-/// Puts a number where it belongs in a sorted list that has room for it. The sort of `core` would take 4 KB of flash.
+/// Inserts into a sorted list with spare capacity. `core`'s sort would take 4 kB of flash.
 fn insert(sorted: &mut heapless::Vec<i64, KEPT>, number: i64) {
     let at = sorted.partition_point(|other| *other < number);
     let is_kept = sorted.insert(at, number).is_ok();
@@ -68,19 +68,20 @@ fn insert(sorted: &mut heapless::Vec<i64, KEPT>, number: i64) {
 }
 
 impl PeerClocks {
-    /// A peer tells what its clock shows.
+    /// Records a sample of a peer's clock.
     pub(super) fn note(&mut self, now: Instant, peer: NodeId, wall: UnixTime) {
         self.offsets
             .retain(|known| known.peer != peer && now.saturating_since(known.at) < LASTS);
         if self.offsets.is_full() {
-            // The eldest stands first.
+            // The oldest sample is first.
             self.offsets.remove(0);
         }
         let is_kept = self.offsets.push(Offset::of(peer, now, wall)).is_ok();
         debug_assert!(is_kept, "there is room");
     }
 
-    /// The own clock is set. Until now it showed `before`. An adapter sets it now and then, mostly by next to nothing.
+    /// Records that the local clock was set from `before` to `wall`. Ignores the tiny adjustments
+    /// that adapters make routinely.
     pub(super) fn note_step(
         &mut self,
         now: Instant,
@@ -99,9 +100,8 @@ impl PeerClocks {
         self.offsets.retain(|known| !of(known.peer));
     }
 
-    /// By how many milliseconds a time is ahead of the clocks of peers: by the middle one of all that are known. Of the
-    /// `peers` that this node meets, those whose clocks are not known count as clocks that show this time, up to [`KEPT`]
-    /// in all.
+    /// Returns how far `time` is ahead of the median of the peers' clocks, in milliseconds. Any of
+    /// the `peers` without a sample count as agreeing with `time`, up to [`KEPT`] in all.
     pub(super) fn ahead(&self, now: Instant, time: UnixTime, peers: usize) -> i64 {
         let mut ahead = heapless::Vec::new();
         for by in each_ahead(&self.offsets, now, time) {
@@ -111,7 +111,7 @@ impl PeerClocks {
             insert(&mut ahead, 0);
         }
         let last = ahead.len().saturating_sub(1);
-        // Of the two in the middle of an even number, the one that finds the time less wrong.
+        // With an even count, use the middle value that is closer to `time`.
         let middle = [last.div_euclid(2), last.div_ceil(2)];
         let middle = middle.iter().filter_map(|at| ahead.get(*at));
         let middle = middle.copied().min_by_key(|ahead| ahead.unsigned_abs());
@@ -137,8 +137,8 @@ impl PeerClocks {
         each_ahead(&self.offsets, now, time).next().is_some()
     }
 
-    /// The earliest and the latest of a time and the clocks of peers that are known. While none is, the latest may be what
-    /// the own clock showed before it was set.
+    /// Returns the earliest and latest of `time` and the known clocks of peers. Without samples,
+    /// the latest may be the local clock before its last step.
     pub(super) fn range(&self, now: Instant, time: UnixTime) -> [UnixTime; 2] {
         let own = time.as_millis();
         let shown = |ahead: i64| own.saturating_add_signed(ahead.saturating_neg());
@@ -154,8 +154,8 @@ impl PeerClocks {
         [earliest, latest].map(UnixTime::from_millis)
     }
 
-    /// What the application is to be told of the own clock, which shows `wall`. A deviation is told once it exceeds half
-    /// of `max_skew`, before others refuse anything, and its end once it is below a quarter.
+    /// Returns the change to report about the local clock, which shows `wall`. A deviation is
+    /// reported above half of `max_skew`, before peers reject anything, and ends below a quarter.
     pub(super) fn review(
         &mut self,
         now: Instant,
@@ -179,7 +179,7 @@ impl PeerClocks {
     }
 }
 
-/// By how much a time is ahead of each of these clocks that was told lately.
+/// How far `time` is ahead of each unexpired sample, in milliseconds.
 fn each_ahead(
     clocks: &[Offset],
     now: Instant,
@@ -191,7 +191,7 @@ fn each_ahead(
     young.map(move |known| own.saturating_sub(known.millis))
 }
 
-/// Whether peers refuse a stamp that is so many milliseconds ahead of their clocks.
+/// Whether peers reject a stamp that is `ahead` of their clocks by this many milliseconds.
 #[cfg(feature = "map")]
 pub(super) fn is_refused(ahead: i64, max_skew: Duration) -> bool {
     u64::try_from(ahead)
@@ -217,7 +217,7 @@ mod tests {
         UnixTime::from_millis(WALL.saturating_add_signed(ahead))
     }
 
-    /// Clocks of so many peers, which are ahead of the truth by this.
+    /// Samples of peers whose clocks are ahead of the true time by these milliseconds.
     fn clocks(ahead: &[i64]) -> PeerClocks {
         let mut clocks = PeerClocks::default();
         for (peer, ahead) in (1..).zip(ahead) {

@@ -1,11 +1,11 @@
-//! The members whose logs changed lately in this replica's view.
+//! The members whose logs changed recently on this node.
 //!
-//! Every SYN names them while they are news, because they explain most differences between two tables.
+//! SYNs advertise them, because they explain most differences between two tables.
 //!
 //! # Invariants
 //!
-//! - Each member stands there once, at the time of its latest change.
-//! - Times never decrease from the first to the last, and there are at most [`CAPACITY`] members.
+//! - Each member appears once, with the time of its latest change.
+//! - The list is sorted by time and holds at most [`CAPACITY`] members.
 
 use alloc::collections::VecDeque;
 use core::time::Duration;
@@ -21,7 +21,7 @@ pub(crate) const CAPACITY: usize = 32;
 pub(crate) struct RecentChanges(VecDeque<(NodeId, Instant)>);
 
 impl RecentChanges {
-    /// The log of a member has changed.
+    /// Records that a member's log has changed.
     pub(crate) fn note(&mut self, id: NodeId, now: Instant) {
         debug_assert!(self.0.back().is_none_or(|(_, at)| *at <= now));
         match self.0.iter().position(|(other, _)| *other == id) {
@@ -33,7 +33,7 @@ impl RecentChanges {
         debug_assert!(self.0.len() <= CAPACITY);
     }
 
-    /// Forgets all members but those that stay.
+    /// Keeps only the members that satisfy `stays`.
     pub(crate) fn retain(&mut self, stays: impl Fn(NodeId) -> bool) {
         self.0.retain(|(id, _)| stays(*id));
     }

@@ -1,24 +1,24 @@
-//! How often a wrong clock is reported: once in a while for each member, not for every datagram.
+//! Rate-limits clock skew reports per member.
 
 use core::time::Duration;
 
 use crate::identity::NodeId;
 use crate::time::Instant;
 
-/// The most members whose clocks are reported within the quiet time. Whoever forges ids could otherwise fill the
-/// application's queue.
+/// The maximum number of members reported per quiet period. Forged ids could otherwise fill the
+/// event queue.
 const REPORTED: usize = 32;
 
-/// The members whose clocks were reported lately, and when.
+/// The members whose clocks were reported recently, and when.
 ///
-/// Invariant: each stands in the list once.
+/// Invariant: each appears once.
 #[derive(Debug, Default)]
 pub(super) struct SkewReports(heapless::Vec<(NodeId, Instant), REPORTED>);
 
 impl SkewReports {
-    /// Whether the clock of a member is to be reported now. If it is, the report counts as made.
+    /// Returns whether to report a member's clock now, and records the report if so.
     ///
-    /// The same member is not reported twice within `quiet`, and no more than [`REPORTED`] members are.
+    /// Within `quiet`, each member is reported once, and at most [`REPORTED`] members are.
     pub(super) fn take_due(&mut self, now: Instant, id: NodeId, quiet: Duration) -> bool {
         self.0.retain(|(_, at)| now.saturating_since(*at) < quiet);
         if self.0.iter().any(|(of, _)| *of == id) {

@@ -1,4 +1,4 @@
-//! A context for tests of a machine alone.
+//! A context for testing a component in isolation.
 
 use core::net::SocketAddr;
 
@@ -22,7 +22,7 @@ pub(crate) const WALL: UnixTime = UnixTime::from_millis(1_800_000_000_000);
 /// This node's id in tests.
 pub(crate) const OWN: NodeId = NodeId::from_u64(60_000);
 
-/// The time so many milliseconds after the beginning.
+/// The time `millis` milliseconds after the start of the test.
 pub(crate) const fn at(millis: u64) -> Instant {
     Instant::from_nanos(millis * 1_000_000)
 }
@@ -68,7 +68,7 @@ pub(crate) fn generation() -> Generation {
 }
 
 impl Context {
-    /// Adds a member that is up and has been told. The number becomes its id and the port of its address.
+    /// Adds a member that is up and reported. `number` is its id and its port.
     pub(crate) fn learn(&mut self, number: u16) -> NodeId {
         let id = NodeId::from_u64(u64::from(number));
         let log = log_of(generation(), number, Declared::Up);

@@ -1,7 +1,7 @@
-//! The deadlines of a node: at most one for each purpose.
+//! The deadlines of a node, at most one per timer.
 //!
-//! All timers stand in one order, which is the order in which those due at the same time run. The enum and
-//! [`Timer::ALL`] are written in it.
+//! Timers that are due at the same time run in the order in which the enum and [`Timer::ALL`] list
+//! them.
 
 use crate::time::Instant;
 
@@ -12,37 +12,38 @@ pub(crate) enum Timer {
     Heartbeat,
     /// The next step of an observation is due.
     Observation,
-    /// A vote begins to count, verdicts that were put off may be drawn, or more members may be introduced.
+    /// A delayed vote takes effect, deferred verdicts are due, or more members can be reported as
+    /// up.
     Verdicts,
-    /// The own list of votes has waited for others to come or go.
+    /// The batched vote list is due.
     OwnVotes,
     /// The next pings to members in doubt are due.
     Probe,
-    /// A joining node has waited for long enough: it asks a seed once more, or announces itself.
+    /// A joining node contacts a seed again or declares itself up.
     Announce,
-    /// The other node of this name has had its time to answer.
+    /// The name claim to another node times out.
     NameConflict,
     /// The next round is due.
     Round,
-    /// A node that is far behind may meet another peer.
+    /// A catch-up exchange times out.
     CatchUp,
-    /// A split has ended, or many have joined, a moment ago: the node catches up.
+    /// The wait after a healed partition or a mass join ends, and catch-up starts.
     Healing,
-    /// What pushes have shown has been missing for so long that it is asked for.
+    /// Repair requests for missed pushes are due.
     Missing,
-    /// A part of the map's delta has been overtaken for so long that it counts as lost.
+    /// A missing chunk of a map delta counts as lost.
     Gap,
-    /// No run of the map has come for a while, so others are told of the latest ones.
+    /// No map write batch has arrived for a while, so the latest ones are advertised.
     TellRuns,
-    /// Writes of the map have been missing for so long that they are asked for.
+    /// Repair requests for missing map writes are due.
     Repair,
-    /// The old addresses of members that seem to have moved have had time to answer.
+    /// A ping to the old address of a moved member times out.
     Relocation,
-    /// The next questions of queries are due, or a query is over.
+    /// The next query requests are due, or a query times out.
     Query,
     /// The next step of leaving is due.
     Leave,
-    /// What this node wrote in the last moment is pushed.
+    /// Batched writes and queued updates are pushed.
     Flush,
 }
 
@@ -72,7 +73,7 @@ impl Timer {
     ];
 }
 
-/// The deadlines that are set, in any order. At rest they are three, and share a cache line.
+/// The pending deadlines, unordered. An idle node has three, which share a cache line.
 #[derive(Debug, Default)]
 pub(crate) struct Timers(heapless::Vec<(Timer, Instant), COUNT>);
 
@@ -100,7 +101,7 @@ impl Timers {
         }
     }
 
-    /// Clears a deadline that has been reached. Tells whether there was one.
+    /// Clears a deadline that has been reached. Returns whether there was one.
     pub(crate) fn take_due(&mut self, timer: Timer, now: Instant) -> bool {
         let is_due = self.get(timer).is_some_and(|at| at <= now);
         if is_due {

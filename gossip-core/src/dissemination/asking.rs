@@ -1,9 +1,9 @@
-//! How a node asks for what it has missed of pushes: whom, and at what pace.
+//! Timing and peer selection for requests that repair missed pushes (P8a).
 //!
-//! What is missed has mostly been overtaken, so a node waits a moment before it asks. It asks again at the pace of
-//! the round trips that it measures, each time another node. While something is missed, here or at a peer, pushes
-//! also tell how far others have come. So a node that has missed a push altogether hears of it from the next one,
-//! whoever wrote that.
+//! Missing data has usually just been reordered, so a node waits briefly before it requests it. It
+//! retries at the measured RTT, each time with another peer. While this node or a peer is missing
+//! data, pushes also carry summaries of other logs (P8b), so a node that missed a push entirely
+//! finds out from the next one, whoever wrote it.
 
 use core::time::Duration;
 
@@ -13,38 +13,37 @@ use crate::membership::peers::sample;
 use crate::membership::{Condition, Record};
 use crate::time::{Instant, part};
 
-/// How long something has to be missing before it is asked for: what tells of it may have overtaken it.
+/// How long data must be missing before it is requested, to allow for reordering.
 pub(crate) const GRACE: Duration = Duration::from_millis(15);
 
-/// The round trip that is reckoned with before one has been measured, and the shortest.
+/// The initial RTT estimate. `SHORTEST_TRIP` is the lower bound.
 const FIRST_TRIP: Duration = Duration::from_millis(20);
 const SHORTEST_TRIP: Duration = Duration::from_millis(5);
 
-/// So often something is asked for at the pace of the round trip. Then the time doubles, and again each time after
-/// as many.
+/// The retry delay doubles after this many attempts.
 pub(crate) const TRIES: u32 = 8;
 
-/// The longest time between two requests, in intervals.
+/// The maximum retry delay, in intervals.
 const LONGEST: u32 = 4;
 
-/// The most messages at a time.
+/// The maximum number of requests sent at once.
 pub(crate) const MESSAGES: usize = 8;
 
-/// For how many intervals after something was missed pushes tell of others.
+/// Intervals for which pushes carry summaries after data was missed.
 const TELLING: u32 = 3;
 
-/// Of how many of the latest a push tells then, or always, and of how many further ones in turn.
+/// How many of the newest changes a push advertises, and how many older ones in rotation.
 pub(crate) const TOLD_LATEST: usize = 2;
 pub(crate) const TOLD_IN_TURN: usize = 2;
 
-/// The pace of requests. See the [module](self).
+/// The timing of repair requests. See the [module](self).
 #[derive(Debug)]
 pub(crate) struct Asking {
-    /// Whom this node has asked last, and when.
+    /// The receiver and time of the last request.
     last: Option<(NodeId, Instant)>,
-    /// The usual time until an answer.
+    /// The smoothed RTT.
     trip: Duration,
-    /// Until when pushes tell of others.
+    /// Until when pushes carry summaries.
     telling: Instant,
 }
 
@@ -59,24 +58,24 @@ impl Default for Asking {
 }
 
 impl Asking {
-    /// This node asks a peer.
+    /// Records a request to a peer.
     pub(crate) fn note_asked(&mut self, context: &Context, to: NodeId) {
         self.last = Some((to, context.now));
         self.note_missed(context);
     }
 
-    /// Something is missing here or at a peer.
+    /// Records that this node or a peer is missing data.
     pub(crate) fn note_missed(&mut self, context: &Context) {
         self.telling = context.in_intervals(TELLING);
     }
 
-    /// Whether something was missing lately.
+    /// Whether data was missed recently.
     pub(crate) fn has_missed(&self, now: Instant) -> bool {
         now < self.telling
     }
 
-    /// A peer has answered: measures the round trip. What comes an interval after the request and later is no
-    /// answer to it.
+    /// Updates the RTT estimate from a response. One that takes an interval or more is not a
+    /// sample.
     pub(crate) fn on_answer(&mut self, context: &Context, from: NodeId) {
         let Some((_, at)) = self.last.take_if(|(to, _)| *to == from) else {
             return;
@@ -88,13 +87,13 @@ impl Asking {
         }
     }
 
-    /// The time after which an answer counts as lost.
+    /// The timeout for a response.
     #[cfg(feature = "map")]
     pub(crate) fn patience(&self) -> Duration {
         self.trip.saturating_mul(3)
     }
 
-    /// When to ask again for what has been asked for so often. What is asked for together is so again.
+    /// Returns when to retry after `tries` attempts. Requests sent together are retried together.
     pub(crate) fn next(&self, context: &Context, tries: u32) -> Instant {
         let doublings = tries.div_euclid(TRIES);
         let pause = self.trip.saturating_mul(2);
@@ -104,19 +103,20 @@ impl Asking {
     }
 }
 
-/// The earliest time for the next requests: a burst of losses is asked for together.
+/// The earliest time of the next requests, so that a burst of losses is repaired together.
 pub(crate) fn earliest(now: Instant) -> Instant {
     now.saturating_add(SHORTEST_TRIP)
 }
 
-/// Any other live member.
+/// Selects a random other live member of the local datacenter.
 pub(crate) fn any_other(context: &mut Context) -> Option<NodeId> {
     let live = context.table.home(context.own).live();
     let drawn = sample(live, context.own, 1, &mut context.rng);
     drawn.first().copied()
 }
 
-/// Whom to ask: first the node that showed what is missing, then `other`, and each third time the writer.
+/// Selects the peer for an attempt: first the node that revealed the gap, then `other`, and every
+/// third time the writer.
 pub(crate) fn whom(
     context: &Context,
     tries: u32,

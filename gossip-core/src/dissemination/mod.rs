@@ -1,14 +1,16 @@
-//! Eager dissemination: a change travels at once, down trees over the id space.
+//! Eager dissemination: updates are pushed immediately along trees over the id space.
 //!
-//! The writer divides the members into `push_fanout` segments of the id space. It hands each segment to a member
-//! of it, the delegate, which does the same with its part. All nodes choose the same delegates, so news of many
-//! writers meets in them and shares datagrams; in each interval they are others. There are `push_trees`
-//! independent trees, so one lost datagram harms few. Each tree costs one payload for each member. Where a tree
-//! breaks, or where views differ, what is missed is asked for by name, and periodic exchanges repair the rest.
-//! Writes of the shared map go down one tree while none are lost.
+//! The writer divides the members into `push_fanout` segments and sends the update to one member of
+//! each, the delegate, which does the same with its segment. All nodes choose the same delegates,
+//! so updates from many writers meet there and share datagrams. The delegates change every
+//! interval.
 //!
-//! The trees stand in the writer's datacenter. To each other datacenter the writer hands one copy for
-//! each tree, to a bridge, which divides the id space among the members there.
+//! There are `push_trees` independent trees, so that one lost datagram does little harm; each costs
+//! one payload per member. If a tree breaks or views differ, nodes request what they missed, and
+//! anti-entropy repairs the rest. Map writes use one tree as long as none are lost.
+//!
+//! The trees span the writer's datacenter. The writer also sends one copy per tree to a bridge of
+//! each other datacenter, which forwards it down the tree there.
 
 pub(crate) mod asking;
 pub(crate) mod relay;
@@ -31,41 +33,42 @@ use crate::wire::message::{Delta, PushHead};
 use relay::Relay;
 use repair::Repair;
 
-/// News that waits for the same segment before it goes on at once: a few datagrams full.
+/// The number of queued updates for one segment that triggers forwarding: a few datagrams' worth.
 const ENOUGH: usize = 64;
 
-/// The most acquaintances of a newcomer: one for each push tree, mostly.
+/// The maximum number of peers that send a new node's first push, usually one per tree (P8f).
 const ACQUAINTANCES: usize = 2;
 
-/// The most pieces of news that wait for what comes before them.
+/// The maximum number of pushed deltas that wait for a gap to be repaired.
 const MOST_EARLY: usize = 64;
 
-/// The eager dissemination of a node. See the [module](self).
+/// The eager push component. See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Push {
     relay: Relay<(NodeId, u64)>,
-    /// News that this node could not apply when it came, the latest last.
+    /// Pushed deltas that could not be applied on arrival, oldest first.
     early: Vec<Early>,
-    /// What this node has missed of pushes.
+    /// The repair of missed pushes.
     pub(crate) repair: Repair,
-    /// How much of the own log has been pushed.
+    /// The version up to which this node's log has been pushed.
     pushed: u64,
-    /// The latest peers that have answered this node while it joined. So they know it, and others know them.
+    /// The last peers that answered this node while it was joining. They know it, and other nodes
+    /// know them.
     acquaintances: SmallVec<[NodeId; 2]>,
 }
 
-/// News that is to be served once this node knows what comes before it.
+/// A pushed delta to forward once the gap before it is repaired (P8).
 #[derive(Debug)]
 struct Early {
     tree: u8,
     segment: Segment,
     origin: NodeId,
     after: u64,
-    /// How far the log is known by the node that has pushed it.
+    /// The sender's generation and frontier of the log.
     known: (Generation, u64),
 }
 
-/// What a push has brought, item by item.
+/// The updates to forward from one incoming push.
 #[derive(Debug, Default)]
 pub(crate) struct Arrived {
     news: News,
@@ -73,7 +76,7 @@ pub(crate) struct Arrived {
 }
 
 impl Arrived {
-    /// A delta is to be passed on once what comes before it has arrived.
+    /// Forwards a delta once the gap before it is repaired.
     pub(crate) fn serve_later(&mut self, head: PushHead, delta: &Delta<'_>) {
         self.early.push(Early {
             tree: head.tree,
@@ -84,21 +87,22 @@ impl Arrived {
         });
     }
 
-    /// A delta is to be passed on.
+    /// Forwards a delta.
     pub(crate) fn serve(&mut self, delta: &Delta<'_>) {
         self.news.push((delta.origin, delta.after));
     }
 }
 
 impl Push {
-    /// This node begins another life: all of its log is news again.
+    /// Resets the push position for a new generation, whose whole log is new.
     pub(crate) const fn begin_anew(&mut self) {
         self.pushed = 0;
     }
 
-    /// Pushes what this node has written since the last time, and what waits to go on. A node that joins pushes nothing
-    /// of its own: what it has written goes with the word that it is up. If it `is_sparing`, its writes go down one tree, and
-    /// who misses them learns them in the next rounds.
+    /// Pushes this node's writes since the last flush, and all queued updates.
+    ///
+    /// A joining node defers its writes until it is up (P8e). If `is_sparing`, they use one tree,
+    /// and anti-entropy repairs any misses (P8g).
     pub(crate) fn flush(&mut self, context: &mut Context, votes: &Votes, is_sparing: bool) {
         let (_, frontier) = context.known(context.own);
         if !context.joins() {
@@ -115,7 +119,7 @@ impl Push {
         self.pass_on(context, votes);
     }
 
-    /// Pushes the latest entry of this node's log, be it new or not.
+    /// Pushes the latest entry of this node's log, even if it was pushed before.
     pub(crate) fn push_latest(&mut self, context: &mut Context, votes: &Votes) {
         let (_, frontier) = context.known(context.own);
         self.pushed = frontier;
@@ -124,7 +128,7 @@ impl Push {
         self.pass_on(context, votes);
     }
 
-    /// A peer has answered this node. If this node joins, the peer can make it known to others.
+    /// Records a peer that answered this node while it is joining, and can announce it to others.
     pub(crate) fn note_acquaintance(&mut self, context: &Context, id: NodeId) {
         if !context.joins() || self.acquaintances.contains(&id) {
             return;
@@ -135,13 +139,13 @@ impl Push {
         self.acquaintances.push(id);
     }
 
-    /// A peer has no place for this node, so it makes it known to nobody.
+    /// Forgets a peer that answered with `Full`, since it will not announce this node.
     pub(crate) fn on_refused(&mut self, by: NodeId) {
         self.acquaintances.retain(|id| *id != by);
     }
 
-    /// Pushes what follows a version of the own log down so many trees. A newcomer leaves that to its acquaintances, one
-    /// for each tree: from a stranger others would not take it.
+    /// Pushes this node's entries above `after` down `trees` trees. A new node delegates each tree
+    /// to a peer that knows it, because others would reject a push from an unknown sender (P8f).
     fn push_after(&mut self, context: &mut Context, after: u64, trees: u8) {
         let own = context.own;
         let mut acquaintances = core::mem::take(&mut self.acquaintances);
@@ -161,7 +165,7 @@ impl Push {
         }
     }
 
-    /// Hands on all that waits.
+    /// Forwards all queued updates.
     fn pass_on(&mut self, context: &mut Context, votes: &Votes) {
         let now = context.now;
         while let Some(batch) = self.relay.take(now) {
@@ -177,7 +181,7 @@ impl Push {
         }
     }
 
-    /// News has come down a tree and has been applied. Serves the segment that was handed to this node.
+    /// Forwards an applied push to the segment that was delegated to this node.
     pub(crate) fn on_push(
         &mut self,
         context: &mut Context,
@@ -204,7 +208,7 @@ impl Push {
         }
     }
 
-    /// More is known of some logs. Serves what came too early.
+    /// Forwards the waiting deltas whose gaps have been repaired.
     pub(crate) fn serve_early(&mut self, context: &mut Context, votes: &Votes) {
         let is_known = |early: &mut Early| context.known(early.origin) >= early.known;
         let known: SmallVec<[Early; 4]> = self.early.extract_if(.., is_known).collect();
@@ -214,7 +218,7 @@ impl Push {
         }
     }
 
-    /// Passes news on to a segment at once, or with what else comes within a moment.
+    /// Queues updates for a segment, and forwards them now or after a short coalescing delay.
     fn serve(
         &mut self,
         context: &mut Context,
@@ -232,7 +236,7 @@ impl Push {
     }
 }
 
-/// Notes a push of news to the member that serves a segment.
+/// Queues a push to the delegate of a segment.
 fn send(context: &mut Context, tree: u8, delegation: Delegation, news: &[(NodeId, u64)]) {
     context.send(Outgoing::Push {
         tree,
@@ -241,7 +245,7 @@ fn send(context: &mut Context, tree: u8, delegation: Delegation, news: &[(NodeId
     });
 }
 
-/// Each origin once. A datagram can bring many deltas of one; all that follows the first is given once.
+/// Merges the updates of each origin into one that starts at the lowest version.
 fn merged(news: &[(NodeId, u64)]) -> News {
     let mut merged = News::new();
     for (origin, after) in news {
@@ -253,9 +257,9 @@ fn merged(news: &[(NodeId, u64)]) -> News {
     merged
 }
 
-/// Notes that this node serves a delta in this tree. Tells whether it is to do so: the delta has just
-/// changed what this node knows, or it is the latest news of its origin and this node has not served it in
-/// this tree. A change comes down several trees and is passed on in each; a repetition is not.
+/// Returns whether to forward a delta in this tree, and records that it was (P7). It is forwarded
+/// if it changed the log, or if it is the origin's latest update and was not yet forwarded in this
+/// tree. An update is thus forwarded once per tree.
 pub(crate) fn note_served(
     context: &mut Context,
     tree: u8,
@@ -276,8 +280,7 @@ pub(crate) fn note_served(
     first && bit != 0 && delta.origin != own
 }
 
-/// To whom this node hands what it has written, for the other datacenters. There it goes down
-/// trees of its own, over the members of that datacenter.
+/// Selects the bridges of other datacenters that forward this node's writes down their own trees.
 pub(crate) fn hand_over(context: &mut Context) -> impl Iterator<Item = (u8, Delegation)> + use<> {
     let trees = context.config.push_trees;
     let handovers = handovers(&context.table, context.own, trees, &mut context.rng);
@@ -286,7 +289,7 @@ pub(crate) fn hand_over(context: &mut Context) -> impl Iterator<Item = (u8, Dele
         .map(move |(tree, to)| (tree, all_of_it(to)))
 }
 
-/// A member serves the whole id space.
+/// A delegation of the whole id space.
 const fn all_of_it(to: NodeId) -> Delegation {
     Delegation {
         to,
@@ -294,8 +297,8 @@ const fn all_of_it(to: NodeId) -> Delegation {
     }
 }
 
-/// To whom this node hands what a member of its datacenter has written that does not cross itself. The bridges that
-/// are named there share the trees.
+/// Selects the remote bridges to which this node forwards the write of a local member that does not
+/// cross datacenters. The configured bridges divide the trees among themselves (D1a).
 pub(crate) fn hand_on(
     context: &mut Context,
     origin: NodeId,
@@ -315,8 +318,8 @@ pub(crate) fn hand_on(
     all.map(|(_, delegation)| delegation).collect()
 }
 
-/// Divides a segment of a tree among its members. A member that somebody votes against relays nothing where
-/// another can.
+/// Divides a segment of a tree among its members. A member with votes against it is not a delegate
+/// if there is an alternative (P9).
 pub(crate) fn split(context: &Context, votes: &Votes, tree: u8, segment: Segment) -> Division {
     let fanout = usize::from(context.config.push_fanout);
     let members = context.table.home(context.own).live();
@@ -330,9 +333,9 @@ pub(crate) fn split(context: &Context, votes: &Votes, tree: u8, segment: Segment
     )
 }
 
-/// The push tree of this number, as it stands now by the wall clock. In each interval it has other delegates, so no
-/// node bears it all for long. Nodes whose clocks differ choose other delegates, so less news shares datagrams;
-/// nothing else depends on it.
+/// Returns the push tree `number` for the current wall-clock interval. Delegates change every
+/// interval to spread the load. Clock skew only makes nodes choose different delegates, so that
+/// fewer updates share datagrams.
 fn tree_of(context: &Context, number: u8) -> Tree {
     let interval = context.config.interval.as_millis().max(1);
     let wall = u128::from(context.clock.wall(context.now).as_millis());
@@ -343,7 +346,7 @@ fn tree_of(context: &Context, number: u8) -> Tree {
     }
 }
 
-/// The segment that this node serves in a tree, whoever begins it.
+/// The segment that this node serves in a tree, whichever node starts the push.
 #[cfg(feature = "map")]
 pub(crate) fn served(context: &Context, tree: u8) -> Option<Segment> {
     let members = context.table.home(context.own).live();
@@ -351,8 +354,8 @@ pub(crate) fn served(context: &Context, tree: u8) -> Option<Segment> {
     segment::served(members, context.own, fanout, tree_of(context, tree))
 }
 
-/// The member that this node tells of its latest news. In each interval it is another one, and each member is told
-/// by one other, as far as tables and clocks agree.
+/// The member to which this node advertises its latest updates. It changes every interval, and each
+/// member hears from exactly one other as far as tables and clocks agree.
 #[cfg(feature = "map")]
 pub(crate) fn listener(context: &Context) -> Option<NodeId> {
     let members = context.table.home(context.own).live();

@@ -1,8 +1,8 @@
-//! News on its way through a node: what comes within a few milliseconds for the same segment of the same tree
-//! goes on together.
+//! Coalesces forwarded updates that arrive within a few milliseconds for the same segment and tree
+//! (P5).
 //!
-//! News that comes alone goes on at once. Only where news is frequent does it wait for more, so what is saved grows
-//! with what there is to save.
+//! An isolated update is forwarded immediately. Updates are delayed only when they are frequent,
+//! which is when coalescing pays off.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -10,24 +10,23 @@ use core::time::Duration;
 use crate::membership::segment::Segment;
 use crate::time::Instant;
 
-/// The time that frequent news waits for more: less than a hop takes, more than there is between two datagrams in
-/// a storm.
+/// The coalescing delay: shorter than a hop, but longer than the gap between datagrams in a burst.
 const HOLD: Duration = Duration::from_millis(5);
 
-/// The time without news after which the next piece counts as rare.
+/// The idle time after which the next update is forwarded immediately.
 const QUIET: Duration = Duration::from_millis(50);
 
-/// What waits to go on. See the [module](self).
+/// The queue of updates to forward. See the [module](self).
 #[derive(Debug)]
 pub(crate) struct Relay<N> {
     waiting: Vec<Batch<N>>,
-    /// When what waits goes on.
+    /// When the queued updates are due.
     due: Option<Instant>,
-    /// When news last went on.
+    /// When updates were last forwarded.
     last: Option<Instant>,
 }
 
-/// What is to be served to the members of a segment.
+/// The updates for one segment of a tree.
 #[derive(Debug)]
 pub(crate) struct Batch<N> {
     pub(crate) tree: u8,
@@ -46,7 +45,7 @@ impl<N> Default for Relay<N> {
 }
 
 impl<N> Relay<N> {
-    /// Adds news for a segment. Tells how much waits for that now.
+    /// Queues updates for a segment. Returns how many are now queued for it.
     pub(crate) fn add(
         &mut self,
         now: Instant,
@@ -72,12 +71,13 @@ impl<N> Relay<N> {
         number
     }
 
-    /// When what waits goes on. `None` if nothing waits.
+    /// When the queued updates are due. `None` if there are none.
     pub(crate) const fn due(&self) -> Option<Instant> {
         self.due
     }
 
-    /// Takes what waits for the widest segment: a part of it may be another's whole. `None` once all has gone on.
+    /// Takes the batch of the widest segment, since its parts may merge with narrower batches.
+    /// `None` once the queue is empty.
     pub(crate) fn take(&mut self, now: Instant) -> Option<Batch<N>> {
         let widths = self.waiting.iter().map(|batch| batch.segment.width());
         let Some((widest, _)) = widths.enumerate().max_by_key(|(_, width)| *width) else {

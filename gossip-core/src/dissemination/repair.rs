@@ -1,4 +1,4 @@
-//! How a node gets what it has missed of pushed logs: it asks for the rest of exactly those.
+//! Repairs missed pushes by requesting the affected logs.
 
 use alloc::vec::Vec;
 
@@ -12,38 +12,39 @@ use crate::identity::{Generation, NodeId};
 use crate::sync::leg::{BUDGET, LAST_LEG};
 use crate::time::Instant;
 
-/// After so many requests the rest is left to rounds.
+/// The number of attempts after which a gap is left to regular rounds.
 const MOST_TRIES: u32 = 24;
 
-/// The most logs that are asked for at a time.
+/// The maximum number of logs under repair at once.
 const MOST_MISSING: usize = 64;
 
-/// For how many intervals a change is told.
+/// Intervals for which a change is advertised in pushes.
 const FRESH: u32 = 4;
 
-/// What is missing, and what has been asked for.
+/// The logs under repair.
 #[derive(Debug, Default)]
 pub(crate) struct Repair {
     missing: Vec<Missing>,
     pub(crate) asking: Asking,
-    /// Which of the changes was told in turn last.
+    /// The position in the rotation of advertised changes.
     turn: usize,
 }
 
-/// A log of which more is known to exist than this node holds.
+/// A log of which a peer has more than this node.
 #[derive(Debug)]
 struct Missing {
     origin: NodeId,
     known: (Generation, u64),
-    /// The node that showed it.
+    /// The node that revealed the gap.
     shown_by: NodeId,
     tries: u32,
-    /// When to ask next.
+    /// When the next request is due.
     next: Instant,
 }
 
 impl Repair {
-    /// Another node knows so much of a log. Sees to it that this node asks for what it misses.
+    /// Records a peer's generation and frontier of a log, and schedules a request if this node is
+    /// behind.
     pub(crate) fn note(
         &mut self,
         context: &mut Context,
@@ -72,7 +73,7 @@ impl Repair {
         context.timers.advance(Timer::Missing, next);
     }
 
-    /// The logs that a push tells of.
+    /// Selects the logs whose summaries a push carries (P8b).
     pub(crate) fn tell(&mut self, context: &Context) -> SmallVec<[NodeId; 4]> {
         let mut told = SmallVec::new();
         if !self.asking.has_missed(context.now) {
@@ -88,7 +89,7 @@ impl Repair {
         told
     }
 
-    /// Asks for what has been missing for long enough.
+    /// Sends the requests that are due.
     pub(crate) fn on_due(&mut self, context: &mut Context) {
         let now = context.now;
         self.missing
@@ -126,7 +127,7 @@ mod tests {
     use crate::context::testing::{at, context, generation, log_of};
     use crate::state::attribute::Declared;
 
-    /// Whom the node asks, and for which logs.
+    /// The receivers and plans of the queued requests.
     fn asked(context: &mut Context) -> Vec<(Receiver, Vec<Planned>)> {
         let asked = context
             .drain_messages()
@@ -180,7 +181,7 @@ mod tests {
             messages += asked;
         }
         assert!(repair.missing.is_empty());
-        // All are asked of one member, but for each third time.
+        // All logs are requested from one member, except on every third attempt.
         assert_eq!(messages, 17 + 7 * MESSAGES);
     }
 

@@ -1,4 +1,4 @@
-//! The machine alone: which news is passed on.
+//! Tests of `Push` in isolation: which updates are forwarded.
 
 use super::*;
 use crate::context::testing::{at, context, generation, log_of};
@@ -58,7 +58,7 @@ fn what_changes_a_log_is_passed_on_even_if_more_of_it_is_known_already() {
     assert!(note_served(&mut context, 0, &news, true));
 }
 
-/// What a node hands on next: the origins of the news, with the versions after which it begins.
+/// The origins and start versions of the queued pushes.
 fn pushed(context: &mut Context) -> Vec<(NodeId, u64)> {
     let pushed = context
         .drain_messages()
@@ -125,7 +125,7 @@ fn what_came_too_early_is_passed_on_once_the_rest_is_known() {
     assert_eq!(push.early.len(), MOST_EARLY);
 }
 
-/// The trees down which a node hands something on.
+/// The number of trees with a queued push.
 fn trees(context: &mut Context) -> usize {
     let trees = context.drain_messages().map(|message| match message {
         Outgoing::Push { tree, .. } => tree,

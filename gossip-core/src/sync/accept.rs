@@ -1,4 +1,4 @@
-//! What becomes of a delta: it takes effect, waits for the rest of its claim, or is refused.
+//! Decides whether an incoming delta is applied, staged or rejected.
 
 use super::apply::{MemberChange, apply};
 use super::staging::{Acceptance, Sent};
@@ -13,14 +13,14 @@ use crate::state::entry::Entries;
 use crate::state::log::{Claim, Log};
 use crate::wire::message::Delta;
 
-/// Bytes that an unknown member takes in the table, beyond its log.
+/// The bytes that a new member takes in the table, excluding its log.
 pub(crate) const NEWCOMER: usize = 112;
 
 impl Sync {
-    /// Takes a delta about another member. The caller has checked that it tells more than is known.
-    /// Returns what became of it. If it took effect, also returns what it has changed.
+    /// Processes a delta about another member, which the caller has checked is ahead of the local
+    /// log. Returns the outcome and, if the delta was applied, what it changed.
     ///
-    /// `is_pruned` says whether it tells of a member tombstone that was pruned here.
+    /// `is_pruned` is whether it describes a member at or before the prune time.
     pub(crate) fn accept(
         &mut self,
         context: &mut Context,
@@ -48,7 +48,7 @@ impl Sync {
         if is_unknown && is_pruned {
             return nothing;
         }
-        // Which places it takes is known for certain once all of it has arrived.
+        // The member's capacity pool is certain only once the delta is complete.
         if !has_place(context, delta.origin, Account::Living)
             && !has_place(context, delta.origin, Account::Gone)
         {
@@ -72,7 +72,7 @@ impl Sync {
                 place_and_apply(context, delta.origin, &staged.claim(), most),
             ),
             Acceptance::Stale => nothing,
-            // A node that is far behind gets the same from several peers, and the rest from any of them.
+            // A node that is far behind expects duplicates from several peers (T8).
             Acceptance::Again if self.is_behind() => nothing,
             Acceptance::Again => (Taken::Lacks, None),
             Acceptance::Kept if sent == Sent::InParts => (Taken::Waits, None),
@@ -86,7 +86,8 @@ impl Sync {
     }
 }
 
-/// Applies a whole claim, if the table has a place for its member, and the log stays within its limit.
+/// Applies a complete delta if the table has capacity for the member and the log stays within
+/// `most` bytes.
 fn place_and_apply(
     context: &mut Context,
     id: NodeId,
@@ -105,8 +106,8 @@ fn place_and_apply(
     }
 }
 
-/// Whether a log would take more than this with a claim laid upon it. The claim may overwrite much, so where the sum of both
-/// does not tell, it is tried.
+/// Whether applying a complete delta would make a log larger than `most`. The delta may overwrite
+/// entries, so if the sum of the sizes exceeds the limit, it is applied to a copy.
 fn outgrows(held: Option<&Log>, claim: &Claim<'_>, most: usize) -> bool {
     let size = held.map_or(0, Log::size);
     if size.saturating_add(claim.run.len()) <= most {
@@ -117,13 +118,13 @@ fn outgrows(held: Option<&Log>, claim: &Claim<'_>, most: usize) -> bool {
     log.size() > most
 }
 
-/// Whether the table has a place for a member.
+/// Whether the table has capacity for a member.
 pub(crate) fn has_place(context: &Context, id: NodeId, account: Account) -> bool {
     let held = context.table.condition(id);
     context.table.has_place(&context.config, held, account)
 }
 
-/// There is no place for a member. If it lives, the application is told.
+/// Counts a member that was rejected for lack of capacity, and reports it if it is live.
 fn refuse(context: &mut Context, id: NodeId, entries: &[u8], account: Account) {
     count(&mut context.metrics.refused_members);
     if account == Account::Living {
@@ -134,7 +135,7 @@ fn refuse(context: &mut Context, id: NodeId, entries: &[u8], account: Account) {
     }
 }
 
-/// Bytes that the votes in a run of entries take beyond the run.
+/// The additional memory, in bytes, for storing the votes in these encoded entries.
 fn votes_in(run: &[u8]) -> usize {
     let lists = Entries::new(run).filter(|entry| entry.key == VOTES);
     let ballots = lists.flat_map(|entry| decode_votes(entry.value.unwrap_or_default()));
@@ -156,7 +157,7 @@ pub(super) mod tests {
 
     pub(in crate::sync) const ID: NodeId = NodeId::from_u64(1);
 
-    /// What a log says above `after` and up to `upto`.
+    /// The delta of a log for the versions in `(after, upto]`.
     pub(in crate::sync) fn delta(log: &Log, after: u64, upto: u64) -> Delta<'_> {
         let rest = log.after(after).rest();
         let tail = log.after(upto).rest();
@@ -171,7 +172,7 @@ pub(super) mod tests {
         }
     }
 
-    /// What becomes of a delta, and whether it has taken effect.
+    /// Returns the outcome for a delta, and whether it was applied.
     fn accept(
         context: &mut Context,
         sync: &mut Sync,

@@ -1,7 +1,7 @@
-//! What a whole claim means: the table takes it over, and the application is told what that changes.
+//! Applies complete deltas to the table and emits the resulting events.
 //!
-//! `apply` changes the table and returns a [`MemberChange`]. The node tells the other machines
-//! of it. Then it has the application told, by [`tell_status`] and [`tell_attributes`].
+//! `apply` modifies the table and returns a [`MemberChange`]. The node passes it to the other
+//! components, and then emits events through [`tell_status`] and [`tell_attributes`].
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -18,36 +18,36 @@ use crate::state::attribute::{ADDRESS, Declared, STATUS, VOTES, user_key};
 use crate::state::entry::Entries;
 use crate::state::log::{Claim, Log, keys};
 
-/// What a claim has changed about a member. The other machines are told of it.
+/// What a complete delta changed about a member, for the other components.
 #[derive(Debug)]
 pub(crate) struct MemberChange {
     pub(crate) id: NodeId,
-    /// The log before.
+    /// The previous log.
     pub(crate) old: Log,
-    /// The condition before.
+    /// The previous condition.
     pub(crate) was: Condition,
     /// Whether the member was unknown before.
     pub(crate) is_new: bool,
-    /// Whether the member runs under another generation than before.
+    /// Whether the member's generation changed.
     pub(crate) restarted: bool,
-    /// Whether the claim says that the member was removed.
+    /// Whether the new log marks the member as removed.
     pub(crate) is_removed: bool,
-    /// The address that the member had when this claim removed it, if it was down until then.
+    /// The member's last address, if this delta removed it while it was down.
     pub(crate) address_when_removed: Option<SocketAddr>,
-    /// The list of votes that it publishes now.
+    /// The member's current vote list, encoded.
     pub(crate) votes: Vec<u8>,
 }
 
-/// Whether the application is told what a change means for the attributes of a member.
+/// Whether a member's attribute changes are reported to the application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Attributes {
-    /// It is: it knows the member.
+    /// Reported, because the application knows the member.
     Told,
-    /// They are held back until it is told that the member is up.
+    /// Deferred until the member is reported as up.
     HeldBack,
 }
 
-/// Applies a whole claim about another member to the table.
+/// Applies a complete delta about another member to the table.
 pub(super) fn apply(context: &mut Context, id: NodeId, claim: &Claim<'_>) -> Option<MemberChange> {
     debug_assert_ne!(id, context.own, "only this node writes its log");
     let now = context.now;
@@ -73,7 +73,7 @@ pub(super) fn apply(context: &mut Context, id: NodeId, claim: &Claim<'_>) -> Opt
     debug_assert!(new.frontier() >= claim.frontier);
     let restarted = old.frontier() > 0 && new.generation() > old.generation();
     let is_new = old.frontier() == 0;
-    // A log that says nothing, not even an address, has no node behind it.
+    // An empty log, without even an address, belongs to no running node.
     let is_removed = new.size() == 0 || new.buried().is_some();
     let condition = if is_removed {
         Condition::Removed
@@ -104,7 +104,7 @@ pub(super) fn apply(context: &mut Context, id: NodeId, claim: &Claim<'_>) -> Opt
     })
 }
 
-/// Counts the entries of a claim that the log before did not hold.
+/// Counts the entries of a complete delta that the old log did not hold.
 fn count_entries(context: &mut Context, claim: &Claim<'_>, old: &Log) {
     let after = if claim.after == 0 { 0 } else { old.frontier() };
     let entries = Entries::new(claim.run).after(after);
@@ -112,20 +112,20 @@ fn count_entries(context: &mut Context, claim: &Claim<'_>, old: &Log) {
     add(&mut context.metrics.entries_applied, n);
 }
 
-/// The condition of a member whose log says that it was not removed.
+/// The condition of a member whose log is not a member tombstone.
 fn condition_of(record: &Record, was: Condition, restarted: bool) -> Condition {
     if record.declared() == Declared::Left {
         Condition::Left
     } else if was == Condition::Down && !restarted {
         Condition::Down
     } else {
-        // If it was removed, it has written since, so it lives.
+        // If it was removed, it has written since, so it is alive.
         Condition::Live
     }
 }
 
-/// Tells the application if a member that it knows has left, and notes if the member has restarted. `told` is the generation
-/// under which the member was told up.
+/// Emits `MemberLeft` if a reported member has left, and records a restart. `told` is the
+/// generation under which the member was reported as up.
 pub(crate) fn tell_status(
     context: &mut Context,
     change: &MemberChange,
@@ -144,7 +144,7 @@ pub(crate) fn tell_status(
     record.returns |= change.restarted && record.told != Told::Never;
     let took_part = matches!(before, Some(Declared::Up | Declared::Leaving));
     if record.is_untold() && (change.restarted || !took_part) {
-        // It is news from now on that the member is up.
+        // The wait to report the member as up starts now.
         record.since = now;
         record.is_doubted = false;
     }
@@ -152,8 +152,8 @@ pub(crate) fn tell_status(
         return Attributes::HeldBack;
     }
     let has_left = record.condition == Condition::Left && change.was != Condition::Left;
-    // To the application a member is up until it is told otherwise, though it may have restarted, and may leave before it has
-    // joined again. One that was held down may turn out to have left.
+    // The application considers a member up until another event, even if it has restarted and
+    // leaves before rejoining. A member that was marked down may also turn out to have left.
     let ends = record.told == Told::Up || took_part && !record.returns;
     if has_left && ends {
         record.told = Told::Ended;
@@ -167,7 +167,7 @@ pub(crate) fn tell_status(
     Attributes::Told
 }
 
-/// Tells the application which attributes of a member differ from an earlier state of its log.
+/// Emits an event for each attribute of a member that differs from the log `old`.
 pub(crate) fn tell_attributes(context: &mut Context, id: NodeId, old: &Log) {
     let record = context.table.get(id);
     let changes = record.map(|record| changes(old, &record.log));
@@ -176,8 +176,8 @@ pub(crate) fn tell_attributes(context: &mut Context, id: NodeId, old: &Log) {
     }
 }
 
-/// The application's keys whose values differ between two states of a log, with their new values.
-/// O(n log n) for the n entries of both.
+/// Returns the application keys whose values differ between two states of a log, with their new
+/// values. O(n log n) in the total number of entries.
 fn changes(old: &Log, new: &Log) -> SmallVec<[(Key, Option<Value>); 2]> {
     let same_generation = old.generation() == new.generation();
     let mut changes = SmallVec::new();
@@ -191,7 +191,7 @@ fn changes(old: &Log, new: &Log) -> SmallVec<[(Key, Option<Value>); 2]> {
     };
     let known = if same_generation { old.frontier() } else { 0 };
     let complete = same_generation && new.floor() <= known;
-    // If the old log was only continued, then only keys that were written since can differ.
+    // If the old log was only extended, only keys written since then can differ.
     let later = new.after(if complete { known } else { 0 });
     let keys = keys(later);
     let find = |key: &[u8]| keys.binary_search_by_key(&key, |(key, _)| *key);
@@ -227,7 +227,7 @@ mod tests {
             .collect()
     }
 
-    /// Applies a log as it is now, and returns what the application is told of it.
+    /// Applies a log and returns the resulting events.
     fn learn(context: &mut Context, number: u16, log: &Log) -> Vec<Event> {
         let id = NodeId::from_u64(u64::from(number));
         let change = apply(context, id, &log.claim_after(0)).unwrap();
@@ -349,8 +349,8 @@ mod tests {
     }
 
     proptest! {
-        /// Each key that shows another value is told once, and no other key is told. That holds whatever
-        /// was written, deleted and collected in between, and also if the generation is another one.
+        /// Exactly the keys whose values changed are reported, once each, after any sequence of
+        /// writes, deletes, garbage collection and restarts.
         #[test]
         fn what_differs_is_told_once(
             writes in proptest::collection::vec((0_u8..6, any::<Option<bool>>(), any::<bool>()), 1..60),

@@ -1,13 +1,13 @@
-//! How a node that is far behind catches up: it asks several peers at a time, each for another part of the id space.
+//! Parallel catch-up: a node that is far behind fetches different regions from several peers (E11).
 //!
-//! It tells each peer by a [filter](super::filter) what it holds of that part. If the answer has no room for all that it
-//! lacks there, the part is divided, and other peers are asked for its quarters. So no peer bears it all, and hardly
-//! anything comes twice.
+//! It sends each peer a [filter](super::filter) of the logs that it holds in one region. If the
+//! response is truncated, the region is divided and other peers are asked for its quarters. This
+//! spreads the load and transfers almost nothing twice.
 //!
 //! # Invariants
 //!
-//! - The parts that are still to be learned do not overlap.
-//! - At most [`MOST`] exchanges are under way for this purpose, each with another peer.
+//! - The outstanding regions do not overlap.
+//! - At most [`MOST`] catch-up exchanges are in progress, each with a different peer.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -23,45 +23,47 @@ use crate::rng::below;
 use crate::state::attribute::Declared;
 use crate::time::{self, Instant};
 
-/// The most exchanges under way. A leg takes 17 kB, and a socket mostly has room for so many legs.
+/// The maximum number of concurrent exchanges. A step takes up to 17 kB, and a typical socket
+/// buffer holds this many.
 const MOST: usize = 8;
 
-/// So many members are drawn, to find one that is up and not under way.
+/// The number of members sampled to find one that is up and not already in use.
 const DRAWN: usize = 2 * MOST;
 
-/// The time that an exchange takes, before any has been measured.
+/// The initial estimate of an exchange's duration.
 const FIRST_TRIP: Duration = Duration::from_millis(100);
 
-/// After so many exchanges without an answer the rest is left to rounds.
+/// The number of consecutive timeouts after which the rest is left to regular rounds.
 const SILENT: usize = 8;
 
-/// After so many exchanges without an answer further ones are waited for longer.
+/// The number of consecutive timeouts after which the timeout starts to double.
 const LOST: usize = 3;
 
-/// After so many times that the whole id space was learned and nothing new came, the rest is left to rounds.
+/// The number of full passes without new data after which the rest is left to regular rounds.
 const IN_VAIN: u8 = 3;
 
-/// The most bytes of a filter. It shares a datagram of any allowed length with the head of a SYN.
+/// The maximum size of a filter in bytes. With a SYN header, it fits in a datagram of any allowed
+/// size.
 const MOST_FILTER: usize = 320;
 
-/// The catching up of a node. See the [module](self).
+/// The catch-up state of a node. See the [module](self).
 #[derive(Debug)]
 pub(super) struct CatchUp {
-    /// What is still to be learned. None: there is nothing to catch up with.
+    /// The outstanding regions. Empty if the node is not behind.
     parts: Vec<Part>,
-    /// How often the whole id space was learned since anything new has come.
+    /// The number of full passes since new data last arrived.
     in_vain: u8,
-    /// How many exchanges have had no answer since one had.
+    /// The number of consecutive timeouts.
     silent: usize,
-    /// The usual time that an exchange takes.
+    /// The smoothed duration of an exchange.
     trip: Duration,
 }
 
-/// A part of the id space.
+/// An outstanding region.
 #[derive(Debug)]
 struct Part {
     region: Region,
-    /// Who is asked for it, and since when.
+    /// The peer from which it was requested, and when.
     asked: Option<(SocketAddr, Instant)>,
 }
 
@@ -82,20 +84,20 @@ impl CatchUp {
         !self.parts.is_empty()
     }
 
-    /// For which part of the id space a peer is asked, if it is.
+    /// The region that was requested from a peer, if any.
     pub(super) fn asked_of(&self, peer: SocketAddr) -> Option<Region> {
         let mut parts = self.parts.iter();
         Some(parts.find(|part| part.is_asked_of(peer))?.region)
     }
 
-    /// A leg has come in. Tells whether the last part is learned with it.
+    /// Handles an incoming exchange step. Returns whether it completed the catch-up.
     pub(super) fn on_leg(
         &mut self,
         context: &mut Context,
         from: SocketAddr,
         progress: Progress,
     ) -> bool {
-        // Where exchanges only give, nobody would answer.
+        // In push mode, no peer would respond.
         if progress == Progress::GoesOn || context.config.mode == Mode::Push {
             return false;
         }
@@ -118,13 +120,13 @@ impl CatchUp {
         !self.is_behind()
     }
 
-    /// Something new has come.
+    /// Records that new data has arrived.
     pub(super) const fn note_news(&mut self) {
         self.in_vain = 0;
     }
 
-    /// The last part is learned, but tables still differ: parts of answers may be lost. Begins anew, until that has brought
-    /// nothing for [`IN_VAIN`] times.
+    /// Starts another pass because tables still differ; parts of responses may have been lost.
+    /// Gives up after [`IN_VAIN`] passes without new data.
     pub(super) fn go_on(&mut self, context: &mut Context) {
         self.in_vain = self.in_vain.saturating_add(1);
         if self.in_vain <= IN_VAIN {
@@ -133,7 +135,7 @@ impl CatchUp {
         }
     }
 
-    /// Learns all of the id space, unless that is under way or exchanges only give.
+    /// Starts a catch-up of the whole id space, unless one is in progress or the mode is push.
     pub(super) fn begin_anew(&mut self, context: &mut Context) {
         if !self.is_behind() && context.config.mode != Mode::Push {
             self.in_vain = 0;
@@ -141,7 +143,7 @@ impl CatchUp {
         }
     }
 
-    /// A peer has answered.
+    /// Updates the duration estimate after a response.
     fn on_answer(&mut self, now: Instant, part: &Part) {
         self.silent = 0;
         if let Some((_, since)) = part.asked {
@@ -150,7 +152,7 @@ impl CatchUp {
         }
     }
 
-    /// A region is to be learned, or its quarters where a filter of it would be too long.
+    /// Queues a region, or its quarters if its filter would be too large.
     fn begin(&mut self, table: &Table, region: Region) {
         if filter::fits(table, region, MOST_FILTER) {
             let asked = None;
@@ -160,35 +162,36 @@ impl CatchUp {
         }
     }
 
-    /// The quarters of a region are still to be learned.
+    /// Queues the quarters of a region.
     fn divide(&mut self, table: &Table, region: Region) {
         for quarter in region.quarters() {
             self.begin(table, quarter);
         }
     }
 
-    /// Has as many exchanges under way as may be. To be called, too, when the timer tells that one has taken too long.
+    /// Expires overdue exchanges and starts as many new ones as allowed. Also called when the timer
+    /// fires.
     pub(super) fn ask(&mut self, context: &mut Context) {
         self.give_up_late(context.now);
         while self.under_way() < MOST && self.ask_another(context) {}
         let asked = self.parts.iter().filter_map(|part| part.asked);
         let first = asked.map(|(_, since)| since).min();
         if first.is_none() {
-            // Nobody is left to be asked. Few nodes are ever far behind, so the list keeps no room.
+            // No peer is left to ask. Catching up is rare, so free the list.
             self.parts = Vec::new();
         }
         let due = first.map(|since| since.saturating_add(self.patience()));
         context.timers.set(Timer::CatchUp, due);
     }
 
-    /// Gives up the exchanges that have taken too long. Further ones are waited for longer.
+    /// Abandons the exchanges that have timed out, and backs off.
     fn give_up_late(&mut self, now: Instant) {
         let patience = self.patience();
         let is_late = |(_, since): &mut (_, Instant)| since.saturating_add(patience) <= now;
         let parts = self.parts.iter_mut();
         let late = parts.filter_map(|part| part.asked.take_if(is_late)).count();
         if late > 0 && self.silent >= LOST {
-            // So many answers are hardly lost one after the other: they take longer.
+            // So many consecutive losses are unlikely, so responses are probably slow.
             self.trip = self.trip.saturating_mul(2);
         }
         self.silent = self.silent.saturating_add(late);
@@ -197,7 +200,7 @@ impl CatchUp {
         }
     }
 
-    /// How long an exchange is waited for.
+    /// The timeout of an exchange.
     fn patience(&self) -> Duration {
         self.trip.saturating_mul(3).saturating_add(OVERTAKING)
     }
@@ -207,7 +210,8 @@ impl CatchUp {
         parts.filter(|part| part.asked.is_some()).count()
     }
 
-    /// Asks another peer for a part, if there are both: a member that is up, or else any, or a seed.
+    /// Requests an unassigned region from an unused peer. Returns false if there is no such region
+    /// or peer.
     fn ask_another(&mut self, context: &mut Context) -> bool {
         let Some(at) = self.parts.iter().position(|part| part.asked.is_none()) else {
             return false;
@@ -222,7 +226,8 @@ impl CatchUp {
         true
     }
 
-    /// A peer that is not asked for anything yet. One that has just come up again knows the other side of a split.
+    /// Selects an unused peer: preferably a member that is up, otherwise any live member, or a
+    /// seed. One that has just recovered comes first, since it knows the other side of a partition.
     fn choose(&self, context: &mut Context) -> Option<(SocketAddr, Receiver)> {
         let is_free =
             |address: SocketAddr| !self.parts.iter().any(|part| part.is_asked_of(address));
@@ -258,7 +263,7 @@ mod tests {
     use crate::context::testing::{address, at, context, generation, log_of};
     use crate::identity::NodeId;
 
-    /// A node that knows so many peers.
+    /// A node that knows `peers` members.
     fn node(peers: u16) -> (Context, CatchUp) {
         let mut context = context(|_| ());
         for peer in 2..peers + 2 {
@@ -267,7 +272,7 @@ mod tests {
         (context, CatchUp::default())
     }
 
-    /// Whom the node asks, and for which part.
+    /// The peers that the node asks, and the region for each.
     fn asked(context: &mut Context, catch_up: &CatchUp) -> Vec<(SocketAddr, Region)> {
         let messages: Vec<Outgoing> = context.drain_messages().collect();
         let asked = messages.iter().filter_map(|message| match message {
@@ -289,7 +294,7 @@ mod tests {
         let mut under_way = asked(&mut context, &catch_up);
         let regions: Vec<Region> = under_way.iter().map(|(_, region)| *region).collect();
         assert_eq!(regions, Region::ALL.quarters().collect::<Vec<_>>());
-        // Each of the quarters is too much for one answer, and none of their quarters is.
+        // Each quarter is too large for one response, but its own quarters fit.
         for _ in 0..4 {
             let (peer, _) = under_way.remove(0);
             assert!(!catch_up.on_leg(&mut context, peer, Progress::GoesOn));

@@ -1,15 +1,16 @@
-//! The exchange: two replicas find what differs, and give each other what is newer.
+//! The anti-entropy exchange, in which two nodes find their differences and send each other the
+//! newer data.
 //!
-//! 1. SYN: the table hash, and the origins that changed lately.
-//! 2. ACK: nothing if the hashes agree. Otherwise what the peer lacks, and a request for what this node
-//!    lacks.
-//! 3. ACK2: what was asked for.
+//! - SYN: the table hash, and the origins that changed recently.
+//! - ACK: omitted if the hashes match. Otherwise what the peer lacks, and requests for what this
+//!   node lacks.
+//! - ACK2: the requested data.
 //!
-//! A leg does not depend on memory of an earlier one: the [`Leg`] shows whether what the sender told
-//! explains the difference between the tables. If not, the next leg names this node's own [recent
-//! changes](super::news). After that the legs [narrow the difference down](super::narrowing) by sub-hashes
-//! of regions of the id space, until the regions are small enough to list. Each leg is answered by the next
-//! one, up to [`LAST_LEG`]. What is still open then is left to the next exchange.
+//! Steps are stateless: a [`Leg`] determines from one datagram whether it explains the difference
+//! between the tables (E1). If not, the next step advertises this node's [recent
+//! changes](super::news). Later steps [narrow down the difference](super::narrowing) by comparing
+//! hashes of regions, until the regions are small enough to list. The exchange ends at
+//! [`LAST_LEG`], and any remaining difference is left to the next one.
 
 use core::net::SocketAddr;
 
@@ -28,13 +29,14 @@ use crate::rng::below;
 use crate::state::table_hash::Salt;
 use crate::wire::message::{ExchangeHead, Extent, Item, Sender, Summary};
 
-/// After so many bytes of answers between two rounds, each further one takes one datagram. Who is far behind
-/// goes on with the members of which it learns. So seeds do not bear it all when many join at once.
+/// The response budget in bytes between two rounds, beyond which each response is limited to one
+/// datagram (E11b). A peer that is far behind continues with the members that it learns, so the
+/// seeds do not carry a whole mass join.
 const ANSWERED: usize = 500_000;
 
 impl Sync {
-    /// A leg that does not end the exchange has come in. Its items follow, by [`Sync::on_item`], then
-    /// [`Sync::conclude`] and [`Sync::answer`].
+    /// Starts processing a step that does not end the exchange. Call [`Sync::on_item`] for each
+    /// item, then [`Sync::conclude`] and [`Sync::answer`].
     pub(crate) fn begin_leg(
         context: &Context,
         from: SocketAddr,
@@ -42,8 +44,9 @@ impl Sync {
         head: ExchangeHead,
     ) -> Leg {
         let mut leg = Leg::new(context, from, sender, head);
-        // The sender's clock went back, and it has forgotten a later generation than this. Or another node of its name
-        // lives. Or it was removed here. Until it knows that, nobody takes its word. So it is told in any mode.
+        // The sender has a later generation that it forgot when its clock went back, shares its
+        // name with a live member, or was removed here. Its writes are ignored until it learns
+        // that, so send it the log in every mode.
         let is_behind = context.known(sender.id).0 > sender.generation;
         let is_unheard =
             is_behind || is_removed(context, sender) || lives_elsewhere(context, from, sender);
@@ -54,7 +57,7 @@ impl Sync {
         leg
     }
 
-    /// An item of a leg that is not a delta.
+    /// Handles an item other than a delta.
     pub(crate) fn on_item(&self, context: &mut Context, leg: &mut Leg, item: Item<'_>) {
         match item {
             Item::Summary(told) => match leg.recognise(context, told) {
@@ -68,8 +71,8 @@ impl Sync {
             Item::Split(split) => leg.on_split(context, split),
             Item::Complete(region) => leg.on_complete(region),
             Item::Filter(bytes) => give_what_is_not_held(context, leg, bytes),
-            // The node handles deltas. It has also read already what the leg says of the
-            // shared map, of the address and of the sender's clock.
+            // `Node` handles deltas, and has already read the items about the shared map, address
+            // validation and the sender's clock.
             Item::Delta(_)
             | Item::Removed(_)
             | Item::MapSummary(_)
@@ -83,7 +86,7 @@ impl Sync {
         }
     }
 
-    /// The sender knows a newcomer, or another generation of a known origin. Its log will tell which.
+    /// Requests the log for a summary of an unknown origin or generation.
     fn on_unrecognised(&self, leg: &mut Leg, told: Summary) {
         if !leg.may_ask {
             return;
@@ -96,7 +99,7 @@ impl Sync {
         });
     }
 
-    /// The origin that a summary hints at, if a part of its log has arrived.
+    /// Resolves a summary to an origin with a staged partial delta.
     fn recognise_partial(&self, salt: Salt, told: Summary) -> Option<NodeId> {
         let mut partials = self.staging.origins();
         let hinted = |(id, generation): &(NodeId, Generation)| {
@@ -106,8 +109,8 @@ impl Sync {
         Some(origin)
     }
 
-    /// All items of a leg have been read. Works out the answer, and whether this node has learned the whole
-    /// table. `loss` is the share of datagrams that is being lost.
+    /// Completes the response plan after all items were read, and returns whether this node has
+    /// learned the whole table. `loss` is the current loss rate.
     pub(crate) fn conclude(&mut self, context: &mut Context, leg: &mut Leg, loss: f64) -> Learned {
         for region in core::mem::take(&mut leg.complete) {
             give_what_is_not_named(context, leg, region);
@@ -123,23 +126,23 @@ impl Sync {
         if !leg.is_explained() && self.may_explain(context, leg.head.leg) {
             self.explain(context, leg, loss);
         }
-        // Nobody answers the last leg.
+        // The last step is never answered.
         if leg.head.leg.saturating_add(1) < LAST_LEG && !self.awaits_withdrawals() {
             narrow_down(context, leg);
         }
         leg.learned(context)
     }
 
-    /// Whether to look for what this leg has not explained. In a large cluster of which much changes at once, tables always
-    /// differ. There the SYN has to explain that, and the answer to it, unless this node has asked by a filter. Later legs
-    /// speak of a part of the tables.
+    /// Whether to look for differences that this step leaves unexplained (E10). In a large, busy
+    /// cluster tables always differ, so only the SYN and the ACK qualify, and the ACK not during
+    /// catch-up. Other steps cover only part of the table.
     const fn may_explain(&self, context: &Context, leg: u8) -> bool {
         let speaks_of_all = leg == FIRST_LEG + 1 && !self.catch_up.is_behind();
         leg == FIRST_LEG || speaks_of_all || !context.table.is_large()
     }
 
-    /// Answers a leg, and sees to it that what is still missing is asked for. Tells whether this node was far behind, and
-    /// has caught up with it.
+    /// Queues the response to a step and requests what is still missing. Returns whether the step
+    /// completed a catch-up.
     pub(crate) fn answer(&mut self, context: &mut Context, mut leg: Leg) -> bool {
         let head = leg.head;
         let greet = leg.is_stranger && head.leg == FIRST_LEG;
@@ -165,10 +168,10 @@ impl Sync {
             return is_done;
         }
         if answers {
-            // An answer takes what it says next off the end of its plan.
+            // The encoder pops items from the end of the plan.
             leg.plan.reverse();
             if self.catch_up.is_behind() {
-                // Each peer that is asked at the same time is to bring something else.
+                // Peers that are asked concurrently should deliver different logs.
                 let start = below(&mut context.rng, leg.plan.len());
                 leg.plan.rotate_left(start);
             }
@@ -186,7 +189,7 @@ impl Sync {
         is_done
     }
 
-    /// How many datagrams an answer may take.
+    /// Returns the maximum number of datagrams for a response, and charges the response budget.
     fn most_for(&mut self, context: &Context, leg: &Leg) -> u32 {
         if self.answered >= ANSWERED {
             return 1;
@@ -200,8 +203,8 @@ impl Sync {
         BUDGET
     }
 
-    /// Asks for the rest of what a leg had no room for. If the leg were asked for anew, it would end at the
-    /// same place.
+    /// Requests the remainder of logs that a truncated step cut off (E12). Repeating the original
+    /// request would be cut off at the same point.
     fn ask_for_what_was_cut_off(&self, context: &Context, leg: &mut Leg) {
         let is_partial = |origin: &NodeId| self.resume(context, *origin).is_some();
         let named = leg.named.iter().copied();
@@ -213,13 +216,13 @@ impl Sync {
         }
     }
 
-    /// Exchanges of a node that is far behind have taken too long, or peers have rested.
+    /// Handles the catch-up timer.
     pub(crate) fn on_catch_up_due(&mut self, context: &mut Context) {
         self.catch_up.ask(context);
     }
 }
 
-/// Tells the sender of a SYN that the table has no place for it. It would be asked for itself in vain.
+/// Answers a SYN with `Full`, since there is no capacity for the sender's log.
 fn tell_no_place(context: &mut Context, leg: &mut Leg) {
     if leg.head.leg == FIRST_LEG {
         leg.plan.push(Planned::Full);
@@ -227,8 +230,8 @@ fn tell_no_place(context: &mut Context, leg: &mut Leg) {
     }
 }
 
-/// Asks the sender of a SYN for itself if this node does not know it, or knows an earlier generation of
-/// it. The sender need not tell of itself for that: to find it by comparing tables takes more legs.
+/// Requests the log of a SYN's sender if its current generation is unknown (E13). Finding it by
+/// comparing tables would take more steps.
 fn ask_for_stranger(context: &Context, leg: &mut Leg) {
     let (head, sender) = (leg.head, leg.sender);
     let known = context.known(sender.id).0 >= sender.generation;
@@ -255,7 +258,7 @@ fn lives_elsewhere(context: &Context, from: SocketAddr, sender: Sender) -> bool 
     })
 }
 
-/// Whether this node has removed the sender under the generation that it has.
+/// Whether this node has removed the sender's current generation.
 fn is_removed(context: &Context, sender: Sender) -> bool {
     context.table.get(sender.id).is_some_and(|record| {
         record.condition == Condition::Removed && record.log.generation() == sender.generation
@@ -280,7 +283,7 @@ mod tests {
         Sync::default()
     }
 
-    /// The answers that were noted: leg and plan, in the order in which it is carried out.
+    /// The queued responses, each as its step number and its plan in sending order.
     fn answers(context: &mut Context) -> Vec<(u8, Vec<Planned>)> {
         let answers = context
             .drain_messages()

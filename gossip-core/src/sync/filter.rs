@@ -1,12 +1,12 @@
-//! Filters: "I hold these logs of this region. Give me the others."
+//! Bloom filters of the logs that a node holds in a region (E6a).
 //!
-//! Where most of a region differs, a list of all that a node holds there would cost more than what it lacks. A
-//! filter (Bloom, *Space/Time Trade-offs in Hash Coding with Allowable Errors*, 1970) says the same in ten bits for
-//! each log. It takes about one in a hundred logs that the node lacks for one that it holds. The next filter is made
-//! under another [`Salt`], so it takes others.
+//! If most of a region differs, listing the logs held there costs more than the missing data. A
+//! filter (Bloom, *Space/Time Trade-offs in Hash Coding with Allowable Errors*, 1970) takes ten
+//! bits per log, with about 1 % false positives. The next filter uses another [`Salt`], and so has
+//! different false positives.
 //!
-//! A log stands in a filter by its origin, its generation and its frontier. So a peer that knows more of it than the
-//! node finds out how far the node knows it, by looking for earlier frontiers.
+//! A log is represented by its origin, generation and frontier. A peer that is ahead finds the
+//! sender's frontier by testing earlier ones.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -16,43 +16,43 @@ use crate::membership::{Region, Table};
 use crate::state::table_hash::Salt;
 use crate::wire::codec;
 
-/// How many bits a filter has for each log, where there is room.
+/// The number of bits per log, if space allows.
 const BITS: usize = 10;
 
-/// How many it has at least: then it takes one in forty of others for one that it holds.
+/// The minimum number of bits per log, which gives about 2.5 % false positives.
 const FEWEST_BITS: usize = 8;
 
-/// How many of them stand for one log: `ln 2` times as many, which lets the fewest others look like it.
+/// The number of hash functions. `BITS * ln 2` minimises false positives.
 const HASHES: u32 = 7;
 
-/// The fewest bytes of a filter that holds anything. In fewer, a few logs would fill most of the bits.
+/// The minimum size of a non-empty filter in bytes. A smaller one would saturate with a few logs.
 const LEAST: usize = 8;
 
-/// The bytes of an item with a filter beyond its bits: a kind, a length and a region.
+/// The bytes of a filter item besides its bits: kind, length and region.
 const HEAD: usize = 1 + 2 + 9;
 
-/// How many frontiers before the present one a peer looks for. A member writes a few entries where a cluster forms or
-/// grows together again.
+/// The number of earlier frontiers that a peer tests. A member writes a few entries while a cluster
+/// forms or heals.
 const EARLIER: u64 = 4;
 
-/// The logs that a peer holds of a region. See the [module](self).
+/// A peer's filter of the logs that it holds in a region. See the [module](self).
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Filter<'a> {
     pub(super) region: Region,
     salt: Salt,
-    /// None if the peer holds nothing there.
+    /// Empty if the peer holds nothing there.
     bits: &'a [u8],
 }
 
 impl<'a> Filter<'a> {
-    /// Reads what stands in an item of a datagram with this salt.
+    /// Decodes a filter item from a datagram with this salt.
     pub(super) fn read(bytes: &'a [u8], salt: Salt) -> Option<Self> {
         let (region, bits): (Region, _) = codec::take(bytes)?;
         region.is_valid().then_some(Self { region, salt, bits })
     }
 
-    /// How far the peer knows a log that is known here up to `frontier`: the latest of the frontiers that are looked for,
-    /// or 0.
+    /// Returns the peer's frontier of a log: the highest of `frontier` and the `EARLIER` ones
+    /// before it that the filter contains, or 0.
     pub(super) fn known(&self, origin: NodeId, generation: Generation, frontier: u64) -> u64 {
         let least = frontier.saturating_sub(EARLIER).max(1);
         let mut frontiers = (least..=frontier).rev();
@@ -67,10 +67,10 @@ impl<'a> Filter<'a> {
     }
 }
 
-/// A log as it stands in a filter: its origin, its generation and its frontier.
+/// A filter element: a log's origin, generation and frontier.
 type Trace = (NodeId, Generation, u64);
 
-/// Writes a filter of what a table holds of a region, for a datagram with this salt that has `room` bytes left.
+/// Encodes a filter of the table's logs in a region, for a datagram with `room` bytes left.
 pub(crate) fn write(table: &Table, region: Region, salt: Salt, room: usize) -> Vec<u8> {
     let records = table.region(region);
     let logs = records.map(|r| (r.id, r.log.generation(), r.log.frontier()));
@@ -104,14 +104,14 @@ pub(crate) fn bits_of(
     bits
 }
 
-/// Whether so many bytes are enough for the bits of a filter of what a table holds of a region.
+/// Whether a filter of the table's logs in a region fits in `most` bytes.
 pub(super) fn fits(table: &Table, region: Region, most: usize) -> bool {
     let logs = table.region(region).len();
     logs.saturating_mul(FEWEST_BITS).div_ceil(8) <= most
 }
 
-/// The bits that stand for a log in a filter of so many bytes (Kirsch and Mitzenmacher, *Less Hashing, Same Performance*,
-/// 2006).
+/// Returns a log's bit positions in a filter of `len` bytes, by double hashing (Kirsch and
+/// Mitzenmacher, *Less Hashing, Same Performance*, 2006).
 fn places(
     salt: Salt,
     (origin, generation, frontier): Trace,
@@ -135,7 +135,7 @@ mod tests {
 
     const SALT: [u8; 16] = [7; 16];
 
-    /// A table of so many members, and which of as many others a filter of it takes for members.
+    /// Builds a filter of `members` members, and returns the false positives among as many others.
     fn mistaken(members: u16, salt: Salt) -> Vec<u16> {
         let mut context = context(|_| ());
         for number in 0..members {

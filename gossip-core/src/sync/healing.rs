@@ -1,10 +1,13 @@
-//! When most logs change at once, a node lets pushes go first, and catches up afterwards.
+//! When most logs change at once, a node waits for the pushes and catches up afterwards (E11c).
 //!
-//! - *A split ends.* Most of what each side has written are votes against the other. They are obsolete a round trip later. A
-//!   node that compared tables at once would fetch them all, and then their withdrawals.
-//! - *Hundreds join.* Pushes go down one tree, over members that no two nodes know alike. So each node misses a few.
+//! - *A partition heals.* Most of what each side has written is votes against the other, which are
+//!   obsolete a round trip later. Comparing tables immediately would fetch all of them, and then
+//!   their withdrawals.
+//! - *A mass join.* Pushes use one tree, over member lists that differ between nodes, so every node
+//!   misses a few.
 //!
-//! Invariant: whatever it hears, a node does so once in [`SELDOM`] intervals at most, with [`REPEATS`] more passes.
+//! Invariant: whatever it receives, a node does this at most once per [`SELDOM`] intervals, with at
+//! most [`REPEATS`] further passes.
 
 use super::Sync;
 use crate::context::recent_changes::CAPACITY;
@@ -13,37 +16,39 @@ use crate::membership::{Condition, Record};
 use crate::time::{Instant, part};
 use crate::wire::message::Sender;
 
-/// A node waits for one of so many parts of an interval: pings go around the ring meanwhile, and pushes down the trees.
+/// The wait is an interval divided by this: enough for pings to go around the ring, and pushes down
+/// the trees.
 const PARTS: u32 = 4;
 
-/// Intervals between two waits. Where links are missing for good, members that are down are heard all the time.
+/// The minimum number of intervals between two waits. Under partial connectivity, down members are
+/// heard constantly.
 const SELDOM: u32 = 12;
 
-/// How often a node begins anew while tables differ: its peers catch up at the same time, and a filter hides one log in a
-/// hundred. Where logs change all the time, tables always differ.
+/// The maximum number of further passes while tables differ. Peers catch up concurrently and
+/// filters have false positives, but in a busy cluster tables always differ.
 const REPEATS: u8 = 4;
 
-/// Whether a node waits before it catches up. See the [module](self).
+/// The wait before a catch-up. See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct Healing {
     awaited: Option<Awaited>,
-    /// It does not begin to wait before this moment.
+    /// The earliest start of the next wait.
     next: Instant,
-    /// How often it may still begin anew.
+    /// The remaining number of passes.
     repeats: u8,
 }
 
 /// What a node waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Awaited {
-    /// That votes are withdrawn. It narrows no difference down meanwhile.
+    /// The withdrawal of votes. There is no narrowing in the meantime.
     Withdrawals,
-    /// That members cease to join. So many have, one soon after the other.
+    /// The end of a burst of joins. Holds the number of joins so far.
     Calm(usize),
 }
 
 impl Healing {
-    /// The node has caught up. Tells whether it is to begin anew.
+    /// Returns whether to start another pass after a completed catch-up, and counts it.
     pub(super) const fn take_repeat(&mut self, tables_differ: bool) -> bool {
         let repeats = tables_differ && self.repeats > 0;
         self.repeats = if repeats {
@@ -63,8 +68,8 @@ impl Healing {
 }
 
 impl Sync {
-    /// Somebody has been heard. Tells whether a split seems to end with that: the sender is down, and so are more members
-    /// than recent changes could tell of.
+    /// Starts the wait if a message suggests that a partition is healing: the sender is down, and
+    /// so are more members than the list of recent changes can hold. Returns whether it did.
     pub(crate) fn begin_healing(&mut self, context: &mut Context, sender: Sender) -> bool {
         let is_down = |record: &Record| {
             record.condition == Condition::Down && record.log.generation() == sender.generation
@@ -79,7 +84,7 @@ impl Sync {
         begins
     }
 
-    /// A push has told of a new member.
+    /// Handles a push that announces a new member.
     pub(crate) fn on_newcomer(&mut self, context: &mut Context) {
         if self.may_wait(context) && context.churns() {
             let joined = match self.healing.awaited {
@@ -94,15 +99,15 @@ impl Sync {
         !self.awaits_withdrawals() && context.now >= self.healing.next
     }
 
-    /// Whether a split has just ended, and this node waits for votes to be withdrawn.
+    /// Whether a partition has just healed and this node is waiting for votes to be withdrawn.
     pub(super) fn awaits_withdrawals(&self) -> bool {
         self.healing.awaited == Some(Awaited::Withdrawals)
     }
 
-    /// The node has waited for long enough.
+    /// Ends the wait and starts the catch-up.
     pub(crate) fn on_healing_due(&mut self, context: &mut Context) {
         if let Some(Awaited::Calm(joined)) = self.healing.awaited.take() {
-            // Recent changes tell of a few, and a node that has met no other table has hardly missed any.
+            // Recent changes cover a few joins, and if no table differed, little was missed.
             if joined <= CAPACITY || !self.differs(context, context.now) {
                 return;
             }
@@ -139,7 +144,7 @@ mod tests {
 
     #[test]
     fn however_often_members_that_are_down_are_heard_a_node_waits_seldom() {
-        // Where exchanges only give, no catching up stands in the way of the next wait.
+        // In push mode, no catch-up can block the next wait.
         let mut context = context(|config| config.mode = crate::Mode::Push);
         let mut sync = Sync::default();
         let sender = Sender {

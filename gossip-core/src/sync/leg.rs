@@ -1,15 +1,14 @@
-//! A leg: what its sender has told, and what to answer.
+//! One incoming exchange step, and the plan of the response.
 //!
-//! A [`Leg`] lays everything in a datagram that tells how far its sender knows an origin over this node's
-//! own table. If the hash of that overlay equals the sender's table hash, the difference is explained. On
-//! the way it collects the plan of the answer.
+//! A [`Leg`] overlays the local table with every frontier that the datagram mentions. If the hash
+//! of the overlay equals the sender's table hash, the difference is explained (E1).
 //!
 //! # Invariants
 //!
-//! - `overlay` is the hash of the own table in which each origin of `named` stands as the sender knows it.
-//! - The plan gives only if the mode lets this node give, and asks only if it lets this node ask. Three
-//!   things are planned in any mode, because nobody would believe the sender before they are settled: this
-//!   node's own log, a later generation of the sender, and the removal of the sender.
+//! - `overlay` is the hash of the local table with each origin in `named` at the sender's frontier.
+//! - The plan sends and requests data only as the mode allows. There are three exceptions, without
+//!   which the sender's writes would be ignored: this node's own log, a later generation of the
+//!   sender, and the sender's removal.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -31,28 +30,28 @@ use crate::wire::message::{
 /// The SYN.
 pub(crate) const FIRST_LEG: u8 = 1;
 
-/// The last leg, which is not answered. A difference between two tables of a million members is narrowed
-/// down to listed regions in four legs after the SYN. Requests and deltas follow.
+/// The last step, which is never answered. Narrowing a difference among a million members takes
+/// four steps after the SYN, followed by requests and deltas.
 pub(crate) const LAST_LEG: u8 = 8;
 
-/// Datagrams that one leg may take. With 1400 bytes each this is 17 kB. That is little enough for a socket
-/// buffer and for the peer that gives, and enough for a newcomer to catch up within a second or two.
+/// The maximum number of datagrams per step, 17 kB at 1400 bytes each. That fits a socket buffer
+/// and limits the sender's load, yet lets a new node catch up in a second or two.
 pub(crate) const BUDGET: u32 = 12;
 
-/// A datagram brings much if it brings more than one in so many of all bytes that are known.
+/// A datagram is a large gain if it delivers more than `1 / MUCH` of all known bytes (E11a).
 const MUCH: usize = 16;
 
-/// The most bytes of a summary.
+/// The maximum size of a summary in bytes.
 pub(crate) const SUMMARY: usize = 1 + 4 + 2 + 10;
 
-/// By how much a datagram may come later than one that was sent after it.
+/// The maximum expected delay of a reordered datagram.
 pub(crate) const OVERTAKING: Duration = Duration::from_millis(50);
 
-/// The most origins with the same upper half of their ids that are looked at. Of ten thousand origins, two
-/// have it in common by chance in one of a hundred clusters.
+/// The maximum number of origins examined per 32-bit id prefix. With 10,000 origins, one cluster in
+/// a hundred has two that share a prefix.
 const MAX_ALIKE: usize = 4;
 
-/// What the sender of a leg has told, and what to answer. See the [module](self).
+/// An incoming exchange step and the planned response. See the [module](self).
 #[derive(Debug)]
 pub(crate) struct Leg {
     pub(super) head: ExchangeHead,
@@ -60,63 +59,64 @@ pub(crate) struct Leg {
     pub(super) sender: Sender,
     /// Whether the sender is not a live member under its generation.
     pub(super) is_stranger: bool,
-    /// The salt under which the sender shortened what it told.
+    /// The salt of the sender's truncated hashes.
     pub(super) salt: Salt,
-    /// The hash of the own table with everything that the sender told laid over it.
+    /// The hash of the local table, overlaid with the sender's frontiers.
     overlay: u128,
-    /// The origins that the sender told of.
+    /// The origins that the sender mentioned.
     pub(super) named: SmallVec<[NodeId; 16]>,
-    /// The origins that the sender asked for as unknown to it. It may go on to tell of another generation
-    /// of them.
+    /// The origins that the sender requested as unknown. It may still mention another generation of
+    /// them.
     unknown: SmallVec<[NodeId; 8]>,
-    /// The regions of which the sender named everything that it holds.
+    /// The regions that the sender listed completely.
     pub(super) complete: SmallVec<[Region; 2]>,
-    /// Whether the sender has said by a filter what it holds, so that it waits for the rest.
+    /// Whether the sender sent a filter, and so waits for a response.
     pub(super) is_filtered: bool,
-    /// Whether the leg narrows a difference down, or tells of something that can only be asked for.
+    /// Whether the step narrows down a difference, or mentions something that can only be
+    /// requested.
     pub(super) narrows: bool,
-    /// Bytes of the deltas that the leg brought, and of those among them that were new.
+    /// The bytes of all deltas in the step, and of those that were new.
     pub(super) brought: usize,
     pub(super) brought_new: usize,
-    /// Whether the leg brought more than this node takes from one datagram.
+    /// Whether the step exceeded the memory budget of a datagram.
     pub(super) full: bool,
     /// The regions that differ.
     pub(super) differing: SmallVec<[Region; PARTS]>,
     /// How many regions the sender compared.
     pub(super) compared: usize,
-    /// Whether the plan leaves something out because it would be too much.
+    /// Whether the plan omits something for lack of space.
     pub(super) truncated: bool,
     pub(super) may_give: bool,
     pub(super) may_ask: bool,
-    /// The token that the sender wants to have echoed.
+    /// The token to echo to the sender.
     pub(crate) echo: Option<u32>,
-    /// The token that the sender has to echo before it is answered, if it has not proved its address.
+    /// The token that an unvalidated sender must echo before it gets a response.
     pub(crate) challenge: Option<u32>,
-    /// The answer, the first thing first.
+    /// The response, in sending order.
     pub(super) plan: Vec<Planned>,
 }
 
-/// What a leg means for a node that is joining.
+/// Whether a step has given a joining node the whole table (N2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Learned {
     /// The node knows the whole table.
     All,
-    /// The node will know the whole table once datagrams that were overtaken have arrived, if none is lost.
+    /// The node will know the whole table once reordered datagrams arrive, if none is lost.
     AllSoon,
-    /// As far as can be told, the node does not know the whole table.
+    /// The node may not know the whole table.
     Part,
 }
 
-/// What a leg means for a node that catches up.
+/// The effect of a step on catch-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
-    /// More of the exchange follows.
+    /// The exchange continues.
     GoesOn,
-    /// The exchange ends with it.
+    /// The exchange ends.
     Ends,
-    /// The exchange ends. It has brought so much that others may know more.
+    /// The exchange ends with a large gain, so other peers may have more.
     BringsMuch,
-    /// The exchange ends. The peer had no room for all that it could give, or this node took no more.
+    /// The exchange ends, but the response was truncated or exceeded this node's memory budget.
     LeavesMore,
 }
 
@@ -127,7 +127,7 @@ impl Leg {
         sender: Sender,
         head: ExchangeHead,
     ) -> Self {
-        // The initiator sends the odd legs.
+        // The initiator sends the odd steps.
         let i_began = head.leg.is_multiple_of(2);
         let (may_give, may_ask) = match head.mode {
             ModeTag::PushPull => (true, true),
@@ -151,7 +151,7 @@ impl Leg {
             full: false,
             differing: SmallVec::new(),
             compared: 0,
-            // An answer to a part is itself only a part.
+            // The response to a truncated step is truncated too.
             truncated: head.extent == Extent::Truncated,
             may_give,
             may_ask,
@@ -171,32 +171,32 @@ impl Leg {
         self.overlay == self.theirs() || self.narrows || self.head.extent != Extent::Whole
     }
 
-    /// Has the answer to a SYN tell what the own clock shows, if the sender's is skewed or the sender is a stranger: it may
-    /// be one because of its clock.
+    /// Adds the local clock to the response to a SYN if the sender's clock is skewed, or if the
+    /// sender is unknown, which may be due to skew (C1).
     pub(crate) fn tell_clock_if(&mut self, is_skewed: bool) {
         if self.head.leg == FIRST_LEG && (is_skewed || self.is_stranger) {
             self.plan.push(Planned::Clock);
         }
     }
 
-    /// Whether the sender has missed something of pushes: it asks for logs that it knows in part, and does nothing
-    /// else. A leg that narrows a difference down may have the same number.
+    /// Whether the step is a repair request for missed pushes (P8). A narrowing step may have the
+    /// same number.
     pub(crate) const fn only_asks(&self) -> bool {
         self.head.leg == LAST_LEG.saturating_sub(1) && !self.narrows && self.brought == 0
     }
 
-    /// Whether the leg has brought anything new.
+    /// Whether the step delivered new data.
     pub(crate) const fn brings_news(&self) -> bool {
         self.brought_new > 0
     }
 
-    /// Whether the plan does anything but give.
+    /// Whether the plan contains anything other than deltas.
     fn asks(&self) -> bool {
         let gives = |planned: &Planned| matches!(planned, Planned::Delta { .. });
         !self.plan.iter().all(gives)
     }
 
-    /// What the leg means for a node that catches up.
+    /// Returns the effect of the step on catch-up.
     pub(super) fn progress(&self, context: &Context) -> Progress {
         let asks = self.head.leg < LAST_LEG && self.asks();
         if self.head.extent == Extent::Part || asks {
@@ -213,7 +213,7 @@ impl Leg {
         }
     }
 
-    /// Whether other datagrams of the same leg bring more.
+    /// Whether the step spans several datagrams.
     pub(crate) fn sent(&self) -> Sent {
         if self.head.extent == Extent::Whole {
             Sent::Alone
@@ -222,7 +222,7 @@ impl Leg {
         }
     }
 
-    /// Lays what the sender told of an origin over the own table.
+    /// Adds the sender's frontier of an origin to the overlay.
     fn name(&mut self, context: &Context, origin: NodeId, generation: Generation, frontier: u64) {
         let theirs = context.table.contribution(origin, generation, frontier);
         let ours = if self.unknown.contains(&origin) {
@@ -234,21 +234,22 @@ impl Leg {
         self.named.push(origin);
     }
 
-    /// Plans to give what follows a version of an origin.
+    /// Plans to send an origin's entries above `after`, if the mode allows.
     pub(super) fn give(&mut self, origin: NodeId, after: u64) {
         if self.may_give {
             self.plan.push(Planned::Delta { origin, after });
         }
     }
 
-    /// Plans to ask for what follows of an origin.
+    /// Plans to request an origin's newer entries, if the mode allows.
     pub(super) fn ask(&mut self, origin: NodeId) {
         if self.may_ask {
             self.plan.push(Planned::Want(origin));
         }
     }
 
-    /// A delta is about to be applied. Returns how far its origin is known now, for [`Leg::applied`].
+    /// Call before applying a delta. Returns the origin's current generation and frontier, for
+    /// [`Leg::applied`].
     pub(crate) fn before_delta(
         &mut self,
         context: &Context,
@@ -258,7 +259,7 @@ impl Leg {
         context.known(delta.origin)
     }
 
-    /// A delta has been applied, or not.
+    /// Records the outcome of a delta.
     pub(crate) fn applied(
         &mut self,
         context: &Context,
@@ -271,7 +272,7 @@ impl Leg {
         match taken {
             Taken::Lacks => self.ask(origin),
             Taken::Full => self.full = true,
-            // Only a delta tells which of two generations is the newer one.
+            // Only a delta reveals which of two generations is newer.
             Taken::Done if told < before && !self.unknown.contains(&origin) => {
                 self.compare(context, origin, told);
             }
@@ -287,7 +288,7 @@ impl Leg {
             .saturating_add(if is_new { size } else { 0 });
     }
 
-    /// The sender knows this origin so far.
+    /// Handles the sender's summary of a known origin.
     pub(super) fn on_known(
         &mut self,
         context: &Context,
@@ -299,7 +300,7 @@ impl Leg {
         self.compare(context, origin, (generation, frontier));
     }
 
-    /// The sender knows an origin so far, and asks for what follows.
+    /// Handles a request for the entries above the sender's frontier.
     pub(super) fn on_want(&mut self, context: &Context, told: Summary) {
         let known = self.recognise(context, told);
         let Some((origin, generation)) = known.filter(|_| told.frontier > 0) else {
@@ -314,7 +315,7 @@ impl Leg {
         }
     }
 
-    /// The sender holds the beginning of a claim, and asks for the rest.
+    /// Handles a request for the rest of a partial delta (T8).
     pub(super) fn on_resume(&mut self, context: &Context, resume: Resume) {
         self.narrows = true;
         let told = resume.told;
@@ -329,12 +330,12 @@ impl Leg {
         let log = &record.log;
         let after = log.resume_from(generation, told.frontier, resume.least_frontier);
         if self.may_give {
-            // The rest of a claim may begin below the floor.
+            // The rest of a partial delta may start below the GC watermark.
             self.plan.push(Planned::Rest { origin, after });
         }
     }
 
-    /// The sender tells its hashes over the parts of a region.
+    /// Compares the sender's digests of the parts of a region.
     pub(super) fn on_split(&mut self, context: &Context, split: Split<'_>) {
         self.narrows = true;
         let (digests, _) = split.digests.as_chunks::<DIGEST>();
@@ -350,18 +351,18 @@ impl Leg {
         debug_assert!(self.differing.len() <= self.compared);
     }
 
-    /// The sender has named everything that it holds in a region.
+    /// Records that the sender has listed a region completely.
     pub(super) fn on_complete(&mut self, region: Region) {
         self.narrows = true;
         self.complete.push(region);
     }
 
-    /// Plans to give what the sender lacks of an origin, or to ask for what this node lacks.
+    /// Plans to send what the sender lacks of an origin, or to request what this node lacks.
     fn compare(&mut self, context: &Context, origin: NodeId, theirs: (Generation, u64)) {
         let ours = context.known(origin);
         if origin == context.own && theirs > ours {
-            // The log itself will tell who wrote it: an earlier process of this node, or another
-            // node of its name.
+            // The log will show who wrote it: an earlier process of this node, or another node with
+            // its name.
             self.plan.push(Planned::Want(origin));
         } else if theirs > ours {
             self.ask(origin);
@@ -374,7 +375,7 @@ impl Leg {
         }
     }
 
-    /// The sender does not know an origin whose id begins like this. Plans to give all of it.
+    /// Plans to send the whole logs of the origins with an id prefix that the sender does not know.
     fn give_what_begins_with(&mut self, context: &Context, prefix: u32) {
         let region = Region::with_prefix(prefix);
         for record in context.table.region(region).take(MAX_ALIKE) {
@@ -384,7 +385,7 @@ impl Leg {
         }
     }
 
-    /// The origin that a summary hints at, if this node knows it under the same generation.
+    /// Resolves a summary to an origin that this node knows under the same generation.
     pub(super) fn recognise(
         &self,
         context: &Context,
@@ -393,13 +394,13 @@ impl Leg {
         recognise(context, self.salt, told)
     }
 
-    /// Whether a newcomer has learned the whole table. That is so once a member has the same one, or an answer
-    /// explains all that differs and leaves the newcomer nothing to ask for, where the mode lets it ask.
+    /// Whether a joining node has learned the whole table (N2): a member has the same table, or a
+    /// response explains the whole difference and leaves nothing to request in a mode that allows
+    /// requests.
     ///
-    /// The last of several datagrams may come first, and others may be lost. A newcomer that announced itself then
-    /// would know only a part.
+    /// The last of several datagrams may arrive first, and others may be lost, so it is not proof.
     pub(super) fn learned(&self, context: &Context) -> Learned {
-        // The leg itself may have made its sender known.
+        // The step itself may have made its sender known.
         let Sender { id, generation } = self.sender;
         if self.theirs() == context.table.hash() && context.table.is_live_under(id, generation) {
             return Learned::All;
@@ -417,19 +418,19 @@ impl Leg {
         } else if self.overlay == self.theirs() {
             Learned::All
         } else {
-            // It answers one request, or narrows something down.
+            // The step answers a single request, or narrows down a difference.
             Learned::Part
         }
     }
 }
 
-/// The bytes that one leg may take.
+/// The maximum size of one step in bytes.
 pub(crate) fn capacity(context: &Context) -> usize {
     let datagrams = usize::try_from(BUDGET).unwrap_or(usize::MAX);
     datagrams.saturating_mul(context.fill())
 }
 
-/// The origin that a summary hints at, if this node knows it under the same generation.
+/// Resolves a summary to an origin that this node knows under the same generation.
 pub(crate) fn recognise(
     context: &Context,
     salt: Salt,
@@ -442,20 +443,20 @@ pub(crate) fn recognise(
         .find(|(id, generation)| salt.check(*id, *generation) == told.check)
 }
 
-/// What tests of legs share.
+/// Shared helpers for tests of exchange steps.
 #[cfg(test)]
 pub(super) mod testing {
     use super::*;
     use crate::context::testing::address;
     use crate::hlc::Stamp;
 
-    /// The sender of all legs in tests. Nobody knows it.
+    /// The sender of all steps in tests, unknown to every node.
     pub(in crate::sync) const STRANGER: Sender = Sender {
         id: NodeId::from_u64(77 << 32),
         generation: Generation::new(Stamp::from_bits(1)),
     };
 
-    /// The head of a leg whose sender has this table hash.
+    /// The header of a step from a sender with this table hash.
     pub(in crate::sync) fn head(leg: u8, mode: ModeTag, hash: u128) -> ExchangeHead {
         ExchangeHead {
             leg,
@@ -466,12 +467,12 @@ pub(super) mod testing {
         }
     }
 
-    /// A leg from a node of this table hash.
+    /// A step from a sender with this table hash.
     pub(in crate::sync) fn leg(context: &Context, number: u8, mode: ModeTag, hash: u128) -> Leg {
         Leg::new(context, address(9), STRANGER, head(number, mode, hash))
     }
 
-    /// How a sender whose table has this hash tells how far it knows an origin.
+    /// The summary of an origin from a sender with this table hash.
     pub(in crate::sync) fn summary(
         hash: u128,
         id: NodeId,

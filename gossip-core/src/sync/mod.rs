@@ -1,23 +1,22 @@
-//! Anti-entropy: two replicas compare their tables and give each other what is newer (Demers et al.,
+//! Anti-entropy: two nodes compare their tables and send each other the newer data (Demers et al.,
 //! Epidemic Algorithms for Replicated Database Maintenance, 1987).
 //!
-//! [`Sync`] is the machine. It owns the claims that have arrived in part, and the little that it remembers
-//! of earlier exchanges. Its parts:
+//! [`Sync`] owns the partial deltas and the little state that is kept between exchanges.
 //!
-//! - [exchange] is the conversation of two nodes, and [leg] one step of it;
-//! - [news] is what a node tells unasked;
-//! - [narrowing] finds differences that nobody has told of, and [filter] says what a node holds where most differs;
-//! - [accept] decides what becomes of a delta, and [staging] keeps the parts of claims;
-//! - [catch_up] asks several peers at a time, each for another part, where this node is far behind;
-//! - [healing] has it do so a moment after a split has ended, or hundreds have joined;
-//! - [relocations] asks at a member's old address before the member moves to another one;
-//! - [apply] is what a whole claim means for the table and for the application.
+//! - [exchange] is the session between two nodes, and [leg] one step of it.
+//! - [news] advertises recent changes.
+//! - [narrowing] locates other differences, using a [filter] if most of a region differs.
+//! - [accept] validates deltas, and [staging] holds their parts until they are complete.
+//! - [catch_up] fetches regions from several peers in parallel when this node is far behind.
+//! - [healing] starts a catch-up shortly after a partition heals or a mass join.
+//! - [relocations] checks a member's old address before accepting a new one.
+//! - [apply] applies a complete delta to the table and emits events.
 //!
 //! # Invariants
 //!
-//! - A claim takes effect as a whole or not at all.
-//! - A leg can be answered without memory of an earlier one.
-//! - What is held for the sake of a datagram is bounded by its length.
+//! - A complete delta is applied atomically.
+//! - Answering a step requires no state from earlier steps.
+//! - The memory retained for a datagram is bounded by its length.
 
 pub(crate) mod accept;
 pub(crate) mod apply;
@@ -48,7 +47,7 @@ use leg::Leg;
 use relocations::Relocations;
 use staging::{Begun, Staging};
 
-/// The anti-entropy of a node. See the [module](self).
+/// The anti-entropy component. See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Sync {
     staging: Staging,
@@ -56,61 +55,60 @@ pub(crate) struct Sync {
     differed: Option<Instant>,
     catch_up: CatchUp,
     healing: Healing,
-    /// The strangers with which this node has begun an exchange since the last round, because they only take.
+    /// The unknown pull-mode peers with which this node has started an exchange in this round.
     met: Vec<SocketAddr>,
-    /// The live members that seem to have moved.
+    /// The live members that appear to have changed their address.
     pub(crate) relocations: Relocations,
-    /// How many rounds have begun.
+    /// The round counter.
     round: u32,
-    /// Bytes of answers to SYNs since the last round.
+    /// The bytes of responses since the last round.
     answered: usize,
 }
 
-/// The most strangers with which a node begins exchanges between two rounds because they only take.
+/// The maximum number of exchanges per round that unknown pull-mode peers can trigger (E17).
 const MOST_MET: usize = 64;
 
-/// In one of so many rounds a node tells its clock. A clock is wrong for long, so this is in no hurry; and it costs
-/// eight bytes in each SYN of that round.
+/// SYNs carry the local clock once per this many rounds (C1). Skew is long-lived, and the clock
+/// adds eight bytes to each SYN.
 const CLOCK_ROUNDS: u32 = 5;
 
-/// The first round of a node that has found nobody takes one of so many parts of an interval, and each further one
-/// twice as long, up to an interval.
+/// The first round of a node that has found no member lasts an interval divided by this. Each
+/// further one doubles, up to an interval (N2a).
 const HASTE: u32 = 8;
 
-/// What became of a delta.
+/// The outcome of processing a delta.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Taken {
-    /// It has taken effect, or it has nothing to add.
+    /// It was applied, or needs no further action.
     Done,
-    /// It waits for other parts of its claim, which are on their way.
+    /// It is staged until its other parts, which are in flight, arrive.
     Waits,
-    /// Other parts of its claim are missing. The node should ask for them.
+    /// Other parts are missing and should be requested.
     Lacks,
-    /// It was left for another datagram, because this one has brought as many unknown members and votes as
-    /// it may.
+    /// It was skipped because the datagram's memory budget is exhausted (T13).
     Full,
 }
 
 impl Sync {
-    /// A round begins.
+    /// Resets the per-round state.
     pub(crate) fn begin_round(&mut self) {
         self.met.clear();
         self.answered = 0;
         self.round = self.round.wrapping_add(1);
     }
 
-    /// Into how many parts an interval is divided for a node that looks for its first peer: 8, 4, 2, then 1.
+    /// The divisor of the interval for a node that is looking for its first peer: 8, 4, 2, then 1.
     pub(crate) fn haste(&self) -> u32 {
         HASTE.checked_shr(self.round).unwrap_or(0).max(1)
     }
 
-    /// Whether the SYNs of this round tell what the own clock shows: those of one round in [`CLOCK_ROUNDS`].
+    /// Whether this round's SYNs carry the local clock, as in one round of [`CLOCK_ROUNDS`].
     pub(crate) const fn tells_clock(&self) -> bool {
         self.round.is_multiple_of(CLOCK_ROUNDS)
     }
 
-    /// Begins an exchange with a stranger that only takes: otherwise this node would not get to know it. Once
-    /// between two rounds, since two nodes that are strangers to each other would else go on without end.
+    /// Starts an exchange with an unknown pull-mode peer, which this node would otherwise never
+    /// learn about (E17). Limited to once per round, or two such nodes would trade SYNs endlessly.
     fn meet_stranger(&mut self, context: &mut Context, leg: &Leg) {
         if self.met.len() < MOST_MET && !self.met.contains(&leg.from) {
             self.met.push(leg.from);
@@ -123,29 +121,29 @@ impl Sync {
         self.catch_up.is_behind()
     }
 
-    /// For which part of the id space a peer is asked, if this node is far behind.
+    /// The region that was requested from a peer during catch-up, if any.
     pub(crate) fn asked_of(&self, peer: SocketAddr) -> Option<Region> {
         self.catch_up.asked_of(peer)
     }
 
-    /// How many partial claims were dropped to make room.
+    /// The number of partial deltas evicted from staging.
     pub(crate) const fn dropped(&self) -> u64 {
         self.staging.dropped()
     }
 
-    /// Drops what has arrived in part of a member's log.
+    /// Discards a member's partial delta.
     pub(crate) fn discard(&mut self, id: NodeId) {
         self.staging.discard(id);
     }
 
-    /// The beginning of a partial claim of an origin that a peer could continue.
+    /// Returns the staged prefix of an origin's delta that a peer could continue.
     pub(crate) fn resume(&self, context: &Context, origin: NodeId) -> Option<Begun> {
         let held = held(&context.table, origin);
         self.staging.resume(origin, held)
     }
 }
 
-/// The log of an origin, if a delta can continue it. A member tombstone cannot be continued.
+/// Returns an origin's log if a delta can extend it. A member tombstone cannot be extended.
 fn held(table: &Table, origin: NodeId) -> Option<&Log> {
     let held = |record: &&Record| record.condition != Condition::Removed;
     table.get(origin).filter(held).map(|record| &record.log)

@@ -1,8 +1,8 @@
-//! Narrowing a difference down, where what the peers told does not explain it.
+//! Narrowing: locates a difference that recent changes do not explain (E6).
 //!
-//! A region is compared by sub-hashes of its parts, those that differ again, and so on, until a region is
-//! small enough to list. A peer that lists a region lacks everything that it does not name. Where most of a large region
-//! differs, a [filter](super::filter) takes the place of the lists.
+//! A region is compared by the hashes of its parts, recursively, until a differing region is small
+//! enough to list. A peer that lists a region lacks everything that it omits. If most of a large
+//! region differs, a [filter](super::filter) replaces the lists.
 
 use super::filter::{self, Filter};
 use super::leg::{Leg, SUMMARY, capacity};
@@ -13,20 +13,20 @@ use crate::rng::below;
 use crate::state::table_hash::DIGEST;
 use crate::wire::frame::MOST_FRAME;
 
-/// The most members of a region that is listed rather than split further, where few regions differ. A list
-/// of so many takes about twice the bytes of a split, and saves a leg.
+/// The maximum size, in members, of a region that is listed instead of split when few regions
+/// differ. Such a list takes about twice the bytes of a split and saves a step.
 const LISTED: usize = 32;
 
-/// Bytes that most summaries take.
+/// The typical size of a summary in bytes.
 const SUMMARY_TYPICAL: usize = 8;
 
-/// The fewest bytes of a delta: its kind, an origin, its generation, five numbers.
+/// The minimum size of a delta in bytes: kind, origin, generation and five numbers.
 const LEAST_DELTA: usize = 1 + 8 + 8 + 5;
 
-/// The peer named everything that it holds in a region, so it lacks the rest. Begins anywhere in the region,
-/// so that a newcomer that asks several peers gets different parts first.
+/// Plans to send the logs that the peer's complete list of a region omits (E9). Starts at a random
+/// one, so that a new node that asks several peers gets different logs from each.
 pub(super) fn give_what_is_not_named(context: &mut Context, leg: &mut Leg, region: Region) {
-    // Without a plan that fills, nothing would end the walk below.
+    // If the plan cannot grow, nothing would bound the loop below.
     if !leg.may_give {
         return;
     }
@@ -34,8 +34,8 @@ pub(super) fn give_what_is_not_named(context: &mut Context, leg: &mut Leg, regio
     let records = context.table.region(region);
     let start = below(&mut context.rng, records.len());
     for record in records.clone().skip(start).chain(records.take(start)) {
-        // More than a leg can carry would never leave. A peer that says over and over that it knows
-        // nobody must not make this node remember all of it each time.
+        // A step cannot carry more. Without this limit, each empty list from a peer would make this
+        // node queue its whole table.
         if leg.plan.len() >= most_planned(context) {
             break;
         }
@@ -45,8 +45,8 @@ pub(super) fn give_what_is_not_named(context: &mut Context, leg: &mut Leg, regio
     }
 }
 
-/// The peer has told by a filter what it holds of a region, and lacks the rest. Begins anywhere in the region, like
-/// [`give_what_is_not_named`]. One filter in each leg is read: each costs a look at the whole region.
+/// Plans to send the logs that the peer's filter does not contain. Starts at a random one, like
+/// [`give_what_is_not_named`]. Only one filter per step is read, since each scans a whole region.
 pub(super) fn give_what_is_not_held(context: &mut Context, leg: &mut Leg, bytes: &[u8]) {
     let is_first = !core::mem::replace(&mut leg.is_filtered, true);
     leg.narrows = true;
@@ -67,11 +67,11 @@ pub(super) fn give_what_is_not_held(context: &mut Context, leg: &mut Leg, bytes:
     }
 }
 
-/// Of the regions that differ, lists the small ones and splits the large ones.
+/// Lists the small differing regions and splits the large ones.
 ///
-/// It takes as many as fit one datagram, chosen at random, so that exchanges with several peers bring
-/// different things. Each datagram is answered by as much as a leg may carry, so more than one would let a
-/// newcomer take everything from one peer.
+/// Takes as many as fit in one datagram, from a random start, so that exchanges with several peers
+/// deliver different data (E8). Each datagram gets a full step in response, so sending more would
+/// let a new node fetch everything from one peer.
 pub(super) fn narrow_down(context: &mut Context, leg: &mut Leg) {
     // Where most regions differ, most of their parts would differ as well.
     let dense = leg.differing.len().saturating_mul(2) > leg.compared;
@@ -107,15 +107,16 @@ pub(super) fn narrow_down(context: &mut Context, leg: &mut Leg) {
     }
 }
 
-/// Whether lists of all regions that differ fit one datagram of this length.
+/// Whether the lists of all differing regions fit in a datagram of `fill` bytes.
 fn lists_fit(context: &Context, leg: &Leg, fill: usize) -> bool {
     let members = |region: &Region| context.table.region(*region).len();
     let members: usize = leg.differing.iter().map(members).sum();
     members.saturating_mul(SUMMARY_TYPICAL) <= fill
 }
 
-/// Asks for what this node lacks around a region that differs: of as much of the id space as one datagram has room for. The
-/// peer asks for what it lacks in exchanges of its own. So where many lack much, hardly anything comes twice.
+/// Plans a filter of the largest region around a difference that fits in one datagram. The peer
+/// requests what it lacks in its own exchanges, so little is transferred twice when many nodes are
+/// behind.
 fn ask_by_filter(context: &Context, leg: &mut Leg, fill: usize) {
     let room = fill.saturating_sub(MOST_FRAME + HEAD);
     let fits = |region: &Region| filter::fits(&context.table, *region, room);
@@ -124,12 +125,12 @@ fn ask_by_filter(context: &Context, leg: &mut Leg, fill: usize) {
     leg.plan.extend(region.map(Planned::Filter));
 }
 
-/// No leg can carry deltas of more origins than this.
+/// An upper bound on the number of deltas in one step.
 pub(super) fn most_planned(context: &Context) -> usize {
     capacity(context).div_euclid(LEAST_DELTA)
 }
 
-/// The most origins that can be listed: as many as fit one datagram of this length.
+/// The maximum number of origins that can be listed in a datagram of `fill` bytes.
 fn list_limit(fill: usize) -> usize {
     let room = fill.saturating_sub(MOST_FRAME + HEAD);
     room.div_euclid(SUMMARY).saturating_sub(1)
@@ -192,7 +193,7 @@ mod tests {
         assert_eq!(leg.plan.len(), 2);
         assert!(given.iter().all(|planned| leg.plan.contains(planned)));
         assert!(!leg.plan.contains(&whole(known)));
-        // Each costs a look at the whole table.
+        // A second filter is ignored, since each scans the whole table.
         give_what_is_not_held(&mut context, &mut leg, &theirs);
         assert_eq!(leg.plan.len(), 2);
     }
@@ -256,7 +257,7 @@ mod tests {
         large.compared = PARTS;
         narrow_down(&mut context, &mut large);
         assert!(matches!(large.plan[..], [Planned::Split(_)]));
-        // All ids of this test begin alike, so a smaller region around them is split.
+        // All ids in this test share a prefix, so a smaller region around them is split.
         assert_eq!(context.metrics.regions_crowded, 1);
         let mut dense = leg(&context, 3, MODE, 5);
         dense.differing.push(Region::ALL);

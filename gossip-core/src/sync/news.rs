@@ -1,7 +1,7 @@
-//! News: what a node tells of its recent changes without being asked.
+//! Advertising recent changes.
 //!
-//! Recent changes explain most differences between two tables. A SYN tells them while they are news. A node
-//! whose SYN does not explain a difference is told the changes that it did not mention.
+//! Recent changes explain most differences between two tables, so a SYN advertises them. If a SYN
+//! does not explain the difference, the response contains the recent changes that it omitted (E5).
 
 use core::time::Duration;
 
@@ -17,23 +17,22 @@ use crate::membership::Region;
 use crate::time::Instant;
 use crate::wire::message::DELTA_HEAD;
 
-/// Intervals for which a change is news.
+/// Intervals for which a change is advertised.
 const FRESH: u32 = 4;
 
-/// Intervals for which a change is news while tables differ.
+/// Intervals for which a change is advertised while tables differ.
 const LINGERING: u32 = 60;
 
-/// One of so many changes may be left to be found by comparing tables, where nobody asks for it.
+/// In push mode, one change in this many may miss a member and be left to narrowing.
 const MISSED: f64 = 1000.0;
 
-/// The most changes that a node gives unasked to a peer that does not tell of them, as far as they fit one
-/// datagram. It gives the latest ones, which explain a difference best: the changes of a storm that is over
-/// stand behind them. It only names large ones, because the peer may know them.
+/// The maximum number of unrequested deltas in a response, as far as they fit in one datagram. The
+/// most recent changes are sent, since they best explain a difference. Large ones are only
+/// summarised, because the peer may have them.
 pub(crate) const GIVEN: usize = 12;
 
 impl Sync {
-    /// What the peer told does not explain why the hashes differ. Plans to tell what is new here, or to
-    /// narrow the difference down.
+    /// Handles an unexplained difference by planning to send recent changes or to narrow it down.
     pub(super) fn explain(&mut self, context: &Context, leg: &mut Leg, loss: f64) {
         self.differed = Some(context.now);
         if leg.head.leg == FIRST_LEG && self.tell_news(context, leg, loss) {
@@ -42,14 +41,14 @@ impl Sync {
         leg.differing.push(Region::ALL);
     }
 
-    /// Plans to tell the recent changes that the peer did not name. Tells whether they can explain the
-    /// difference.
+    /// Plans to send the recent changes that the peer did not mention. Returns whether they can
+    /// explain the difference.
     fn tell_news(&self, context: &Context, leg: &mut Leg, loss: f64) -> bool {
         let news = self.news_lasts(context, context.now, loss);
         let recent = context.recent_changes.since(context.now, news);
         let unnamed: SmallVec<[NodeId; 16]> = recent.filter(|id| !leg.named.contains(id)).collect();
         let fresh = context.changed_within(FRESH).count();
-        // If everything that is remembered is fresh, then there is more news than is remembered.
+        // If every slot is recent, the list is probably incomplete.
         if unnamed.is_empty() || fresh >= CAPACITY {
             return false;
         }
@@ -59,7 +58,8 @@ impl Sync {
             let after = frontier.saturating_sub(1);
             let rest = room.checked_sub(delta_size(context, origin, after));
             if let Some(rest) = rest.filter(|_| leg.may_give && n < GIVEN) {
-                // The peer has not told of the change, so it hardly knows it. Giving saves two legs.
+                // The peer did not mention the change, so it probably lacks it. Sending it saves
+                // two steps.
                 leg.give(origin, after);
                 room = rest;
             } else {
@@ -69,7 +69,7 @@ impl Sync {
         true
     }
 
-    /// Whether a member's log has changed lately, or tables differ.
+    /// Whether a log has changed or tables have differed recently.
     pub(crate) fn has_news(&self, context: &Context) -> bool {
         let lately = context.intervals_ago(FRESH);
         let mut changes = context.changed_within(FRESH);
@@ -81,10 +81,11 @@ impl Sync {
         self.differed >= Some(now.saturating_sub(context.intervals(2)))
     }
 
-    /// How long SYNs tell a change. `loss` is the share of datagrams that is being lost.
+    /// Returns how long SYNs advertise a change, given the current loss rate (E16).
     ///
-    /// A round reaches several peers. Within four rounds nearly everybody who missed the push has met
-    /// somebody who did not. While tables still differ, much is being lost, and a change is told for longer.
+    /// Each round reaches several peers, so within four rounds almost every node that missed the
+    /// push has contacted one that did not. If tables still differ, loss is high and the period is
+    /// extended.
     pub(crate) fn news_lasts(&self, context: &Context, now: Instant, loss: f64) -> Duration {
         match context.config.mode {
             _ if self.differs(context, now) => context.intervals(LINGERING),
@@ -98,11 +99,12 @@ impl Sync {
     }
 }
 
-/// How many rounds a change is told where nobody asks: a node that pushes does not hear who has missed it.
+/// Returns the number of rounds for which a change is advertised in push mode, which gives no
+/// feedback on who missed it.
 ///
-/// Once most members know a change, a member is told it `fanout * (1 - loss)` times in a round. It misses
-/// the change in `h` rounds with probability `exp(-h * fanout * (1 - loss))`. The result is as many rounds
-/// as leave nobody out but once in [`MISSED`] changes.
+/// Once most members have a change, each receives it `fanout * (1 - loss)` times per round, and
+/// misses it for `h` rounds with probability `exp(-h * fanout * (1 - loss))`. The result reaches
+/// every member for all but one in [`MISSED`] changes.
 fn rounds_of_pushing(members: usize, fanout: u8, loss: f64) -> f64 {
     let members = f64::from(u32::try_from(members).unwrap_or(u32::MAX).max(1));
     let told = f64::from(fanout) * (1.0 - loss);
@@ -110,14 +112,14 @@ fn rounds_of_pushing(members: usize, fanout: u8, loss: f64) -> f64 {
     rounds.clamp(f64::from(FRESH), f64::from(LINGERING))
 }
 
-/// The version from which to serve an origin, so that the peer may have missed what is dead: all of it, if the floor
-/// has risen since that was planned.
+/// Returns the start version of a delta, lowered past dead versions that the peer may have missed
+/// (P8d). Zero, the whole log, if the GC watermark has passed `after` since it was planned.
 pub(crate) fn reach_back(context: &Context, origin: NodeId, after: u64) -> u64 {
     let record = context.table.get(origin);
     record.map_or(0, |record| record.log.reach_back(after))
 }
 
-/// The most bytes that what lives of an origin above a version takes.
+/// An upper bound on the encoded size of an origin's delta above `after`.
 pub(super) fn delta_size(context: &Context, origin: NodeId, after: u64) -> usize {
     let after = reach_back(context, origin, after);
     let log = context.table.get(origin).map(|record| &record.log);
@@ -135,7 +137,7 @@ mod tests {
 
     const MODE: ModeTag = ModeTag::PushPull;
 
-    /// The plan of a node that hears a SYN which does not explain the difference.
+    /// The plan in response to a SYN that does not explain the difference.
     fn explained(context: &Context) -> (Vec<Planned>, usize) {
         let mut sync = Sync::default();
         let mut leg = leg(context, 1, MODE, 5);

@@ -1,13 +1,14 @@
-//! Live members that seem to have moved: a log of a later life names another address than the one they live at.
+//! Address changes on restart: a later generation of a live member has a different address (N20).
 //!
-//! A process that starts under the name of a live member must not take that member's address. So a node holds such a log
-//! back, and asks at the old address first. Whoever lives there keeps the name and the address; the newcomer is told of
-//! it. If nobody answers, the member has moved: the node asks the new address for its log, and takes it.
+//! A process that starts under a live member's name must not take over that member. The node
+//! therefore rejects such a log at first and pings the old address. If the member responds, it
+//! keeps its name and address, and the new process is sent its log. Otherwise the member has moved,
+//! and the node requests the log from the new address.
 //!
-//! A member that is down moves without a question, and a restart at the same address is none of this.
+//! A down member moves immediately. A restart at the same address needs no check.
 //!
-//! Invariants: each member stands in the list once, and the list is bounded. While it is full, further members are held
-//! back without a question.
+//! Invariants: the list is bounded and holds each member at most once. While it is full, further
+//! such logs are rejected without a ping.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -20,46 +21,48 @@ use crate::state::attribute::told_address;
 use crate::time::Instant;
 use crate::wire::message::{Delta, Sender};
 
-/// The most members that are looked at. More of them move only where a network is renumbered.
+/// The maximum number of concurrent checks. More members move only if a network is renumbered.
 const MOST: usize = 8;
 
-/// How often the old address is asked: with half of all datagrams lost, one of the answers comes in two of three cases.
+/// The number of pings to the old address. At 50 % loss, a response arrives in two cases out of
+/// three.
 const PINGS: u8 = 4;
 
-/// The time between two of these questions.
+/// The time between two pings.
 const STEP: Duration = Duration::from_millis(100);
 
-/// Intervals for which an answer holds: the next log of that kind is held back without a question, or taken.
+/// Intervals for which the result of a check is reused without pinging again.
 const HOLDS: u32 = 3;
 
-/// A member that seems to have moved.
+/// A member that appears to have moved.
 #[derive(Clone, Copy, Debug)]
 struct Relocation {
     id: NodeId,
-    /// The address that the later log names.
+    /// The address in the later log.
     to: SocketAddr,
     state: State,
-    /// When the state ends.
+    /// When the current state expires.
     until: Instant,
 }
 
-/// What is known of it.
+/// The state of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// The old address has been asked so often, without an answer so far.
+    /// The number of unanswered pings to the old address so far.
     Asked(u8),
-    /// Somebody lives there.
+    /// The member responded.
     Stays,
-    /// Nobody lives there.
+    /// The member did not respond.
     Moves,
 }
 
-/// The members that seem to have moved. See the [module](self).
+/// The members that appear to have moved. See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Relocations(Vec<Relocation>);
 
 impl Relocations {
-    /// Whether a log of a later life has to wait, because it moves a live member.
+    /// Whether to reject a delta for now because it would move a live member. Starts a check if
+    /// needed.
     pub(super) fn holds_back(&mut self, context: &mut Context, delta: &Delta<'_>) -> bool {
         let Some(to) = moves_to(context, delta) else {
             return false;
@@ -84,7 +87,7 @@ impl Relocations {
         true
     }
 
-    /// Somebody has been heard: a member that lives where it was stays there.
+    /// Handles a message from a member: if its known generation is alive, it keeps its address.
     pub(crate) fn on_life(&mut self, context: &Context, sender: Sender) {
         let Some(known) = self.0.iter_mut().find(|known| known.id == sender.id) else {
             return;
@@ -95,7 +98,7 @@ impl Relocations {
         }
     }
 
-    /// Old addresses have had their time to answer. Asks again, or takes the member to have moved.
+    /// Handles the timer: pings old addresses again, or concludes that the members have moved.
     pub(crate) fn on_due(&mut self, context: &mut Context) {
         let now = context.now;
         let next = now.saturating_add(STEP);
@@ -123,7 +126,7 @@ impl Relocations {
     }
 }
 
-/// The address that a log of a later life moves a live member to.
+/// Returns the new address if the delta is of a later generation and would move a live member.
 fn moves_to(context: &Context, delta: &Delta<'_>) -> Option<SocketAddr> {
     let record = context.table.get(delta.origin)?;
     let is_later = delta.generation > record.log.generation();

@@ -1,22 +1,24 @@
-//! Where the parts of a claim wait for one another.
+//! Staging: holds the parts of a delta until it is complete (T6 to T9).
 //!
-//! A claim is atomic. A prefix of a log claims versions whose overwriters have not arrived, so no part of
-//! a claim may be applied before all of it is there. Parts arrive in any order, from any peer. A partial
-//! claim is invisible, may be dropped at any time, and is resumed where its beginning ends.
+//! A complete delta is atomic. A prefix would declare versions dead before the entries that
+//! overwrote them have arrived, so no part is applied early. Parts arrive in any order and from any
+//! peer. A partial delta is invisible, may be dropped at any time, and is resumed from the end of
+//! its prefix.
 //!
-//! **Which parts belong together.** A part was cut from a replica that knew the log up to some frontier
-//! and had collected tombstones up to some floor. Two parts may make one claim if neither's floor lies
-//! above the other's frontier. To see why, take the last write of a key, as of the highest frontier:
+//! **Combining parts.** Each part comes from a replica with some frontier and some GC watermark
+//! (`floor`). Two parts can be combined if neither one's watermark is above the other's frontier.
+//! To see why, consider the last write of a key as of the highest frontier:
 //!
-//! - If it lives, it is in the part that covers its version.
-//! - If it was a tombstone that the replica of that part had collected, then every other part was cut by a
-//!   replica that knew the tombstone. So no other part holds an older write of the key either.
+//! - If it is live, it is in the part that covers its version.
+//! - If it was a tombstone that this part's replica had collected, every other part comes from a
+//!   replica that had seen the tombstone, so none holds an older write of the key.
 //!
 //! # Invariants
 //!
-//! - At most [`MAX_PARTIAL`] claims are partial, at most one for each origin. The one that grew last stands
+//! - There are at most [`MAX_PARTIAL`] partial deltas, one per origin, with the most recently
+//!   extended one last.
+//! - A partial delta has at most [`MAX_FRAGMENTS`] fragments, with the most recently extended one
 //!   last.
-//! - A partial claim has at most [`MAX_FRAGMENTS`] fragments. The one that grew last stands last.
 
 use alloc::vec::Vec;
 
@@ -25,14 +27,14 @@ use crate::state::entry::Entries;
 use crate::state::log::{Claim, Log};
 use crate::wire::message::Delta;
 
-/// The most claims that may be partial at a time. The oldest one makes room for the next.
+/// The maximum number of partial deltas. The oldest is evicted to admit a new one.
 const MAX_PARTIAL: usize = 32;
 
-/// The most fragments, with holes between them, that are held of one claim. One leg brings twelve datagrams.
-/// What does not fit comes again.
+/// The maximum number of separate fragments per partial delta. One step has at most twelve
+/// datagrams, and an evicted fragment is sent again.
 const MAX_FRAGMENTS: usize = 16;
 
-/// What has arrived of one origin's claim.
+/// The staged parts of one origin's delta.
 #[derive(Debug)]
 struct Partial {
     origin: NodeId,
@@ -40,23 +42,23 @@ struct Partial {
     fragments: Vec<Fragment>,
 }
 
-/// What lives of a log in `(after, upto]`, joined from one part or several.
+/// The live entries of a log in `(after, upto]`, joined from one or more parts.
 ///
 /// Invariants: `after <= upto <= frontier`, and `floor <= least_frontier <= frontier`.
 #[derive(Debug)]
 struct Fragment {
     after: u64,
     upto: u64,
-    /// The highest frontier of the replicas that it is from.
+    /// The highest frontier among the source replicas.
     frontier: u64,
-    /// The lowest frontier of these replicas.
+    /// The lowest frontier among the source replicas.
     least_frontier: u64,
-    /// The highest floor of these replicas.
+    /// The highest GC watermark among the source replicas.
     floor: u64,
     run: Vec<u8>,
 }
 
-/// A claim that was put together and is complete.
+/// A complete delta that was reassembled from parts.
 #[derive(Debug)]
 pub(crate) struct WholeClaim {
     generation: Generation,
@@ -75,45 +77,45 @@ impl WholeClaim {
     }
 }
 
-/// The beginning of a claim.
+/// The staged prefix of a delta.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Begun {
     pub(crate) generation: Generation,
-    /// Everything up to here has arrived.
+    /// The version up to which everything has arrived.
     pub(crate) upto: u64,
-    /// The lowest frontier of the replicas that it is from.
+    /// The lowest frontier among the source replicas.
     pub(crate) least_frontier: u64,
 }
 
-/// What became of a delta.
+/// The outcome of staging a delta.
 #[derive(Debug)]
 pub(crate) enum Acceptance<'a> {
-    /// It is a whole claim by itself.
+    /// It is complete by itself.
     Whole(Claim<'a>),
-    /// It completes a claim.
+    /// It completes a partial delta.
     Completed(WholeClaim),
-    /// It is kept until the rest arrives.
+    /// It is staged until the rest arrives.
     Kept,
-    /// It brings nothing new.
+    /// It contains nothing new.
     Stale,
-    /// It is kept already, and the rest has not arrived since.
+    /// It duplicates a staged part, and the rest is still missing.
     Again,
-    /// Something is missing between it and what is held. It is not kept.
+    /// It is not contiguous with the local log, and was dropped.
     Gap,
-    /// The log would outgrow its limit. Nothing of the claim should be kept.
+    /// The log would exceed its size limit. The caller should discard all staged parts.
     TooLarge,
 }
 
-/// Whether more of what a delta belongs to is on its way.
+/// Whether a delta's message spans several datagrams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sent {
-    /// It came alone.
+    /// It was a single datagram.
     Alone,
-    /// It came in one of several datagrams. They may overtake one another.
+    /// It was one of several datagrams, which may be reordered.
     InParts,
 }
 
-/// The partial claims of one replica.
+/// The partial deltas of one node.
 #[derive(Debug, Default)]
 pub(crate) struct Staging {
     partials: Vec<Partial>,
@@ -121,18 +123,18 @@ pub(crate) struct Staging {
 }
 
 impl Staging {
-    /// How many partial claims were dropped to make room.
+    /// The number of partial deltas that were evicted.
     pub(crate) const fn dropped(&self) -> u64 {
         self.dropped
     }
 
-    /// The beginning of a partial claim that a peer can continue, given the log that is held. Of several
-    /// beginnings this is the one that grew last, because some peer was there to continue it.
+    /// Returns the staged prefix that a peer can continue, given the local log. If there are
+    /// several, returns the most recently extended one, since some peer was able to continue it.
     pub(crate) fn resume(&self, origin: NodeId, held: Option<&Log>) -> Option<Begun> {
         let partial = self.partials.iter().find(|p| p.origin == origin)?;
         let begins = |fragment: &&Fragment| fragment.attaches(partial.generation, held);
         let fragment = partial.fragments.iter().rfind(begins)?;
-        // A fragment that continues the log that is held has that log for its beginning.
+        // If the fragment extends the local log, that log is part of the prefix.
         let beneath = held.filter(|_| fragment.after > 0).map(Log::frontier);
         Some(Begun {
             generation: partial.generation,
@@ -141,12 +143,12 @@ impl Staging {
         })
     }
 
-    /// The origins of the partial claims, with their generations.
+    /// The origins and generations of the partial deltas.
     pub(crate) fn origins(&self) -> impl Iterator<Item = (NodeId, Generation)> {
         self.partials.iter().map(|p| (p.origin, p.generation))
     }
 
-    /// Takes in a delta, given the log that is held of its origin.
+    /// Processes a delta, given the local log of its origin.
     pub(crate) fn accept<'a>(
         &mut self,
         held: Option<&Log>,
@@ -183,17 +185,17 @@ impl Staging {
             return Acceptance::Gap;
         }
         let mut partial = match found {
-            // It is put back at the end, because it is not the oldest any more.
+            // It is pushed back at the end, as the most recently used.
             Some(at) => self.partials.remove(at),
             None => Partial::new(delta),
         };
         if partial.generation != delta.generation {
-            // The delta is of another generation of the origin. What is here cannot be completed.
+            // The delta is of another generation, so the staged parts cannot be completed.
             partial = Partial::new(delta);
         }
         if !partial.add(delta, held) {
             self.partials.push(partial);
-            // What came with an earlier answer has not been completed since.
+            // Parts from an earlier response are still incomplete.
             let lacks = sent == Sent::Alone || !attaches;
             return if lacks {
                 Acceptance::Again
@@ -220,14 +222,14 @@ impl Staging {
         Acceptance::Kept
     }
 
-    /// Drops what has arrived of an origin.
+    /// Discards the staged parts of an origin.
     pub(crate) fn discard(&mut self, origin: NodeId) {
         self.partials.retain(|partial| partial.origin != origin);
     }
 }
 
-/// Whether what lives above `after` can be laid upon a log. A log whose frontier is below the floor may hold
-/// something that a collected tombstone has deleted.
+/// Whether the entries above `after` can be applied to a log. A log whose frontier is below `floor`
+/// may hold an entry whose tombstone was collected.
 fn follows(after: u64, floor: u64, generation: Generation, held: Option<&Log>) -> bool {
     after == 0
         || held.is_some_and(|log| {
@@ -251,8 +253,8 @@ impl Partial {
             .sum()
     }
 
-    /// Adds a part, joined with the fragments that it touches. It is not joined if that would keep it from
-    /// being laid upon the log that is held. Tells whether the part brings anything.
+    /// Adds a part and joins it with adjacent fragments, unless that would make it inapplicable to
+    /// the local log. Returns whether the part adds anything.
     fn add(&mut self, delta: &Delta<'_>, held: Option<&Log>) -> bool {
         let mut new = Fragment {
             after: delta.after,
@@ -268,7 +270,7 @@ impl Partial {
             .iter()
             .position(|fragment| fragment.covers(&new))
         {
-            // A peer is there that can continue this fragment.
+            // Some peer is able to continue this fragment, so prefer it.
             let fragment = self.fragments.remove(at);
             self.fragments.push(fragment);
             return false;
@@ -290,8 +292,8 @@ impl Partial {
         true
     }
 
-    /// A fragment that the new one can be joined with. Either the two together can be laid upon the log that
-    /// is held, or neither of them can be yet.
+    /// Finds a fragment to join with `new`. Either the result is applicable to the local log, or
+    /// neither of the two is yet.
     fn joinable(&self, new: &Fragment, held: Option<&Log>) -> Option<usize> {
         let attaches = |fragment: &Fragment| fragment.attaches(self.generation, held);
         let mut fragments = self.fragments.iter();
@@ -307,7 +309,8 @@ impl Partial {
         both.or_else(|| self.fragments.iter().position(neither))
     }
 
-    /// Takes out the fragment that is a whole claim upon the log that is held and claims more than is `known`.
+    /// Removes and returns a fragment that is complete, applicable to the local log and ahead of
+    /// `known`.
     fn take_whole(&mut self, held: Option<&Log>, known: (Generation, u64)) -> Option<Fragment> {
         let generation = self.generation;
         let whole = |fragment: &Fragment| {
@@ -321,15 +324,15 @@ impl Partial {
 }
 
 impl Fragment {
-    /// Whether it can be laid upon the log that is held and adds to it.
+    /// Whether the fragment is applicable to the local log and extends it.
     fn attaches(&self, generation: Generation, held: Option<&Log>) -> bool {
         let adds = |log: &Log| self.upto > log.frontier() && log.floor() <= self.least_frontier;
         self.after == 0
             || held.is_some_and(adds) && follows(self.after, self.floor, generation, held)
     }
 
-    /// Whether the other fragment is of no use beside this one: it holds nothing more, and everything that
-    /// it can be joined with can be joined with this one.
+    /// Whether `other` is redundant: it holds nothing more, and anything that can be joined with it
+    /// can be joined with this one.
     const fn covers(&self, other: &Self) -> bool {
         self.after <= other.after
             && self.upto >= other.upto
@@ -338,13 +341,13 @@ impl Fragment {
             && self.floor <= other.floor
     }
 
-    /// Whether the two touch and may make one claim.
+    /// Whether the two are adjacent or overlap, and can be combined (T7).
     fn joins(&self, other: &Self) -> bool {
         self.after.max(other.after) <= self.upto.min(other.upto)
             && self.floor.max(other.floor) <= self.least_frontier.min(other.least_frontier)
     }
 
-    /// Goes on with what lies above `upto` in the next one, which begins no earlier.
+    /// Appends the entries of `next` above `upto`. `next` must not start earlier.
     fn join(mut self, next: &Self) -> Self {
         debug_assert!(self.after <= next.after && self.joins(next));
         self.run

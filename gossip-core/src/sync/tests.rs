@@ -1,4 +1,4 @@
-//! The machine alone: what becomes of a delta, and how long a change is news.
+//! Tests of `Sync` in isolation: accepting deltas, and advertising changes.
 
 use std::vec::Vec;
 
@@ -34,7 +34,7 @@ fn accept(context: &mut Context, delta: &Delta<'_>) -> (Taken, Option<MemberChan
     sync.accept(context, delta, Sent::Alone, false, &mut room)
 }
 
-/// A datagram that holds nothing but votes gives little room.
+/// A datagram that contains only votes is short, so its memory budget is small.
 #[test]
 fn a_small_datagram_has_room_for_a_new_member_with_all_its_votes() {
     let mut context = context(|_| {});
@@ -69,7 +69,7 @@ fn a_generation_too_far_ahead_is_refused() {
     assert!(context.table.get(ORIGIN).is_none());
 }
 
-/// Or a node would not pass it on in a tree in which it has served the older one.
+/// Otherwise a node would not forward it in a tree in which it had forwarded the older one.
 #[test]
 fn a_newer_log_has_been_served_in_no_tree() {
     let mut context = context(|_| {});

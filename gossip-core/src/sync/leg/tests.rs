@@ -4,7 +4,7 @@ use crate::context::testing::{address, context, generation};
 
 const HASH: u128 = 5;
 
-/// The plan after a sender has told that it knows member 1, whose log has two entries, so far.
+/// The plan in response to a summary of member 1, whose log has two entries.
 fn plan_after_summary(mode: ModeTag, number: u8, frontier: u64) -> Vec<Planned> {
     let mut context = context(|_| ());
     let id = context.learn(1);
@@ -32,7 +32,7 @@ fn the_one_that_knows_less_is_given_what_follows() {
 #[test]
 fn the_mode_says_who_gives_and_who_asks() {
     let (push, pull) = (ModeTag::Push, ModeTag::Pull);
-    // This node answers the first leg, and began an exchange whose second leg comes in.
+    // This node receives step 1 as the responder, and step 2 as the initiator.
     for (mode, number, gives, asks) in [
         (push, 1, false, true),
         (push, 2, true, false),
@@ -77,7 +77,7 @@ fn an_origin_that_the_sender_does_not_know_is_given_whole() {
         frontier: 0,
     };
     leg.on_want(&context, unknown);
-    // The own id begins with zeros as well, and all that begin alike are given.
+    // This node's id also starts with zeros, and all origins with the prefix are sent.
     let given = [id, context.own].map(|origin| Planned::Delta { origin, after: 0 });
     assert_eq!(leg.plan, given);
 }

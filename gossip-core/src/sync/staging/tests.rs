@@ -1,4 +1,4 @@
-//! Claims that come in parts, in any order, twice or never.
+//! Deltas whose parts are reordered, duplicated or lost.
 
 use super::*;
 use crate::hlc::Stamp;
@@ -38,8 +38,8 @@ fn a_log_whose_floor_is_above_its_first_part_is_put_together_all_the_same() {
 
 #[test]
 fn what_lies_below_a_floor_is_no_base_for_what_follows() {
-    // The replica holds "a". Its tombstone is collected elsewhere, so the rest of the log alone must not
-    // be laid over what the replica holds.
+    // The replica holds "a", whose tombstone was collected elsewhere, so the rest of the log alone
+    // must not be applied to it.
     let mut log = log(5);
     log.write(0, b"a", Some(b"value"));
     let held = log.clone();
@@ -114,8 +114,8 @@ fn a_peer_that_knows_less_continues_it_and_one_that_knows_enough_completes_it() 
 }
 
 proptest! {
-    /// Parts come to the log itself or to nothing: in any order, repeated, and from replicas that know
-    /// more or less and have collected tombstones or not.
+    /// Parts reassemble to the correct log or to nothing, in any order, with duplicates, and from
+    /// replicas with different frontiers and GC watermarks.
     #[test]
     fn parts_in_any_order_come_to_the_log(
         writes in proptest::collection::vec((0_u8..6, any::<bool>()), 1..30),
@@ -123,7 +123,8 @@ proptest! {
         parts in proptest::collection::vec((0_usize..4, 0_u64..30, 1_u64..8), 0..60),
         shuffle in any::<u64>(),
     ) {
-        // Four replicas. Each knows a quarter more than the one before, and has collected any tombstones.
+        // Four replicas, each a quarter further than the previous one, with arbitrary GC
+        // watermarks.
         let mut replicas = Vec::new();
         let mut writer = Log::new(Generation::new(Stamp::from_bits(1)));
         for (n, (key, lives)) in writes.iter().enumerate() {
@@ -149,7 +150,7 @@ proptest! {
         }
         let mut staging = Staging::default();
         let mut held: Option<Log> = None;
-        // At last a peer that knows everything is asked. What it sends arrives in order.
+        // Finally, an up-to-date peer sends its parts in order.
         let asked = (newest_at, u64::MAX, 3);
         for (replica, after, len) in sent.into_iter().chain([asked; 30]) {
             let log = &replicas[replica];
