@@ -171,6 +171,7 @@ mod state;
 mod store;
 mod sync;
 mod time;
+mod trust;
 mod wire;
 
 pub use command::{

@@ -20,8 +20,8 @@ use crate::sync::news::{GIVEN, reach_back};
 use crate::time::Instant;
 use crate::wire::datagram::{Encoder, Space, write_heartbeat};
 use crate::wire::message::{
-    DELTA_HEAD, Delta, ExchangeHead, Extent, Item, Message, ModeTag, PushHead, Resume, Sender,
-    Split, Summary, write_beat,
+    DELTA_HEAD, Delta, ExchangeHead, Extent, Item, Message, ModeTag, PushHead, Resume, Split,
+    Summary, write_beat,
 };
 
 /// The most recent changes that a SYN names. A SYN is to be short, and the answer names the rest.
@@ -87,7 +87,7 @@ impl Node {
                 continue;
             };
             if matches!(message, Outgoing::Syn { .. }) {
-                self.addresses.note_asked(to);
+                self.trust.on_syn_sent(to);
             }
             let Lengths { fill, most } = self.lengths(to, &message);
             let most = most.min(buffer.len());
@@ -247,7 +247,8 @@ impl Node {
         let news = self.sync.news_lasts(&self.context, now, loss);
         let recents = || self.context.recent_changes.since(now, news);
         let has_news = learns || self.sync.is_behind() || recents().next().is_some();
-        if has_news && let Some(token) = self.proof_of(address, life) {
+        let (table, issued) = (&self.context.table, self.context.now);
+        if has_news && let Some(token) = self.trust.token_for_syn(issued, table, address, life) {
             encoder.item(&Item::Prove(&token.to_le_bytes()));
         }
         #[cfg(feature = "map")]
@@ -276,15 +277,6 @@ impl Node {
             }
         }
         Some(encoder.len())
-    }
-
-    /// The token that a receiver has to echo, if it has not proved yet that it is where it is asked.
-    fn proof_of(&self, address: SocketAddr, life: Option<Sender>) -> Option<u32> {
-        let has_proved = match life {
-            Some(life) => self.has_proved(address, life),
-            None => self.addresses.has_proved(address),
-        };
-        (!has_proved).then(|| self.addresses.challenge(self.context.now, address))
     }
 
     /// Tells what the own wall clock shows now.

@@ -7,7 +7,7 @@ use alloc::vec;
 use core::net::SocketAddr;
 
 use super::Node;
-use crate::context::{Answer, Context, Outgoing, Planned, Receiver, count};
+use crate::context::{Answer, Context, Outgoing, Planned, count};
 use crate::dissemination::{Arrived, note_served};
 use crate::failure::own_votes::LogChange;
 use crate::identity::NodeId;
@@ -23,6 +23,7 @@ use crate::sync::apply::{Attributes, MemberChange, tell_attributes, tell_status}
 use crate::sync::leg::{FIRST_LEG, LAST_LEG, Learned, OVERTAKING, recognise};
 use crate::sync::staging::Sent;
 use crate::sync::{Sync, Taken};
+use crate::trust::{Action, Source};
 use crate::wire::datagram::Datagram;
 use crate::wire::message::{Delta, ExchangeHead, Item, PushHead, Sender};
 
@@ -36,25 +37,33 @@ impl Node {
         room: &mut Room,
     ) {
         let sender = datagram.sender;
-        if let Some(token) = datagram.found.echo {
-            let was_challenged = self.on_echo(from, sender, token);
-            let begins = head.leg == FIRST_LEG;
-            if begins && !was_challenged && self.is_known_to_be_up(from, sender) {
+        let source = Source {
+            address: from,
+            sender,
+        };
+        let echo = datagram.found.echo;
+        let has_echoed = echo.and_then(|token| self.on_echo(source, token)).is_some();
+        if head.leg == FIRST_LEG {
+            self.trust.on_syn_received(&self.context.table, source);
+            if echo.is_some() && !has_echoed && self.was_already_answered(from, sender) {
                 return;
             }
+        } else if head.leg == FIRST_LEG + 1 {
+            self.trust.on_syn_answered(&self.context.table, source);
         }
         if let Some(wall) = datagram
             .found
             .clock
-            .filter(|_| self.has_a_clock(from, sender))
+            .filter(|_| self.allows(from, sender, Action::ReportClock))
         {
             self.on_peer_clock(sender.id, wall);
         }
-        // An exchange that ends here is not answered, so the sender need not prove its address. And whoever answers this
-        // node is listened to.
-        let is_answer = head.leg > FIRST_LEG && self.is_where_it_says(from, sender);
+        // Only the receiver of a SYN can echo its token, whichever address it answers from.
+        let is_answer =
+            head.leg > FIRST_LEG && (has_echoed || self.allows(from, sender, Action::Respond));
+        // An exchange that ends here causes no response, so it needs no validation.
         let is_listened_to = is_answer || self.ends_here(datagram, &head);
-        if !is_listened_to && !self.has_proved(from, sender) {
+        if !is_listened_to && !self.allows(from, sender, Action::LargeResponse) {
             return self.challenge(from, sender);
         }
         #[cfg(feature = "map")]
@@ -86,9 +95,8 @@ impl Node {
             .is_some_and(|told| self.is_skewed(told));
         leg.tell_clock_if(is_skewed);
         leg.echo = datagram.found.prove;
-        if !self.has_proved(from, sender) {
-            self.context.withdraw_pings(sender.id);
-            leg.challenge = Some(self.addresses.challenge(self.context.now, from));
+        if !self.allows(from, sender, Action::LargeResponse) {
+            leg.challenge = Some(self.challenge_token(from, sender));
         }
         for item in datagram.items {
             match item {
@@ -127,6 +135,15 @@ impl Node {
             Learned::Part if leg.brings_news() => self.local.on_news(&mut self.context),
             Learned::Part => {}
         }
+        if self.sync.is_behind() {
+            let mut addresses = (self.trust.addresses_of(&self.context.table, source)).into_iter();
+            let contacted = addresses.find(|address| self.sync.asked_of(*address).is_some());
+            leg.contacted = contacted.unwrap_or(from);
+        }
+        if head.leg == FIRST_LEG {
+            // The SYN may have introduced its sender.
+            self.trust.on_syn_received(&self.context.table, source);
+        }
         let has_caught_up = self.sync.answer(&mut self.context, leg);
         if has_caught_up && self.context.table.is_large() {
             // Where many join at once, no two tables are the same. A node that waited for that would join last.
@@ -152,100 +169,12 @@ impl Node {
             && self.failure.is_live(&self.context, sender)
     }
 
-    /// Somebody echoes a token. Tells whether it is one of this node's. Then what is sent there reaches the sender, and
-    /// no victim whose address the sender has forged.
-    pub(super) fn on_echo(&mut self, from: SocketAddr, sender: Sender, token: u32) -> bool {
-        let now = self.context.now;
-        let is_own = self.addresses.on_echo(now, from, sender, token);
-        if is_own
-            && let Some(record) = self.context.table.get_mut(sender.id)
-            && is_home(record, from, sender)
-        {
-            record.is_proven = true;
-        }
-        #[cfg(feature = "queries")]
-        if is_own {
-            self.release_answers(from, sender);
-        }
-        is_own
-    }
-
-    /// Asks a sender to prove that it is where its datagram comes from. The answer also shows whether it hears this node,
-    /// so no other ping goes there.
-    pub(super) fn challenge(&mut self, from: SocketAddr, sender: Sender) {
-        #[cfg(feature = "encryption")]
-        let to = Receiver::Repeater(from, sender);
-        #[cfg(not(feature = "encryption"))]
-        let to = Receiver::Peer(from, sender);
-        self.challenge_at(from, sender.id, to);
-    }
-
-    /// The same, where the receiver may be somebody else.
-    pub(super) fn challenge_at(&mut self, from: SocketAddr, id: NodeId, to: Receiver) {
-        count(&mut self.context.metrics.challenges);
-        self.context.withdraw_pings(id);
-        let token = self.addresses.challenge(self.context.now, from);
-        self.context.send(Outgoing::Challenge { to, token });
-    }
-
-    /// Whether the sender has echoed a token of this node from this address. Only then is it answered with more bytes than
-    /// it has sent: a log may be forged, and so may the address of a datagram.
-    pub(super) fn has_proved(&self, from: SocketAddr, sender: Sender) -> bool {
+    /// Whether a repeated SYN only answers a liveness probe, which its sender cannot tell from a
+    /// challenge (V4a). A member that is up has already had the response to the original SYN.
+    fn was_already_answered(&self, from: SocketAddr, sender: Sender) -> bool {
         let record = self.context.table.get(sender.id);
-        let is_proven =
-            record.is_some_and(|record| record.is_proven && is_home(record, from, sender));
-        // Who is at an address now need not be who was there in an earlier life: somebody may repeat what that one has said.
-        let is_over = record.is_some_and(|record| record.log.generation() > sender.generation);
-        let has_proved = || match is_over {
-            true => self.addresses.was_proved_by(from, sender),
-            false => self.addresses.has_proved(from),
-        };
-        is_proven || has_proved()
-    }
-
-    /// Whether a sender may tell of members at addresses that this node does not know: it is a member, in the life and at
-    /// the address of its log, or has proved where it is. Anybody else may have forged the address from which it speaks,
-    /// to have the cluster send to a victim.
-    fn may_tell_addresses(&self, from: SocketAddr, sender: Sender) -> bool {
-        self.is_at_home(from, sender) || self.addresses.has_proved(from)
-    }
-
-    /// Whether the sender is a member, in the life and at the address of its log.
-    pub(super) fn is_at_home(&self, from: SocketAddr, sender: Sender) -> bool {
-        let record = self.context.table.get(sender.id);
-        record.is_some_and(|record| is_home(record, from, sender))
-    }
-
-    /// Whether the sender is believed to be at this address: it is a member and its log says so, or it has proved that, or
-    /// this node has asked there.
-    fn is_where_it_says(&self, from: SocketAddr, sender: Sender) -> bool {
-        let record = self.context.table.get(sender.id);
-        let is_member = record.is_some_and(|record| record.address() == Some(from));
-        is_member || self.addresses.has_proved(from) || self.addresses.was_asked(from)
-    }
-
-    /// Whether this node believes what a sender tells of its clock: a live member at the address of its log. A node that
-    /// knows no other live member believes whom it has asked: its own clock may be why it knows none.
-    fn has_a_clock(&self, from: SocketAddr, sender: Sender) -> bool {
-        let table = &self.context.table;
-        if table.live_len() <= 1 {
-            return self.addresses.was_asked(from);
-        }
-        let record = table.get(sender.id);
-        record.is_some_and(|record| {
-            record.condition == Condition::Live && record.address() == Some(from)
-        })
-    }
-
-    /// Whether a sender that says its SYN again, with a token that is no challenge of this node, was answered before. The
-    /// ping has asked whether a member lives, and the member cannot tell that from a demand for proof.
-    fn is_known_to_be_up(&self, from: SocketAddr, sender: Sender) -> bool {
-        let record = self.context.table.get(sender.id);
-        record.is_some_and(|record| {
-            is_home(record, from, sender)
-                && record.condition != Condition::Removed
-                && record.declared() == Declared::Up
-        })
+        record.is_some_and(|record| record.declared() == Declared::Up)
+            && self.allows(from, sender, Action::Query)
     }
 
     /// What the shared map has to know of a sender.
@@ -254,7 +183,6 @@ impl Node {
         Peer {
             origin: sender.into(),
             address: from,
-            is_where_it_says: self.is_where_it_says(from, sender),
             awaits_vector: self.outbox.holds_vector_for(from),
         }
     }
@@ -269,7 +197,7 @@ impl Node {
     ) {
         let sender = datagram.sender;
         let mut arrived = Arrived::default();
-        let may_tell_addresses = self.may_tell_addresses(from, sender);
+        let may_tell_addresses = self.allows(from, sender, Action::IntroduceAddress);
         for item in datagram.items {
             let Item::Delta(delta) = item else { continue };
             let before = self.context.known(delta.origin);
@@ -296,7 +224,7 @@ impl Node {
             }
         }
         let salt = Salt::of_sender(sender.id, sender.generation);
-        let is_believed = self.is_where_it_says(from, sender);
+        let is_believed = self.allows(from, sender, Action::Respond);
         for item in datagram.items {
             if let Item::Summary(told) = item
                 && is_believed
@@ -398,11 +326,6 @@ impl Node {
             .broadcasts
             .tell(&mut self.context, id, &change.old);
     }
-}
-
-/// Whether the log of a sender is of the life in which it speaks, and names the address from which it does.
-fn is_home(record: &Record, from: SocketAddr, sender: Sender) -> bool {
-    record.log.generation() == sender.generation && record.address() == Some(from)
 }
 
 /// Tells a member that others have removed it. If it lives, it writes more.

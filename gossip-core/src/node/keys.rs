@@ -17,6 +17,7 @@ use crate::event::Event;
 use crate::membership::Record;
 use crate::state::room::Room;
 use crate::time::Instant;
+use crate::trust::Source;
 use crate::wire::datagram::Datagram;
 use crate::wire::encryption::{Addressee, Arrival, KeyError, Seal};
 use crate::wire::message::{Message, Sender};
@@ -163,7 +164,7 @@ impl Node {
             | Message::MapChunk
             | Message::MapWant
             | Message::MapRuns => {
-                self.challenge_at(from, sender.id, to);
+                self.challenge(from, sender);
             }
         }
     }
@@ -174,8 +175,13 @@ impl Node {
             Message::Pong { token } => Some(token),
             _ => datagram.found.echo,
         };
-        let now = self.context.now;
-        token.is_some_and(|token| self.addresses.is_own_token(now, from, token))
+        let (now, table) = (self.context.now, &self.context.table);
+        let source = Source {
+            address: from,
+            sender: datagram.sender,
+        };
+        let echoed = token.and_then(|token| self.trust.echoed_address(now, table, source, token));
+        echoed.is_some()
     }
 
     /// Whether this node may have known a life, and forgotten what had arrived of it. It would take all that somebody has
@@ -214,12 +220,12 @@ impl Node {
         }
         // The ping goes to where the member is. Its datagrams may seem to come from elsewhere, and so may its answer.
         let home = context.table.get(sender.id).and_then(Record::address);
-        if self.echoes(from, datagram) || home.is_some_and(|home| self.echoes(home, datagram)) {
+        if self.echoes(from, datagram) {
             self.count_from(sender, sequence);
             return Some(Arrival::New);
         }
         if let Some(home) = home {
-            let token = self.addresses.challenge(self.context.now, home);
+            let token = self.trust.token(self.context.now, home);
             let to = Receiver::Peer(home, sender);
             self.context.send(Outgoing::Challenge { to, token });
         }

@@ -18,7 +18,7 @@
 //! | [`upkeep`] | the periodic round |
 //! | [`settle`] | what follows from an input |
 //! | [`encode`] | outputs: writes messages as datagrams |
-//! | [`address_validation`] | which senders must prove their address |
+//! | [`challenge`] | address challenges and their echoes |
 //! | `keys` | keys, datagrams that no key opens, replays (feature `encryption`) |
 //! | `queries` | questions of others, and the answers to them (feature `queries`) |
 //! | `storing` | outputs: what to keep over restarts (feature `store`) |
@@ -31,7 +31,7 @@
 //! - After [`Node::handle_timeout`] the next deadline lies ahead.
 //! - After it has left, a node neither sends nor tells anything new.
 
-mod address_validation;
+mod challenge;
 mod clock;
 mod commands;
 mod encode;
@@ -85,11 +85,11 @@ use crate::state::log::Log;
 use crate::state::table_hash::HashKey;
 use crate::sync::Sync;
 use crate::time::{Instant, UnixTime};
+use crate::trust::Trust;
 #[cfg(feature = "encryption")]
 use crate::wire::encryption::Keyring;
 use crate::wire::frame::ClusterTag;
 use crate::wire::framing::Framing;
-use address_validation::AddressValidation;
 use events::Events;
 #[cfg(feature = "encryption")]
 use keys::Keys;
@@ -129,7 +129,7 @@ pub struct Node {
     shared_map: Box<SharedMap>,
     #[cfg(feature = "queries")]
     queries: Box<Queries>,
-    addresses: Box<AddressValidation>,
+    trust: Box<Trust>,
     framing: Framing,
     #[cfg(feature = "encryption")]
     keys: Keys,
@@ -190,7 +190,7 @@ impl Node {
             shared_map: Box::new(SharedMap::new(own, generation, &config)),
             #[cfg(feature = "queries")]
             queries: Box::default(),
-            addresses: Box::new(AddressValidation::new(secret, usize::from(config.outbox))),
+            trust: Box::new(Trust::new(secret, usize::from(config.outbox))),
             framing: Framing {
                 tag: ClusterTag::of(&config.cluster),
                 #[cfg(feature = "encryption")]

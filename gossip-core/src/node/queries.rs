@@ -7,6 +7,7 @@ use crate::command::{CommandError, Value};
 use crate::context::{Outgoing, QueryOutgoing};
 use crate::identity::NodeId;
 use crate::query::{AnswerToken, Reply, Said};
+use crate::trust::Action;
 use crate::wire::datagram::read_question;
 use crate::wire::message::{Sender, Ticket};
 
@@ -24,7 +25,7 @@ impl Node {
         let Some((name, payload)) = read_question(question).filter(|_| is_up) else {
             return;
         };
-        if !self.is_at_home(from, asker) {
+        if !self.authorize(from, asker, Action::Query) {
             return;
         }
         let said = Said {
@@ -62,7 +63,7 @@ impl Node {
 
     /// Sends an answer. One that is longer than its question waits until the asker has proved its address.
     fn reply(&mut self, reply: Reply) {
-        if reply.is_short || self.has_proved(reply.to, reply.asker) {
+        if reply.is_short || self.allows(reply.to, reply.asker, Action::LargeResponse) {
             self.send_answer(reply);
         } else {
             self.queries.answering.hold(&reply);
@@ -70,11 +71,13 @@ impl Node {
         }
     }
 
-    /// An asker has proved its address: sends what has waited for that.
-    pub(super) fn release_answers(&mut self, to: SocketAddr, asker: Sender) {
-        for reply in self.queries.answering.release(to, asker) {
-            self.send_answer(reply);
+    /// Sends the answers that waited for `to` to be validated. Returns whether there were any.
+    pub(super) fn release_answers(&mut self, to: SocketAddr, asker: Sender) -> bool {
+        let replies = self.queries.answering.release(to, asker);
+        for reply in &replies {
+            self.send_answer(*reply);
         }
+        !replies.is_empty()
     }
 
     fn send_answer(

@@ -8,6 +8,9 @@ use crate::failure::Sign;
 use crate::local::NameClaim;
 use crate::state::room::Room;
 use crate::sync::leg::{FIRST_LEG, LAST_LEG};
+#[cfg(feature = "map")]
+use crate::trust::Action;
+use crate::trust::Source;
 use crate::wire::datagram::{Datagram, DecodeError, Short};
 use crate::wire::frame::Refused;
 use crate::wire::framing::Opened;
@@ -105,34 +108,27 @@ impl Node {
         weight: Weight,
     ) {
         let sender = datagram.sender;
+        let source = Source {
+            address: from,
+            sender,
+        };
         let to = weight.receiver(from, sender);
-        let context = &mut self.context;
         self.local.on_answer();
         match datagram.message {
             // It is a sign of life, and no more than that.
             Message::Heartbeat { .. } => {}
-            Message::Ping { token } => self.on_ping(from, sender, to, token),
-            Message::PathProbe { token } => context.send(Outgoing::Pong { to, token }),
-            // A pong is also a sign of life, which is noted above.
-            Message::Pong { token } => {
-                context.paths.on_pong(from, token);
-                let had_proved = self.has_proved(from, sender);
-                #[cfg(feature = "queries")]
-                let had_proved = had_proved || self.queries.answering.holds_for(from, sender);
-                if self.on_echo(from, sender, token) && !had_proved {
-                    // What it was challenged for has not been answered.
-                    let peer = Receiver::Peer(from, sender);
-                    self.context.begin_exchange_at(peer);
-                }
-            }
+            Message::Ping { token } => self.on_ping(source, to, token),
+            Message::PathProbe { token } => self.context.send(Outgoing::Pong { to, token }),
+            Message::Pong { token } => self.on_pong(source, token),
             // A claim to a name matters only to the node of that name, so only under its own id.
             Message::NameClaim { .. } => {}
             Message::Exchange(head) => self.on_exchange(from, &datagram, head, &mut room),
             Message::Push(head) => self.on_push(from, &datagram, head, &mut room),
             #[cfg(feature = "map")]
-            Message::MapPull | Message::MapWant if !self.has_proved(from, sender) => {
-                self.challenge(from, sender);
-            }
+            Message::MapPull | Message::MapWant
+                if !self.authorize(from, sender, Action::RequestMap) => {}
+            #[cfg(feature = "map")]
+            Message::MapChunk if !self.authorize(from, sender, Action::Respond) => {}
             #[cfg(feature = "map")]
             Message::MapPull => {
                 let peer = self.map_peer(from, sender);
@@ -176,6 +172,10 @@ impl Node {
         let context = &mut self.context;
         let rival = datagram.sender;
         let to = Receiver::Peer(from, rival);
+        let source = Source {
+            address: from,
+            sender: rival,
+        };
         if datagram.sender.generation == context.generation || from == context.address {
             // It is this node's own: it has come back, or is late.
             return count(&mut context.metrics.dropped.own);
@@ -183,13 +183,15 @@ impl Node {
         match datagram.message {
             Message::NameClaim { since } => {
                 if self.local.on_name_claim(context, from, rival, since) == NameClaim::Unproven {
-                    let token = self.addresses.challenge(context.now, from);
+                    let token = self.trust.challenge(context.now, source);
                     context.send(Outgoing::Challenge { to, token });
                 }
             }
             Message::Ping { token } => context.send(Outgoing::Pong { to, token }),
             Message::Pong { token } => {
-                if self.addresses.is_own_token(context.now, from, token) {
+                let echoed =
+                    (self.trust).echoed_address(context.now, &context.table, source, token);
+                if let Some(from) = echoed.filter(|address| *address != context.address) {
                     // With keys the first word of a twin is answered by a ping, and its pong is the first that shows it.
                     match self.local.contests_with(from) {
                         true => self.local.on_rival_proved(context, from, rival),
@@ -215,21 +217,6 @@ impl Node {
             }
         }
         self.settle();
-    }
-
-    /// A node asks whether this node lives, or wants it to prove its address.
-    fn on_ping(&mut self, from: SocketAddr, sender: Sender, to: Receiver, token: u32) {
-        let message = if self.addresses.use_repeat(from) {
-            #[cfg(feature = "encryption")]
-            if !self.framing.keyring.is_empty() {
-                self.keys.note_seed(from, sender);
-            }
-            let to = Receiver::Peer(from, sender);
-            Outgoing::SynWithEcho { to, token }
-        } else {
-            Outgoing::Pong { to, token }
-        };
-        self.context.send(message);
     }
 }
 

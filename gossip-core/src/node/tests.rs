@@ -12,6 +12,8 @@ mod joining;
 mod large_map;
 mod leaving;
 mod limits;
+#[cfg(feature = "map")]
+mod nat;
 mod queries;
 mod settings;
 #[cfg(feature = "store")]
@@ -33,6 +35,7 @@ use crate::state::attribute::{
 };
 use crate::state::log::Log;
 use crate::time::{Instant, UnixTime};
+use crate::trust::Source;
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::frame::{self, ClusterTag};
 use crate::wire::message::{Delta, Item, Message, PushHead, Sender};
@@ -186,12 +189,17 @@ fn push_of(delta: Delta<'_>) -> Vec<u8> {
 /// Hands a node a push with one delta, from a peer that has proved its address.
 fn push(node: &mut Node, now: Instant, delta: Delta<'_>) {
     let from = address(9);
-    let token = node.addresses.challenge(now, from);
+    let token = node.trust.token(now, from);
     let life = Sender {
         id: NodeId::from_u64(9),
         generation: Generation::ZERO,
     };
-    assert!(node.addresses.on_echo(now, from, life, token));
+    let source = Source {
+        address: from,
+        sender: life,
+    };
+    let table = &mut node.context.table;
+    assert!(node.trust.on_echo(now, table, source, token).is_some());
     node.handle_datagram(now, from, &push_of(delta));
 }
 

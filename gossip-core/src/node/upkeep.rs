@@ -61,7 +61,7 @@ impl Node {
         self.outbox.trim(messages);
         self.events.trim();
         self.failure.trim();
-        self.addresses.trim(&self.context.table);
+        self.trust.trim(&self.context.table);
     }
 
     /// When the next round is due. Nodes that start together may start before their seeds. So the first rounds of

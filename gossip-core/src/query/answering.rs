@@ -169,12 +169,6 @@ impl Answering {
         }
     }
 
-    /// Whether an answer waits for this proof.
-    pub(crate) fn holds_for(&self, address: SocketAddr, asker: Sender) -> bool {
-        let mut questions = self.questions.iter();
-        questions.any(|question| question.awaits_proof(address, asker))
-    }
-
     /// An asker has proved its address: returns the answers that have waited for that.
     pub(crate) fn release(&mut self, address: SocketAddr, asker: Sender) -> Vec<Reply> {
         let held = self.questions.iter_mut();

@@ -293,9 +293,7 @@ fn an_answer_longer_than_its_question_waits_for_a_proof() {
     assert!(short.is_short && !long.is_short);
     answering.hold(&long);
     let elsewhere = address(ASKER + 1);
-    assert!(!answering.holds_for(elsewhere, long.asker));
     assert_eq!(answering.release(elsewhere, long.asker), []);
-    assert!(answering.holds_for(long.to, long.asker));
     assert_eq!(answering.release(long.to, long.asker), [long]);
     assert_eq!(answering.release(long.to, long.asker), []);
 }

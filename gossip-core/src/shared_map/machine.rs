@@ -419,9 +419,6 @@ impl SharedMap {
 
     /// A peer asks for versions that it lacks.
     pub(crate) fn on_want(&mut self, context: &mut Context, peer: Peer, items: Items<'_>) {
-        if !peer.may_be_answered(context) {
-            return;
-        }
         if let Some(wanted) = read_wanted(items.bytes()) {
             self.repair.on_want(context, peer.receiver(), wanted);
         }
@@ -482,9 +479,6 @@ impl SharedMap {
 
     /// A request has come in.
     pub(crate) fn on_pull(&mut self, context: &mut Context, peer: Peer, items: Items<'_>) {
-        if !peer.may_be_answered(context) {
-            return;
-        }
         let Some((pull, told)) = read_pull(items.bytes()) else {
             return;
         };
@@ -556,9 +550,6 @@ impl SharedMap {
 
     /// A chunk of a delta has come in.
     pub(crate) fn on_chunk(&mut self, context: &mut Context, peer: Peer, items: Items<'_>) {
-        if !peer.is_where_it_says {
-            return;
-        }
         if self.map.is_busy() || self.sending.sessions.is_rebuilding() {
             return;
         }

@@ -6,7 +6,6 @@ use core::time::Duration;
 
 use super::replica::{DeltaSender, Map, Origin, ReplicaSummary, VectorItem};
 use crate::context::{Context, MapOutgoing, Outgoing, Receiver};
-use crate::membership::Record;
 use crate::time::{Instant, part};
 use crate::wire::datagram::Encoder;
 use crate::wire::message::{Item, MapSummary, Sender};
@@ -22,9 +21,6 @@ const RECENT_ROUNDS: usize = 4;
 pub(crate) struct Peer {
     pub(crate) origin: Origin,
     pub(crate) address: SocketAddr,
-    /// Whether the peer is known to be at that address, or has proved to be there. Then an answer does
-    /// not hit another node.
-    pub(crate) is_where_it_says: bool,
     /// Whether a table of frontiers, or a part of one, waits to be sent there already. A table is long.
     pub(crate) awaits_vector: bool,
 }
@@ -33,12 +29,6 @@ impl Peer {
     /// The peer as the receiver of an answer.
     pub(super) fn receiver(&self) -> Receiver {
         Receiver::Peer(self.address, self.origin.into())
-    }
-
-    /// Whether its requests are answered. An answer is larger than the request, so it goes only to an address that the
-    /// table knows.
-    pub(super) fn may_be_answered(&self, context: &Context) -> bool {
-        context.table.get(self.origin.id).and_then(Record::address) == Some(self.address)
     }
 }
 

@@ -155,7 +155,7 @@ impl Sync {
         }
         let progress = leg.progress(context);
         let is_done =
-            !self.awaits_withdrawals() && self.catch_up.on_leg(context, leg.from, progress);
+            !self.awaits_withdrawals() && self.catch_up.on_leg(context, leg.contacted, progress);
         let differs = leg.theirs() != context.table.hash();
         let insists = context.joins() && differs && !context.table.is_large();
         if is_done && (self.healing.take_repeat(differs) || insists) {

@@ -56,6 +56,8 @@ const MAX_ALIKE: usize = 4;
 pub(crate) struct Leg {
     pub(super) head: ExchangeHead,
     pub(super) from: SocketAddr,
+    /// The address at which this node contacted the sender. It may differ from the source address.
+    pub(crate) contacted: SocketAddr,
     pub(super) sender: Sender,
     /// Whether the sender is not a live member under its generation.
     pub(super) is_stranger: bool,
@@ -137,6 +139,7 @@ impl Leg {
         Self {
             head,
             from,
+            contacted: from,
             sender,
             is_stranger: !context.table.is_live_under(sender.id, sender.generation),
             salt: Salt::of(&head.hash),

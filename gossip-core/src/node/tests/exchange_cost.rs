@@ -274,8 +274,16 @@ fn who_asks_by_a_filter_is_answered_though_it_lacks_nothing() {
     introduce(&mut a, &mut b);
     reconcile(&mut a, &mut b, LONG);
     let (sender, from) = (b.context.sender(), own(&b).address());
-    let token = a.addresses.challenge(LONG, from);
-    assert!(a.addresses.on_echo(LONG, from, sender, token));
+    let token = a.trust.token(LONG, from);
+    let source = Source {
+        address: from,
+        sender,
+    };
+    assert!(
+        a.trust
+            .on_echo(LONG, &mut a.context.table, source, token)
+            .is_some()
+    );
     let hash = b.context.table.hash().to_le_bytes();
     assert_eq!(hash, a.context.table.hash().to_le_bytes());
     let syn = |filter: &[u8]| {

@@ -89,7 +89,6 @@ impl Side {
         Peer {
             origin: self.context.sender().into(),
             address: self.context.address,
-            is_where_it_says: true,
             awaits_vector: false,
         }
     }
@@ -503,21 +502,6 @@ fn a_request_is_answered_by_a_request_once_in_half_an_interval() {
     assert_eq!((asks(&mut b), asks(&mut b)), (1, 0));
     b.wait(INTERVAL / 2);
     assert_eq!((asks(&mut b), asks(&mut b)), (1, 0));
-}
-
-#[test]
-fn a_request_from_an_address_that_the_table_does_not_know_is_not_answered() {
-    let (mut a, mut b) = pair(|_| ());
-    a.put("k", "v");
-    b.hear_summary(&a, ModeTag::Push);
-    let elsewhere = Peer {
-        address: address(77),
-        ..b.peer()
-    };
-    for (_, body) in b.datagrams() {
-        a.take(elsewhere, &body);
-    }
-    assert!(a.messages().is_empty());
 }
 
 #[test]
