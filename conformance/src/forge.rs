@@ -207,7 +207,7 @@ impl Body {
         self.byte(message::PONG)
     }
 
-    /// Appends the header of an untruncated push-pull exchange step, from a sender that has
+    /// Appends the header of a one-datagram push-pull exchange step, from a sender that has
     /// forgotten no members.
     #[must_use]
     pub fn exchange(self, leg: u8, hash: u128) -> Self {

@@ -5,23 +5,23 @@ use core::time::Duration;
 
 use super::reflection::{Liar, told};
 
-/// The line of the page above the table, and the one below it.
+/// The marker lines above and below the table.
 pub const MARKS: [&str; 2] = ["<!-- figures -->", "<!-- end of figures -->"];
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// What is measured in a row: who tells of a member at the victim's address.
+/// The parameters of one row of the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// Who tells.
+    /// How the attacker advertises a member at the victim's address.
     pub by: Liar,
-    /// How many nodes there are.
+    /// The number of nodes.
     pub nodes: usize,
-    /// For how many hours the victim is watched.
+    /// How long the victim's traffic is counted, in hours.
     pub hours: u32,
 }
 
-/// All rows, in the order of the page.
+/// All rows, in the order of the table.
 pub const ROWS: [Row; 7] = [
     row(Liar::Blind, 3, 1),
     row(Liar::Blind, 3, 24),
@@ -37,7 +37,7 @@ const fn row(by: Liar, nodes: usize, hours: u32) -> Row {
 }
 
 impl fmt::Display for Row {
-    /// Measures the row, and writes it.
+    /// Runs the measurement and formats the row.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let tally = told(self.by, self.nodes, HOUR.saturating_mul(self.hours));
         let who = match self.by {
@@ -58,7 +58,7 @@ impl fmt::Display for Row {
     }
 }
 
-/// The page with this table between its marks. `None` if it has no marks.
+/// Replaces the text between the markers with `table`. Returns `None` if they are missing.
 #[must_use]
 pub fn write(page: &str, table: &str) -> Option<String> {
     let [begins, ends] = MARKS;
@@ -67,7 +67,7 @@ pub fn write(page: &str, table: &str) -> Option<String> {
     Some(format!("{before}{begins}\n{table}{ends}{after}"))
 }
 
-/// Measures all rows, and gives the table. This takes half a minute in a release build.
+/// Measures all rows and returns the table. This takes half a minute in a release build.
 #[must_use]
 pub fn table() -> String {
     let head = "| Attacker | Nodes | Hours | Bytes sent | Bytes to victim | Datagrams | Factor |\n|---|---|---|---|---|---|---|\n";

@@ -1,11 +1,12 @@
-//! What an attacker achieves: one that records and replays without a key, and one that forges where there are no keys.
+//! Measures what an attacker achieves by replaying encrypted traffic, or by spoofing datagrams in a
+//! cluster without keys.
 //!
-//! - [`replay`] plays the same cluster twice, once with an attacker and once without, and compares what the nodes show.
-//! - [`sockets`] does the same to real nodes on loopback, and compares with what has been written.
-//! - [`reflection`] forges datagrams from the addresses of victims, and counts what nodes send there.
-//! - [`figures`] tabulates it for `docs/operations/security.md`.
+//! - [`replay`] runs the same cluster with and without an attacker, and compares the nodes' views.
+//! - [`sockets`] attacks real nodes on loopback, and compares their views with what was written.
+//! - [`reflection`] spoofs a victim's address, and counts the traffic that nodes send there.
+//! - [`figures`] tabulates those results for `docs/operations/security.md`.
 //!
-//! All are drawn from a seed. The program `attack` plays many of them.
+//! Every attack is determined by a seed. The `attack` binary runs many of them.
 
 pub mod figures;
 pub mod reflection;

@@ -1,12 +1,13 @@
-//! An attacker that forges the addresses of victims, in a cluster without keys, to have nodes send there.
+//! Reflection attacks on a cluster without keys, which make nodes send traffic to a victim.
 //!
-//! The victim is an address at which nobody answers. Some questions are put to the nodes:
+//! The victim is an address that never answers. The measurements are:
 //!
-//! - [`answered`]: random datagrams come from the victim's address. Are they answered with more bytes than they have?
-//! - [`Liar::Blind`]: a datagram that comes from the victim's address tells of a member there. How much do nodes send there
-//!   within a day?
-//! - [`Liar::Posing`]: the same comes from the address of a member. How much is it then?
-//! - [`Liar::Proven`]: a peer that has proved its own address tells of a member at the victim's. How much is it then?
+//! - [`answered`]: whether replies to random datagrams from the victim's address are larger than
+//!   the requests.
+//! - [`Liar::Blind`]: the traffic caused by a datagram from the victim's address that advertises a
+//!   member there.
+//! - [`Liar::Posing`]: the same, sent from a member's address.
+//! - [`Liar::Proven`]: the same, sent by a peer that has validated its own address.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -20,19 +21,19 @@ use crate::testkit::{LIAR, LIAR_ADDRESS, Loopback, MINUTE, address, echo, liar, 
 /// Where an attacker lives that hears what it is answered.
 const ACCOMPLICE: ([u8; 4], u16) = ([127, 0, 0, 1], 92);
 
-/// What went to the victim, and what was sent to have it go there.
+/// The traffic from the attacker and to the victim.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Bytes that the attacker has sent.
+    /// The bytes that the attacker sent.
     pub forged: usize,
-    /// Bytes that nodes have sent to the victim.
+    /// The bytes that nodes sent to the victim.
     pub reflected: usize,
-    /// In how many datagrams.
+    /// The datagrams that nodes sent to the victim.
     pub datagrams: usize,
 }
 
 impl Tally {
-    /// How many bytes the victim gets for each that the attacker sends.
+    /// The amplification factor: bytes to the victim per byte from the attacker.
     #[must_use]
     pub fn factor(&self) -> f64 {
         crate::num::amount(self.reflected) / crate::num::amount(self.forged.max(1))
@@ -46,23 +47,23 @@ const SLACK: usize = 256;
 /// Which of the random datagrams is a ping.
 const PING: u8 = 3;
 
-/// Whom the attacker has chosen.
+/// What the nodes know about the victim's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Victim {
-    /// Nodes know nobody at its address.
+    /// No member is known at the address.
     Stranger,
-    /// Nodes believe a member to be there: an accomplice has told them so.
+    /// An accomplice has advertised a member at the address.
     Member,
 }
 
-/// How an attacker tells of a member at the victim's address.
+/// How an attacker advertises a member at the victim's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Liar {
-    /// In datagrams from the victim's address. It hears no answer.
+    /// By spoofing the victim's address, without seeing any replies.
     Blind,
-    /// In datagrams from the address of a member, whose id and generation it knows.
+    /// By spoofing the address of a member whose id and generation it knows.
     Posing,
-    /// From its own address, which it has proved.
+    /// From its own validated address.
     Proven,
 }
 
@@ -116,8 +117,8 @@ fn tell(cluster: &mut Loopback, by: Liar) -> usize {
     length(&syn) + length(&proof) + length(&news)
 }
 
-/// Random datagrams come from the victim's address. Gives the greatest number of bytes by which the answers to one exceed
-/// what they may have: as many bytes as it has, and the slack of a ping.
+/// Sends random datagrams from the victim's address. Returns the most bytes by which the replies to
+/// one exceeded their budget, which is the request's size plus the allowance for a ping.
 #[must_use]
 pub fn answered(victim: Victim, seed: u64) -> usize {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -173,7 +174,7 @@ pub fn answered(victim: Victim, seed: u64) -> usize {
     worst
 }
 
-/// Nodes are told of a member at the victim's address, and time passes.
+/// Advertises a member at the victim's address, and counts the traffic for `time`.
 #[must_use]
 pub fn told(by: Liar, nodes: usize, time: Duration) -> Tally {
     let mut cluster = Loopback::formed(nodes, |_| {});

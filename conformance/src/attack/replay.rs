@@ -1,8 +1,9 @@
-//! An attacker that sees every datagram of an encrypted cluster, holds no key, and sends again what it has seen.
+//! Replay attacks on an encrypted cluster, by an attacker that sees every datagram but has no key.
 //!
-//! A *plan* is drawn from a seed: what the nodes do (write, delete, die, restart one by one or all at once, rotate keys),
-//! and in between what the attacker replays: any datagrams of any time, in any order, to any node, from any address. The
-//! same plan is played once more without the attacker. In the end the nodes of both clusters must show the same.
+//! A seed determines a *plan*. Nodes write, delete, crash, restart singly or all at once, and
+//! rotate keys. In between, the attacker replays any recorded datagrams in any order, to any node
+//! and from any address. The plan is also run without the attacker, and both clusters must end with
+//! the same views.
 
 use core::fmt;
 use core::net::SocketAddr;
@@ -15,25 +16,25 @@ use rand_chacha::ChaCha8Rng;
 use crate::invariant::View;
 use crate::testkit::{Loopback, MILLI, SECOND, address, key};
 
-/// What one plan came to.
+/// The statistics of one plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// How many datagrams the attacker has seen.
+    /// The number of datagrams recorded.
     pub recorded: usize,
-    /// How many it has replayed.
+    /// The number of datagrams replayed.
     pub replayed: usize,
-    /// The greatest number of bytes by which what a stranger was sent exceeds what came from its address.
+    /// The most bytes by which the traffic to an outside address exceeded the traffic from it.
     pub beyond: usize,
 }
 
-/// Nodes of the two clusters that show something else.
+/// A node whose view differs between the two clusters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// What the nodes did, one thing after the other.
+    /// The nodes' actions, in order.
     pub history: Vec<String>,
-    /// The node.
+    /// The node's number.
     pub node: usize,
-    /// What it shows with the attacker, and without.
+    /// Its view with the attacker, and without.
     pub shown: [String; 2],
 }
 
@@ -191,10 +192,10 @@ impl Played {
     }
 }
 
-/// Plays one plan.
+/// Runs one plan.
 ///
 /// # Errors
-/// Where the attacker has changed what a node shows.
+/// If the attacker changed a node's view.
 pub fn replay(seed: u64) -> Result<Tally, Box<Difference>> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let nodes = rng.random_range(2..=6);

@@ -1,10 +1,12 @@
-//! The attack by replay on real nodes: gossip-mio over loopback, with a key.
+//! Replay attacks on real gossip-mio nodes, over loopback and with encryption.
 //!
-//! A relay stands between the nodes, as a router would. The cluster knows each node by the address of a *door*, a socket of
-//! the relay. What comes to a door goes on to its node, from the door of the node that has sent it, and is recorded. The
-//! attacker sends what was recorded to any node, from any door, while nodes write, delete, die, restart and rotate keys.
+//! A relay sits between the nodes like a router. The cluster knows each node by the address of one
+//! relay socket, its *door*. A datagram that arrives at a door is recorded and forwarded to that
+//! door's node, from the sender's door. The attacker sends recorded datagrams to any node from any
+//! door, while nodes write, delete, crash, restart and rotate keys.
 //!
-//! Each node has to show what it would show without an attacker: who runs, and what was written since all were down.
+//! Each node must show what it would without an attacker: the running members, and the writes since
+//! the whole cluster was last down.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -32,14 +34,14 @@ const BURST: usize = 10;
 /// No datagram is longer.
 const LONGEST: usize = 2048;
 
-/// What an attack came to.
+/// The statistics of one attack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tally {
-    /// How many datagrams the attacker has seen.
+    /// The number of datagrams recorded.
     pub recorded: usize,
-    /// How many it has replayed.
+    /// The number of datagrams replayed.
     pub replayed: usize,
-    /// How many things nodes have done meanwhile.
+    /// The number of actions that the nodes performed.
     pub acts: usize,
 }
 
@@ -248,10 +250,10 @@ impl Cluster<'_> {
     }
 }
 
-/// Attacks real nodes for so long.
+/// Attacks real nodes for `time`.
 ///
 /// # Errors
-/// What a node shows that it would not show without the attacker, or what the system refuses.
+/// If the attacker changed a node's view, or on an OS error.
 pub fn replay(seed: u64, time: Duration) -> Result<Tally, String> {
     let relay = Relay::new().map_err(|error| error.to_string())?;
     let mut cluster = Cluster {

@@ -1,4 +1,4 @@
-//! What was broadcast, and to whom it was told.
+//! Invariants of broadcast delivery.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,10 +7,10 @@ use gossip_core::{Event, Generation, Key, NodeId, Value};
 
 use super::Violation;
 
-/// Remembers what every process broadcast, and what every process was told of it since it last
-/// removed the writer.
+/// Tracks each process's broadcasts, and the deliveries to each process since it last removed the
+/// sender.
 ///
-/// Times are counted from any origin.
+/// Times may use any fixed origin.
 #[derive(Debug, Default)]
 pub struct Broadcasts {
     /// Each writer's lives, the present one last.
@@ -30,7 +30,7 @@ struct Sent {
 }
 
 impl Broadcasts {
-    /// A node has accepted a broadcast, which does not expire before this time.
+    /// Records a broadcast that a node accepted, which does not expire before `until`.
     pub fn sent(&mut self, writer: NodeId, name: Key, payload: Value, until: Duration) {
         let lives = self.sent.entry(writer).or_insert_with(|| vec![Vec::new()]);
         if let Some(life) = lives.last_mut() {
@@ -42,7 +42,8 @@ impl Broadcasts {
         }
     }
 
-    /// A process has ended: its node's next one numbers anew, and is told everything anew.
+    /// Records the end of a process. Its successor restarts the numbering, and receives all
+    /// broadcasts again.
     pub fn end(&mut self, node: NodeId) {
         if let Some(lives) = self.sent.get_mut(&node) {
             lives.push(Vec::new());
@@ -51,8 +52,8 @@ impl Broadcasts {
         self.lagged.remove(&node);
     }
 
-    /// Takes in what a node was told: only what was sent, each once, in the writer's order, and
-    /// nothing left out that had not expired.
+    /// Checks an event: only real broadcasts are delivered, each once and in the sender's order,
+    /// and none is skipped unless it has expired.
     pub fn observe(&mut self, reader: NodeId, event: &Event, now: Duration) -> Option<Violation> {
         let (writer, incarnation_start, number) = match event {
             Event::Broadcast {
@@ -98,7 +99,7 @@ impl Broadcasts {
             .map(|(number, _)| Violation::BroadcastMissing { writer, number })
     }
 
-    /// At quiescence: what a living reader should have been told of a living writer, and was not.
+    /// At quiescence, checks that a live reader has received a live writer's unexpired broadcasts.
     #[must_use]
     pub fn missing(&self, reader: NodeId, writer: NodeId, now: Duration) -> Option<Violation> {
         if reader == writer || self.lagged.contains(&reader) {

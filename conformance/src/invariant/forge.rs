@@ -1,4 +1,4 @@
-//! Forged views, for the tests that show each invariant to be able to fail.
+//! Forged views, for tests that show that each invariant can fail.
 
 use gossip_core::{Generation, NodeId, Stamp, Standing, Status};
 

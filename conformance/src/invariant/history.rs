@@ -1,4 +1,4 @@
-//! What was written, and what was shown before.
+//! Invariants that compare a view with past writes and earlier views.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Attribute, Mark, MemberView, View, Violation};
 
-/// Remembers what every origin wrote and what every node showed last.
+/// Tracks what every origin wrote, and every node's latest view.
 ///
-/// Feed it with the view of each node after each of its steps.
+/// Pass it each node's view after each of that node's steps.
 #[derive(Debug, Default)]
 pub struct History {
     logs: BTreeMap<(NodeId, Generation), Log>,
@@ -25,8 +25,8 @@ struct Log {
 }
 
 impl History {
-    /// Takes in what a node shows after a step, and tells what is wrong with it. `latest` is the greatest generation that
-    /// the node takes by its wall clock.
+    /// Records a node's view after a step, and returns its violations. `latest` is the highest
+    /// generation that the node's wall clock lets it accept.
     pub fn observe(&mut self, view: &View, latest: Generation) -> Vec<Violation> {
         self.record_own(view);
         let mut found = self.check_claims(view);
@@ -34,7 +34,7 @@ impl History {
         found
     }
 
-    /// The process of this node has ended: its next life may show less.
+    /// Records the end of a node's process. Its next incarnation may know less.
     pub fn forget_shown(&mut self, viewer: NodeId) {
         self.shown.remove(&viewer);
     }

@@ -1,4 +1,4 @@
-//! What was written to the shared map, and what every replica has known and shown of it.
+//! Invariants of the shared map.
 
 mod ttl;
 mod view;
@@ -21,9 +21,9 @@ type Said = (String, Vec<u8>);
 /// A write's name: its origin, and its number there.
 type Dot = (Origin, u64);
 
-/// Remembers every write that a node has accepted, and what every process has come to know.
+/// Tracks every accepted write, and what every process has learned.
 ///
-/// Feed it with the view of each map after each step that changed it.
+/// Pass it the view of each map after each step that changed it.
 #[derive(Debug, Default)]
 pub struct Maps {
     /// What each write said: when, under which policy, whether it dies by itself.
@@ -63,86 +63,86 @@ struct Lifetime {
     told: Option<BTreeMap<String, Vec<u8>>>,
 }
 
-/// What is wrong with a map.
+/// A violated invariant of the shared map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MapViolation {
-    /// A value is held that nobody wrote.
+    /// A replica holds a value that was never written.
     NeverWritten {
-        /// Its key.
+        /// The key.
         key: String,
-        /// What it says.
+        /// The value.
         value: Vec<u8>,
     },
-    /// More is claimed of a log than its origin has written.
+    /// A replica's frontier exceeds what the origin has written.
     ClaimedTooMuch {
         /// The origin.
         origin: Origin,
-        /// Up to where it is claimed.
+        /// The replica's frontier.
         claimed: u64,
-        /// Up to where there is something.
+        /// The origin's latest version.
         written: u64,
     },
-    /// A value is held that was replaced, and somebody who lives knew it.
+    /// A replica holds a replaced value, although a live node knew of the replacement.
     Resurrected {
-        /// Its key.
+        /// The key.
         key: String,
-        /// What it says.
+        /// The value.
         value: Vec<u8>,
     },
-    /// A value was held and is not any more, though nothing has replaced it.
+    /// A replica dropped a value that was never replaced.
     Lost {
-        /// Its key.
+        /// The key.
         key: String,
-        /// What it said.
+        /// The value.
         value: Vec<u8>,
     },
-    /// A value is read whose life is over.
+    /// A value is readable after its TTL.
     Outlived {
-        /// Its key.
+        /// The key.
         key: String,
-        /// What it says.
+        /// The value.
         value: Vec<u8>,
     },
-    /// The events say that something else is read than the view.
+    /// A node's events disagree with its reads.
     ToldWrong {
         /// The key.
         key: String,
-        /// What the events say.
+        /// The value according to the events.
         told: Option<Vec<u8>>,
-        /// What is read.
+        /// The value that is read.
         shown: Option<Vec<u8>>,
     },
-    /// An event says that something else was read before than the events before it.
+    /// An event's old value differs from the previous event's new value.
     ToldOutOfTurn {
         /// The key.
         key: String,
     },
-    /// More writes are held than there can live.
+    /// A replica holds more writes than can be live.
     TooMany {
-        /// How many.
+        /// The number of writes held.
         held: usize,
-        /// Of how many there is a reason.
+        /// The number that can be accounted for.
         limit: usize,
     },
-    /// The last write of a key is not read: that of a finished stream, or an unexpired TTL value.
+    /// A key's last write is not read: that of a finished stream, or an unexpired TTL value.
     NotTheLast {
         /// The key.
         key: String,
-        /// What the last write says.
+        /// The value last written.
         written: Option<Vec<u8>>,
-        /// What is read.
+        /// The value that is read.
         read: Option<Vec<u8>>,
     },
-    /// At quiescence, another node knows something else.
+    /// At quiescence, two replicas have different summaries.
     Differs {
-        /// The other one.
+        /// The other node.
         other: NodeId,
     },
-    /// At quiescence, another node reads something else.
+    /// At quiescence, two replicas read different values.
     ReadsDiffer {
-        /// The other one.
+        /// The other node.
         other: NodeId,
-        /// The first key.
+        /// The first key that differs.
         key: String,
     },
 }
@@ -176,7 +176,7 @@ impl Maps {
         Some(MapViolation::ReadsDiffer { other, key }.into())
     }
 
-    /// A node has accepted a write of a key, before and after which it held this.
+    /// Records an accepted write, given the writes that the node held before and after it.
     pub fn wrote(&mut self, key: &Key, before: &[Held], after: &[Held]) {
         let of_key = |held: &&Held| held.key == key.as_str();
         let old = |held: &Held| before.iter().any(|other| other.dot() == held.dot());
@@ -218,23 +218,24 @@ impl Maps {
         }
     }
 
-    /// A node's own log has come this far. It rises without a write of the application, too.
+    /// Records the version of a node's own log, which can also rise without an application write.
     pub fn note_own(&mut self, own: Origin, upto: u64) {
         raise(&mut self.origins, own, upto);
     }
 
-    /// A process has ended.
+    /// Records the end of a process.
     pub fn end(&mut self, node: NodeId) {
         self.replicas.remove(&node);
     }
 
-    /// A process has ended. Its next life begins with what is stored, and no event tells of that. If nothing was lost on the
-    /// way, it knows and holds the same as this one; otherwise [`end`](Self::end) comes first.
+    /// Records the end of a process whose successor starts from its store, which emits no events.
+    /// The successor is expected to hold the same state. If the store lost data, call
+    /// [`end`](Self::end) first.
     pub fn interrupt(&mut self, node: NodeId) {
         self.replicas.entry(node).or_default().told = None;
     }
 
-    /// A node has told something.
+    /// Records and checks an event of a node.
     pub fn told(&mut self, node: NodeId, event: &Event) -> Option<Violation> {
         let replica = self.replicas.entry(node).or_default();
         match event {
@@ -260,7 +261,7 @@ impl Maps {
         }
     }
 
-    /// Takes in a node's map after a step, when all events have been taken.
+    /// Records and checks a node's map after a step, once all its events have been passed in.
     pub fn observe(&mut self, view: &MapView) -> Vec<Violation> {
         let mut found: Vec<Violation> = Vec::new();
         self.note(view);
@@ -395,8 +396,9 @@ impl Maps {
         Some(wrong.into())
     }
 
-    /// At quiescence: what no living node may hold or read, by whatever any living one has known. Who
-    /// has left may still run, and tells nobody.
+    /// At quiescence, checks what a node holds and reads against everything that any live node has
+    /// known. A node that has left does not count, because it spreads nothing even if it still
+    /// runs.
     #[must_use]
     pub fn check(
         &self,
@@ -426,7 +428,7 @@ impl Maps {
 }
 
 impl Default for Lifetime {
-    /// One that has been told everything, which is nothing yet.
+    /// The state of a new process, which has missed no events.
     fn default() -> Self {
         Self {
             own: None,

@@ -1,15 +1,16 @@
-//! What must hold, written once: for tests, for the simulator and for the fuzzer.
+//! The protocol's invariants, shared by tests, the simulator and the fuzzer.
 //!
-//! Every check is a function over plain data: a [`View`], a number. So a test can forge the data
-//! and see the check fail. A violation is a value that says what is wrong; nothing here panics.
+//! Every check is a function over plain data, such as a [`View`], so a test can forge the data and
+//! see the check fail. Violations are returned as values; nothing here panics.
 //!
-//! - [`step`]: what each input and its outputs must keep to, whatever the input was.
-//! - [`Broadcasts`]: each is told once, in its writer's order, to all.
-//! - [`History`]: what a node shows must never go back, and never claim what nobody wrote.
-//! - [`Maps`]: of the shared map, nothing is lost, comes back, or is told wrongly.
+//! - [`step`]: the limits on the outputs of any one input.
+//! - [`Broadcasts`]: each is delivered to all, once and in the sender's order.
+//! - [`History`]: a view never regresses, and never contains what was not written.
+//! - [`Maps`]: no map value is lost, resurrected or misreported.
 //! - [`Queries`]: each member answers once or is missing, and each query ends once and in time.
-//! - [`Words`]: what nodes tell their applications must be true.
-//! - [`Truth`]: what all must show once the faults have ended and news has had time to spread.
+//! - [`Words`]: the events that nodes emit are true.
+//! - [`Truth`]: all views match the ground truth at quiescence, that is, once the faults have ended
+//!   and updates have had time to spread.
 
 mod broadcasts;
 #[cfg(test)]
@@ -36,7 +37,7 @@ pub use quiescence::{Fate, Truth};
 pub use view::{Attribute, Mark, MemberView, View};
 pub use words::{Teller, Words};
 
-/// Something that must not be.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Violation {
     /// A datagram exceeds `max_datagram`.
@@ -53,112 +54,112 @@ pub enum Violation {
         /// The next deadline.
         deadline: Instant,
     },
-    /// A node has told that it suspects a member, and nothing of it since.
+    /// A node reported a member as suspected, and never reported the outcome.
     SuspicionWithoutEnd {
         /// The member.
         about: NodeId,
     },
-    /// A node tells that a member is up which is dead, and which all others have held down for long.
+    /// A node reports a dead member as up, long after all others marked it down.
     DeadToldUp {
         /// The member.
         about: NodeId,
-        /// For how long the last of the others has held it down.
+        /// How long ago the last of the others marked it down.
         held: Duration,
     },
-    /// A member has died long ago that a node held up, and the node has not told that it is down, or has told it late.
+    /// A node reported a member's crash too late, or not at all.
     DeathUntold {
         /// The member.
         about: NodeId,
-        /// For how long it has been dead, or was until the node told it.
+        /// The time from the crash until the report, or until now.
         ago: Duration,
     },
-    /// A node tells of an agreement although it has not joined yet, or is leaving.
+    /// A node reports an agreement while it is joining or leaving.
     AgreedApart {
-        /// How far it has come.
+        /// The node's lifecycle state.
         standing: Standing,
     },
-    /// A node tells that nobody has answered it, after others have.
+    /// A node reports that no peer answered it, although one did.
     AnswerUntold {
-        /// How many datagrams of others it has taken.
+        /// The number of datagrams that it had accepted.
         taken: u64,
     },
-    /// A node tells that others have answered it, and nobody has.
+    /// A node reports that a peer answered it, although none did.
     AnswerMadeUp,
-    /// A view has changed although the links have been the same for long.
+    /// A view changed although the links have long been constant.
     Unsteady {
         /// The member.
         about: NodeId,
     },
-    /// Nodes answer one another without end, or nearly so.
+    /// Nodes exchange messages at an excessive rate.
     Storm {
-        /// How many inputs all nodes together were given within an interval.
+        /// The inputs to all nodes within one interval.
         inputs: u64,
         /// The limit.
         limit: u64,
     },
-    /// One input has more outputs than the queues may hold.
+    /// One input produced more outputs than the queues may hold.
     DrainTooLong {
-        /// Which outputs.
+        /// The kind of output.
         output: Output,
-        /// How many were taken before giving up.
+        /// The number polled before giving up.
         taken: usize,
         /// The limit.
         limit: usize,
     },
     /// A table or a store exceeds its limit.
     TooMuchHeld {
-        /// What is held.
+        /// The resource.
         what: Held,
-        /// How much.
+        /// Its size.
         held: u64,
         /// The limit.
         limit: u64,
     },
-    /// A member's generation or frontier went back in a view.
+    /// A member's generation or frontier regressed in a view.
     WentBack {
         /// The member.
         member: NodeId,
-        /// What was shown before.
+        /// The earlier position.
         before: Mark,
-        /// What is shown now.
+        /// The current position.
         now: Mark,
     },
-    /// A view shows a life of a member that there never was.
+    /// A view contains a generation of a member that never existed.
     NeverLived {
         /// The member.
         member: NodeId,
         /// The generation shown.
         generation: Generation,
     },
-    /// A view claims more of a log than its origin has written.
+    /// A view's frontier exceeds what the origin has written.
     ClaimedTooMuch {
         /// The origin.
         member: NodeId,
-        /// What is claimed.
+        /// The position in the view.
         claimed: Mark,
         /// The last version that the origin wrote.
         written: u64,
     },
-    /// A view claims the same of a log as its origin did, and holds something else.
+    /// A view's copy of a log differs from what the origin had at the same version.
     HoldsOtherThanWritten {
         /// The origin.
         member: NodeId,
-        /// What is claimed.
+        /// The position in the view.
         claimed: Mark,
     },
-    /// The gauge of live members is not what the members show.
+    /// The gauge of live members disagrees with the view.
     GaugeWrong {
-        /// What the gauge says.
+        /// The gauge's value.
         gauge: u64,
-        /// How many the view shows.
+        /// The number of live members in the view.
         shown: u64,
     },
     /// At quiescence, two nodes have different table hashes.
     HashesDiffer {
-        /// The other one.
+        /// The other node.
         other: NodeId,
     },
-    /// At quiescence, two nodes show different things of a member.
+    /// At quiescence, two nodes have different views of a member.
     ViewsDiffer {
         /// The other viewer.
         other: NodeId,
@@ -176,96 +177,96 @@ pub enum Violation {
     WrongVerdict {
         /// The member.
         member: NodeId,
-        /// What is shown.
+        /// Its status in the view.
         status: Status,
     },
     /// At quiescence, a dead member is not down.
     MissedVerdict {
         /// The member.
         member: NodeId,
-        /// What is shown.
+        /// Its status in the view.
         status: Status,
     },
-    /// At quiescence, a member that left is shown as something else.
+    /// At quiescence, a member that left has another status.
     MissedFarewell {
         /// The member.
         member: NodeId,
-        /// What is shown.
+        /// Its status in the view.
         status: Status,
     },
-    /// At quiescence, an earlier life of a member is shown.
+    /// At quiescence, a view has an outdated generation of a member.
     OldLife {
         /// The member.
         member: NodeId,
         /// The generation shown.
         shown: Generation,
-        /// The generation that lives.
+        /// The running generation.
         lives: Generation,
     },
-    /// At quiescence, the last value written is not shown.
+    /// At quiescence, a view lacks an attribute's latest value.
     LostWrite {
-        /// Who wrote it.
+        /// The writer.
         origin: NodeId,
         /// Its key.
         key: String,
-        /// What was written.
+        /// The value written.
         written: Vec<u8>,
-        /// What is shown.
+        /// The value in the view.
         shown: Option<Vec<u8>>,
     },
-    /// A broadcast is told that nobody sent.
+    /// A broadcast was delivered that was never sent.
     NeverBroadcast {
-        /// Who is said to have written it.
+        /// The alleged sender.
         writer: NodeId,
         /// Its number.
         number: u64,
     },
-    /// A broadcast is told again, or out of its writer's order.
+    /// A broadcast was delivered twice, or out of order.
     BroadcastAgain {
-        /// Who wrote it.
+        /// The sender.
         writer: NodeId,
         /// Its number.
         number: u64,
-        /// The number told before.
+        /// The number of the previous delivery.
         before: u64,
     },
-    /// A broadcast that has not expired is not told: a later one is, or all is at rest.
+    /// An unexpired broadcast was skipped, or is still undelivered at quiescence.
     BroadcastMissing {
-        /// Who wrote it.
+        /// The sender.
         writer: NodeId,
         /// Its number.
         number: u64,
     },
-    /// At quiescence, what was deleted is shown.
+    /// At quiescence, a view contains a deleted attribute.
     Resurrected {
-        /// Who deleted it.
+        /// The node that deleted it.
         origin: NodeId,
         /// Its key.
         key: String,
-        /// What is shown.
+        /// The value in the view.
         shown: Vec<u8>,
     },
-    /// Something is wrong with the shared map.
+    /// A violated invariant of the shared map.
     Map(MapViolation),
-    /// Something is wrong with a query.
+    /// A violated invariant of queries.
     Query(QueryViolation),
-    /// A write is not read though it was made long ago.
+    /// A write has not reached all nodes within the latency bound.
     Late {
-        /// How long ago it was made.
+        /// The age of the write.
         age: Duration,
         /// The limit.
         limit: Duration,
     },
-    /// Too many writes are read late.
+    /// The p90 latency of writes is too high.
     Slow {
-        /// How late one in ten is read at least.
+        /// The p90 latency.
         late: Duration,
         /// The limit.
         limit: Duration,
     },
 }
 
-/// An output of a node.
+/// A kind of node output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Datagrams.
@@ -274,7 +275,7 @@ pub enum Output {
     Events,
 }
 
-/// Something that a node holds.
+/// A bounded resource of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Held {
     /// Members in the table.
@@ -283,10 +284,10 @@ pub enum Held {
     State,
 }
 
-/// A part of what is shown of a member.
+/// An aspect of a member in a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Facet {
-    /// Whether it is shown at all.
+    /// Whether the view contains the member.
     Presence,
     /// Generation and frontier.
     Mark,

@@ -1,4 +1,4 @@
-//! What was asked in queries, and what became of it.
+//! Invariants of queries.
 
 use core::fmt;
 use core::time::Duration;
@@ -11,9 +11,9 @@ use super::Violation;
 /// By how much a query may end later than it should.
 const SLACK: Duration = Duration::from_millis(5);
 
-/// Remembers what every process asks and is asked.
+/// Tracks the queries that every process sends and receives.
 ///
-/// Times are counted from any origin.
+/// Times may use any fixed origin.
 #[derive(Debug, Default)]
 pub struct Queries {
     /// The open queries of each process.
@@ -30,42 +30,42 @@ struct Open {
     is_excused: bool,
 }
 
-/// Something that must not be with queries.
+/// A violated invariant of queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QueryViolation {
-    /// A process is told a question again.
+    /// A query was delivered to a process twice.
     ToldAgain {
-        /// Who asks.
+        /// The requester.
         asker: NodeId,
     },
-    /// A member answers what is not open, or answers again.
+    /// An answer was delivered twice, or for a query that is not open.
     AnswerInVain {
         /// The query.
         query: QueryId,
-        /// Who answers.
+        /// The responder.
         from: NodeId,
     },
-    /// A query is done that is not open.
+    /// A query that is not open was reported as done.
     DoneInVain {
         /// The query.
         query: QueryId,
     },
-    /// Of a done query, the count of answers is wrong, or one that has answered is missing.
+    /// A finished query has a wrong answer count, or lists a responder as missing.
     WrongResult {
         /// The query.
         query: QueryId,
-        /// How many answers are counted.
+        /// The reported number of answers.
         counted: usize,
-        /// Who has answered.
+        /// The members that answered.
         answered: Vec<NodeId>,
-        /// Who is missing.
+        /// The members reported as missing.
         missing: Vec<NodeId>,
     },
-    /// A query is not done in time.
+    /// A query did not finish in time.
     Late {
         /// The query.
         query: QueryId,
-        /// By how much.
+        /// The time past its deadline.
         by: Duration,
     },
 }
@@ -77,7 +77,7 @@ impl From<QueryViolation> for Violation {
 }
 
 impl Queries {
-    /// A node has accepted a query, which is to be done by this time.
+    /// Records a query that a node accepted, which must finish by `until`.
     pub fn asked(&mut self, asker: NodeId, query: QueryId, until: Duration) {
         let open = Open {
             until,
@@ -87,19 +87,20 @@ impl Queries {
         self.open.entry(asker).or_default().insert(query, open);
     }
 
-    /// A process has ended, and all its queries with it.
+    /// Records the end of a process and of its queries.
     pub fn end(&mut self, node: NodeId) {
         self.open.remove(&node);
         self.told.remove(&node);
     }
 
-    /// A process is held up: its open queries may be late.
+    /// Allows the open queries of a delayed process to finish late.
     pub fn excuse(&mut self, node: NodeId) {
         let open = self.open.get_mut(&node).into_iter().flatten();
         open.for_each(|(_, open)| open.is_excused = true);
     }
 
-    /// Takes in what a node was told: each question once, each answer once, and one end of each query, in time.
+    /// Checks an event: each query and each answer is delivered once, and each query ends once and
+    /// in time.
     pub fn observe(&mut self, node: NodeId, event: &Event, now: Duration) -> Option<Violation> {
         let wrong = match event {
             Event::Lagged => {
@@ -131,7 +132,7 @@ impl Queries {
         wrong.map(Violation::from)
     }
 
-    /// At any time: a query of this process that should be done.
+    /// Checks that a process has no overdue query. It can be called at any time.
     #[must_use]
     pub fn late(&self, node: NodeId, now: Duration) -> Option<Violation> {
         let mut open = self.open.get(&node).into_iter().flatten();

@@ -1,4 +1,4 @@
-//! What all must show in the end.
+//! Invariants that hold once the cluster has converged.
 
 use std::collections::BTreeMap;
 
@@ -6,36 +6,36 @@ use gossip_core::{Generation, Key, NodeId, Status, Value};
 
 use super::{Facet, MemberView, View, Violation};
 
-/// What became of a node.
+/// The true state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It runs, in this generation, and every other running node can be reached from it.
+    /// It runs in this generation, and can reach every other running node.
     Lives(Generation),
-    /// Its process ended without a word, in this generation.
+    /// Its process crashed in this generation.
     Died(Generation),
-    /// It has announced its departure, and is not done yet.
+    /// It is leaving.
     Parts,
-    /// It has announced its departure and fallen silent.
+    /// It has left.
     Left,
 }
 
-/// What is true of the cluster, whatever its nodes believe.
+/// The ground truth of the cluster, independent of what its nodes believe.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Truth {
-    /// What became of every node that there ever was.
+    /// The state of every node that ever ran.
     pub nodes: BTreeMap<NodeId, Fate>,
-    /// The last write of every living origin to each key; `None` is a delete.
+    /// Every live node's last write to each of its attributes. `None` is a delete.
     pub writes: BTreeMap<(NodeId, Key), Option<Value>>,
 }
 
 impl Truth {
-    /// Whether this node runs.
+    /// Whether this node is live.
     #[must_use]
     pub fn lives(&self, id: NodeId) -> bool {
         matches!(self.nodes.get(&id), Some(Fate::Lives(_)))
     }
 
-    /// Compares what a living node shows with the truth.
+    /// Compares a live node's view with the ground truth.
     #[must_use]
     pub fn check(&self, view: &View) -> Vec<Violation> {
         let mut found = Vec::new();
@@ -51,7 +51,7 @@ impl Truth {
         found
     }
 
-    /// Compares what two living nodes show.
+    /// Compares the views of two live nodes.
     #[must_use]
     pub fn compare(one: &View, other: &View) -> Vec<Violation> {
         let mut found = Vec::new();

@@ -1,4 +1,4 @@
-//! What each input and its outputs must keep to.
+//! Invariants of each input and its outputs.
 
 use gossip_core::{Config, Instant, Metrics, Standing, Status};
 
@@ -18,11 +18,11 @@ const PROTOCOL_RESERVE: u64 = 2048;
 pub struct Limits {
     /// Bytes in a datagram.
     pub datagram: usize,
-    /// Datagrams that one input may bring forth.
+    /// Datagrams produced by one input.
     pub transmits: usize,
-    /// Events that one input may bring forth.
+    /// Events produced by one input.
     pub events: usize,
-    /// Members that live or are down. As many more may have left or been removed.
+    /// Members that are live or down. As many again may have left or been removed.
     pub members: u64,
     /// Bytes of state of one member.
     pub state: u64,
@@ -42,14 +42,14 @@ impl Limits {
         }
     }
 
-    /// A datagram fits.
+    /// Checks the length of a datagram.
     #[must_use]
     pub fn datagram(&self, length: usize) -> Option<Violation> {
         let limit = self.datagram;
         (length > limit).then_some(Violation::DatagramTooLong { length, limit })
     }
 
-    /// The outputs of one input end. To be asked before another is taken.
+    /// Checks that one input's outputs are finite. Call it before polling each further output.
     #[must_use]
     pub fn drain(&self, output: Output, taken: usize) -> Option<Violation> {
         let limit = match output {
@@ -63,7 +63,7 @@ impl Limits {
         })
     }
 
-    /// Tables and stores stay within their limits.
+    /// Checks that tables and stores are within their limits.
     #[must_use]
     pub fn held(&self, metrics: &Metrics) -> Option<Violation> {
         let check = |what, held, limit| {
@@ -80,14 +80,14 @@ impl Limits {
     }
 }
 
-/// After `handle_timeout(now)`, the next deadline is later than `now`.
+/// Checks that after `handle_timeout(now)`, the next deadline is later than `now`.
 #[must_use]
 pub fn moves_on(now: Instant, deadline: Option<Instant>) -> Option<Violation> {
     let deadline = deadline?;
     (deadline <= now).then_some(Violation::TimeStandsStill { now, deadline })
 }
 
-/// The gauge of live members says what the view shows.
+/// Checks that the gauge of live members matches the view.
 #[must_use]
 pub fn gauge(view: &View) -> Option<Violation> {
     if !matches!(view.standing, Standing::Joining | Standing::Up) {

@@ -1,47 +1,47 @@
-//! What a node shows, as plain data that a test can forge.
+//! A snapshot of a node's member table, as plain data that a test can forge.
 
 use core::net::SocketAddr;
 
 use gossip_core::{Generation, Node, NodeId, Standing, Status};
 
-/// Everything that one node shows at one moment.
+/// One node's view of the cluster at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
-    /// Whose view it is.
+    /// The node.
     pub viewer: NodeId,
-    /// How far that node has come.
+    /// Its lifecycle state.
     pub standing: Standing,
     /// Its table hash.
     pub table_hash: u128,
     /// Its count of live members.
     pub live: u64,
-    /// Its members in the order of their ids.
+    /// Its members, sorted by id.
     pub members: Vec<MemberView>,
 }
 
-/// How far a node has come with one member's log: its version vector's entry.
+/// A position in a member's log: one entry of a version vector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Mark {
-    /// Which life of the member.
+    /// The member's generation.
     pub generation: Generation,
-    /// Up to which version.
+    /// The highest version known.
     pub frontier: u64,
 }
 
-/// What a node shows of one member.
+/// One member in a view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberView {
-    /// The member.
+    /// The member's id.
     pub id: NodeId,
-    /// Where it is reached.
+    /// Its address.
     pub address: SocketAddr,
-    /// How much of its log is known.
+    /// The known position in its log.
     pub mark: Mark,
     /// Its status.
     pub status: Status,
     /// Its attributes, in the order in which they were written.
     pub attributes: Vec<Attribute>,
-    /// Its broadcasts that have not ended, in the order of their numbers.
+    /// Its unexpired broadcasts, sorted by number.
     pub broadcasts: Vec<(u64, Vec<u8>)>,
 }
 
@@ -49,7 +49,7 @@ pub struct MemberView {
 pub type Attribute = (String, Vec<u8>);
 
 impl View {
-    /// What this node shows now.
+    /// Takes a snapshot of a node's view.
     #[must_use]
     pub fn of(node: &Node) -> Self {
         Self {
@@ -80,7 +80,7 @@ impl View {
         }
     }
 
-    /// What it shows of one member.
+    /// The member with this id.
     #[must_use]
     pub fn member(&self, id: NodeId) -> Option<&MemberView> {
         let at = self.members.binary_search_by_key(&id, |member| member.id);
@@ -89,7 +89,7 @@ impl View {
 }
 
 impl MemberView {
-    /// One of its attributes.
+    /// The value of an attribute.
     #[must_use]
     pub fn attribute(&self, key: &str) -> Option<&[u8]> {
         let found = self.attributes.iter().find(|(name, _)| name == key);

@@ -1,4 +1,4 @@
-//! Whether what nodes tell is true.
+//! Checks that the events which nodes emit are true.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +11,7 @@ use super::{View, Violation};
 /// many rounds a node learns what the others know.
 const EXCHANGED: u32 = 12;
 
-/// What nodes show of themselves and of those that are down.
+/// Tracks each node's lifecycle state and the members that it has marked down.
 #[derive(Clone, Debug, Default)]
 pub struct Words {
     /// The nodes that run.
@@ -27,7 +27,7 @@ pub struct Words {
 }
 
 impl Words {
-    /// A node shows this at this time.
+    /// Records a node's view.
     pub fn observe(&mut self, view: &View, now: Duration) {
         let viewer = view.viewer;
         self.run.insert(viewer);
@@ -54,7 +54,7 @@ impl Words {
         }
     }
 
-    /// A process has ended at this time.
+    /// Records the end of a process.
     pub fn end(&mut self, viewer: NodeId, now: Duration) {
         if self.run.remove(&viewer) {
             self.ended.insert(viewer, now);
@@ -63,12 +63,12 @@ impl Words {
         self.down.retain(|(by, _), _| *by != viewer);
     }
 
-    /// The network loses most of what is sent, so that a node may not learn what the others know.
+    /// Records heavy packet loss, during which a node may not learn what the others know.
     pub const fn note_loss(&mut self, now: Duration) {
         self.lossy = Some(now);
     }
 
-    /// What is wrong with what a node tells, if anything.
+    /// Checks an event.
     #[must_use]
     pub fn told(&self, by: &Teller, event: &Event, now: Duration) -> Option<Violation> {
         match event {
@@ -115,21 +115,21 @@ impl Words {
     }
 }
 
-/// A node that tells something.
+/// The node that emitted an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Teller {
     /// Its id.
     pub id: NodeId,
-    /// How far it has come.
+    /// Its lifecycle state.
     pub standing: Standing,
-    /// How many datagrams of other nodes it has taken.
+    /// The number of datagrams that it has accepted.
     pub taken: u64,
     /// Its interval.
     pub interval: Duration,
 }
 
 impl Teller {
-    /// How many datagrams a node has taken, by its counters.
+    /// The number of datagrams that a node has accepted, according to its metrics.
     #[must_use]
     pub fn taken(metrics: &Metrics) -> u64 {
         metrics.datagrams_in.saturating_sub(metrics.dropped.total())

@@ -1,5 +1,5 @@
-//! What the map would do without one of its rules: messages are altered on their way, so that the
-//! receiver acts as if the rule did not exist. The map itself knows nothing of this.
+//! Disables one protocol rule by altering messages in transit, so that the receiver behaves as if
+//! the rule did not exist. The map's own code is unchanged.
 
 use gossip_core::Generation;
 use gossip_core::replica::{
@@ -9,37 +9,37 @@ use gossip_core::replica::{
 
 use super::truth::Ledger;
 
-/// Which rule is missing.
+/// The rule that is disabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// None.
+    /// All rules apply.
     Nothing,
-    /// No lists of live versions are told.
+    /// Deltas carry no live sets.
     Lists,
-    /// Lists are told only of those origins whose floor the receiver is below.
+    /// Deltas carry live sets only for origins whose GC watermark the receiver has not reached.
     AllOrigins,
-    /// Contexts name what a write replaces, and not what that had replaced.
+    /// Causal contexts list only the writes that were replaced directly, not transitively.
     Contexts,
-    /// A part of a delta is applied, and claimed.
+    /// A partial delta is applied and advances the frontiers.
     Atomic,
-    /// A pushed write is applied wherever it is adjacent, whether its context is known or not.
+    /// A pushed write is applied if it is next in its log, even if its context is unknown.
     Causal,
-    /// A pushed write is applied although earlier ones of its origin are missing.
+    /// A pushed write is applied although earlier writes of its origin are missing.
     Gaps,
-    /// A log leaves the vector without a name: the floor that it raised brings no lists.
+    /// Pruning a log from the version vector does not cause live sets to be sent.
     Names,
-    /// A log leaves the vector without a grave.
+    /// Pruning a log from the version vector leaves no tombstone for it.
     Graves,
-    /// What has died since a list was made is not told.
+    /// Deltas omit the writes that were replaced after their live set was built.
     Deaths,
-    /// A store takes a part of a batch.
+    /// A store applies only part of a batch.
     Batches,
-    /// A replica that comes back from its store writes on under the generation of its earlier life.
+    /// A replica restored from its store keeps writing under its previous generation.
     Lives,
 }
 
 impl Missing {
-    /// All that can be missing.
+    /// Every rule that can be disabled.
     pub const ALL: [Self; 11] = [
         Self::Lists,
         Self::AllOrigins,

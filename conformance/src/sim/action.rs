@@ -1,4 +1,4 @@
-//! What can be done to the world, as data: scripts, plans and shrinking are made of it.
+//! External actions on the simulation, as data that can be scripted and shrunk.
 
 use core::fmt;
 use core::time::Duration;
@@ -10,32 +10,34 @@ use super::hosts::HostId;
 use super::lie::Lie;
 use super::network::{Fault, FaultId};
 
-/// Something that happens to the world from outside.
+/// An external action on the simulation.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    /// A process starts, with what its disk holds. Without a disk it remembers nothing. Nothing, if it runs.
+    /// Starts a process from its disk, or without state if it has none. Does nothing if it is
+    /// running.
     Start(HostId),
-    /// A process ends without a word.
+    /// Crashes a process.
     Crash(HostId),
-    /// A process gets no time; what arrives for it waits in its socket's buffer.
+    /// Pauses a process. Incoming datagrams wait in its socket buffer.
     Pause(HostId),
-    /// A paused process goes on.
+    /// Resumes a paused process.
     Resume(HostId),
-    /// A process handles everything this late.
+    /// Delays a process's handling of every input.
     Slow(HostId, Duration),
-    /// A wall clock is set; a running node is told.
+    /// Sets a host's wall clock, and informs its node if that is running.
     SetClock(HostId, WallClock),
-    /// A machine gets another address. A running process does not notice: start it anew.
+    /// Gives a host a new address. A running process does not notice, so restart it.
     Move(HostId),
-    /// An application asks its node for something.
+    /// Submits a command to a node.
     Command(HostId, Command),
-    /// A datagram that no node sent arrives.
+    /// Delivers a forged datagram.
     Forge(HostId, Vec<u8>),
-    /// A well-formed lie about the shared map arrives. Nothing, if nobody has sent anything yet.
+    /// Delivers a well-formed, forged map message. Does nothing until some node has sent a
+    /// datagram.
     Lie(HostId, Lie),
-    /// The network gets worse.
+    /// Adds or replaces a network fault.
     Set(FaultId, Fault),
-    /// The network gets better.
+    /// Removes a network fault.
     Mend(FaultId),
 }
 

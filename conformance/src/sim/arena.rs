@@ -1,7 +1,7 @@
-//! The bytes of datagrams in flight.
+//! Storage for the bytes of datagrams in flight.
 //!
-//! A million datagrams can be in flight when ten thousand nodes join. Each lies in a slot of the
-//! smallest of a few sizes, and slots are used again, so that a steady cluster allocates nothing.
+//! A million datagrams can be in flight when ten thousand nodes join. Each uses a slot of the
+//! smallest size class that fits. Slots are reused, so an idle cluster allocates nothing.
 
 use crate::num::{narrow, position};
 

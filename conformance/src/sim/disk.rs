@@ -1,4 +1,4 @@
-//! What a machine stores of its node: the store that an adapter would keep on a disk.
+//! A simulated disk, which holds the store that an adapter would keep.
 
 use std::collections::BTreeMap;
 
@@ -7,17 +7,17 @@ use rand_chacha::ChaCha8Rng;
 
 use super::{chance, pick};
 
-/// What becomes of the latest batches when the process crashes.
+/// What happens to the latest batches in a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// Each batch is on the disk before anything else happens.
+    /// Each batch is durable before anything else happens.
     Synced,
-    /// As many of the latest are lost as are drawn: they were on their way, or the disk was full. Sometimes all are lost,
-    /// as with a new disk.
+    /// A random number of the latest batches is lost, as if they were in flight or the disk was
+    /// full. Sometimes everything is lost, as with a replaced disk.
     Unsynced,
 }
 
-/// A store that takes each batch as a whole.
+/// A store that applies each batch atomically.
 #[derive(Clone, Debug)]
 pub struct Disk {
     durability: Durability,
@@ -30,7 +30,7 @@ pub struct Disk {
 const MOST_LOST: usize = 64;
 
 impl Disk {
-    /// An empty one.
+    /// Creates an empty disk.
     #[must_use]
     pub const fn new(durability: Durability) -> Self {
         Self {
@@ -40,7 +40,7 @@ impl Disk {
         }
     }
 
-    /// What becomes of its latest batches in a crash.
+    /// What happens to its latest batches in a crash.
     #[must_use]
     pub const fn durability(&self) -> Durability {
         self.durability

@@ -1,4 +1,4 @@
-//! One input to a node, and all its outputs: the contract of the core, kept to the letter.
+//! Gives a node one input and drains its outputs, exactly as the core's contract requires.
 
 use core::net::SocketAddr;
 
@@ -21,15 +21,15 @@ pub(crate) enum Input<'a> {
 /// A datagram that a node has sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sent {
-    /// Who has sent it.
+    /// The sender.
     pub from: HostId,
-    /// To whom.
+    /// The receiver.
     pub to: HostId,
-    /// When it arrives. `None` if it is lost.
+    /// The arrival time, or `None` if it is lost.
     pub arrives: Option<Time>,
     /// The kind of its message: see [`forge::kind`](crate::forge::kind).
     pub kind: Option<u8>,
-    /// Whether it carries the bytes that are counted: see [`World::mark`](super::World::mark).
+    /// Whether it contains the marked bytes: see [`World::mark`](super::World::mark).
     pub is_marked: bool,
 }
 

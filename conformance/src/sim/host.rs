@@ -1,4 +1,4 @@
-//! A simulated machine and the process on it.
+//! A simulated host and its process.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -15,7 +15,7 @@ use crate::invariant::Fate;
 use crate::invariant::step::Limits;
 use crate::num::count;
 
-/// A machine with a name, an address, clocks, and a process that comes and goes.
+/// A host with a name, an address, clocks, and a process that can stop and restart.
 #[derive(Debug)]
 pub struct Host {
     id: HostId,
@@ -85,7 +85,7 @@ impl SocketBuffer {
     }
 }
 
-/// A wall clock: the true time, plus what it is ahead or behind.
+/// A wall clock, given by its offset from the true time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WallClock {
     /// Milliseconds ahead of the true time.
@@ -141,10 +141,10 @@ impl Timer {
     }
 }
 
-/// What a host has sent and received since the world began.
+/// A host's traffic since the start of the simulation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
-    /// Datagrams sent, the lost ones included.
+    /// Datagrams sent, including lost ones.
     pub datagrams_out: u64,
     /// Bytes of payload sent.
     pub bytes_out: u64,
@@ -152,7 +152,7 @@ pub struct Traffic {
     pub datagrams_in: u64,
     /// Bytes of payload handled.
     pub bytes_in: u64,
-    /// The longest datagram sent.
+    /// The length of the longest datagram sent.
     pub longest: usize,
 }
 
@@ -179,7 +179,7 @@ impl Traffic {
         }
     }
 
-    /// What was sent and received since an earlier reading.
+    /// The traffic since an earlier reading.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Self {
         Self {
@@ -236,7 +236,7 @@ impl Host {
         self.node_id
     }
 
-    /// What its node is started with.
+    /// The configuration that its node starts with.
     #[must_use]
     pub const fn config(&self) -> &Config {
         &self.config
@@ -254,7 +254,7 @@ impl Host {
         self.attachment.shape()
     }
 
-    /// Where it stands.
+    /// Its site.
     #[must_use]
     pub const fn site(&self) -> u32 {
         self.site
@@ -265,7 +265,7 @@ impl Host {
         self.config = config;
     }
 
-    /// What it has sent and received.
+    /// Its traffic so far.
     #[must_use]
     pub const fn traffic(&self) -> Traffic {
         self.traffic
@@ -280,19 +280,19 @@ impl Host {
         }
     }
 
-    /// Whether its process runs, and is not paused.
+    /// Whether its process is running and not paused.
     #[must_use]
     pub const fn runs(&self) -> bool {
         matches!(self.process, Process::Running(_))
     }
 
-    /// How often its process has been started.
+    /// The number of times that its process has been started.
     #[must_use]
     pub const fn lives(&self) -> u32 {
         self.lives
     }
 
-    /// When its process was started last, if it ever was.
+    /// When its process was last started, if ever.
     #[must_use]
     pub const fn started(&self) -> Option<Time> {
         self.started

@@ -1,4 +1,4 @@
-//! Names for the machines of the simulated world.
+//! Identifiers and sets of simulated hosts.
 
 use core::fmt;
 
@@ -6,7 +6,7 @@ use gossip_core::{Name, NodeId};
 
 use crate::num::{narrow, position};
 
-/// A simulated machine, numbered from 0. Its process comes and goes; the machine stays.
+/// The id of a simulated host, numbered from 0. It is stable across process restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostId(u32);
 
@@ -23,13 +23,13 @@ impl HostId {
         self.0
     }
 
-    /// The name of the node on it, unless another was given.
+    /// The default name of its node.
     #[must_use]
     pub fn name(self) -> Name {
         Name::new(&self.to_string()).expect("a letter and a number")
     }
 
-    /// The id of the node of that name.
+    /// The node id for the default name.
     #[must_use]
     pub fn node_id(self) -> NodeId {
         NodeId::of(&self.name())
@@ -50,7 +50,7 @@ impl fmt::Display for HostId {
     }
 }
 
-/// A set of hosts, quick to ask for membership.
+/// A set of hosts, stored as a bit set.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct HostSet {
     bits: Vec<u64>,
@@ -59,7 +59,7 @@ pub struct HostSet {
 const WORD: u32 = u64::BITS;
 
 impl HostSet {
-    /// The set of one.
+    /// A set with a single host.
     #[must_use]
     pub fn one(host: HostId) -> Self {
         core::iter::once(host).collect()
@@ -82,7 +82,7 @@ impl HostSet {
             .is_some_and(|word| word >> (host.0 % WORD) & 1 == 1)
     }
 
-    /// Its hosts, in the order of their numbers.
+    /// The hosts, in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = HostId> {
         let end = narrow(self.bits.len()).saturating_mul(WORD);
         (0..end).map(HostId).filter(|&host| self.contains(host))

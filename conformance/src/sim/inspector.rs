@@ -1,4 +1,4 @@
-//! Checks what nodes do, step by step.
+//! Checks invariants after each step.
 
 use core::fmt;
 use core::time::Duration;
@@ -15,24 +15,24 @@ use crate::invariant::{
 };
 use crate::num::position;
 
-/// How closely nodes are watched.
+/// Which invariants are checked after each step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Scrutiny {
-    /// What a step itself tells: sizes, deadlines, the end of its outputs. Costs nearly nothing.
+    /// Only sizes, deadlines and that outputs are finite. This is nearly free.
     #[default]
     Steps,
-    /// Whatever a node shows after every step that changed it. For small clusters.
+    /// Also a node's whole view, whenever it changes. Suitable for small clusters.
     Views,
 }
 
-/// A violation, with its place and time.
+/// A violation, with its host and time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// When it was seen.
+    /// When it was detected.
     pub at: Time,
-    /// Whose node is wrong.
+    /// The host of the offending node.
     pub host: HostId,
-    /// What is wrong.
+    /// The violation.
     pub violation: Violation,
 }
 
@@ -67,12 +67,12 @@ pub(crate) struct Inspector {
     is_majority_of_clocks_wrong: bool,
 }
 
-/// What a node has told against a member.
+/// A node's latest negative event about a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Word {
-    /// It suspects the member.
+    /// The member is suspected.
     Suspect,
-    /// It holds the member down.
+    /// The member is down.
     Down,
 }
 

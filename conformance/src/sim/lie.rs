@@ -1,6 +1,6 @@
-//! Lies about the shared map: well-formed messages that no honest node would send.
+//! Forged shared map messages: well-formed, but never sent by an honest node.
 //!
-//! None of them makes a node hold what nobody wrote: forged runs build on versions that never come.
+//! None of them can insert data, because forged write batches depend on versions that never arrive.
 
 use core::fmt;
 
@@ -15,51 +15,52 @@ const NOBODY: u64 = 77 << 40;
 /// What the origin of a forged run has, and its contexts name. No node has them.
 const FORGED: u64 = 78 << 40;
 
-/// A lie about the shared map.
+/// A forged shared map message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lie {
-    /// The message.
+    /// The kind of message.
     pub said: Said,
-    /// Who says it: a node, if one runs there, or a stranger.
+    /// The claimed sender: the node on this host if it is running, and otherwise an unknown one.
     pub sender: Option<HostId>,
-    /// Whether it comes from where no node is, whoever says it.
+    /// Whether the source address is unused, regardless of the claimed sender.
     pub is_elsewhere: bool,
-    /// What it is about.
+    /// The versions that it refers to.
     pub claimed: Claimed,
 }
 
-/// The message of a lie.
+/// The kind of a forged message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Said {
-    /// Versions are asked for.
+    /// A request for versions.
     Want,
-    /// A run comes as if it had been asked for. It builds on the claimed version of an origin that is none.
+    /// An unsolicited reply with a write batch, which follows the claimed version of a nonexistent
+    /// origin.
     Runs,
-    /// Such a run is pushed, and a frontier told with it. The context of its write names what never comes.
+    /// A push with such a batch and a frontier. The write's context can never be satisfied.
     Push,
-    /// A push tells a frontier.
+    /// A push that advertises a frontier.
     Told,
-    /// A SYN tells it, with the hash of another map.
+    /// A SYN that advertises a frontier, with the hash of a different map.
     Syn,
 }
 
-/// Versions of an origin.
+/// A range of an origin's versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claimed {
-    /// The origin: that of a node, if one runs there, or an unknown one.
+    /// The origin: that of the node on this host if it is running, and otherwise an unknown one.
     pub of: Option<HostId>,
-    /// The version before the first.
+    /// The exclusive start of the range.
     pub after: Number,
-    /// The last version. If it is not later than the one before the first, the next one.
+    /// The inclusive end of the range. It is raised to at least `after + 1`.
     pub upto: Number,
 }
 
-/// A version.
+/// A forged version number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Number {
-    /// So many after the last that the node knows to which the lie is told.
+    /// An offset above the receiver's frontier.
     Ahead(u8),
-    /// So many before the last that there can be.
+    /// An offset below `u64::MAX`.
     BeforeLast(u8),
     /// A power of two.
     Power(u8),

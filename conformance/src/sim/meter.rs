@@ -1,34 +1,34 @@
-//! What is measured about a run beside what happens in it.
+//! Measurements of the simulator run itself.
 
 use core::time::Duration;
 use std::time::Instant;
 
 use memchr::memmem::Finder;
 
-/// Measures how long nodes take, as against the world around them.
+/// Measures the real time spent in nodes, as opposed to the simulator.
 #[derive(Debug, Default)]
 pub struct Meter {
     metering: Metering,
     core: Duration,
 }
 
-/// Whether time is taken.
+/// Whether real time is measured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Metering {
-    /// No.
+    /// Disabled.
     #[default]
     Off,
-    /// Yes, which costs a few per cent.
+    /// Enabled, at a cost of a few per cent.
     On,
 }
 
 impl Meter {
-    /// Begins or ends to take the time.
+    /// Enables or disables the measurement.
     pub const fn set(&mut self, metering: Metering) {
         self.metering = metering;
     }
 
-    /// The time that nodes have taken so far.
+    /// The time spent in nodes so far.
     #[must_use]
     pub const fn core(&self) -> Duration {
         self.core

@@ -1,14 +1,13 @@
-//! A deterministic world in virtual time, which drives real nodes through their public interface.
+//! A deterministic simulator that drives real nodes through their public API in virtual time.
 //!
-//! A [`World`] holds hosts, a [`Network`] and a queue of what happens next. Each
-//! [`step`](World::step) takes the next event (a datagram arrives, a timer rings, a scripted
-//! [`Action`] is due), gives it to a node, takes all outputs of that node, and reads its next
-//! deadline: exactly what an adapter does. The world is pulled, never called back: whoever runs it
-//! looks at [`events`](World::events) and at the nodes between steps.
+//! A [`World`] holds hosts, a [`Network`] and an event queue. Each [`step`](World::step) does what
+//! an adapter does: it takes the next event (a datagram, a timer or a scripted [`Action`]), passes
+//! it to a node, drains the node's outputs and reads its next deadline. There are no callbacks: the
+//! caller inspects [`events`](World::events) and the nodes between steps.
 //!
-//! One number decides everything. Each purpose (every node, the network, every fault, the plan)
-//! draws from a stream of its own, and [`trace_hash`](World::trace_hash) tells whether two runs
-//! were the same.
+//! One seed determines the whole run. Every node, the network, every fault and the plan have
+//! separate random streams, and [`trace_hash`](World::trace_hash) shows whether two runs were
+//! identical.
 //!
 //! ```
 //! use core::time::Duration;

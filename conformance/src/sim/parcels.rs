@@ -1,4 +1,4 @@
-//! Datagrams on their way.
+//! Datagrams in flight.
 
 use super::arena::{Arena, Slot};
 use super::network::Endpoint;

@@ -1,4 +1,4 @@
-//! What happens next.
+//! The simulator's event queue.
 
 use core::cmp::Reverse;
 use std::collections::BinaryHeap;

@@ -1,63 +1,63 @@
-//! Where all randomness comes from: one number, split into independent streams.
+//! The source of all randomness: one seed, split into independent streams.
 //!
-//! Each purpose has a stream of its own, so that a change in one place (a fault more, a node that
-//! draws twice) leaves what the others draw as it was.
+//! Each purpose has its own stream, so a change in one place, such as an extra fault, does not
+//! change the numbers drawn elsewhere.
 
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::num::count;
 
-/// What a stream of random numbers is for.
+/// The purpose of a random stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stream {
-    /// The seed of a node, for each of its lives.
+    /// The seed of one incarnation of a node.
     Node {
-        /// Which host it runs on.
+        /// The host's number.
         host: u32,
-        /// How often the process has been started before.
+        /// The number of earlier starts of the process.
         life: u32,
     },
-    /// The delays of the network.
+    /// Network delays.
     Network,
-    /// One fault, by its name.
+    /// One fault, by its id.
     Fault(u32),
-    /// Which bits of a datagram are damaged.
+    /// Datagram corruption.
     Damage,
-    /// Everything that happens to processes: start times, clock origins, the order on waking up.
+    /// Process behaviour: start times, clock origins and the order of inputs after a pause.
     Hosts,
-    /// What a scenario or a plan draws.
+    /// The choices of a scenario or a plan.
     Plan,
-    /// In which datacenters the hosts of a plan are.
+    /// A plan's assignment of hosts to datacenters.
     Datacenters,
-    /// What is written to the shared map of a plan.
+    /// A plan's shared map writes.
     Map,
-    /// The streams and bursts of writes of a plan.
+    /// A plan's streams and bursts of writes.
     Many,
-    /// What is written in one of them.
+    /// The contents of one stream or burst.
     Writes,
-    /// Which links are missing.
+    /// The links that a pattern breaks.
     Links,
-    /// By which pattern they are, in a plan.
+    /// A plan's pattern of broken links.
     Pattern,
-    /// Who dies after a plan, and when.
+    /// The victim and the time of the crash after a plan.
     LastDeath,
-    /// Which paths of a plan drop long datagrams.
+    /// A plan's paths with a low MTU.
     Narrow,
-    /// Which wall clocks of a plan are wrong together.
+    /// A plan's correlated clock errors.
     Clocks,
-    /// Whether the nodes of a plan have little room and forget soon.
+    /// Whether a plan uses tight limits and early removal.
     Limits,
-    /// The queries of a plan, and what applications answer.
+    /// A plan's queries and answers.
     Queries,
-    /// What a disk loses when a process crashes.
+    /// The data that a disk loses in a crash.
     Disk {
-        /// Which host it is in.
+        /// The host's number.
         host: u32,
-        /// Which life of the process has ended.
+        /// The incarnation that crashed.
         life: u32,
     },
-    /// The disks of a plan, and when all processes crash.
+    /// A plan's disks and whole-cluster crashes.
     Disks,
 }
 
@@ -78,7 +78,7 @@ pub(crate) enum TrialStream {
 pub struct Seeds(u64);
 
 impl Seeds {
-    /// The seeds that follow from one number.
+    /// Wraps a seed.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self(seed)
@@ -134,7 +134,7 @@ impl Seeds {
         ChaCha8Rng::from_seed(key)
     }
 
-    /// The seed that a node is made with.
+    /// The seed of one incarnation of a node.
     #[must_use]
     pub fn node(self, host: u32, life: u32) -> [u8; 32] {
         let mut seed = [0; 32];

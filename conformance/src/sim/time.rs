@@ -6,17 +6,17 @@ use core::time::Duration;
 
 use crate::num::real;
 
-/// A point in virtual time, in nanoseconds since the world began.
+/// A point in virtual time, in nanoseconds since the start of the simulation.
 ///
-/// Not the [`Instant`](gossip_core::Instant) of a node: each process counts from an origin of its
-/// own, as monotonic clocks do.
+/// This is not a node's [`Instant`](gossip_core::Instant): as with real monotonic clocks, each
+/// process has its own origin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Time(u64);
 
 impl Time {
-    /// When the world begins.
+    /// The start of the simulation.
     pub const START: Self = Self(0);
-    /// Later than anything that happens.
+    /// A time after every event.
     pub const NEVER: Self = Self(u64::MAX);
 
     /// The point `nanos` nanoseconds after the start.

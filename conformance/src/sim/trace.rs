@@ -1,4 +1,4 @@
-//! A fingerprint of everything that happened.
+//! Hashes of a run, for comparing runs.
 
 use core::fmt::{self, Write};
 use core::net::SocketAddr;
@@ -42,11 +42,10 @@ impl fmt::Display for Fingerprint {
     }
 }
 
-/// A running hash over every datagram sent, and one over every event told, each with its time and its
-/// node.
+/// Running hashes of all datagrams and of all events, including their times and nodes.
 ///
-/// Two runs with the same hashes did the same, byte for byte. Events are hashed by their debug text:
-/// a renamed event changes the second hash alone.
+/// Two runs with equal hashes behaved identically, byte for byte. Events are hashed by their
+/// `Debug` text, so renaming an event changes only the second hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TraceHash {
     datagrams: Fingerprint,

@@ -1,4 +1,4 @@
-//! Who has yet to tell its application of a death.
+//! Tracks which nodes have yet to report a crash.
 
 use core::time::Duration;
 
@@ -7,7 +7,7 @@ use gossip_core::{Event, NodeId, Standing, Status};
 use super::hosts::HostId;
 use super::world::{Step, World};
 
-/// The nodes that hold a member up which dies, and have not told yet that it is down.
+/// The nodes that consider a crashed member up and have not yet reported it as down.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Untold {
     about: NodeId,
@@ -15,12 +15,13 @@ pub struct Untold {
 }
 
 impl Untold {
-    /// Looks at every node at the moment of a death, or just before it. Those count that
+    /// Collects the nodes that must report a crash. Call it at or just before the crash. They are
+    /// those that:
     ///
-    /// - run, and were started at least `settled` ago: who has just started may not know the member yet;
-    /// - have joined and do not leave;
-    /// - show the member as up, suspected or not;
-    /// - have not told that it is down. Who has, and doubts that the member is back, has told of the death already.
+    /// - have been running for at least `settled`, because a new node may not know the member yet;
+    /// - have joined and are not leaving;
+    /// - see the member as up or suspect;
+    /// - have not already reported it as down, as a node that still doubts its recovery has.
     #[must_use]
     pub fn of(world: &World, victim: HostId, settled: Duration) -> Self {
         let about = world.host(victim).node_id();
@@ -40,7 +41,7 @@ impl Untold {
         }
     }
 
-    /// Takes in the events of a step. Returns whether they tell of the death, for the first time.
+    /// Processes the events of a step. Returns whether they are a node's first report of the crash.
     pub fn look(&mut self, world: &World, step: Step) -> bool {
         let Some(at) = self.by.iter().position(|host| *host == step.host) else {
             return false;
@@ -63,14 +64,14 @@ impl Untold {
         tells
     }
 
-    /// Those that have not told it yet.
+    /// The nodes that have not reported the crash yet.
     #[must_use]
     pub fn by(&self) -> &[HostId] {
         &self.by
     }
 
-    /// How many times the usual patience those who have not told it yet may have with the member: each flap after
-    /// the first doubles it, twice at most (rule F43).
+    /// The factor by which flap damping may extend the remaining nodes' detection time. Each flap
+    /// after the first doubles it, up to 4 (rule F43).
     #[must_use]
     pub fn patience(&self, world: &World) -> u32 {
         match self.flaps(world) {
@@ -80,7 +81,7 @@ impl Untold {
         }
     }
 
-    /// How often the member has gone down and come up again, in the view of the one that has seen it most often.
+    /// The member's highest flap count in the view of any remaining node.
     #[must_use]
     pub fn flaps(&self, world: &World) -> u16 {
         let nodes = self.by.iter().filter_map(|host| world.host(*host).node());
@@ -88,7 +89,7 @@ impl Untold {
         flaps.max().unwrap_or(0)
     }
 
-    /// The member that is dead.
+    /// The crashed member.
     #[must_use]
     pub const fn about(&self) -> NodeId {
         self.about

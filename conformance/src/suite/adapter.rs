@@ -1,4 +1,4 @@
-//! What an adapter must be able to do so that the suite can ask it.
+//! The traits through which the suite drives an adapter.
 
 use core::time::Duration;
 use std::error::Error;
@@ -9,43 +9,43 @@ use std::time::Instant;
 
 use gossip_core::{Command, CommandError, Config, Event, Node};
 
-/// What a node is started with.
+/// The parameters for starting a node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Spec {
     /// Its name.
     pub name: String,
-    /// Where it receives. Port 0 lets the system choose.
+    /// The address to bind. Port 0 lets the OS choose.
     pub bind: SocketAddr,
-    /// The settings of the protocol, the seeds among them.
+    /// The protocol settings, including the seeds.
     pub config: Config,
 }
 
-/// Why a node was not started, in the adapter's own words. The suite reads the text.
+/// The adapter's error for a failed start. The suite inspects its message.
 pub type StartError = Box<dyn Error + Send + Sync>;
 
-/// Something that runs nodes. All methods block until they are done; an adapter that is
-/// asynchronous blocks on its runtime.
+/// An adapter under test. All methods block, so an async adapter blocks on its runtime.
 ///
-/// The methods with a body are the world around the nodes. Real adapters keep them; a simulator
-/// has its own time and network.
+/// The provided methods represent the environment. Real adapters keep them; a simulator overrides
+/// them with its own time and network.
 pub trait Adapter: Send + Sync + Sized + 'static {
     /// What the application commands and reads a node by.
     type Handle: Handle;
     /// What the application takes events from.
     type Events: Events;
 
-    /// Starts a node, which begins to join at once.
+    /// Starts a node, which begins to join immediately.
     ///
     /// # Errors
-    /// Whatever is wrong with the address, the name or the configuration; nothing runs then.
+    /// If the address, the name or the configuration is unusable. Nothing may be left running.
     fn start(&self, spec: Spec) -> Result<(Self::Handle, Self::Events), StartError>;
 
-    /// What it cannot be asked, each with the reason. Cases that need it are skipped.
+    /// The abilities that the adapter lacks, each with the reason. Cases that need them are
+    /// skipped.
     ///
-    /// Without a hand in its sockets, no adapter can be asked about full ones: over loopback they
-    /// never fill. To watch one by hand, on Linux, slow the loopback of a network namespace down
-    /// with a queue that keeps what is sent charged to its sender (`tc qdisc add dev lo root tbf
-    /// rate 200kbit burst 3000 limit 20000000`), and have fifty nodes find each other there.
+    /// Full sockets can be tested only if the adapter can simulate them, because loopback sockets
+    /// never fill. To test this manually on Linux, throttle the loopback of a network namespace
+    /// with a queue that charges packets to their sender (`tc qdisc add dev lo root tbf rate
+    /// 200kbit burst 3000 limit 20000000`), and form a cluster of fifty nodes there.
     fn lacks(&self) -> Vec<(Ability, &'static str)> {
         vec![(
             Ability::FullSocket,
@@ -53,29 +53,29 @@ pub trait Adapter: Send + Sync + Sized + 'static {
         )]
     }
 
-    /// Makes a node's socket full, or free again. Only with [`Ability::FullSocket`].
+    /// Makes a node's socket full or writable. Called only with [`Ability::FullSocket`].
     fn set_room(&self, _handle: &Self::Handle, _room: Room) {}
 
-    /// Holds a node up for a while, as a machine that is suspended does; returns afterwards.
+    /// Stalls a node for `time`, like a suspended host, and returns afterwards.
     fn hold_up(&self, handle: &Self::Handle, time: Duration) {
         handle.read(move |_| thread::sleep(time));
     }
 
-    /// The time, from any origin.
+    /// The time since an arbitrary origin.
     fn now(&self) -> Duration {
         static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
         ORIGIN.elapsed()
     }
 
-    /// Lets time pass, so that what is awaited can happen.
+    /// Lets time pass while a case waits for a condition.
     fn pass(&self, time: Duration) {
         thread::sleep(time);
     }
 
-    /// Sends datagrams to a node from an address that belongs to none.
+    /// Sends datagrams to a node from an address that belongs to no node.
     ///
     /// # Errors
-    /// What the system says.
+    /// Any OS error.
     fn throw(&self, to: SocketAddr, datagrams: &[Vec<u8>]) -> std::io::Result<()> {
         let socket = UdpSocket::bind((to.ip(), 0))?;
         for datagram in datagrams {
@@ -84,76 +84,76 @@ pub trait Adapter: Send + Sync + Sized + 'static {
         Ok(())
     }
 
-    /// An address at which nobody receives; where there is ICMP, it says so to whoever sends there.
+    /// An address with no listener, which answers with an ICMP error where that is supported.
     ///
     /// # Errors
-    /// What the system says.
+    /// Any OS error.
     fn closed_address(&self) -> std::io::Result<SocketAddr> {
         UdpSocket::bind("127.0.0.1:0")?.local_addr()
     }
 
-    /// Whether somebody receives at an address.
+    /// Whether an address is in use.
     fn is_taken(&self, address: SocketAddr) -> bool {
         UdpSocket::bind(address).is_err()
     }
 }
 
-/// A hold on a running node, for any thread.
+/// A thread-safe handle to a running node.
 pub trait Handle: Clone + Send + Sync + 'static {
-    /// Gives the node a command.
+    /// Submits a command to the node.
     ///
     /// # Errors
-    /// As [`Node::handle_command`]; [`CommandError::Stopped`] where the node has stopped.
+    /// As [`Node::handle_command`], or [`CommandError::Stopped`] if the node has stopped.
     fn command(&self, command: Command) -> Result<(), CommandError>;
 
-    /// Looks at the node. The node waits meanwhile. Not asked after the node has stopped.
+    /// Calls `view` while the node is blocked. Not called after the node has stopped.
     fn read<R: Send + 'static>(&self, view: impl FnOnce(&Node) -> R + Send + 'static) -> R;
 
-    /// The address at which the node receives.
+    /// The node's bound address.
     fn local_addr(&self) -> SocketAddr;
 
-    /// Stops the node without a word to anybody. May return before it has stopped.
+    /// Stops the node without notifying its peers. May return before it has stopped.
     fn shutdown(&self);
 }
 
 /// The events of one node.
 pub trait Events: Send + 'static {
-    /// The next event, for which it waits at most this long.
+    /// Returns the next event, and waits at most `timeout` for it.
     ///
     /// # Errors
-    /// [`NoEvent`] says whether one may still come.
+    /// [`NoEvent`], which says whether more may follow.
     fn next(&mut self, timeout: Duration) -> Result<Event, NoEvent>;
 }
 
 /// Why there is no event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoEvent {
-    /// None has come yet.
+    /// The timeout expired.
     Yet,
     /// The node has stopped, and all its events have been taken.
     Ended,
 }
 
-/// Whether a socket takes another datagram.
+/// Whether a socket can send another datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Room {
-    /// It does.
+    /// The socket is writable.
     Free,
     /// Sending would block.
     Full,
 }
 
-/// What not every adapter can be asked.
+/// An optional capability of an adapter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ability {
-    /// Its nodes have sockets of this machine, each with an address of its own choice.
+    /// Its nodes bind real sockets on this host, at the requested addresses.
     Sockets,
     /// Its sockets can be made full.
     FullSocket,
-    /// Its time passes by itself, and costs this process whatever its nodes do meanwhile.
+    /// It runs in real time, and its nodes use this process's resources.
     RealTime,
-    /// Its events wait in the node until they are taken, and are lost where they are too many.
+    /// Its events stay queued in the node until they are read, and are dropped on overflow.
     Backlog,
-    /// Its nodes stop when nothing holds them any more.
+    /// Its nodes stop when their last owner is dropped.
     Ownership,
 }

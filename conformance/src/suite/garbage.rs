@@ -1,4 +1,4 @@
-//! Datagrams that a node must drop, each for a reason that it counts.
+//! Datagrams that a node must drop and count, one for each reason.
 
 use std::net::SocketAddr;
 

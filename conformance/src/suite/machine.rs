@@ -1,4 +1,4 @@
-//! What this process costs the machine. Known on Linux only, where `/proc` tells.
+//! The resource usage of this process, read from `/proc` and so available only on Linux.
 
 use core::time::Duration;
 use std::fs;

@@ -1,8 +1,8 @@
-//! What every adapter must do, whoever wrote it.
+//! The test suite that every adapter must pass.
 //!
-//! An adapter is whatever gives a [`Node`](gossip_core::Node) a socket, a clock and a thread or a
-//! task. To check one, implement [`Adapter`], [`Handle`] and [`Events`] for it, which is a few
-//! lines, and call [`run`] as the `main` of a test without the usual harness:
+//! An adapter connects a [`Node`](gossip_core::Node) to a socket, a clock and a thread or task. To
+//! test one, implement [`Adapter`], [`Handle`] and [`Events`] for it, which takes a few lines, and
+//! call [`run`] from the `main` of a test without the default harness:
 //!
 //! ```toml
 //! [[test]]
@@ -15,10 +15,9 @@
 //! }
 //! ```
 //!
-//! Each case then shows as a test of its own, and the usual arguments of `cargo test` work. The
-//! cases run over real sockets on loopback. Nothing in them sleeps in the hope that something has
-//! happened: they wait for it, up to a limit far above what it takes, and a case that fails says
-//! what it waited for. The cases that measure this process run alone.
+//! Each case appears as a separate test, and the usual `cargo test` arguments work. The cases use
+//! real sockets on loopback. They never synchronise by sleeping: they wait for a condition with a
+//! generous timeout, and a failure names that condition. Cases that measure this process run alone.
 
 mod adapter;
 mod cases;
@@ -40,18 +39,17 @@ pub use cases::cases;
 pub use stage::Failure;
 use stage::{Check, Stage};
 
-/// How long anything may take before it counts as not happening: far above what it takes, for a
-/// machine that does much else.
+/// The default timeout of each wait. It is generous, to allow for a heavily loaded host.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A case waits for several things, none of which takes nearly as long as it may.
 const WAITS: u32 = 4;
 
-/// Something that every adapter must do.
+/// A test case of the suite.
 pub struct Case<A> {
     /// The name, which reads as a sentence.
     pub name: &'static str,
-    /// What the adapter must be able to do, so that it can be asked.
+    /// The abilities that the case requires.
     pub needs: &'static [Ability],
     company: Company,
     run: fn(&Stage<A>) -> Check,
@@ -71,19 +69,19 @@ enum Company {
     Alone,
 }
 
-/// What a case came to.
+/// The result of a case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The adapter does it.
+    /// The adapter passed.
     Passed,
-    /// The adapter cannot be asked, for this reason.
+    /// The adapter lacks a required ability, for this reason.
     Skipped(&'static str),
-    /// The adapter does not do it.
+    /// The adapter failed.
     Failed(Failure),
 }
 
 impl<A: Adapter> Case<A> {
-    /// Asks an adapter.
+    /// Runs the case against an adapter. `patience` is the timeout of each wait.
     pub fn ask(&self, adapter: A, patience: Duration) -> Outcome {
         static MACHINE: RwLock<()> = RwLock::new(());
         if let Some(reason) = self.lacking(&adapter) {
@@ -134,22 +132,22 @@ impl<A: Adapter> Case<A> {
     }
 }
 
-/// Asks an adapter one case, by its name. `None` where there is no such case.
+/// Runs the case with this name against an adapter. Returns `None` if there is no such case.
 pub fn ask<A: Adapter>(case: &str, adapter: A, patience: Duration) -> Option<Outcome> {
     let case = cases().into_iter().find(|known| known.name == case)?;
     Some(case.ask(adapter, patience))
 }
 
-/// Makes an adapter for one case.
+/// Creates an adapter for one case.
 pub type Make<A> = fn() -> A;
 
-/// The `main` of an adapter's test: runs all cases, each with an adapter of its own, prints what
-/// they came to, and ends the process. Understands the arguments of `cargo test`.
+/// The `main` of an adapter's test. Runs each case with a new adapter, prints the results and exits
+/// the process. Accepts the arguments of `cargo test`.
 pub fn run<A: Adapter>(make: Make<A>) -> ! {
     run_each([("", make)])
 }
 
-/// The same for several adapters, whose names the cases begin with.
+/// Like `run`, for several adapters. Each adapter's name prefixes its test names.
 pub fn run_each<A: Adapter, const N: usize>(adapters: [(&str, Make<A>); N]) -> ! {
     let mut arguments = Arguments::from_args();
     // Most cases wait for timers, so more of them than there are cores run at a time.

@@ -1,4 +1,4 @@
-//! The order in which one node may tell of the others.
+//! Checks the order of a node's events about other members.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What a case has at hand: nodes to start, and ways to wait for something with a limit.
+//! Helpers for cases: starting nodes, and waiting with a timeout.
 
 use core::fmt;
 use core::net::SocketAddr;
@@ -13,7 +13,7 @@ use gossip_core::{
 
 use super::adapter::{Adapter, Events, Handle, NoEvent, Spec, StartError};
 
-/// How a case ended early.
+/// Why a case failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure(pub(super) String);
 

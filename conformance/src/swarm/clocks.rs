@@ -1,4 +1,4 @@
-//! Wall clocks that go wrong together, as those do that a wrong time server sets.
+//! Correlated wall-clock errors, such as a faulty time server causes.
 
 use core::fmt;
 use core::time::Duration;
@@ -6,14 +6,14 @@ use core::time::Duration;
 use super::plan::{Episode, What, choose, within};
 use crate::sim::{HostId, Seeds, Stream, Time, WallClock, chance, pick};
 
-/// Wall clocks of some hosts that are wrong in the same way.
+/// A clock error that several hosts share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WrongClocks {
-    /// Whose they are.
+    /// The affected hosts.
     pub hosts: Vec<HostId>,
-    /// How far they are ahead at first.
+    /// The initial offset from the true time, in milliseconds.
     pub ahead_ms: i64,
-    /// How much they gain on the true time in each second.
+    /// The drift, in milliseconds per second.
     pub gain_ms: i64,
 }
 

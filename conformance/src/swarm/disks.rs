@@ -1,4 +1,4 @@
-//! Disks, and the moment at which all processes crash, drawn at random.
+//! Random disks and whole-cluster crashes.
 
 use super::plan::{Episode, What, within};
 use crate::sim::{Durability, HostId, Seeds, Stream, Time, chance, pick};

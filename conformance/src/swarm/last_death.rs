@@ -1,7 +1,7 @@
-//! Whether a death is told in time, whatever came before.
+//! Checks that crash detection still works after any plan.
 //!
-//! Once all is well, one more node dies in a network that is whole, and each other living node must tell that
-//! within a bound. So no plan may leave a cluster blind. No plan is exempt, but for those that leave one node alive.
+//! Once the cluster has converged, one more node crashes in a healthy network, and every other live
+//! node must report that within a bound. Only plans that leave a single node alive are exempt.
 
 use core::fmt;
 use core::time::Duration;
@@ -14,12 +14,12 @@ use super::sustained::{Sustained, reach};
 use crate::sim::network::Links;
 use crate::sim::{Host, HostId, Seeds, Stream, World, pick};
 
-/// One more death after a plan, and when it must be told.
+/// A final crash after a plan, and its detection bound.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LastDeath {
-    /// How long all is quiet before.
+    /// The quiet period before the crash.
     pub quiet: Duration,
-    /// Within which time all must tell it, if the member has not flapped.
+    /// The time within which all nodes must report it, unless the member has flapped.
     pub bound: Duration,
 }
 

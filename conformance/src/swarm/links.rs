@@ -1,7 +1,7 @@
-//! Whether views come to rest where links are missing for good.
+//! Checks that views stabilise when links are permanently broken.
 //!
-//! Which members are reached follows from the links alone. So with a constant pattern of links all nodes must
-//! come to steady views within a bound, whatever these are, although nodes write meanwhile.
+//! Reachability depends only on the links. With a constant pattern, every node must therefore reach
+//! some stable view within a bound, even while nodes write.
 
 use gossip_core::{Config, Event, NodeId, UpCause};
 

@@ -1,11 +1,13 @@
-//! Random exploration: clusters, faults and commands drawn from a seed, and every invariant checked.
+//! Randomised testing: a seed determines a cluster, its faults and its commands, and every
+//! invariant is checked.
 //!
-//! A [`Trial`] is drawn, played, and all its faults end. Then the cluster gets time to come to rest:
-//! views must agree with one another and with the truth, and stay so. A plan that fails is shrunk
-//! to the episodes that it takes.
+//! A [`Trial`] is drawn and run until all its faults have ended. The cluster then gets time to
+//! converge: views must agree with each other and with the ground truth, and stay that way. A
+//! failing plan is shrunk to the episodes that are needed to reproduce the failure.
 //!
-//! In some plans nodes write in streams and bursts, too. Once all is well, replication must then keep up
-//! with a [stream](Sustained) that goes on. In some, links then go missing for long, and views must come to rest.
+//! Some plans also have streams and bursts of writes. After convergence, replication must then keep
+//! up with a [sustained load](Sustained). In some plans, links then stay broken, and views must
+//! stabilise.
 
 mod capacity;
 mod clocks;
@@ -51,50 +53,50 @@ use crate::sim::{
     Action, Disk, Finding, Host, HostId, Scrutiny, Seeds, Step, Time, TraceHash, Untold, World,
 };
 
-/// What came of a plan.
+/// The result of running a plan.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Exploration {
-    /// What went wrong, if something did.
+    /// The failure, if any.
     pub failure: Option<Failure>,
-    /// How long after the last fault all was well.
+    /// The time from the end of the last fault to convergence.
     pub rest: Option<Duration>,
-    /// How long after the last death all had told it.
+    /// The time until all nodes had reported the final crash.
     pub told: Option<Duration>,
-    /// When it ended.
+    /// The virtual time at the end of the run.
     pub ended: Time,
-    /// How many inputs nodes handled.
+    /// The number of inputs that nodes handled.
     pub steps: u64,
-    /// The hash over everything that happened.
+    /// The hash of the run.
     pub trace: TraceHash,
-    /// What happened, in readable lines, where it was recorded.
+    /// The readable trace, if it was recorded.
     pub lines: Vec<Line>,
 }
 
 /// A line of a readable trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// When.
+    /// The virtual time.
     pub at: Time,
     /// What happened.
     pub text: String,
 }
 
-/// What went wrong.
+/// Why a run failed.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Failure {
-    /// Invariants did not hold.
+    /// Invariants were violated.
     Violations(Vec<Finding>),
     /// The code under test panicked.
     Panic(String),
 }
 
-/// Whether a readable trace is kept.
+/// Whether a readable trace is recorded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Recording {
-    /// No.
+    /// Record nothing.
     #[default]
     Off,
-    /// Every action and every event.
+    /// Record every action and every event.
     On,
 }
 
@@ -108,7 +110,7 @@ const SAFETY_INTERVALS: u32 = 30;
 /// some hundred, a storm thousands.
 const MOST_INPUTS: u64 = 5000;
 
-/// Plays a plan and checks everything.
+/// Runs a plan and checks every invariant.
 #[must_use]
 #[deprecated(note = "use `Trial::from(plan).run(recording)`")]
 pub fn explore(plan: &Plan, recording: Recording) -> Exploration {
@@ -491,7 +493,7 @@ fn with_names(text: &str, names: impl Iterator<Item = (NodeId, HostId)>) -> Stri
 }
 
 impl Failure {
-    /// Whether it is of the same kind as another: what shrinking must preserve.
+    /// Whether two failures are of the same kind, which shrinking must preserve.
     #[must_use]
     pub fn resembles(&self, other: &Self) -> bool {
         match (self, other) {
@@ -507,7 +509,7 @@ impl Failure {
         }
     }
 
-    /// When it was first seen, if that is known.
+    /// When the failure was first detected, if known.
     #[must_use]
     pub fn first_seen(&self) -> Option<Time> {
         match self {
@@ -516,7 +518,7 @@ impl Failure {
         }
     }
 
-    /// In words, with the names of hosts in place of ids.
+    /// Describes the failure, with host names in place of node ids.
     #[must_use]
     pub fn describe(&self, plan: &Plan) -> String {
         match self {

@@ -1,4 +1,4 @@
-//! What happens to a cluster in one exploration, drawn from a seed.
+//! Plans: the cluster, faults and commands of one run, drawn from a seed.
 
 use core::time::Duration;
 
@@ -21,93 +21,93 @@ use crate::sim::{
 /// Intervals within which all must be well after the last fault.
 const REST: u32 = 200;
 
-/// A cluster and what happens to it.
+/// A cluster, with a schedule of faults and commands.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
-    /// What it was drawn from.
+    /// The seed that the plan was drawn from.
     pub seed: u64,
-    /// How many hosts.
+    /// The number of hosts.
     pub hosts: usize,
-    /// What their nodes are started with.
+    /// The nodes' configuration.
     pub config: Config,
-    /// In which datacenter each host is.
+    /// The datacenter of each host.
     pub places: Vec<usize>,
-    /// The network without faults.
+    /// The base network delay.
     pub delay: Delay,
     /// When each host's process starts.
     pub starts: Vec<Time>,
     /// Whether hosts have disks, and of which kind.
     pub disks: Option<Durability>,
-    /// What happens, in no particular order.
+    /// The episodes, in no particular order.
     pub episodes: Vec<Episode>,
     /// When all faults have ended.
     pub ends: Time,
-    /// With what replication has to keep up once all is well again.
+    /// The write load that replication must keep up with after convergence.
     pub sustained: Option<Sustained>,
-    /// Which links go missing for long, once all is well.
+    /// The links that break after convergence.
     pub links: Option<Links>,
-    /// When one more node dies in the end, and when that must be told.
+    /// The final crash and its detection bound.
     pub last_death: Option<LastDeath>,
-    /// What applications answer to queries.
+    /// How applications answer queries.
     pub answers: Answers,
 }
 
-/// One thing that happens, and ends.
+/// A fault or command, with its start and end.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Episode {
-    /// Its place in the plan as it was drawn: its name when others are left out.
+    /// Its index in the original plan, which identifies it after shrinking.
     pub number: usize,
     /// When it begins.
     pub begins: Time,
-    /// When it ends; what has no end ends where it begins.
+    /// When it ends. Equal to `begins` for instant or permanent episodes.
     pub ends: Time,
     /// What happens.
     pub what: What,
 }
 
-/// What can happen.
+/// The kind of an episode.
 #[derive(Clone, Debug, PartialEq)]
 pub enum What {
-    /// Something is wrong with the network.
+    /// A network fault.
     Fault(Fault),
-    /// A process crashes, and starts again at the end.
+    /// A process crashes, and restarts at the end.
     Restart(HostId),
-    /// All processes that are not to end for good crash at once, and start again one after the other.
+    /// All processes crash at once and restart one by one, except those that stop permanently.
     RestartAll(Vec<(Duration, HostId)>),
-    /// A process crashes for good.
+    /// A process crashes permanently.
     Crash(HostId),
-    /// A node leaves; its process starts again at the end.
+    /// A node leaves, and its process restarts at the end.
     LeaveAndReturn(HostId),
-    /// A node leaves for good.
+    /// A node leaves permanently.
     Leave(HostId),
-    /// A process stops, and goes on at the end.
+    /// A process pauses, and resumes at the end.
     Pause(HostId),
-    /// A process handles everything late.
+    /// A process handles every input with a delay.
     Slow(HostId, Duration),
-    /// A wall clock is set, and set right at the end.
+    /// A wall clock is stepped, and corrected at the end.
     Clock(HostId, WallClock),
-    /// Wall clocks are wrong together, and set right at the end.
+    /// Several wall clocks share an error, which is corrected at the end.
     Clocks(WrongClocks),
-    /// A node writes.
+    /// A node sets an attribute.
     Write(HostId, Key, Value),
-    /// A node deletes.
+    /// A node deletes an attribute.
     Delete(HostId, Key),
-    /// A node broadcasts, this many times on end.
+    /// A node sends this many broadcasts in a row.
     Broadcast(HostId, u64),
-    /// A datagram that no node sent arrives.
+    /// A forged datagram arrives.
     Garbage(HostId, Vec<u8>),
-    /// A node gets a lie about the shared map, this many times on end.
+    /// A node receives a forged map message this many times in a row.
     Lie(HostId, Lie, u64),
-    /// A node is told to forget another, which it does if that one is gone.
+    /// A node is asked to forget another, which succeeds if that one is down or has left.
     Forget(HostId, HostId),
     /// A node writes to the shared map: [`Command::Put`], [`Command::Delete`] or
     /// [`Command::Resolve`].
     Map(HostId, Command),
-    /// A node asks others: [`Command::Query`].
+    /// A node queries others: [`Command::Query`].
     Query(HostId, Command),
     /// A node makes many writes at once.
     Burst(HostId, Writes),
-    /// Nodes drawn at random write, until the end.
+    /// Random nodes write until the end.
     Stream(Writes),
 }
 
@@ -139,7 +139,7 @@ impl Plan {
         Self::draw_with(seed, Dimensions::Mild)
     }
 
-    /// The same plan for nodes that share a key and encrypt.
+    /// The same plan with encryption enabled.
     #[cfg(feature = "encryption")]
     #[must_use]
     pub fn encrypted(mut self) -> Self {
@@ -147,7 +147,7 @@ impl Plan {
         self
     }
 
-    /// What `simulate swarm` needs beside the seed to play this plan.
+    /// The flags that `simulate swarm` needs, besides the seed, to replay this plan.
     #[must_use]
     pub fn option(&self) -> &'static str {
         #[cfg(feature = "encryption")]
@@ -236,7 +236,7 @@ impl Plan {
         }
     }
 
-    /// What the node of a host is started with.
+    /// The configuration of a host's node.
     #[must_use]
     pub fn config_of(&self, host: usize) -> Config {
         let mut config = self.config.clone();
@@ -247,7 +247,7 @@ impl Plan {
         config
     }
 
-    /// The same plan with only these of its episodes. It ends when it did.
+    /// The same plan with only these episodes. Its end time is unchanged.
     #[must_use]
     pub fn only(&self, numbers: &[usize]) -> Self {
         let mut plan = self.clone();
@@ -256,8 +256,8 @@ impl Plan {
         plan
     }
 
-    /// The same plan without streams and bursts of writes, without queries, and without missing links: what a seed gave
-    /// before there were any.
+    /// The same plan without streams and bursts of writes, queries and broken links. Older
+    /// regression seeds rely on this form.
     #[must_use]
     pub fn without_many_writes(&self) -> Self {
         let mut plan = self.clone();
@@ -283,7 +283,7 @@ impl Plan {
         self.config.interval * REST
     }
 
-    /// Everything that is done to the world, in order.
+    /// All actions of the plan, in chronological order.
     #[must_use]
     pub fn script(&self) -> Vec<(Time, Action)> {
         let starts = self.starts.iter().enumerate();

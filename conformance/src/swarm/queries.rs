@@ -1,4 +1,4 @@
-//! Queries, and what applications answer, drawn at random.
+//! Random queries and answers.
 
 use core::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What is written to the shared map, drawn at random.
+//! Random shared map writes.
 
 use core::time::Duration;
 

@@ -1,10 +1,10 @@
-//! Smaller plans that still fail.
+//! Shrinks failing plans.
 
 use super::{Exploration, Failure, Plan, Trial};
 
-/// Leaves out one episode after another, as long as the plan still fails in the same way.
+/// Removes episodes as long as the plan still fails in the same way.
 ///
-/// Plays at most `budget` plans. Gives the smallest one found, and what came of it.
+/// Runs at most `budget` plans. Returns the smallest one found, and its outcome.
 #[must_use]
 #[deprecated(note = "use `Trial::from(plan).shrink(failure, budget)`")]
 pub fn shrink(plan: &Plan, failure: &Failure, budget: usize) -> (Plan, Option<Exploration>) {

@@ -1,8 +1,8 @@
-//! Whether replication keeps up with a stream of writes.
+//! Checks that replication keeps up with a sustained write load.
 //!
-//! A stream that never ends must be read all the same. So once a plan's faults are over and all is well, nodes
-//! write for a while in a network that is whole and loses a little. Each write must be read by all within a
-//! bound, while the others go on.
+//! Writes must propagate even if the load never stops. After a plan's cluster has converged, nodes
+//! therefore keep writing in a connected network with light loss, and each write must reach all
+//! nodes within a bound.
 
 use core::fmt;
 use core::time::Duration;
@@ -20,18 +20,18 @@ use crate::sim::network::Delay;
 use crate::sim::{Finding, HostId, Time, World, nanos};
 use crate::stats::Sample;
 
-/// A stream of writes with which replication has to keep up.
+/// A sustained write load, with its latency bounds.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sustained {
-    /// What is written.
+    /// The writes.
     pub writes: Writes,
-    /// For how long.
+    /// The duration of the load.
     pub lasts: Duration,
-    /// The share of datagrams that is lost.
+    /// The fraction of datagrams lost.
     pub loss: f64,
-    /// How long after a write all must have read it.
+    /// The maximum latency of any write to all nodes.
     pub bound: Duration,
-    /// How long after nine in ten of the writes all must have read them, where they are pushed.
+    /// The bound on the p90 latency, if writes are pushed.
     pub soon: Option<Duration>,
 }
 

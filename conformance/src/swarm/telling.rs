@@ -1,4 +1,4 @@
-//! Events in few words.
+//! Short descriptions of events for the trace.
 
 use gossip_core::{Event, Value};
 

@@ -1,4 +1,4 @@
-//! Many writes: steady streams and bursts, drawn at random.
+//! Random streams and bursts of writes.
 
 use core::fmt;
 use core::time::Duration;
@@ -13,29 +13,29 @@ use crate::num::{count, position};
 use crate::sim::network::Delay;
 use crate::sim::{HostId, Seeds, Stream, Time, between, chance, nanos, pick};
 
-/// What nodes write to.
+/// The kind of write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// The shared map, under one policy.
+    /// The shared map, with this policy.
     Map(Policy),
-    /// Attributes of their own.
+    /// The writer's own attributes.
     Attributes,
 }
 
-/// Many writes, all of which follow from a seed.
+/// A series of writes, determined by a seed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Writes {
-    /// What the keys, the values and the moments are drawn from.
+    /// The seed for keys, values and times.
     pub seed: u64,
-    /// What is written to.
+    /// The kind of write.
     pub to: Target,
-    /// At how many moments somebody writes.
+    /// The number of times at which a node writes.
     pub moments: u32,
-    /// How many writes its writer makes at each moment.
+    /// The number of writes at each of those times.
     pub at_once: u32,
-    /// How many keys are written.
+    /// The number of distinct keys.
     pub keys: u32,
-    /// How many bytes a value has at least.
+    /// The minimum size of a value, in bytes.
     pub length: usize,
 }
 

@@ -1,4 +1,4 @@
-//! A simulated cluster, as a test sees it.
+//! A simulated cluster with a convenient API for tests.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -15,25 +15,25 @@ use crate::sim::{Action, HostId, HostSet, Time, Traffic, WallClock, World};
 /// How often [`Cluster::until`] looks.
 const LOOKS: Duration = MILLI.saturating_mul(100);
 
-/// A cluster in virtual time. [`Cluster::of`] makes one; the [module](super) says how to use it.
+/// A cluster in virtual time. Create one with [`Cluster::of`]; see the [module](super) for a guide.
 #[derive(Debug)]
 pub struct Cluster {
-    /// The world that the nodes live in, for whatever this type has no method for. Events that nodes
-    /// tell while a test drives the world itself are not in [`Cluster::told`].
+    /// The underlying world, for anything that this type has no method for. Events emitted while a
+    /// test steps the world directly are not recorded in [`Cluster::told`].
     pub world: World,
     config: Config,
     told: Vec<Told>,
     faults: u32,
 }
 
-/// An event, with the node that told it and the time.
+/// A recorded event.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Told {
-    /// When the node told it.
+    /// When it was emitted.
     pub at: Time,
-    /// The number of the node.
+    /// The number of the node that emitted it.
     pub by: usize,
-    /// What it told.
+    /// The event.
     pub event: Event,
 }
 
@@ -43,15 +43,15 @@ pub fn host(number: usize) -> HostId {
     HostId::at(number)
 }
 
-/// The hosts of some nodes.
+/// The hosts of several nodes.
 #[must_use]
 pub fn hosts(numbers: impl IntoIterator<Item = usize>) -> HostSet {
     numbers.into_iter().map(host).collect()
 }
 
-/// Making a cluster.
+/// Construction.
 impl Cluster {
-    /// A cluster of so many nodes, called `n0`, `n1` and so on.
+    /// Starts building a cluster of nodes named `n0`, `n1` and so on.
     pub fn of(nodes: usize) -> Options {
         Options::of(nodes)
     }
@@ -65,27 +65,26 @@ impl Cluster {
         }
     }
 
-    /// Adds a machine of this name that is configured as all nodes are. Gives its number; its process
-    /// does not run yet.
+    /// Adds a host with the common configuration, without starting it. Returns its number.
     ///
     /// # Panics
-    /// If no node can have this name.
+    /// If the name is invalid.
     #[track_caller]
     pub fn add(&mut self, name: &str) -> usize {
         self.add_with(name, self.config.clone())
     }
 
-    /// Adds a machine of this name and configuration.
+    /// Adds a host with its own configuration, without starting it. Returns its number.
     ///
     /// # Panics
-    /// If no node can be made of them.
+    /// If the name or the configuration is invalid.
     #[track_caller]
     pub fn add_with(&mut self, name: &str, config: Config) -> usize {
         let host = self.world.add(name, config).expect("a legal node");
         host.position()
     }
 
-    /// What nodes are configured with that are added.
+    /// The configuration that `add` uses.
     #[must_use]
     pub const fn config(&self) -> &Config {
         &self.config
@@ -94,10 +93,10 @@ impl Cluster {
 
 /// Time.
 impl Cluster {
-    /// Lets time pass.
+    /// Advances virtual time.
     ///
     /// # Panics
-    /// If a node breaks the contract of the core.
+    /// If a node violates the core's contract.
     #[track_caller]
     pub fn pass(&mut self, time: Duration) {
         let end = self.world.now() + time;
@@ -107,19 +106,19 @@ impl Cluster {
         assert_eq!(self.world.findings(), []);
     }
 
-    /// Lets time pass up to a point, as seen from the beginning of the world.
+    /// Advances virtual time to `time` after the start of the simulation.
     ///
     /// # Panics
-    /// If a node breaks the contract of the core.
+    /// If a node violates the core's contract.
     #[track_caller]
     pub fn at(&mut self, time: Duration) {
         self.pass((Time::START + time).since(self.world.now()));
     }
 
-    /// Lets time pass until something holds, and tells how much. It looks ten times a second.
+    /// Advances virtual time until `holds` is true, checking every 100 ms. Returns the time taken.
     ///
     /// # Panics
-    /// If it does not hold in time, or if a node breaks the contract of the core.
+    /// If that takes longer than `within`, or if a node violates the core's contract.
     #[track_caller]
     pub fn until(&mut self, within: Duration, holds: impl Fn(&Self) -> bool) -> Duration {
         let began = self.world.now();
@@ -133,64 +132,64 @@ impl Cluster {
         }
     }
 
-    /// The time since the beginning of the world.
+    /// The time since the start of the simulation.
     #[must_use]
     pub const fn now(&self) -> Duration {
         self.world.now().since(Time::START)
     }
 }
 
-/// What happens to nodes and to the network.
+/// Process, clock and network faults.
 impl Cluster {
-    /// Does anything to the world.
+    /// Performs an arbitrary action.
     pub fn act(&mut self, action: Action) {
         if let Some(step) = self.world.perform(action) {
             self.note(step.host);
         }
     }
 
-    /// A process starts, without memory of its earlier life.
+    /// Starts a process. Only what its disk holds survives from an earlier run.
     pub fn start(&mut self, number: usize) {
         self.act(Action::Start(host(number)));
     }
 
-    /// A process ends without a word.
+    /// Crashes a process.
     pub fn crash(&mut self, number: usize) {
         self.act(Action::Crash(host(number)));
     }
 
-    /// A process ends without a word, and starts anew at once.
+    /// Crashes a process and starts it again immediately.
     pub fn restart(&mut self, number: usize) {
         self.crash(number);
         self.start(number);
     }
 
-    /// A process gets no time.
+    /// Pauses a process.
     pub fn pause(&mut self, number: usize) {
         self.act(Action::Pause(host(number)));
     }
 
-    /// A paused process goes on.
+    /// Resumes a paused process.
     pub fn resume(&mut self, number: usize) {
         self.act(Action::Resume(host(number)));
     }
 
-    /// The machine of a running node gets another address, and the node is told so.
+    /// Moves a running node's host to a new address, and informs the node.
     pub fn relocate(&mut self, number: usize) {
         self.act(Action::Move(host(number)));
         let address = self.world.host(host(number)).address();
         self.command(number, Command::SetAddress { address });
     }
 
-    /// A wall clock is set so many milliseconds ahead of the true time.
+    /// Sets a host's wall clock to `ahead_ms` ahead of the true time.
     pub fn set_clock(&mut self, number: usize, ahead_ms: i64) {
         self.act(Action::SetClock(host(number), WallClock { ahead_ms }));
     }
 
-    /// A node that does not run is put into a datacenter, numbered as in [`Options::datacenters`].
+    /// Moves a stopped node to a datacenter, numbered as in [`Options::datacenters`].
     ///
     /// # Panics
-    /// If no node can be made of that.
+    /// If the resulting configuration is invalid.
     #[track_caller]
     pub fn set_datacenter(&mut self, number: usize, site: u32) {
         let mut config = self.world.host(host(number)).config().clone();
@@ -200,31 +199,31 @@ impl Cluster {
         self.world.set_site(host(number), site);
     }
 
-    /// The network gets worse, in addition to what is wrong with it already.
+    /// Adds a network fault to the existing ones.
     pub fn disturb(&mut self, scope: Scope, effect: Effect) {
         let id = FaultId::new(self.faults);
         self.faults = self.faults.saturating_add(1);
         self.act(Action::Set(id, Fault { scope, effect }));
     }
 
-    /// Some nodes reach one another, and nobody else.
+    /// Partitions these nodes from the rest. They still reach each other.
     pub fn cut_off(&mut self, numbers: impl IntoIterator<Item = usize>) {
         self.disturb(Scope::Across(hosts(numbers)), Effect::Cut);
     }
 
-    /// Some nodes reach nobody, not even one another.
+    /// Cuts these nodes off from all others, including each other.
     pub fn isolate(&mut self, numbers: impl IntoIterator<Item = usize>) {
         self.disturb(Scope::Around(hosts(numbers)), Effect::Cut);
     }
 
-    /// Two nodes do not reach each other.
+    /// Cuts the link between two nodes, in both directions.
     pub fn break_link(&mut self, one: usize, other: usize) {
         let between = |from, to| Scope::Between(hosts([from]), hosts([to]));
         self.disturb(between(one, other), Effect::Cut);
         self.disturb(between(other, one), Effect::Cut);
     }
 
-    /// Nothing is wrong with the network any more.
+    /// Removes all network faults.
     pub fn mend(&mut self) {
         for id in 0..self.faults {
             self.act(Action::Mend(FaultId::new(id)));
@@ -232,10 +231,10 @@ impl Cluster {
         self.faults = 0;
     }
 
-    /// A forged datagram comes to a node, from an address where nobody is.
+    /// Sends a forged datagram to a node, from an unused address.
     ///
     /// # Panics
-    /// If nothing can be forged, because the cluster encrypts.
+    /// If the cluster is encrypted, which prevents forging.
     #[track_caller]
     pub fn forge(&mut self, number: usize, body: &Body) {
         let config = self.world.host(host(number)).config().clone();
@@ -244,15 +243,15 @@ impl Cluster {
     }
 }
 
-/// What applications ask their nodes for.
+/// Application commands.
 impl Cluster {
-    /// Asks a node for something, and gives its answer.
+    /// Submits a command to a node and returns the result.
     ///
     /// # Errors
-    /// [`CommandError`], as the node says.
+    /// The node's [`CommandError`].
     ///
     /// # Panics
-    /// If the node does not run.
+    /// If the node is not running.
     #[track_caller]
     pub fn ask(&mut self, number: usize, command: Command) -> Result<(), CommandError> {
         let answer = self.world.ask(host(number), command);
@@ -260,65 +259,65 @@ impl Cluster {
         answer.expect("the node runs")
     }
 
-    /// Tells a node something that it does not refuse.
+    /// Submits a command that must succeed.
     ///
     /// # Panics
-    /// If the node does not run, or refuses.
+    /// If the node is not running or rejects the command.
     #[track_caller]
     pub fn command(&mut self, number: usize, command: Command) {
         self.ask(number, command).expect("the node accepts it");
     }
 
-    /// A node sets an attribute of its own.
+    /// Sets one of a node's attributes.
     #[track_caller]
     pub fn set(&mut self, number: usize, name: &str, to: impl AsRef<[u8]>) {
         let (key, value) = (key(name), value(to));
         self.command(number, Command::Set { key, value });
     }
 
-    /// A node deletes an attribute of its own.
+    /// Deletes one of a node's attributes.
     #[track_caller]
     pub fn unset(&mut self, number: usize, name: &str) {
         self.command(number, Command::Unset { key: key(name) });
     }
 
-    /// A node sends something to all.
+    /// Broadcasts a message from a node.
     #[track_caller]
     pub fn broadcast(&mut self, number: usize, name: &str, payload: impl AsRef<[u8]>) {
         let (name, payload) = (key(name), value(payload));
         self.command(number, Command::Broadcast { name, payload });
     }
 
-    /// A node writes to the shared map. The last write wins.
+    /// Writes a map key at a node, with last-write-wins.
     #[track_caller]
     pub fn put(&mut self, number: usize, name: &str, says: impl AsRef<[u8]>) {
         self.command(number, Command::put(key(name), value(says)));
     }
 
-    /// A node deletes a key of the shared map.
+    /// Deletes a map key at a node.
     #[track_caller]
     pub fn delete(&mut self, number: usize, name: &str) {
         self.command(number, Command::Delete { key: key(name) });
     }
 
-    /// A node leaves.
+    /// Makes a node leave the cluster.
     #[track_caller]
     pub fn leave(&mut self, number: usize) {
         self.command(number, Command::Leave);
     }
 }
 
-/// What nodes show.
+/// The nodes' views.
 impl Cluster {
-    /// All machines, whether their processes run or not.
+    /// The numbers of all hosts, running or not.
     pub fn numbers(&self) -> impl Iterator<Item = usize> + use<> {
         0..self.world.hosts().len()
     }
 
-    /// A node.
+    /// The node with this number.
     ///
     /// # Panics
-    /// If it does not run.
+    /// If it is not running.
     #[track_caller]
     #[must_use]
     pub fn node(&self, number: usize) -> &Node {
@@ -326,16 +325,16 @@ impl Cluster {
         node.expect("the node runs")
     }
 
-    /// The id of a node, whether it runs or not.
+    /// The id of a node, running or not.
     #[must_use]
     pub fn id(&self, number: usize) -> NodeId {
         self.world.host(host(number)).node_id()
     }
 
-    /// The number of a node.
+    /// The number of the node with this id.
     ///
     /// # Panics
-    /// If it is none of this cluster.
+    /// If it is not in this cluster.
     #[track_caller]
     #[must_use]
     pub fn number(&self, id: NodeId) -> usize {
@@ -343,7 +342,7 @@ impl Cluster {
         host.expect("a node of this cluster").position()
     }
 
-    /// The nodes in the order in which they stand on the ring of observers.
+    /// The node numbers in the order of the observer ring.
     #[must_use]
     pub fn ring(&self) -> Vec<usize> {
         let mut ring: Vec<usize> = self.numbers().collect();
@@ -351,17 +350,18 @@ impl Cluster {
         ring
     }
 
-    /// As what one node shows another. `None` where it does not know the other, or does not run.
+    /// The status of `about` in the view of `viewer`. `None` if the viewer does not know it or is
+    /// not running.
     #[must_use]
     pub fn status(&self, viewer: usize, about: usize) -> Option<Status> {
         let node = self.world.host(host(viewer)).node()?;
         Some(node.member(self.id(about))?.status())
     }
 
-    /// Whether each running node shows each node so; if not, who does not.
+    /// Checks that every running node sees every node with the status `expected(viewer, about)`.
     ///
     /// # Errors
-    /// The first pair of nodes that is shown otherwise.
+    /// A description of the first mismatch.
     pub fn show(&self, expected: impl Fn(usize, usize) -> Status) -> Result<(), String> {
         let runs = |number: &usize| self.world.host(host(*number)).node().is_some();
         for viewer in self.numbers().filter(runs) {
@@ -375,7 +375,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Whether each node of a list holds exactly the nodes of the list to be alive.
+    /// Whether each listed node considers exactly the listed nodes alive.
     #[must_use]
     pub fn is_whole(&self, list: &[usize]) -> bool {
         list.iter().all(|viewer| {
@@ -387,7 +387,7 @@ impl Cluster {
         })
     }
 
-    /// An attribute of one node, as another shows it.
+    /// An attribute of `about` in the view of `viewer`.
     #[must_use]
     pub fn attribute(&self, viewer: usize, about: usize, name: &str) -> Option<String> {
         let node = self.world.host(host(viewer)).node()?;
@@ -395,7 +395,7 @@ impl Cluster {
         Some(String::from_utf8_lossy(bytes).into_owned())
     }
 
-    /// All that a node reads under a key of the shared map, the latest first.
+    /// All siblings of a map key at a node, newest first.
     #[track_caller]
     #[must_use]
     pub fn read(&self, number: usize, name: &str) -> Vec<String> {
@@ -404,10 +404,10 @@ impl Cluster {
         siblings.iter().map(|reading| says(reading.value)).collect()
     }
 
-    /// All nodes read this under a key of the shared map.
+    /// Asserts that all nodes read these siblings for a map key.
     ///
     /// # Panics
-    /// If one reads something else, or does not run.
+    /// If a node reads something else or is not running.
     #[track_caller]
     pub fn assert_all_read(&self, name: &str, expected: &[&str]) {
         for number in self.numbers() {
@@ -415,10 +415,10 @@ impl Cluster {
         }
     }
 
-    /// All nodes know the same of the shared map.
+    /// Asserts that all nodes have the same map summary.
     ///
     /// # Panics
-    /// If two differ, or one does not run.
+    /// If two nodes differ or one is not running.
     #[track_caller]
     pub fn assert_maps_agree(&self) {
         for number in self.numbers() {
@@ -427,13 +427,13 @@ impl Cluster {
         }
     }
 
-    /// Whether all views agree with one another and with the truth.
+    /// Whether all views agree with each other and with the ground truth.
     #[must_use]
     pub fn is_at_rest(&self) -> bool {
         self.world.check_quiescence().is_empty()
     }
 
-    /// All views agree with one another and with the truth.
+    /// Asserts that all views agree with each other and with the ground truth.
     ///
     /// # Panics
     /// If they do not.
@@ -442,14 +442,14 @@ impl Cluster {
         assert_eq!(self.world.check_quiescence(), []);
     }
 
-    /// What all nodes together have sent and received.
+    /// The total traffic of all nodes.
     #[must_use]
     pub fn traffic(&self) -> Traffic {
         self.world.traffic()
     }
 }
 
-/// What nodes have told their applications.
+/// Recorded events.
 impl Cluster {
     fn note(&mut self, by: HostId) {
         let (at, by) = (self.world.now(), by.position());
@@ -459,32 +459,32 @@ impl Cluster {
         }
     }
 
-    /// All that nodes have told, in the order of time.
+    /// All recorded events, in chronological order.
     #[must_use]
     pub fn told(&self) -> &[Told] {
         &self.told
     }
 
-    /// All that nodes have told since the last call.
+    /// Removes and returns the recorded events.
     pub fn take_told(&mut self) -> Vec<Told> {
         core::mem::take(&mut self.told)
     }
 
-    /// How many such events nodes have told.
+    /// The number of recorded events that match.
     #[must_use]
     pub fn count_told(&self, wanted: impl Fn(&Event) -> bool) -> usize {
         let told = self.told.iter();
         told.filter(|told| wanted(&told.event)).count()
     }
 
-    /// Whether a node has told such an event.
+    /// Whether node `by` has emitted a matching event.
     #[must_use]
     pub fn tells(&self, by: usize, wanted: impl Fn(&Event) -> bool) -> bool {
         let mut told = self.told.iter();
         told.any(|told| told.by == by && wanted(&told.event))
     }
 
-    /// Who has told of whom that it is down.
+    /// The `(observer, subject)` pairs of all recorded `MemberDown` events.
     #[must_use]
     pub fn downs(&self) -> BTreeSet<(usize, usize)> {
         let down = self.told.iter().filter_map(|told| match told.event {

@@ -1,4 +1,4 @@
-//! Nodes without a network between them.
+//! Nodes that are connected directly, without a simulated network.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -8,11 +8,11 @@ use gossip_core::{Command, Config, Event, Identity, Instant, Node, Status, UnixT
 use super::{SECOND, key, value};
 use crate::forge::{self, Body, HEADER};
 
-/// What the wall clocks show when a [`Loopback`] begins: 2026-01-01.
+/// The wall-clock time at which a [`Loopback`] starts, in Unix milliseconds: 2026-01-01.
 pub const WALL: u64 = 1_767_225_600_000;
-/// The id of a peer that sends what no member would.
+/// The id of the liar, the fake peer that sends forged datagrams.
 pub const LIAR: u64 = 5 << 50;
-/// Where the liar sends from.
+/// The liar's address.
 pub const LIAR_ADDRESS: ([u8; 4], u16) = ([127, 0, 0, 1], 91);
 /// No datagram is longer.
 const LONGEST: usize = 8192;
@@ -21,26 +21,26 @@ const PORT: u16 = 1;
 /// The address of a node.
 ///
 /// # Panics
-/// If there cannot be so many.
+/// If the number exceeds the port range.
 #[must_use]
 pub fn address(number: usize) -> SocketAddr {
     let port = u16::try_from(number).ok().and_then(|n| n.checked_add(PORT));
     SocketAddr::from(([127, 0, 0, 1], port.expect("there are not so many ports")))
 }
 
-/// A stamp so long after a [`Loopback`] begins.
+/// The stamp `millis` after the start of a [`Loopback`].
 #[must_use]
 pub const fn stamp(millis: u64) -> u64 {
     WALL.saturating_add(millis) << 16
 }
 
-/// The beginning of whatever the liar sends.
+/// Starts a datagram body from the liar.
 #[must_use]
 pub fn liar() -> Body {
     Body::from(LIAR, stamp(1))
 }
 
-/// The liar's echo of a challenge.
+/// The liar's reply to an address validation challenge.
 ///
 /// # Panics
 /// If the datagram is not a challenge.
@@ -79,21 +79,21 @@ fn header(mut config: Config) -> Vec<u8> {
     header
 }
 
-/// Nodes that hand one another each datagram at once, and a liar that hands them forged ones.
+/// Nodes that exchange datagrams instantly, and a liar that sends them forged ones.
 ///
-/// Node `n` has the address [`address`]`(n)`, the liar [`LIAR_ADDRESS`]. What nodes send to anybody else
-/// comes back to the test.
+/// Node `n` has the address [`address`]`(n)`, and the liar has [`LIAR_ADDRESS`]. Datagrams to any
+/// address other than a node's are returned to the test.
 ///
-/// Letting time pass allocates nothing, unless the datagrams and events are [kept](Loopback::keeping).
-/// With a [gauge](Loopback::gauge) the memory that one node holds can be measured.
+/// Advancing time does not allocate, unless datagrams and events are [recorded](Loopback::keeping).
+/// A [gauge](Loopback::gauge) measures the memory that one node retains.
 #[derive(Debug)]
 pub struct Loopback {
     nodes: Vec<Option<Node>>,
     now: Instant,
     header: Vec<u8>,
-    /// Every datagram that nodes have sent, where they are kept.
+    /// Every datagram that the nodes sent while recording was on.
     pub heard: Vec<Heard>,
-    /// Every event that nodes have told, where they are kept.
+    /// Every event that the nodes emitted while recording was on.
     pub events: Vec<Event>,
     keeps: bool,
     /// Whether the liar has shown that it is where it says it is.
@@ -102,14 +102,14 @@ pub struct Loopback {
     starts: u32,
 }
 
-/// A datagram that a node has sent.
+/// A recorded datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heard {
-    /// The number of the node that sent it.
+    /// The number of the sending node.
     pub from: usize,
-    /// Where it went.
+    /// The destination.
     pub to: SocketAddr,
-    /// Its bytes.
+    /// The payload.
     pub bytes: Vec<u8>,
 }
 
@@ -121,7 +121,7 @@ struct Gauge {
 }
 
 impl Loopback {
-    /// So many places for nodes, all of them empty.
+    /// Creates `places` empty node slots.
     #[must_use]
     pub fn new(places: usize) -> Self {
         let mut config = Config::lan();
@@ -139,18 +139,18 @@ impl Loopback {
         }
     }
 
-    /// Keeps datagrams and events from now on.
+    /// Starts recording datagrams and events.
     #[must_use]
     pub const fn keeping(mut self) -> Self {
         self.keeps = true;
         self
     }
 
-    /// Nodes that have met, and each of which has set the attribute `role` to `value of` its number.
-    /// Their datagrams are kept, and the events from now on.
+    /// Creates a converged cluster in which node `n` has the attribute `role` set to `value of n`.
+    /// Datagrams are recorded from the start, and events from now on.
     ///
     /// # Panics
-    /// If they do not come to agree.
+    /// If the nodes do not converge.
     #[track_caller]
     #[must_use]
     pub fn formed(nodes: usize, change: impl Fn(&mut Config)) -> Self {
@@ -168,23 +168,23 @@ impl Loopback {
         loopback
     }
 
-    /// From now on, counts what a node holds by what inputs to it add to a reading: bytes that the
-    /// allocator of the process has given out, say.
+    /// Starts measuring a node's memory, as the sum of the changes in `read` across its inputs.
+    /// `read` typically returns the bytes that the process has allocated.
     pub const fn gauge(&mut self, number: usize, read: fn() -> usize) {
         let held = 0;
         self.gauge = Some(Gauge { number, read, held });
     }
 
-    /// What the gauge has counted.
+    /// The gauge's current value.
     #[must_use]
     pub fn held(&self) -> usize {
         self.gauge.as_ref().map_or(0, |gauge| gauge.held)
     }
 
-    /// A node starts at a place. Its seeds are the first two places.
+    /// Starts a node in a slot, with the first two slots as its seeds.
     ///
     /// # Panics
-    /// If there is no such place, or if no node can be made of the name and the configuration.
+    /// If the slot does not exist, or if the name or the configuration is invalid.
     #[track_caller]
     pub fn start(&mut self, number: usize, name: &str, change: impl Fn(&mut Config)) {
         let mut config = Config::lan();
@@ -212,14 +212,14 @@ impl Loopback {
         seed
     }
 
-    /// A node ends without a word, and its place is empty.
+    /// Crashes a node and empties its slot.
     pub fn stop(&mut self, number: usize) {
         if let Some(place) = self.nodes.get_mut(number) {
             *place = None;
         }
     }
 
-    /// Gives a node an input. `None` where the place is empty.
+    /// Calls `act` with a node and the current time. Returns `None` if the slot is empty.
     pub fn give<T>(
         &mut self,
         number: usize,
@@ -247,30 +247,30 @@ impl Loopback {
         result
     }
 
-    /// Tells a node something that it does not refuse.
+    /// Submits a command that must succeed.
     ///
     /// # Panics
-    /// If it refuses, or if there is none.
+    /// If the slot is empty or the node rejects the command.
     #[track_caller]
     pub fn command(&mut self, number: usize, command: Command) {
         let answer = self.give(number, |node, now| node.handle_command(now, command));
         answer.expect("a node").expect("the node accepts it");
     }
 
-    /// A node sets an attribute of its own.
+    /// Sets one of a node's attributes.
     #[track_caller]
     pub fn set(&mut self, number: usize, name: &str, to: impl AsRef<[u8]>) {
         let (key, value) = (key(name), value(to));
         self.command(number, Command::Set { key, value });
     }
 
-    /// A node writes to the shared map. The last write wins.
+    /// Writes a map key at a node, with last-write-wins.
     #[track_caller]
     pub fn put(&mut self, number: usize, name: &str, says: impl AsRef<[u8]>) {
         self.command(number, Command::put(key(name), value(says)));
     }
 
-    /// Lets time pass.
+    /// Advances virtual time.
     pub fn pass(&mut self, time: Duration) {
         let end = self.now.saturating_add(time);
         while self.now < end {
@@ -283,7 +283,7 @@ impl Loopback {
         }
     }
 
-    /// Hands on what nodes have to send, until all are silent. Gives what goes to nobody here.
+    /// Delivers datagrams until no node has any to send. Returns those to other addresses.
     pub fn settle(&mut self) -> Vec<(SocketAddr, Vec<u8>)> {
         let mut buffer = [0; LONGEST];
         let mut outside = Vec::new();
@@ -328,38 +328,38 @@ impl Loopback {
         outside
     }
 
-    /// A datagram comes to a node. What the node has to say to that waits for [`Loopback::settle`].
+    /// Delivers a datagram to a node. Its replies are sent by [`Loopback::settle`].
     pub fn deliver(&mut self, number: usize, from: SocketAddr, datagram: &[u8]) {
         self.give(number, |node, now| {
             node.handle_datagram(now, from, datagram)
         });
     }
 
-    /// A body in a frame that the nodes accept.
+    /// Frames a body so that the nodes accept it.
     #[must_use]
     pub fn framed(&self, body: &Body) -> Vec<u8> {
         forge::framed(&self.header, &body.0)
     }
 
-    /// A forged datagram comes to the first node from the liar, which has shown that it is where it says
-    /// it is. Gives what the node answers.
+    /// Sends a forged datagram from the liar to the first node, after validating the liar's
+    /// address. Returns the replies.
     pub fn forge(&mut self, body: &Body) -> Vec<(SocketAddr, Vec<u8>)> {
         self.prove();
         self.forge_unproven(body)
     }
 
-    /// A forged datagram comes to the first node from the liar, which may be anywhere. Gives what the
-    /// node answers.
+    /// Sends a forged datagram from the liar to the first node, without validating the liar's
+    /// address. Returns the replies.
     pub fn forge_unproven(&mut self, body: &Body) -> Vec<(SocketAddr, Vec<u8>)> {
         let datagram = self.framed(body);
         self.deliver(0, LIAR_ADDRESS.into(), &datagram);
         self.settle()
     }
 
-    /// The liar shows the first node once that it is where it says it is.
+    /// Validates the liar's address with the first node, unless that is already done.
     ///
     /// # Panics
-    /// If the node does not ask for that.
+    /// If the node sends no challenge.
     #[track_caller]
     pub fn prove(&mut self) {
         if !core::mem::replace(&mut self.proven, true) {
@@ -369,10 +369,10 @@ impl Loopback {
         }
     }
 
-    /// A node.
+    /// The node in a slot.
     ///
     /// # Panics
-    /// If its place is empty.
+    /// If the slot is empty.
     #[track_caller]
     #[must_use]
     pub fn node(&self, number: usize) -> &Node {
@@ -380,24 +380,24 @@ impl Loopback {
         node.expect("a node is at that place")
     }
 
-    /// The node at a place, if there is one.
+    /// The node in a slot, if there is one.
     #[must_use]
     pub fn running(&self, number: usize) -> Option<&Node> {
         self.nodes.get(number)?.as_ref()
     }
 
-    /// All nodes.
+    /// All running nodes.
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().flatten()
     }
 
-    /// The time.
+    /// The current virtual time.
     #[must_use]
     pub const fn now(&self) -> Instant {
         self.now
     }
 
-    /// Whether each node shows all of them up, and all know the same.
+    /// Whether all nodes see each other as up and have the same table hash.
     #[must_use]
     pub fn is_well(&self) -> bool {
         let is_up = |viewer: &Node, about: &Node| {
@@ -410,7 +410,7 @@ impl Loopback {
         })
     }
 
-    /// How many such events nodes have told, while they are kept.
+    /// The number of recorded events that match.
     #[must_use]
     pub fn count_told(&self, wanted: impl Fn(&Event) -> bool) -> usize {
         self.events.iter().filter(|event| wanted(event)).count()

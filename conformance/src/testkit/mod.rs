@@ -1,27 +1,27 @@
-//! A kit for tests of clusters, in virtual time: no sockets, no threads, no sleeping.
+//! Clusters for tests, in virtual time and without sockets, threads or sleeps.
 //!
 //! There are two kinds of cluster:
 //!
 //! | | [`Cluster`] | [`Loopback`] |
 //! |---|---|---|
-//! | network | delays, loss, partitions, damage | every datagram arrives at once |
-//! | clocks and processes | start, crash, pause, jump, move | start and stop |
-//! | checks | every invariant, all the time | what the test asks for |
-//! | forged datagrams | arrive from nowhere | arrive from a peer that can answer and be answered |
-//! | use it for | what a cluster does | what one node makes of one datagram |
+//! | Network | Delay, loss, partitions, corruption | Instant delivery |
+//! | Clocks and processes | Start, crash, pause, clock step, new address | Start and stop |
+//! | Checks | Invariants after every step | Only the test's own |
+//! | Forged datagrams | From an unused address | From a peer that can receive replies |
+//! | Use it for | Cluster behaviour | One node's response to one datagram |
 //!
-//! Nodes are numbered from 0. One seed decides everything: a test that fails once fails every time.
+//! Nodes are numbered from 0. One seed determines the whole run, so failures are reproducible.
 //!
 //! # A test in four steps
 //!
 //! 1. Describe the cluster with [`Cluster::of`] and the methods of [`Options`], and call
-//!    [`form`](Options::form). The nodes start, meet, and come to rest.
-//! 2. Do something to it: [`crash`](Cluster::crash), [`cut_off`](Cluster::cut_off),
-//!    [`set`](Cluster::set), [`put`](Cluster::put), or any other [`Action`](crate::sim::Action) with
+//!    [`form`](Options::form). The nodes start, join and converge.
+//! 2. Act on it: [`crash`](Cluster::crash), [`cut_off`](Cluster::cut_off), [`set`](Cluster::set),
+//!    [`put`](Cluster::put), or any other [`Action`](crate::sim::Action) with
 //!    [`act`](Cluster::act).
-//! 3. Let time [`pass`](Cluster::pass), or wait [`until`](Cluster::until) something holds.
-//! 4. Look at what nodes show ([`node`](Cluster::node), [`status`](Cluster::status),
-//!    [`attribute`](Cluster::attribute)) and at what they have told their applications
+//! 3. Let time [`pass`](Cluster::pass), or wait [`until`](Cluster::until) a condition holds.
+//! 4. Inspect the nodes' views ([`node`](Cluster::node), [`status`](Cluster::status),
+//!    [`attribute`](Cluster::attribute)) and the events that they emitted
 //!    ([`told`](Cluster::told)).
 //!
 //! ```
@@ -40,15 +40,14 @@
 //! assert_eq!(cluster.attribute(3, 0, "role").as_deref(), Some("leader"));
 //! ```
 //!
-//! While time passes, a `Cluster` checks after every step that the nodes keep the contract of the
-//! core, and panics where one does not. [`assert_at_rest`](Cluster::assert_at_rest) checks in addition
-//! that all views agree with one another and with the truth. Call it once no fault is left and the news
-//! has had time to spread.
+//! After every step, a `Cluster` checks that the nodes keep the core's contract, and panics
+//! otherwise. [`assert_at_rest`](Cluster::assert_at_rest) also checks that all views agree with
+//! each other and with the ground truth. Call it after all faults have ended and updates have had
+//! time to spread.
 //!
-//! # Lies
+//! # Forged input
 //!
-//! A [`Loopback`] hands forged datagrams to a node, byte by byte if need be. [`forge`](crate::forge)
-//! writes them.
+//! A [`Loopback`] delivers forged datagrams to a node. [`forge`](crate::forge) builds them.
 //!
 //! ```
 //! use conformance::testkit::{Loopback, liar};
@@ -77,20 +76,20 @@ pub const SECOND: Duration = Duration::from_secs(1);
 /// A minute.
 pub const MINUTE: Duration = Duration::from_secs(60);
 
-/// A key of this text.
+/// Creates a key.
 ///
 /// # Panics
-/// If no key may be like that.
+/// If the text is not a valid key.
 #[track_caller]
 #[must_use]
 pub fn key(text: &str) -> Key {
     Key::new(text).expect("a legal key")
 }
 
-/// A value of these bytes.
+/// Creates a value.
 ///
 /// # Panics
-/// If it is longer than values may be.
+/// If it is too long.
 #[track_caller]
 #[must_use]
 pub fn value(bytes: impl AsRef<[u8]>) -> Value {

@@ -1,4 +1,4 @@
-//! What a simulated cluster is to be like.
+//! The builder for simulated clusters.
 
 use core::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::sim::{Disk, Durability, Time, World};
 /// How long a cluster may take to come to rest after its warm-up.
 const FORMS: Duration = Duration::from_secs(60);
 
-/// What a simulated cluster is to be like. [`Cluster::of`] begins with these defaults:
+/// A builder for a simulated cluster. [`Cluster::of`] starts with these defaults:
 ///
 /// - `Config::lan()`, and the first three nodes as seeds;
 /// - delays of 1 to 10 ms, no loss, seed 1;
@@ -56,14 +56,14 @@ impl Options {
         .seeds([0, 1, 2])
     }
 
-    /// Changes the configuration of all nodes, those included that are added later.
+    /// Changes the configuration of all nodes, including those added later.
     pub fn config(mut self, change: impl Fn(&mut Config)) -> Self {
         change(&mut self.common);
         self.configs.iter_mut().for_each(change);
         self
     }
 
-    /// Changes the configuration of each node, by its number.
+    /// Changes the configuration of each node, given its number.
     pub fn each(mut self, change: impl Fn(usize, &mut Config)) -> Self {
         for (number, config) in self.configs.iter_mut().enumerate() {
             change(number, config);
@@ -71,14 +71,14 @@ impl Options {
         self
     }
 
-    /// The nodes that all others know from the beginning.
+    /// Sets the seed nodes.
     pub fn seeds(self, seeds: impl IntoIterator<Item = usize>) -> Self {
         let seeds: Vec<_> = seeds.into_iter().map(|n| host(n).address(0)).collect();
         self.config(|config| config.seeds.clone_from(&seeds))
     }
 
-    /// Spreads the nodes over datacenters of these sizes, one node to each in turn. The first
-    /// datacenter has no name, the others are called `dc1`, `dc2` and so on.
+    /// Assigns the nodes round-robin to datacenters of these sizes. The first datacenter is
+    /// unnamed, and the others are `dc1`, `dc2` and so on.
     pub fn datacenters(mut self, sizes: &[usize]) -> Self {
         let largest = sizes.iter().copied().max().unwrap_or(0);
         let turns = (0..largest).flat_map(|turn| {
@@ -106,46 +106,46 @@ impl Options {
         self
     }
 
-    /// Adds machines that do not start. Their numbers follow those of the nodes that do.
+    /// Adds hosts that are not started. They are numbered after the others.
     pub const fn spare(mut self, machines: usize) -> Self {
         self.spare = machines;
         self
     }
 
-    /// The number that decides everything.
+    /// Sets the random seed, which determines the whole run.
     pub const fn seed(mut self, seed: u64) -> Self {
         self.seed = seed;
         self
     }
 
-    /// How long datagrams take.
+    /// Sets the one-way network delay.
     pub const fn delay(mut self, delay: Delay) -> Self {
         self.delay = delay;
         self
     }
 
-    /// The share of all datagrams that is lost, from the beginning.
+    /// Sets the fraction of datagrams lost, from the start.
     pub const fn loss(mut self, share: f64) -> Self {
         self.loss = share;
         self
     }
 
-    /// How long the nodes know one another before the test begins.
+    /// Sets how long the cluster runs before the test begins.
     pub const fn warm_up(mut self, time: Duration) -> Self {
         self.warm_up = time;
         self
     }
 
-    /// Gives all machines disks, on which their nodes store what is to outlive them.
+    /// Gives every host a disk, so that its node's state survives a restart.
     pub const fn disks(mut self, durability: Durability) -> Self {
         self.disks = Some(durability);
         self
     }
 
-    /// The nodes start. They know nobody yet.
+    /// Starts the nodes, without advancing time.
     ///
     /// # Panics
-    /// If no node can be made of the configuration.
+    /// If the configuration is invalid.
     #[track_caller]
     #[must_use]
     pub fn start(self) -> Cluster {
@@ -178,10 +178,10 @@ impl Options {
         cluster
     }
 
-    /// The nodes start, meet, and come to rest. What they told meanwhile is forgotten.
+    /// Starts the nodes and runs until they have converged. Events up to then are discarded.
     ///
     /// # Panics
-    /// If the cluster cannot be made, or does not come to rest within a minute after the warm-up.
+    /// If the configuration is invalid, or convergence takes over a minute after the warm-up.
     #[track_caller]
     #[must_use]
     pub fn form(self) -> Cluster {

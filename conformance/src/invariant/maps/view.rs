@@ -1,4 +1,4 @@
-//! What a node holds and shows of the shared map, as plain data that a test can forge.
+//! A snapshot of a node's shared map, as plain data that a test can forge.
 
 use gossip_core::replica::{Origin, ReplicaSummary, Write};
 use gossip_core::{Key, Node, NodeId, Policy, Stamp};
@@ -9,47 +9,47 @@ use crate::invariant::Violation;
 /// One node's map at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MapView {
-    /// Whose it is.
+    /// The node.
     pub viewer: NodeId,
-    /// Whose log it writes.
+    /// The origin under which it writes.
     pub own: Origin,
-    /// Its hash over all that it knows, and its D.
+    /// The replica's hash and prune stamp.
     pub summary: ReplicaSummary,
-    /// How far it knows each origin.
+    /// Its frontier for each origin.
     pub frontiers: Vec<(Origin, u64)>,
     /// Every write that it holds.
     pub held: Vec<Held>,
-    /// Everything that it reads under each key, the latest first, in the order of the keys.
+    /// The siblings of each key, newest first, sorted by key.
     pub read: Vec<(String, Vec<Vec<u8>>)>,
 }
 
-/// A write that is held.
+/// A write that a replica holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Held {
-    /// Its key.
+    /// The key.
     pub key: String,
-    /// Whose.
+    /// The writer.
     pub origin: Origin,
-    /// Its origin's number for it.
+    /// The version in the origin's log.
     pub version: u64,
-    /// When, by its origin's clock.
+    /// The timestamp, by the origin's clock.
     pub stamp: Stamp,
-    /// What becomes of it when somebody writes the key without knowing it.
+    /// The policy for concurrent writes.
     pub policy: Policy,
-    /// Milliseconds after its stamp at which it dies.
+    /// The TTL, in milliseconds after the stamp.
     pub lifetime: Option<u64>,
-    /// What it says; nothing, for a tombstone.
+    /// The value, or `None` for a tombstone.
     pub value: Option<Vec<u8>>,
 }
 
 impl Held {
-    /// Its name.
+    /// The write's unique id.
     #[must_use]
     pub const fn dot(&self) -> (Origin, u64) {
         (self.origin, self.version)
     }
 
-    /// What a node holds of a key.
+    /// The writes that a node holds for a key.
     #[must_use]
     pub fn of(node: &Node, key: &Key) -> Vec<Self> {
         let key = key.as_str().as_bytes();
@@ -76,7 +76,7 @@ impl Held {
 }
 
 impl MapView {
-    /// What this node holds and shows now.
+    /// Takes a snapshot of a node's map.
     #[must_use]
     pub fn of(node: &Node) -> Self {
         let map = node.map();
@@ -131,7 +131,7 @@ impl MapView {
         self.read.iter().flat_map(of_key)
     }
 
-    /// At quiescence: compares what two living nodes know and read.
+    /// At quiescence, compares the summaries and reads of two live nodes.
     #[must_use]
     pub fn compare(&self, other: &Self) -> Option<Violation> {
         let viewer = other.viewer;

@@ -1,4 +1,4 @@
-//! Loss that comes in bursts: the Gilbert–Elliott model, in time.
+//! Burst loss: the Gilbert–Elliott model in continuous time.
 
 use core::time::Duration;
 
@@ -8,17 +8,17 @@ use super::delay::exponential;
 use crate::sim::seeds::chance;
 use crate::sim::time::Time;
 
-/// Each link changes between a good state and a bad one, and loses datagrams in the bad one.
+/// Each link alternates between a good and a bad state, and loses datagrams in the bad one.
 ///
-/// The states last for exponentially distributed times, not for a number of datagrams: a burst on a
-/// link that carries one heartbeat a second is over before the next one, as it is in reality.
+/// States last for exponentially distributed times, not for a number of datagrams. As in a real
+/// network, a short burst can therefore fall between two heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Bursts {
-    /// How long the good state lasts on average.
+    /// The mean duration of the good state.
     pub good: Duration,
-    /// How long the bad state lasts on average.
+    /// The mean duration of the bad state.
     pub bad: Duration,
-    /// The share of datagrams lost in the bad state.
+    /// The fraction of datagrams lost in the bad state.
     pub loss: f64,
 }
 

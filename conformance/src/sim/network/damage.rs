@@ -1,4 +1,4 @@
-//! Datagrams that arrive changed.
+//! Datagram corruption.
 
 use rand_chacha::ChaCha8Rng;
 

@@ -1,4 +1,4 @@
-//! How long a datagram travels.
+//! Network delay distributions.
 
 use core::fmt;
 use core::time::Duration;
@@ -9,7 +9,7 @@ use crate::num::real;
 use crate::sim::seeds::{between, chance, unit};
 use crate::sim::time::nanos;
 
-/// A distribution of one-way delays: uniform between two bounds, a few of them much longer.
+/// A distribution of one-way delays: uniform between two bounds, with an optional heavy tail.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Delay {
     low: u64,
@@ -17,14 +17,14 @@ pub struct Delay {
     tail: Option<Tail>,
 }
 
-/// The few datagrams that take much longer: a Pareto distribution, cut off.
+/// A heavy tail of additional delay, with a truncated Pareto distribution.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Tail {
-    /// How many datagrams are in the tail.
+    /// The probability that a datagram is in the tail.
     pub probability: f64,
-    /// The least that they take longer.
+    /// The minimum additional delay.
     pub least: Duration,
-    /// The most.
+    /// The maximum additional delay.
     pub most: Duration,
 }
 
@@ -42,20 +42,20 @@ impl Delay {
         }
     }
 
-    /// Always the same.
+    /// A constant delay.
     #[must_use]
     pub fn constant(delay: Duration) -> Self {
         Self::uniform(delay, delay)
     }
 
-    /// With a heavy tail on top.
+    /// Adds a heavy tail.
     #[must_use]
     pub const fn with_tail(mut self, tail: Tail) -> Self {
         self.tail = Some(tail);
         self
     }
 
-    /// The longest delay there is.
+    /// The maximum delay.
     #[must_use]
     pub fn longest(&self) -> Duration {
         Duration::from_nanos(self.high) + self.tail.map_or(Duration::ZERO, |tail| tail.most)

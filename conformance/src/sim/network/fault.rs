@@ -1,4 +1,4 @@
-//! What can be wrong with a network, as data.
+//! Network faults, as data.
 
 use core::fmt;
 use core::time::Duration;
@@ -7,16 +7,16 @@ use super::bursts::Bursts;
 use super::delay::Delay;
 use crate::sim::hosts::{HostId, HostSet};
 
-/// One thing that is wrong, and where.
+/// A network fault.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Fault {
-    /// The datagrams concerned.
+    /// The affected datagrams.
     pub scope: Scope,
     /// What happens to them.
     pub effect: Effect,
 }
 
-/// The datagrams that a fault concerns.
+/// The datagrams that a fault affects.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Scope {
     /// All of them.
@@ -29,45 +29,45 @@ pub enum Scope {
     Around(HostSet),
     /// Those from the first set to the second: one direction only.
     Between(HostSet, HostSet),
-    /// Those that cross the border of this set, in either direction.
+    /// Those between this set and the other hosts, in either direction.
     Across(HostSet),
 }
 
-/// What happens to the datagrams concerned.
+/// What happens to the affected datagrams.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// None arrives.
+    /// All are lost.
     Cut,
-    /// This share is lost, independently.
+    /// This fraction is lost, independently.
     Loss(f64),
-    /// Those with more bytes of payload than this are lost.
+    /// Those with a longer payload are lost, as with a low path MTU.
     Longer(u64),
-    /// They are lost in bursts, on each link on its own.
+    /// They are lost in bursts, independently on each link.
     Bursts(Bursts),
-    /// They take longer by this much.
+    /// They are delayed by this much more.
     Delay(Delay),
-    /// This share takes longer, so that later ones overtake it.
+    /// Some are delayed, so that later ones overtake them.
     Reorder {
-        /// The share.
+        /// The fraction that is delayed.
         share: f64,
-        /// How much longer.
+        /// The additional delay.
         by: Delay,
     },
-    /// This share arrives twice.
+    /// This fraction arrives twice.
     Duplicate(f64),
-    /// This share arrives with bits flipped or its end missing.
+    /// This fraction arrives with flipped bits or truncated.
     Corrupt(f64),
-    /// Each sending host gets no more than this.
+    /// Each sender's bandwidth is limited.
     Bandwidth {
-        /// Bytes of payload in a second.
+        /// Payload bytes per second.
         bytes_per_s: u64,
-        /// How long a datagram may wait for its turn before it is dropped.
+        /// The maximum queueing delay, beyond which a datagram is dropped.
         buffer: Duration,
     },
 }
 
 impl Scope {
-    /// Whether a datagram is concerned.
+    /// Whether a datagram between these hosts is affected.
     #[must_use]
     pub fn covers(&self, from: HostId, to: HostId) -> bool {
         match self {

@@ -1,4 +1,4 @@
-//! Patterns of links: which hosts cannot send to which, for good.
+//! Patterns of permanently broken links.
 
 use core::fmt;
 
@@ -6,22 +6,22 @@ use super::fault::{Effect, Fault, Scope};
 use crate::sim::hosts::{HostId, HostSet};
 use crate::sim::seeds::{Seeds, Stream, chance, pick};
 
-/// A constant pattern of missing links among the hosts of a network.
+/// A constant pattern of broken links between hosts.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Links {
-    /// One host hears nobody, and all hear it.
+    /// One host can send but not receive.
     Deaf,
-    /// One host hears all, and nobody hears it.
+    /// One host can receive but not send.
     Mute,
-    /// One host does not hear another one, which hears it.
+    /// The link between two hosts is broken in one direction.
     OneWay,
-    /// Two hosts hear nothing of each other.
+    /// The link between two hosts is broken in both directions.
     Pair,
-    /// This share of all directed links is missing.
+    /// This fraction of all directed links is broken.
     Random(f64),
-    /// Two halves, and nothing passes between them but to and from one host, which is in both.
+    /// Two halves are connected only through one host that belongs to both.
     Joint,
-    /// Two sites, and nothing passes between them but among the first so many hosts of each.
+    /// Two sites are connected only between their gateways, the first `n` hosts of each.
     Gateways(usize),
 }
 
@@ -40,8 +40,8 @@ pub const PATTERNS: [Links; 10] = [
 ];
 
 impl Links {
-    /// The missing links among so many hosts: the receivers of each sender, one fault for each. `site` says
-    /// at which of the sites a host is.
+    /// The faults for this pattern among `hosts` hosts, one per sender. `site` maps a host to its
+    /// site.
     #[must_use]
     pub fn faults(self, hosts: usize, site: impl Fn(usize) -> u32, seeds: Seeds) -> Vec<Fault> {
         let rng = &mut seeds.rng(Stream::Links);

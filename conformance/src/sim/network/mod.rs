@@ -1,4 +1,4 @@
-//! What becomes of a datagram between its sender and its receiver.
+//! The simulated network: delay, loss and other faults.
 
 mod attachment;
 mod bursts;
@@ -28,8 +28,8 @@ pub use fault::{Effect, Fault, Scope};
 pub use links::{Links, PATTERNS};
 pub use shape::{Nat, Shape, Source, Stack};
 
-/// Names a fault while it lasts. Whoever sets it chooses the number; the fault's random numbers
-/// follow from it, so that leaving one fault out does not change the others.
+/// The caller-chosen id of a fault. It seeds the fault's random stream, so removing one fault does
+/// not change the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FaultId(u32);
 
@@ -41,7 +41,7 @@ impl FaultId {
     }
 }
 
-/// A network: a delay for every datagram, and faults while they last.
+/// A network with a base delay and a set of active faults.
 #[derive(Debug)]
 pub struct Network {
     seeds: Seeds,
@@ -109,7 +109,7 @@ enum Impact {
 }
 
 impl Network {
-    /// A network without faults.
+    /// Creates a network without faults.
     #[must_use]
     pub fn new(seeds: Seeds, delay: Delay) -> Self {
         Self {
@@ -121,7 +121,7 @@ impl Network {
         }
     }
 
-    /// Sets a fault, in place of an earlier one of the same name. It lasts until it is mended.
+    /// Adds a fault, replacing any with the same id. It lasts until `mend` removes it.
     pub fn set(&mut self, id: FaultId, fault: Fault) {
         self.mend(id);
         self.faults.push(Active {
@@ -133,17 +133,17 @@ impl Network {
         });
     }
 
-    /// Ends a fault.
+    /// Removes a fault.
     pub fn mend(&mut self, id: FaultId) {
         self.faults.retain(|active| active.id != id);
     }
 
-    /// Ends all faults.
+    /// Removes all faults.
     pub fn mend_all(&mut self) {
         self.faults.clear();
     }
 
-    /// Whether nothing at all gets from one host to another, or nothing back.
+    /// Whether the link between two hosts is cut in at least one direction.
     #[must_use]
     pub fn separates(&self, one: HostId, other: HostId) -> bool {
         self.faults.iter().any(|active| {
@@ -152,14 +152,14 @@ impl Network {
         })
     }
 
-    /// Whether a fault loses so much, by chance, that an exchange hardly ever succeeds.
+    /// Whether a fault has such a high loss rate that exchanges rarely succeed.
     #[must_use]
     pub fn loses_most(&self) -> bool {
         let mut effects = self.faults.iter().map(|active| &active.fault.effect);
         effects.any(|effect| matches!(effect, Effect::Loss(share) if *share >= 0.9))
     }
 
-    /// The longest delay without faults.
+    /// The base delay, without faults.
     #[must_use]
     pub fn delay(&self) -> Delay {
         self.delay

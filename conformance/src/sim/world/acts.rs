@@ -1,4 +1,4 @@
-//! What is done to the world from outside.
+//! Applies external actions to the world.
 
 use gossip_core::{Command, CommandError, Identity, Node, RestoreError};
 

@@ -1,4 +1,4 @@
-//! The world: machines, a network, and time that passes from one event to the next.
+//! The discrete-event simulation: hosts, a network and virtual time.
 
 mod acts;
 mod flow;
@@ -28,7 +28,7 @@ use super::trace::TraceHash;
 use crate::invariant::{Broadcasts, Fate, MapView, Queries, Truth, View, Violation};
 use crate::num::{narrow, position};
 
-/// A simulated world. One seed decides everything that happens in it.
+/// A simulated world. One seed determines everything that happens in it.
 #[derive(Debug)]
 pub struct World {
     seeds: Seeds,
@@ -55,30 +55,30 @@ pub struct World {
     steps: u64,
 }
 
-/// One step of the world: a node has had an input, and all its outputs are taken.
+/// One step of the simulation: a node handled an input, and its outputs were drained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// When.
+    /// The time of the step.
     pub at: Time,
-    /// Whose node.
+    /// The node's host.
     pub host: HostId,
 }
 
-/// What all applications answer to queries.
+/// How all simulated applications answer queries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answers {
-    /// How long they take for it.
+    /// The delay before the answer.
     pub after: Duration,
-    /// What they say.
+    /// The answer's payload.
     pub payload: Value,
 }
 
-/// Why a host cannot be.
+/// Why a host cannot be created.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SetupError {
-    /// Its name does not work.
+    /// Its name is invalid.
     Identity(IdentityError),
-    /// Its configuration does not work.
+    /// Its configuration is invalid.
     Config(ConfigError),
 }
 
@@ -94,7 +94,7 @@ impl core::fmt::Display for SetupError {
 impl core::error::Error for SetupError {}
 
 impl World {
-    /// An empty world.
+    /// Creates an empty world.
     #[must_use]
     pub fn new(seed: u64, delay: Delay) -> Self {
         let seeds = Seeds::new(seed);
@@ -123,10 +123,10 @@ impl World {
         }
     }
 
-    /// Adds a machine whose process does not run yet.
+    /// Adds a host, without starting its process.
     ///
     /// # Errors
-    /// [`SetupError`] where no node can be made of this name and configuration.
+    /// [`SetupError`] if the name or the configuration is invalid.
     pub fn add(&mut self, name: &str, config: Config) -> Result<HostId, SetupError> {
         let id = HostId::at(self.hosts.len());
         let identity = Identity::new(name, id.address(0)).map_err(SetupError::Identity)?;
@@ -149,7 +149,7 @@ impl World {
         Ok(id)
     }
 
-    /// Gives a machine a disk. Its node stores there from its next start on.
+    /// Gives a host a disk, which its node uses from its next start.
     pub fn equip(&mut self, id: HostId, disk: Disk) {
         if let Some(host) = self.host_mut(id) {
             host.disk = Some(disk);
@@ -192,16 +192,16 @@ impl World {
         self.now
     }
 
-    /// All machines, in the order in which they were added.
+    /// All hosts, in the order in which they were added.
     #[must_use]
     pub fn hosts(&self) -> &[Host] {
         &self.hosts
     }
 
-    /// One machine.
+    /// The host with this id.
     ///
     /// # Panics
-    /// If it is none of this world.
+    /// If it is not in this world.
     #[must_use]
     pub fn host(&self, id: HostId) -> &Host {
         self.hosts
@@ -209,7 +209,7 @@ impl World {
             .expect("a host id comes from its own world")
     }
 
-    /// The machine of a node.
+    /// The host of a node.
     #[must_use]
     pub fn host_of(&self, id: NodeId) -> Option<HostId> {
         self.ids.get(&id).copied()
@@ -221,13 +221,13 @@ impl World {
         &self.network
     }
 
-    /// The events told in the last step.
+    /// The events emitted in the last step.
     #[must_use]
     pub fn events(&self) -> &[Event] {
         &self.outputs.events
     }
 
-    /// The datagrams sent in the last step, but for those to addresses of no host.
+    /// The datagrams sent in the last step, except those to unused addresses.
     #[must_use]
     pub fn sent(&self) -> &[Sent] {
         &self.outputs.sent
@@ -239,7 +239,7 @@ impl World {
         self.inspector.findings()
     }
 
-    /// The members that a node suspects or holds down, by its events so far.
+    /// The members that a node suspects or has marked down, according to its events.
     pub fn spoken_against(&self, by: NodeId) -> impl Iterator<Item = (NodeId, Word)> + '_ {
         self.inspector.spoken_against(by)
     }
@@ -254,18 +254,18 @@ impl World {
         self.inspector.report(self.now, host, violation);
     }
 
-    /// Sets how closely nodes are watched.
+    /// Sets which invariants are checked after each step.
     pub fn set_scrutiny(&mut self, scrutiny: Scrutiny) {
         self.inspector.set_scrutiny(scrutiny);
     }
 
-    /// Has all applications answer queries so from now on, or not at all. They answer at once and without a payload
-    /// otherwise.
+    /// Sets how applications answer queries; `None` disables answers. By default, they answer
+    /// immediately with an empty payload.
     pub fn set_answers(&mut self, answers: Option<Answers>) {
         self.answers = answers;
     }
 
-    /// The hash over everything so far.
+    /// The hash of the run so far.
     #[must_use]
     pub const fn trace_hash(&self) -> TraceHash {
         self.trace
@@ -276,24 +276,24 @@ impl World {
         self.trace.join(other);
     }
 
-    /// How many inputs nodes have had.
+    /// The number of inputs that nodes have handled.
     #[must_use]
     pub const fn steps(&self) -> u64 {
         self.steps
     }
 
-    /// Datagrams on their way and timers that run.
+    /// The number of datagrams in flight and pending timers.
     #[must_use]
     pub fn queued(&self) -> usize {
         self.queue.len()
     }
 
-    /// What is measured about the run itself.
+    /// The meter for the real time spent in nodes.
     pub const fn meter(&mut self) -> &mut Meter {
         &mut self.meter
     }
 
-    /// From now on, counts the datagrams that carry these bytes.
+    /// Starts counting the datagrams that contain these bytes.
     pub fn mark(&mut self, bytes: &[u8]) {
         self.marker.look_for(bytes);
     }
@@ -304,7 +304,7 @@ impl World {
         self.marker.datagrams()
     }
 
-    /// What all machines together have sent and received.
+    /// The total traffic of all hosts.
     #[must_use]
     pub fn traffic(&self) -> Traffic {
         self.hosts
@@ -312,17 +312,17 @@ impl World {
             .fold(Traffic::default(), |sum, host| sum.with(host.traffic))
     }
 
-    /// Puts a machine somewhere. All stand at site 0 otherwise.
+    /// Sets a host's site. The default is 0.
     pub fn set_site(&mut self, id: HostId, site: u32) {
         if let Some(host) = self.host_mut(id) {
             host.site = site;
         }
     }
 
-    /// What the processes of a host are started with from now on.
+    /// Sets the configuration for a host's future starts.
     ///
     /// # Errors
-    /// [`SetupError`] where no node can be made of it.
+    /// [`SetupError`] if the configuration is invalid.
     pub fn set_config(&mut self, id: HostId, config: Config) -> Result<(), SetupError> {
         let (now, host) = (self.now, self.host(id));
         let identity = Identity::new(host.name(), host.address());
@@ -336,25 +336,25 @@ impl World {
         Ok(())
     }
 
-    /// What was sent from one site to another.
+    /// The traffic between different sites.
     #[must_use]
     pub const fn crossing(&self) -> Traffic {
         self.crossing
     }
 
-    /// Plans an action for later.
+    /// Schedules an action.
     pub fn schedule(&mut self, at: Time, action: Action) {
         let number = narrow(self.script.len());
         self.script.push(Some(action));
         self.queue.push(at.max(self.now), Due::Action(number));
     }
 
-    /// Lets time pass without looking at what happens.
+    /// Runs all steps up to `until`.
     pub fn run_until(&mut self, until: Time) {
         while self.step(until).is_some() {}
     }
 
-    /// The next step, if there is one by `until`; otherwise time moves on to `until`.
+    /// Runs the next step if one is due by `until`, and otherwise advances time to `until`.
     pub fn step(&mut self, until: Time) -> Option<Step> {
         self.outputs.begin();
         while let Some((at, due)) = self.queue.pop(until) {
@@ -376,21 +376,21 @@ impl World {
         None
     }
 
-    /// Does something to the world, now. Gives the step that a node has made of it.
+    /// Performs an action now. Returns the step that it caused, if any.
     pub fn perform(&mut self, action: Action) -> Option<Step> {
         self.outputs.begin();
         let at = self.now;
         self.act(action).map(|host| Step { at, host })
     }
 
-    /// Gives a node a command, now, as [`Action::Command`] does, and hands back what the node says
-    /// to it. `None` where no node runs that could take it.
+    /// Submits a command now, like [`Action::Command`], and returns the node's result. Returns
+    /// `None` if the node is not running.
     pub fn ask(&mut self, id: HostId, command: Command) -> Option<Result<(), CommandError>> {
         self.outputs.begin();
         self.command(id, command)
     }
 
-    /// What is true of the cluster, whatever its nodes believe: to be asked once no fault is left.
+    /// The ground truth of the cluster. It is meaningful only after all faults have ended.
     #[must_use]
     pub fn truth(&self) -> Truth {
         let fates = self.hosts.iter().map(|host| (host.node_id(), fate(host)));
@@ -407,7 +407,7 @@ impl World {
         truth
     }
 
-    /// Checks what must hold once all faults have ended and news has had time to spread.
+    /// Checks the invariants that hold once all faults have ended and updates have spread.
     #[must_use]
     pub fn check_quiescence(&self) -> Vec<Finding> {
         let truth = self.truth();

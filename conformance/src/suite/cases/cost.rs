@@ -1,4 +1,4 @@
-//! What a node costs that has nothing to do.
+//! Cases for the resource usage of an idle node.
 
 use core::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What applications write.
+//! Cases for application data.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! How nodes end, and what comes after.
+//! Cases for stopping a node, and its behaviour afterwards.
 
 use std::thread;
 

@@ -1,7 +1,7 @@
-//! The shared map: splits, siblings, tombstones, and what each makes of two writes.
+//! Cases for the shared map: partitions, siblings, tombstones and conflict policies.
 //!
-//! The two sides of a split are nodes that have not met: N1 and N2, and N3 to N5. They heal as one
-//! node of each is told of the other.
+//! The two sides of a partition are nodes that have not met: N1 and N2, and N3 to N5. It heals when
+//! a node on one side is given the address of a node on the other.
 
 use core::time::Duration;
 use std::thread;

@@ -1,4 +1,4 @@
-//! Nodes start and find each other.
+//! Cases for starting and joining.
 
 use core::time::Duration;
 

@@ -11,7 +11,7 @@ mod trouble;
 use super::stage::{Check, Stage};
 use super::{Ability, Adapter, Case, Company};
 
-/// All cases, in the order in which it helps to see them fail.
+/// All cases, with the most basic first.
 #[must_use]
 pub fn cases<A: Adapter>() -> Vec<Case<A>> {
     use Ability::{Backlog, FullSocket, Ownership, RealTime, Sockets};

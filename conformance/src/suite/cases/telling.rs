@@ -1,4 +1,4 @@
-//! What applications are told, and those that do not listen.
+//! Cases for event delivery, including to slow consumers.
 
 use core::time::Duration;
 use std::thread;

@@ -1,4 +1,4 @@
-//! What networks, clocks and strangers do to a node.
+//! Cases for network faults, clock faults and foreign traffic.
 
 use core::time::Duration;
 use std::net::{Ipv4Addr, Ipv6Addr};
