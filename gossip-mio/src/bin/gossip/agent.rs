@@ -1,4 +1,4 @@
-//! `gossip agent`: one node, and what happens.
+//! `gossip agent`: runs one node and logs its events.
 
 use std::fs;
 #[cfg(unix)]
@@ -67,17 +67,17 @@ pub(crate) struct Options {
     prefixes: Vec<Key>,
 }
 
-/// How often to look for seeds that cannot be looked up, and at the key file.
+/// The interval of the periodic checks: faults, the roster and the key file.
 const FAULTS: Duration = Duration::from_secs(1);
 
-/// After so long without a datagram that could not be sent, the next one is told.
+/// A send failure is logged only after this long without one.
 const QUIET: Duration = Duration::from_secs(60);
 
-/// After so long without its node the process ends, whatever holds it up. Programs that handle events, and those who are
-/// connected, are waited for within that.
+/// The process exits at most this long after its node stops, including the wait for event handlers
+/// and clients.
 const LAST_WORDS: Duration = Duration::from_secs(2);
 
-/// Signals that come so soon after one another are one.
+/// Signals within this time count as one.
 const AT_ONCE: Duration = Duration::from_millis(500);
 
 pub(crate) fn run(options: Options) -> Result<ExitCode, Failure> {
@@ -96,20 +96,20 @@ pub(crate) fn run(options: Options) -> Result<ExitCode, Failure> {
     ended
 }
 
-/// What listens at the control socket, where there can be one.
+/// The control socket, on platforms that have one.
 #[cfg(unix)]
 type Control = socket::Socket;
 #[cfg(not(unix))]
 type Control = std::convert::Infallible;
 
-/// The file of the control socket, which goes with the agent, however that ends.
+/// The control socket's file, which every exit path must remove.
 #[derive(Clone)]
 struct SocketFile(Option<PathBuf>);
 
 impl SocketFile {
     fn remove(&self) {
         if let Some(path) = &self.0 {
-            // Somebody may have done it already.
+            // It may already be gone.
             let _ = fs::remove_file(path);
         }
     }
@@ -180,7 +180,7 @@ fn live(
         handle.command(command)?;
     }
     leave_on_signal(handle.clone(), file.clone())?;
-    // It goes last, and lets those who are connected hear how the node has ended.
+    // Dropped last, so that connected clients receive the node's final events.
     #[cfg_attr(not(unix), expect(unused_variables, reason = "nobody is answered"))]
     let server = agent.answer(control, config)?;
     agent.watch_keys()?;
@@ -216,8 +216,8 @@ fn live(
     told
 }
 
-/// How many conflicts of the map have come since the last look around. After a healed split there may be thousands, among
-/// which people would find nothing else.
+/// Counts map conflicts since the last periodic check, to rate-limit their log lines. A healed
+/// partition can cause thousands.
 #[derive(Default)]
 struct Conflicts {
     told: usize,
@@ -225,10 +225,10 @@ struct Conflicts {
 }
 
 impl Conflicts {
-    /// How many are told one by one.
+    /// The maximum number of conflicts logged individually per check.
     const MOST: usize = 10;
 
-    /// Counts one, and returns whether it is told.
+    /// Counts a conflict, and returns whether to log it.
     fn admit(&mut self) -> bool {
         let is_told = self.told < Self::MOST;
         *(if is_told {
@@ -247,12 +247,12 @@ struct Agent {
     peers: Arc<Peers>,
     names: Names,
     conflicts: Conflicts,
-    /// When the system was last seen to refuse to send.
+    /// When a send failure was last noticed.
     unsent: Option<Instant>,
-    /// What the refused datagrams were told to be.
+    /// The last logged reason for refused datagrams.
     refused: Option<&'static str>,
     report: Arc<Mutex<Report>>,
-    /// What commands are told of the past.
+    /// Recent events, for the API's event streams.
     #[cfg(unix)]
     journal: Arc<Journal>,
     #[cfg(unix)]
@@ -260,7 +260,7 @@ struct Agent {
 }
 
 impl Agent {
-    /// Answers those who ask, on threads of their own.
+    /// Starts the API server on background threads.
     #[cfg(unix)]
     fn answer(&self, listeners: Vec<Listener>, config: Config) -> Result<Server, Failure> {
         let (peers, journal) = (Arc::clone(&self.peers), Arc::clone(&self.journal));
@@ -275,8 +275,8 @@ impl Agent {
         Ok(control)
     }
 
-    /// Does what a service manager expects: the agent reads its file again on a hangup, and says that it is up. On SIGUSR1 it
-    /// prints its status, also where nobody can open its control socket.
+    /// Integrates with a service manager: reloads on SIGHUP and sends notifications. SIGUSR1 prints
+    /// the status, which works even if the control socket is inaccessible.
     #[cfg(unix)]
     fn begin_service(
         &self,
@@ -303,15 +303,15 @@ impl Agent {
         Ok(())
     }
 
-    /// Does what standard input says, on a thread of its own.
+    /// Starts a thread that executes the commands on standard input.
     fn obey_lines(&self) -> Result<(), Failure> {
         let (name, handle) = (self.name.clone(), self.handle.clone());
         let report = Arc::clone(&self.report);
         begin("stdin", move || lines::obey(&handle, &name, &report))
     }
 
-    /// Looks at the key file again and again, on a thread of its own: whoever reads the output slowly must not
-    /// keep this node from changing its keys with the others.
+    /// Starts a thread that polls the key file. It is separate from the event loop, so that a slow
+    /// reader of the log cannot stall a key rotation.
     fn watch_keys(&self) -> Result<(), Failure> {
         if self.peers.key_file().is_none() {
             return Ok(());
@@ -328,7 +328,7 @@ impl Agent {
         })
     }
 
-    /// Prints what happens until the node has stopped.
+    /// Logs events until the node has stopped.
     fn run(&mut self, mut events: Events) -> Result<ExitCode, Failure> {
         self.names.remember(self.id, &self.name);
         self.print(&Line::started(
@@ -350,7 +350,7 @@ impl Agent {
                 Err(NoEvent::Yet) => {}
                 Err(NoEvent::Ended) => break,
             }
-            // However much happens.
+            // This also runs under a constant stream of events.
             if looked.elapsed() >= FAULTS {
                 looked = Instant::now();
                 self.look_around(&mut faults);
@@ -365,7 +365,7 @@ impl Agent {
         }
     }
 
-    /// Tells how many conflicts were not told.
+    /// Logs the number of conflicts that were not logged individually.
     fn sum_up(&mut self) {
         match mem::take(&mut self.conflicts).untold {
             0 => {}
@@ -373,7 +373,8 @@ impl Agent {
         }
     }
 
-    /// Looks at names of seeds that stand for nothing, at a store that cannot be written, and at who is there.
+    /// The periodic check: updates the roster and status times, and logs new seed, store and send
+    /// faults.
     fn look_around(&mut self, before: &mut Faults) {
         self.sum_up();
         self.peers.look_back();
@@ -397,8 +398,8 @@ impl Agent {
             }
         }
         *before = now;
-        // Who hears nobody of its own cluster is told once what it hears instead, and so are those whom others
-        // take for their seeds.
+        // Log each new reason for refused datagrams once. It helps on a node that cannot join, and
+        // on the seeds that such a node contacts.
         let refused = self.handle.read(|node| seeds::refused(&node.metrics()));
         if refused != self.refused {
             self.refused = refused;
@@ -435,7 +436,7 @@ impl Agent {
                 ..
             }
         );
-        // An event may have been lost to lag; the node still knows the name.
+        // The event with the name may have been dropped, but the node still knows it.
         if self.names.are_too_many() {
             self.handle.read(|node| self.names.learn(node));
         } else if !self.names.know(event) {
@@ -450,15 +451,15 @@ impl Agent {
         }
     }
 
-    /// Answers a question of another member with this node's attribute of that name. Without one the answer is empty: it
-    /// says that this node has heard.
+    /// Answers a query with this node's attribute of that name. Without one, an empty answer
+    /// acknowledges the query.
     fn answer_query(&self, token: AnswerToken, name: &Key) {
         let payload = self.handle.read(|node| {
             let value = node.member(node.id())?.attribute(name)?;
             Value::new(value).ok()
         });
         let payload = payload.unwrap_or_default();
-        // Too late: the asker finds it missing.
+        // If the answer is too late, the requester lists this node as missing.
         let _ = self.handle.command(Command::Answer { token, payload });
     }
 
@@ -477,7 +478,7 @@ impl Agent {
     }
 }
 
-/// Begins a thread that ends with the process.
+/// Spawns a detached thread.
 fn begin(name: &str, does: impl FnOnce() + Send + 'static) -> Result<(), Failure> {
     let begun = thread::Builder::new().name(name.to_owned()).spawn(does);
     begun
@@ -485,17 +486,17 @@ fn begin(name: &str, does: impl FnOnce() + Send + 'static) -> Result<(), Failure
         .map_err(|e| Failure::Runtime(format!("cannot start a thread: {e}")))
 }
 
-/// The first signal announces departure, another ends the process. Without a file, a hangup is not asked for: it ends
-/// an agent whose terminal is closed, and not one that `nohup` keeps.
+/// Leaves the cluster on the first SIGINT or SIGTERM, and exits on the second. Without a config
+/// file, SIGHUP keeps its inherited action: it ends the agent, except under `nohup`.
 fn leave_on_signal(handle: Handle, file: SocketFile) -> Result<(), Failure> {
     let mut asked = None;
     let leave = move || match asked {
         None => {
             asked = Some(Instant::now());
-            // Refused by a node that is leaving already.
+            // This fails if the node is already leaving.
             let _ = handle.leave();
         }
-        // Who signals a process and its group, as `timeout` does, asks once.
+        // Tools such as `timeout` signal both the process and its group.
         Some(first) if first.elapsed() < AT_ONCE => {}
         Some(_) => {
             file.remove();
@@ -505,7 +506,7 @@ fn leave_on_signal(handle: Handle, file: SocketFile) -> Result<(), Failure> {
     on_signal(leave).map_err(|e| Failure::Runtime(format!("cannot listen for Ctrl-C: {e}")))
 }
 
-/// Ends the process soon after its node, though nobody reads what it prints.
+/// Exits the process `LAST_WORDS` after the node stops, even if standard output is blocked.
 fn end_with(
     handle: Handle,
     file: SocketFile,

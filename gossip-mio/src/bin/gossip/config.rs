@@ -1,4 +1,4 @@
-//! `gossip config`: what an agent would be started with.
+//! `gossip config`: validates and prints an agent's configuration.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! The words of the command line. Each error is one sentence that says what to write instead.
+//! Parsers for command-line values. Each error is one sentence that says what is expected.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
         .map_err(|_| "expected IP:PORT, like 127.0.0.1:7946 or [::1]:7946".to_owned())
 }
 
-/// A range of addresses. A name is a likely mistake.
+/// A CIDR range. The error suggests `--admit-name`, because a node name is a likely mistake.
 pub(crate) fn range(text: &str) -> Result<AddressRange, String> {
     text.parse().map_err(|error| match error {
         AddressRangeError::NoRange(_) => {
@@ -30,13 +30,13 @@ pub(crate) fn range(text: &str) -> Result<AddressRange, String> {
     })
 }
 
-/// A number with a unit.
+/// A duration with a unit.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text)
         .map_err(|_| "expected a duration with a unit, like 500ms, 1s or 2m".to_owned())
 }
 
-/// A small whole number.
+/// A small count, such as the fanout.
 pub(crate) fn count(text: &str) -> Result<u8, String> {
     text.parse()
         .map_err(|_| "expected a whole number from 1 to 16".to_owned())
@@ -48,14 +48,14 @@ pub(crate) fn members(text: &str) -> Result<u16, String> {
         .map_err(|_| "expected a whole number from 0 to 65535".to_owned())
 }
 
-/// An element of a list. In a variable there may be a blank behind each comma.
+/// Wraps a parser for list elements, to allow a space after each comma in a variable.
 pub(crate) fn item<T, E>(
     read: impl Fn(&str) -> Result<T, E> + Clone,
 ) -> impl Fn(&str) -> Result<T, E> + Clone {
     move |text| read(text.trim_start())
 }
 
-/// What the output looks like.
+/// An output format.
 pub(crate) fn format(text: &str) -> Result<Format, String> {
     match text {
         "text" => Ok(Format::Text),
@@ -64,7 +64,7 @@ pub(crate) fn format(text: &str) -> Result<Format, String> {
     }
 }
 
-/// When the output has colours.
+/// A colour mode.
 pub(crate) fn colour(text: &str) -> Result<ColorChoice, String> {
     match text {
         "auto" => Ok(ColorChoice::Auto),
@@ -74,7 +74,7 @@ pub(crate) fn colour(text: &str) -> Result<ColorChoice, String> {
     }
 }
 
-/// Yes or no, as variables of the environment say it, too.
+/// A boolean, in any of the spellings common in environment variables.
 pub(crate) fn truth(text: &str) -> Result<bool, String> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" | "1" => Ok(true),
@@ -83,7 +83,7 @@ pub(crate) fn truth(text: &str) -> Result<bool, String> {
     }
 }
 
-/// How strictly keys are used.
+/// An encryption level.
 pub(crate) fn encryption(text: &str) -> Result<Encryption, String> {
     match text {
         "accept" => Ok(Encryption::Accept),
@@ -93,7 +93,7 @@ pub(crate) fn encryption(text: &str) -> Result<Encryption, String> {
     }
 }
 
-/// Bytes, two hexadecimal digits each.
+/// Decodes hexadecimal digits, two per byte.
 pub(crate) fn hex(digits: &[u8]) -> Option<Vec<u8>> {
     let (pairs, rest) = digits.as_chunks::<2>();
     let byte = |pair: &[u8; 2]| {
@@ -112,7 +112,7 @@ pub(crate) fn attribute(text: &str) -> Result<(Key, Value), Box<dyn Error + Send
     Ok((Key::new(key)?, Value::new(value)?))
 }
 
-/// What the attribute `role` shows.
+/// A value of the attribute `role`.
 #[cfg(unix)]
 pub(crate) fn role(text: &str) -> Result<(Key, Value), Box<dyn Error + Send + Sync>> {
     Ok((Key::new("role")?, Value::new(text)?))
@@ -127,10 +127,10 @@ pub(crate) fn attribute_glob(text: &str) -> Result<(Key, String), Box<dyn Error 
     Ok((Key::new(key)?, glob.to_owned()))
 }
 
-/// The name of an event, as its JSON has it.
+/// An event name, as it appears in JSON.
 #[cfg(unix)]
 pub(crate) fn event(text: &str) -> Result<String, String> {
-    // What an agent tells beside the events of its node.
+    // The events that the agent emits in addition to the node's.
     const OWN: [&str; 7] = [
         "started",
         "seed_unresolved",
@@ -142,12 +142,12 @@ pub(crate) fn event(text: &str) -> Result<String, String> {
     ];
     let read = serde_json::from_value::<Event>(serde_json::json!({ "event": text }));
     let error = read.map_or_else(|error| error.to_string(), |_| String::new());
-    // For one that is known, it says that fields are missing.
+    // For a known event, serde complains about missing fields instead.
     if OWN.contains(&text) || !error.starts_with("unknown variant") {
         return Ok(text.to_owned());
     }
     let known: Vec<_> = quoted(&error).skip(1).chain(OWN).collect();
-    // People read the labels of the text, such as `down`.
+    // Users may type a label from the text output, such as `down`.
     let longer = known.iter().find(|known| known.ends_with(text));
     let remedy = match longer.copied().or(nearest(text, known.iter().copied())) {
         Some(nearest) => format!("did you mean {nearest}?"),
@@ -156,21 +156,21 @@ pub(crate) fn event(text: &str) -> Result<String, String> {
     Err(format!("unknown event {text}: {remedy}"))
 }
 
-/// The words that a message of serde has between backticks.
+/// The words between backticks in a serde error message.
 pub(crate) fn quoted(message: &str) -> impl Iterator<Item = &str> {
     message.split('`').skip(1).step_by(2)
 }
 
-/// The known word for which a wrong one is a slip, if there is one.
+/// The known word that `wrong` is probably a typo of, if any.
 pub(crate) fn nearest<'a>(wrong: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    /// How similar it has to be, from 0 to 1.
+    /// The similarity that a suggestion must exceed, from 0 to 1.
     const SIMILAR: f64 = 0.5;
     let likeness = |word: &str| strsim::normalized_damerau_levenshtein(wrong, word);
     let nearest = known.max_by(|a, b| likeness(a).total_cmp(&likeness(b)));
     nearest.filter(|word| likeness(word) > SIMILAR)
 }
 
-/// How many of those who are asked have to answer.
+/// The number of answers that a query requires.
 #[cfg(unix)]
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Need {
@@ -181,7 +181,7 @@ pub(crate) enum Need {
 
 #[cfg(unix)]
 impl Need {
-    /// How many that is, of so many.
+    /// The required number, given that `all` members were queried.
     pub(crate) fn of(self, all: usize) -> usize {
         match self {
             Self::All => all,
@@ -204,7 +204,7 @@ pub(crate) fn need(text: &str) -> Result<Need, String> {
     }
 }
 
-/// What clap found wrong, in one sentence.
+/// Formats a clap error as one sentence.
 pub(crate) fn sentence(error: &clap::Error) -> String {
     let context = |kind| error.get(kind).map(ToString::to_string);
     let argument = context(ContextKind::InvalidArg).unwrap_or_default();
@@ -285,7 +285,7 @@ pub(crate) fn sentence(error: &clap::Error) -> String {
     }
 }
 
-/// A value as it was given, without what would drown the sentence.
+/// Quotes a value for an error message, truncated if it is long.
 pub(crate) fn shorten(value: &str) -> String {
     const SHOWN: usize = 40;
     match value.char_indices().nth(SHOWN) {

@@ -1,4 +1,4 @@
-//! Takes over what has changed in an agent's file while the agent runs.
+//! Reloads the config file of a running agent.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,7 +12,7 @@ use crate::handlers::Handlers;
 use crate::keys::KeyFile;
 use crate::settings::{Flags, Settings};
 
-/// A running agent, and what it was told last.
+/// The current settings of a running agent, and the components that a reload updates.
 #[derive(Debug)]
 pub(crate) struct Reload {
     flags: Flags,
@@ -45,7 +45,7 @@ impl Reload {
         self.flags.config.is_some()
     }
 
-    /// What is started when something happens.
+    /// The event handlers.
     pub(crate) fn handlers(&self) -> &Arc<Handlers> {
         &self.handlers
     }
@@ -54,23 +54,23 @@ impl Reload {
         self.used.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The seeds that the agent was given last.
+    /// The configured seeds.
     pub(crate) fn seeds(&self) -> Vec<String> {
         self.used().seeds().to_vec()
     }
 
-    /// The settings that anybody may see.
+    /// The settings, without paths and handler commands.
     pub(crate) fn shown(&self) -> serde_json::Value {
         self.used().shown()
     }
 
-    /// What has to hold so that the agent is ready.
+    /// The additional readiness conditions.
     pub(crate) fn ready(&self) -> Ready {
         self.used().ready
     }
 
-    /// Reads the file again, and has the node do what it says. Gives the names of the settings that have changed. A file
-    /// that changes what a running node cannot is refused as a whole.
+    /// Reloads the file and applies it. Returns the names of the changed settings. If any of them
+    /// cannot change at runtime, the whole reload is rejected.
     pub(crate) fn reload(&self) -> Result<Vec<String>, Failure> {
         if !self.has_file() {
             let sentence = "this agent has no config file to reload: start it with --config FILE";
@@ -128,7 +128,7 @@ pub(crate) fn is_reloadable(field: &str) -> bool {
     field == KEY_FILE || matches!(section, Some("seeds" | "attributes" | "ready" | "on"))
 }
 
-/// What makes the attributes that a file said those that it says now. Others, which somebody has set since, stay.
+/// The attribute changes between two versions of the file. Other attributes are unaffected.
 fn changes(old: &Settings, new: &Settings) -> Vec<(Key, Option<Value>)> {
     let (old, new) = (old.attributes(), new.attributes());
     let set = new

@@ -1,4 +1,4 @@
-//! What is printed, and how: aligned columns in colour, or one JSON object on each line.
+//! The agent's output: aligned, coloured text, or one JSON object per line.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -20,7 +20,7 @@ use crate::parse;
 use crate::printable::{escaped, readable};
 use crate::seeds::Silent;
 
-/// What the lines look like.
+/// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Format {
@@ -28,7 +28,7 @@ pub(crate) enum Format {
     Json,
 }
 
-/// The options of all commands that print for people or for programs.
+/// The options that select the output format.
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct Output {
     /// The output format: text or json [default: text]
@@ -49,7 +49,7 @@ impl Output {
     }
 }
 
-/// How a line is meant, shown as its colour.
+/// The emphasis or severity of a piece of text, which determines its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tone {
     Plain,
@@ -81,28 +81,28 @@ impl Tone {
 #[cfg(unix)]
 pub(crate) fn say(lines: &[String]) {
     let text: String = lines.iter().map(|line| escaped(line) + "\n").collect();
-    // As in the next function.
+    // There is nowhere to report a failure to write to standard error.
     let _ = anstream::stderr().write_all(text.as_bytes());
 }
 
-/// Prints one sentence to standard error.
+/// Prints a labelled message, such as an error or a warning, to standard error.
 pub(crate) fn complain(kind: &str, sentence: &str) {
     let tone = match kind {
         "error" => Tone::Bad,
         _ => Tone::Doubt,
     };
-    // Where standard error is closed, nobody is there to be told.
+    // There is nowhere to report a failure to write to standard error.
     let _ = writeln!(anstream::stderr(), "{}: {sentence}", tone.paint(kind));
 }
 
-/// Names of removed members that are kept, at least: there may be news of what they wrote.
+/// The minimum number of removed members' names kept, because their writes may still arrive.
 const FORMER: usize = 1024;
 
-/// The names of members, and of those removed last.
+/// A cache of the names of current and recently removed members.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     known: HashMap<NodeId, String>,
-    /// How many there may be before those of removed members are forgotten.
+    /// The size above which the names of removed members are dropped.
     room: usize,
 }
 
@@ -111,7 +111,7 @@ impl Names {
         self.known.insert(id, name.to_owned());
     }
 
-    /// Learns the names of all that the node knows. If there were too many, it forgets all others.
+    /// Caches the names of all members. If the cache is over capacity, clears it first.
     pub(crate) fn learn(&mut self, node: &Node) {
         if self.are_too_many() {
             self.known.clear();
@@ -122,7 +122,7 @@ impl Names {
         self.room = self.known.len().saturating_mul(2).saturating_add(FORMER);
     }
 
-    /// Learns the names of those whom an event is about.
+    /// Caches the names of the members that an event refers to.
     pub(crate) fn learn_of(&mut self, node: &Node, event: &Event) {
         let writers = match event {
             Event::Conflict { standing, lost, .. } => {
@@ -137,12 +137,12 @@ impl Names {
         }
     }
 
-    /// Whether it is time to [learn](Self::learn) them anew.
+    /// Whether the cache is over capacity and must be [rebuilt](Self::learn).
     pub(crate) fn are_too_many(&self) -> bool {
         self.known.len() > self.room.max(FORMER)
     }
 
-    /// Whether the name of everybody in this event is known.
+    /// Whether the cache has the name of every member that an event refers to.
     pub(crate) fn know(&self, event: &Event) -> bool {
         let known = |id: NodeId| self.known.contains_key(&id);
         if let Event::Conflict { standing, lost, .. } = event {
@@ -151,7 +151,7 @@ impl Names {
         subject(event).is_none_or(known)
     }
 
-    /// The name, or the id of one never heard of.
+    /// A member's name, or its id if the name is unknown.
     pub(crate) fn of(&self, id: NodeId) -> String {
         self.known
             .get(&id)
@@ -160,12 +160,12 @@ impl Names {
     }
 }
 
-/// An event in words: for people, and for programs.
+/// One log entry, in both its text and its JSON form.
 #[derive(Debug)]
 pub(crate) struct Line {
-    /// Its name in JSON. Stable.
+    /// The event name in JSON, which is stable.
     pub(crate) event: &'static str,
-    /// Its name for people.
+    /// The label in text output.
     label: &'static str,
     tone: Tone,
     subject: Option<String>,
@@ -201,7 +201,7 @@ impl Line {
         self
     }
 
-    /// What programs read of it, with the words for people under `text`.
+    /// The JSON form, with the description under `text`.
     #[cfg(unix)]
     pub(crate) fn object(&self) -> serde_json::Value {
         let mut object = Map::from_iter([("event".to_owned(), json!(self.event))]);
@@ -210,7 +210,7 @@ impl Line {
         object.into()
     }
 
-    /// The node's own start.
+    /// The node has started.
     pub(crate) fn started(id: NodeId, name: &str, address: impl Display) -> Self {
         Self::new("started", "started", Tone::Strong)
             .about(id, name.to_owned())
@@ -218,7 +218,7 @@ impl Line {
             .saying(address.to_string())
     }
 
-    /// A seed that cannot be looked up, or can again.
+    /// A seed's host name cannot be resolved.
     pub(crate) fn unresolved(seed: &str, reason: &str) -> Self {
         Self::new("seed_unresolved", "no seed", Tone::Doubt)
             .with("seed", seed)
@@ -226,7 +226,7 @@ impl Line {
             .saying(format!("{seed}: {reason}; retrying"))
     }
 
-    /// The system does not send what the node has to say.
+    /// The OS refused to send a datagram.
     pub(crate) fn unsent() -> Self {
         Self::new("send_failed", "not sent", Tone::Bad).saying(
             "the operating system refuses to send datagrams: check this host's addresses, routes and firewall",
@@ -242,12 +242,12 @@ impl Line {
             ))
     }
 
-    /// The store could be written again.
+    /// The store is writable again.
     pub(crate) fn store_recovered() -> Self {
         Self::new("store_recovered", "stored", Tone::Good)
     }
 
-    /// Conflicts of the map that are not told one by one.
+    /// The summary of map conflicts that were not logged individually.
     pub(crate) fn conflicts(count: usize) -> Self {
         let says = format!(
             "{count} more keys: list them with gossip events --kind map_conflict --since 1m"
@@ -267,7 +267,7 @@ impl Line {
         })
     }
 
-    /// Datagrams of others are refused.
+    /// The node has refused incoming datagrams.
     pub(crate) fn refused(reason: &str) -> Self {
         Self::new("datagrams_refused", "refused", Tone::Doubt)
             .with("reason", reason)
@@ -284,7 +284,7 @@ impl Line {
         line.with_form(event, names)
     }
 
-    /// What people read of an event.
+    /// The text form of an event.
     fn in_words(event: &Event, names: &Names) -> Self {
         let line = Self::new;
         match event {
@@ -472,7 +472,8 @@ impl Line {
         }
     }
 
-    /// Gives programs the public form of an event, which can be read back. Beside each id of a writer stands the name.
+    /// Adds the event's serde fields, so that the JSON can be deserialised as an `Event`, and a
+    /// name beside each writer's id.
     fn with_form(mut self, event: &Event, names: &Names) -> Self {
         if let Ok(serde_json::Value::Object(form)) = serde_json::to_value(event) {
             self.fields.extend(form);
@@ -520,12 +521,12 @@ fn subject(event: &Event) -> Option<NodeId> {
     }
 }
 
-/// A time of the clock as RFC 3339 has it, in UTC.
+/// Formats a time as RFC 3339, in UTC.
 pub(crate) fn wall(time: SystemTime) -> String {
     humantime::format_rfc3339_millis(time).to_string()
 }
 
-/// A number with no more digits than it is worth. A whole one, such as a hash, stays as it is.
+/// Rounds to three decimals. An integer, such as a hash, is returned exactly.
 pub(crate) fn rounded(number: f64) -> f64 {
     match number.fract() == 0.0 {
         true => number,
@@ -533,14 +534,14 @@ pub(crate) fn rounded(number: f64) -> f64 {
     }
 }
 
-/// Standard output, with the time since the start.
+/// Standard output, with timestamps relative to its creation.
 pub(crate) struct Report {
     out: AutoStream<io::Stdout>,
     format: Format,
     start: Instant,
-    /// Lines of the table on the screen, which the next one replaces.
+    /// The height of the table on the screen, which the next output erases.
     drawn: usize,
-    /// Whether the last line of an agent could not be written.
+    /// Whether writing the last log line failed.
     has_failed: bool,
 }
 
@@ -571,10 +572,10 @@ impl Report {
             && AutoStream::choice(&stdout) != ColorChoice::Never
     }
 
-    /// A line of the agent with this name, which is what a line without a subject is about.
+    /// Logs a line. `agent` is the subject of lines that have none.
     ///
-    /// Its cluster needs an agent also where its reader has gone or the disk of its log is full. So that is told once, and
-    /// each further line is tried: there may be room again.
+    /// The agent must keep running if the reader has gone or the disk is full. A write error is
+    /// therefore reported once, and later lines are still attempted.
     pub(crate) fn line(&mut self, agent: &str, line: &Line) {
         let written = self.write(agent, line);
         let failed_before = mem::replace(&mut self.has_failed, written.is_err());
@@ -597,7 +598,7 @@ impl Report {
         }
     }
 
-    /// One object: the time since the start and that of the clock, the event, then its fields.
+    /// Prints a JSON line: the elapsed time, the wall-clock time, the event name and its fields.
     pub(crate) fn json(
         &mut self,
         event: &str,
@@ -612,25 +613,25 @@ impl Report {
         writeln!(self.out, "{}", escaped(&json))
     }
 
-    /// An event as one observer of several sees it.
+    /// Prints an event as JSON, with the name of the node that emitted it.
     pub(crate) fn observed(&mut self, observer: &str, line: Line) -> io::Result<()> {
         let line = line.with("observer", observer);
         self.json(line.event, line.fields)
     }
 
-    /// A sentence on the time line.
+    /// Prints a line of the demo's timeline.
     pub(crate) fn tell(&mut self, tone: Tone, sentence: impl Display) -> io::Result<()> {
         let time = self.elapsed().as_secs_f64();
         self.text(&format!("[{time:>6.2} s] {}", tone.paint(sentence)))
     }
 
-    /// A line of text, above the table if there is one.
+    /// Prints a line of text, erasing the table if there is one.
     pub(crate) fn text(&mut self, line: &str) -> io::Result<()> {
         self.erase()?;
         writeln!(self.out, "{}", escaped(line))
     }
 
-    /// Draws a table in the place of the one before.
+    /// Draws a table in place of the previous one.
     pub(crate) fn draw(&mut self, rows: &[String]) -> io::Result<()> {
         self.erase()?;
         for row in rows {
@@ -640,14 +641,14 @@ impl Report {
         self.out.flush()
     }
 
-    /// Leaves the table where it is.
+    /// Keeps the current table on the screen.
     pub(crate) fn settle(&mut self) {
         self.drawn = 0;
     }
 
     fn erase(&mut self) -> io::Result<()> {
         if self.drawn > 0 {
-            // Up to the table's first line, then clear to the end of the screen.
+            // Move up to the table's first line, then clear to the end of the screen.
             write!(self.out, "\x1b[{}A\x1b[J", self.drawn)?;
             self.drawn = 0;
         }
@@ -655,7 +656,7 @@ impl Report {
     }
 }
 
-/// In which direction a clock is wrong, and by how much.
+/// The direction and size of a clock deviation.
 fn sense(by: ClockDeviation) -> (&'static str, Duration) {
     match by {
         ClockDeviation::Ahead(by) => ("ahead of", by),

@@ -1,4 +1,4 @@
-//! Why no seed answers, as far as this node can know.
+//! Diagnoses why no seed answers.
 
 use std::net::SocketAddr;
 
@@ -8,11 +8,11 @@ use gossip_mio::gossip_core::{Metrics, Node};
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Silent {
     pub(crate) seed: SocketAddr,
-    /// Why it cannot answer.
+    /// Why it cannot answer, if that is known.
     pub(crate) reason: Option<&'static str>,
 }
 
-/// The seeds of a node that nobody has answered. The node receives at `local`.
+/// Diagnoses each seed of a node that has had no answer. `local` is its bound address.
 pub(crate) fn silent(node: &Node, local: SocketAddr) -> Vec<Silent> {
     let own = node.member(node.id()).map(|own| own.address());
     let seeds = node.seeds().iter().copied();
@@ -26,7 +26,7 @@ pub(crate) fn silent(node: &Node, local: SocketAddr) -> Vec<Silent> {
     silent.collect()
 }
 
-/// Whether this node has other seeds than itself, and knows nobody.
+/// Whether this node has a seed other than itself, but knows no other member.
 #[cfg(unix)]
 pub(crate) fn are_silent(node: &Node, local: SocketAddr) -> bool {
     let own = node.member(node.id()).map(|own| own.address());
@@ -48,7 +48,7 @@ fn reason(seed: SocketAddr, local: SocketAddr, is_own: bool) -> Option<&'static 
     }
 }
 
-/// What the datagrams say that this node has refused, if there were any: perhaps they are the seeds'.
+/// A diagnosis of the datagrams that this node has refused, which may be its seeds' replies.
 pub(crate) fn refused(metrics: &Metrics) -> Option<&'static str> {
     let dropped = &metrics.dropped;
     if dropped.cluster > 0 {

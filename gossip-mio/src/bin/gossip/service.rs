@@ -1,4 +1,4 @@
-//! What a service manager is told, such as systemd: that the agent is up, how its cluster is, and that it does not hang.
+//! systemd notifications: readiness, cluster status and the watchdog.
 
 use std::env;
 use std::thread;
@@ -10,16 +10,16 @@ use serde_json::json;
 
 use crate::control::health::hangs;
 
-/// How often it is told how the cluster is.
+/// The interval between status updates.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// Tells that the agent is up, and from then on how it is. Says nothing where nobody listens.
+/// Reports readiness, then starts a thread for updates. Does nothing without `NOTIFY_SOCKET`.
 pub(crate) fn tell(handle: Handle, interval: Duration) {
     if env::var_os("NOTIFY_SOCKET").is_none() {
         return;
     }
     let _ = sd_notify::notify(&[NotifyState::Ready]);
-    // Who is to be heard of within this time is restarted if it is late.
+    // systemd restarts the agent if no keepalive arrives within this time.
     let watchdog = sd_notify::watchdog_enabled();
     let pause = watchdog.map_or(AGAIN, |limit| AGAIN.min(limit / 3));
     let tells = move || {
@@ -36,13 +36,13 @@ pub(crate) fn tell(handle: Handle, interval: Duration) {
             thread::sleep(pause);
         }
     };
-    // Without a thread a watchdog starts the agent again.
+    // If spawning fails, the watchdog, if enabled, restarts the agent.
     let _ = thread::Builder::new()
         .name("notify".to_owned())
         .spawn(tells);
 }
 
-/// The cluster in a few words.
+/// A one-line summary of the cluster.
 fn status(handle: &Handle) -> String {
     let (standing, metrics) = handle.read(|node| (node.standing(), node.metrics()));
     let standing = json!(standing);

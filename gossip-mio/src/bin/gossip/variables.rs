@@ -1,6 +1,7 @@
-//! Variables of the environment in place of the options of `gossip agent`: `GOSSIP_KEY_FILE` is `--key-file`.
+//! Environment variables for the flags of `gossip agent`: `GOSSIP_KEY_FILE` sets `--key-file`.
 //!
-//! clap reads them where an option is not given. This module adds what variables need and options do not.
+//! clap reads a variable if its flag is absent. This module adds the rules that apply only to
+//! variables.
 
 use std::env;
 use std::ffi::OsStr;
@@ -8,11 +9,11 @@ use std::ffi::OsStr;
 use clap::builder::Resettable;
 use clap::{Arg, ArgAction};
 
-/// What variables begin with.
+/// The prefix of all variable names.
 const PREFIX: &str = "GOSSIP_";
 
-/// Prepares an option to be read from its variable. One that is empty counts as not set, since what starts containers often
-/// cannot leave it out. Where an option can be repeated, its variable has commas between the values.
+/// Configures how a flag is read from its variable. An empty variable counts as unset, because
+/// container tooling often cannot omit one. A repeatable flag's variable is comma-separated.
 pub(crate) fn read(option: Arg) -> Arg {
     let Some(value) = option.get_env().and_then(env::var_os) else {
         return option;
@@ -21,13 +22,13 @@ pub(crate) fn read(option: Arg) -> Arg {
     let is_list = matches!(option.get_action(), ArgAction::Append);
     match value.is_empty() {
         true => option.env(Resettable::Reset),
-        // On the command line a comma is a part of a value.
+        // On the command line, a comma is part of the value.
         false if is_list && !is_given(&format!("--{long}")) => option.value_delimiter(','),
         false => option,
     }
 }
 
-/// What has said the value of an option: the option itself, or its variable.
+/// The source of an option's value, for error messages: the flag or its variable.
 pub(crate) fn source(option: &str) -> String {
     let name = option.trim_start_matches('-').to_uppercase();
     let variable = format!("{PREFIX}{}", name.replace('-', "_"));
@@ -37,7 +38,7 @@ pub(crate) fn source(option: &str) -> String {
     }
 }
 
-/// Whether an option stands on the command line.
+/// Whether a flag is on the command line.
 fn is_given(option: &str) -> bool {
     let is_it = |argument: &OsStr| {
         let rest = argument.to_str().and_then(|text| text.strip_prefix(option));
@@ -65,7 +66,7 @@ mod tests {
             let long = option.get_long().unwrap().to_uppercase();
             let expected = format!("{PREFIX}{}", long.replace('-', "_"));
             assert_eq!(variable, expected.as_str());
-            // Kubernetes sets such variables for a service that is called gossip.
+            // Kubernetes sets such variables for a service named gossip.
             let is_taken = expected.contains("_PORT") || expected.contains("_SERVICE");
             assert!(!is_taken, "{expected}");
             count += 1;

@@ -1,4 +1,4 @@
-//! What an agent is told to do: `gossip set`, `unset`, `broadcast`, `join`, `reload`, `forget` and `leave`.
+//! `gossip set`, `unset`, `broadcast`, `join`, `reload`, `forget` and `leave`.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use crate::{Failure, parse};
 
 type Bytes = gossip_core::Value;
 
-/// How often it is looked whether an agent has gone.
+/// The polling interval while waiting for the agent to exit.
 const SOON: Duration = Duration::from_millis(50);
 
 /// Set attributes of the agent atomically

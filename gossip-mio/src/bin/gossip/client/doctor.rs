@@ -10,7 +10,7 @@ use super::print::{items, part, text};
 use crate::Failure;
 use crate::report::Tone;
 
-/// Members that do not come to know the same are waited for.
+/// The request timeout. The agent waits for the members to converge.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Check the cluster against production recommendations
@@ -31,7 +31,7 @@ pub(crate) struct Doctor {
 impl Doctor {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let link = self.reach.link()?;
-        // An agent that hangs is found out at once.
+        // A request with the normal timeout detects a hung agent early.
         link.get("/v1/status")?;
         let link = link.with_patience(PATIENCE.max(self.reach.whom.timeout));
         let found = link.post("/v1/doctor", &json!({}))?;

@@ -1,4 +1,4 @@
-//! Whether something holds, for scripts and probes.
+//! `gossip wait` and `gossip check`, for scripts and probes.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use crate::control::http::PATIENCE;
 use crate::report::Tone;
 use crate::{Failure, parse};
 
-/// How often it is looked whether it holds by now.
+/// The interval at which conditions are polled.
 pub(super) const AGAIN: Duration = Duration::from_millis(100);
 
 /// Wait until conditions hold
@@ -83,7 +83,7 @@ impl Wait {
         let begun = Instant::now();
         loop {
             let missed = match self.missed() {
-                // It may be about to start.
+                // The agent may still be starting.
                 Err(failure @ Failure::NoAgent(_)) => failure,
                 Err(failure) => return Err(failure),
                 Ok(None) => return Ok(()),
@@ -99,9 +99,9 @@ impl Wait {
         }
     }
 
-    /// The first thing that does not hold.
+    /// The first condition that is not met, if any.
     fn missed(&self) -> Result<Option<String>, Failure> {
-        // Each answer has its time, however little is left.
+        // Each request gets a full timeout, however little of `--timeout` remains.
         let patience = self.reach.whom.timeout.max(PATIENCE);
         let link = self.reach.link()?.with_patience(patience);
         let status = link.get("/v1/status")?;
@@ -117,7 +117,7 @@ impl Wait {
             match member.as_ref().map(|member| text(member, "status")) {
                 Ok(status) if status == "up" => {}
                 Ok(status) => return Ok(Some(format!("{name} is {status}"))),
-                // There is no such member.
+                // The agent does not know the member.
                 Err(Failure::Runtime(_)) => return Ok(Some(format!("{name} is unknown"))),
                 Err(_) => return member.map(|_| None),
             }
@@ -170,7 +170,8 @@ impl Check {
     }
 }
 
-/// Names the members that have not come back. A probe does not: whoever it tells may have no right to know.
+/// Lists the members that have not returned. Probe responses omit the names, because they need no
+/// authentication.
 fn missing(link: &Link) -> Result<String, Failure> {
     let status = link.get("/v1/status")?;
     Ok(match names(part(&status, "missing")) {

@@ -76,7 +76,7 @@ pub(crate) struct Neighbours {
     reach: Reach,
 }
 
-/// The columns of a table of members.
+/// The column titles of the member table.
 pub(super) const TITLES: [&str; 9] = [
     "NAME", "STATUS", "ADDRESS", "DC", "SINCE", "PHI", "VOTES", "FLAPS", "ROLE",
 ];
@@ -121,7 +121,7 @@ impl Members {
     fn order(&self, members: &mut [Value]) {
         let number = |member: &Value, field: &str| part(member, field).as_f64().unwrap_or(-1.0);
         match self.sort.as_str() {
-            // They come in this order.
+            // The agent already sorts by name.
             "name" => {}
             "phi" => members.sort_by(|a, b| number(b, "phi").total_cmp(&number(a, "phi"))),
             "since" => {
@@ -143,7 +143,7 @@ impl Members {
     }
 }
 
-/// What stands in these columns for a member.
+/// A member's cells, in the order of `TITLES`.
 pub(super) fn row(member: &Value) -> [Cell; TITLES.len()] {
     let field = |name| Cell::from(text(member, name));
     let status = text(member, "status");
@@ -161,7 +161,7 @@ pub(super) fn row(member: &Value) -> [Cell; TITLES.len()] {
     ]
 }
 
-/// A number, where it is not 0.
+/// A number, or an empty cell if it is 0.
 fn some(member: &Value, field: &str) -> Cell {
     let number = part(member, field).as_u64().filter(|number| *number > 0);
     number
@@ -169,7 +169,7 @@ fn some(member: &Value, field: &str) -> Cell {
         .into()
 }
 
-/// A time that heartbeats have taken or may take, of a member whose heartbeats this agent hears.
+/// A duration from a neighbour's heartbeat statistics.
 fn seconds(member: &Value, field: &str) -> Cell {
     let time = part(part(member, "heartbeats"), field).as_f64();
     time.map_or_else(String::new, |time| format!("{time:.2}s"))
@@ -211,8 +211,9 @@ impl Member {
     }
 }
 
-/// Has the agent ask members once, and adds to each how long its answer took. It asks neither itself nor those that join or
-/// have left. If it cannot ask, since it joins itself or one of them has just been removed, they are shown without.
+/// Has the agent ping the members once, and adds `rtt_ms` to each. The agent skips itself and
+/// members that are joining or have left. If the request fails, because the agent is joining or a
+/// member was just removed, the RTTs are omitted.
 fn time_answers(link: &Link, members: &mut [Value]) {
     let ids: Vec<_> = members.iter().map(|one| text(one, "id")).collect();
     let Ok(found) = link.post("/v1/reach", &json!({ "count": 1, "members": ids })) else {
@@ -229,13 +230,13 @@ fn time_answers(link: &Link, members: &mut [Value]) {
     }
 }
 
-/// How long the answer of a member took, if it was asked.
+/// A member's RTT, if it was pinged.
 fn trip(member: &Value) -> Option<String> {
     let took = member.get("rtt_ms")?.as_f64();
     Some(took.map_or_else(|| "none".to_owned(), |millis| format!("{millis:.1} ms")))
 }
 
-/// What people read of one member, line by line.
+/// The labelled lines that describe one member.
 pub(super) fn summary(member: &Value) -> Vec<(&'static str, String, Tone)> {
     let mut lines = Vec::new();
     let mut line = |label, says: String, tone| {
@@ -300,7 +301,8 @@ pub(super) fn summary(member: &Value) -> Vec<(&'static str, String, Tone)> {
 impl Neighbours {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let link = self.reach.link()?;
-        // Every so many seconds a heartbeat comes, give or take; so long the member has been silent, and so long it may be.
+        // EVERY and DEV are the mean and deviation of the heartbeat interval. SILENT is the time
+        // since the last heartbeat, and DOWN_IN the time until this agent votes against the member.
         let titles = [
             "NAME", "STATUS", "PHI", "EVERY", "DEV", "SAMPLES", "SILENT", "DOWN_IN", "VOTES", "RTT",
         ];

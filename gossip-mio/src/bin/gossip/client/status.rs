@@ -30,14 +30,14 @@ impl Status {
     }
 }
 
-/// A status as people read it.
+/// Formats a status response as coloured lines.
 pub(crate) fn lines(status: &Value) -> Vec<String> {
     let lines = summary(status).into_iter();
     let painted = lines.map(|(label, says, tone)| format!("{label:<11} {}", tone.paint(says)));
     painted.collect()
 }
 
-/// What people read of a status, line by line.
+/// The labelled lines that describe a status response.
 fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
     let field = |name: &str| text(status, name);
     let mut lines = Vec::new();
@@ -147,7 +147,7 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
         line("store", says, Tone::Bad);
     }
     let ahead = part(status, "clock_ahead_ms").as_i64().unwrap_or_default();
-    // The network's delay makes it up to two seconds too great.
+    // Network delay can inflate the estimate by up to two seconds.
     if ahead.unsigned_abs() > 2000 {
         let sense = if ahead < 0 { "behind" } else { "ahead of" };
         let by = ahead.unsigned_abs() / 1000;

@@ -1,4 +1,4 @@
-//! What a cluster should be like in production, judged on how it is.
+//! The checks of `gossip doctor`, which compare a cluster with production recommendations.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,28 +15,28 @@ use super::{Control, timed};
 use crate::peers::{AT_ONCE, Question, Reply, millis};
 use crate::seeds;
 
-/// So long the members may take until all know the same.
+/// How long the members may take to converge.
 const SETTLED: Duration = Duration::from_secs(10);
 
-/// How often they are asked meanwhile.
+/// The interval at which their table hashes are polled.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// A clock may be off by so much, in milliseconds.
+/// The tolerated clock skew, in milliseconds.
 const SKEW: i64 = 2000;
 
-/// One in a hundred bits of a link of 100 Mbit/s, in bytes a second.
+/// The recommended traffic limit in bytes per second: 1% of a 100 Mbit/s link.
 const SMALL: u64 = 125_000;
 
 const DAY: u64 = 24 * 3600;
 
-/// How one thing is.
+/// The result of one check.
 #[derive(Debug, PartialEq, Eq)]
 struct Finding {
     what: &'static str,
     is_fine: bool,
     value: String,
     advised: &'static str,
-    /// What to do where it is not fine.
+    /// What to do if the check fails.
     remedy: String,
 }
 
@@ -72,7 +72,7 @@ impl Finding {
 }
 
 impl Control {
-    /// Judges the cluster as this agent sees it, and as the others tell.
+    /// Runs all checks, using this agent's view and the answers of the others.
     pub(super) fn doctor(&self) -> Result<Value, Refusal> {
         let members = self.snapshots(|_| true);
         let (own, addresses, metrics) = self
@@ -104,7 +104,8 @@ impl Control {
         Ok(findings.iter().map(Finding::form).collect())
     }
 
-    /// Waits until all members know the same, and says how long that took. `None`: it takes too long.
+    /// Waits until all members have the same table hash. Returns their last replies and the time
+    /// taken, which is `None` on a timeout.
     fn settle(&self) -> Result<(Vec<Reply>, Option<Duration>), String> {
         let begun = Instant::now();
         loop {
@@ -166,7 +167,7 @@ fn names(names: &[&str]) -> String {
     }
 }
 
-/// The settings of this agent. Whether the others have the same is asked apart from that.
+/// Checks this agent's settings. A separate check compares them with those of the others.
 fn configured(settings: &Config) -> Vec<Finding> {
     let interval = settings.interval;
     // The library defines the recommended ranges, so `gossip config check` gives the same verdict.
@@ -221,7 +222,7 @@ fn alive(members: &[MemberSnapshot], expected: u16) -> Finding {
     Finding::new("members", away.is_empty() && up >= expected, value).advised("all up", remedy)
 }
 
-/// Who is up has to answer.
+/// Checks that every member that is up answered.
 fn answering(members: &[MemberSnapshot], own: NodeId, replies: &[Reply]) -> Finding {
     let has_answered = |id: NodeId| id == own || replies.iter().any(|reply| reply.from == id);
     let up = members.iter().filter(|one| one.status == Status::Up);
@@ -242,7 +243,7 @@ fn answering(members: &[MemberSnapshot], own: NodeId, replies: &[Reply]) -> Find
     )
 }
 
-/// A datacenter needs three to five seeds, or all its members where it has fewer.
+/// Checks that each datacenter has three to five seeds, or only seeds if it is smaller.
 fn seeding(members: &[MemberSnapshot], seeds: &[SocketAddr]) -> Finding {
     let mut datacenters: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
     for member in members.iter().filter(|one| one.status == Status::Up) {
@@ -313,7 +314,7 @@ fn converging(settled: Option<Duration>) -> Finding {
     )
 }
 
-/// Members that come back soon were found down too early. A few say nothing.
+/// Checks for flaps, which indicate premature down verdicts. A few are normal.
 fn flapping(metrics: &Metrics) -> Finding {
     let (flaps, verdicts) = (metrics.flaps, metrics.verdicts);
     let is_fine = flaps <= 3 || flaps * 100 <= verdicts;
@@ -324,10 +325,10 @@ fn flapping(metrics: &Metrics) -> Finding {
     )
 }
 
-/// Compares the clocks of all with the one in the middle.
+/// Compares every member's clock with the median.
 fn clocks(members: &[MemberSnapshot], replies: &[Reply]) -> Finding {
     let ahead = |reply: &Reply| {
-        // It was read halfway between the question and the answer, more or less.
+        // Assume that the remote clock was read halfway through the round trip.
         let here = millis(reply.wall.checked_sub(reply.took / 2)?);
         Some((
             reply.says.get("wall_ms")?.as_i64()? - here,
@@ -376,7 +377,8 @@ fn growing(members: &[MemberSnapshot], limit: u32) -> Finding {
     )
 }
 
-/// A map beyond `max_map` also warns, since only the nodes next to the missing keys refuse them.
+/// Also warns about a map beyond `max_map`, because only the nodes next to the missing keys refuse
+/// them.
 fn map_capacity(metrics: &Metrics, limit: u32) -> Finding {
     let (bytes, overflows) = (metrics.map_bytes, metrics.map_overflow_peers > 0);
     let value = match overflows {
@@ -442,7 +444,7 @@ mod tests {
         }
     }
 
-    /// A member at this port, in this datacenter.
+    /// A member with this port and datacenter.
     fn member(port: u16, datacenter: Option<&str>) -> MemberSnapshot {
         let name = format!("m{port}");
         let identity = Identity::new(&name, SocketAddr::from(([10, 0, 0, 1], port))).unwrap();

@@ -1,7 +1,8 @@
-//! Whether an agent lives, and whether it takes part: for probes, and for `gossip check`.
+//! Liveness and readiness checks, for probes and `gossip check`.
 //!
-//! Who finds an agent dead restarts it, and who finds it not ready sends it no work. So neither depends on other members,
-//! unless whoever asks, or the agent's file, wants that: else nodes that start together would wait for one another.
+//! A failed liveness probe restarts the agent, and a failed readiness probe withholds its traffic.
+//! Neither depends on other members unless the request or the config file asks for that, because
+//! nodes that start together would otherwise wait for each other.
 
 use std::time::Duration;
 
@@ -15,13 +16,13 @@ use super::views::Census;
 use super::{Control, joined, timed};
 use crate::{parse, seeds};
 
-/// A loop hangs that has not turned for this long,
+/// The minimum time without progress after which the event loop counts as hung.
 const HANGS: Duration = Duration::from_secs(10);
 
-/// and for so many intervals.
+/// The same limit in intervals. The longer of the two applies.
 const INTERVALS: u32 = 5;
 
-/// How bad it is.
+/// The severity of a check's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Verdict {
     Ok,
@@ -30,7 +31,7 @@ enum Verdict {
 }
 
 impl Verdict {
-    /// `bad` unless it holds.
+    /// `Ok` if the condition holds, and `bad` otherwise.
     const fn unless(holds: bool, bad: Self) -> Self {
         match holds {
             true => Self::Ok,
@@ -47,29 +48,30 @@ impl Verdict {
     }
 }
 
-/// What has to hold besides, so that an agent is ready: `[ready]` in its file. By itself other members do not count.
+/// Additional readiness conditions: the `[ready]` section of the config file. By default, other
+/// members do not affect readiness.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Ready {
-    /// So many members are up, the agent included.
+    /// The minimum number of members up, including this agent.
     members: u16,
-    /// The agent does not find all others down.
+    /// Whether the agent is not ready while all other members are down.
     not_isolated: bool,
 }
 
-/// One thing that is looked at.
+/// The result of one check.
 struct Check {
     name: &'static str,
     verdict: Verdict,
     says: String,
 }
 
-/// Whether a node's loop hangs whose last turn was this long ago.
+/// Whether an event loop is hung, given the time since its last iteration.
 pub(crate) fn hangs(last_turn: Duration, interval: Duration) -> bool {
     last_turn > HANGS.max(interval * INTERVALS)
 }
 
-/// Whether the node's loop runs: its last turn was this long ago.
+/// The liveness check. `last_turn` is the time since the event loop's last iteration.
 fn turning(name: &str, is_running: bool, last_turn: Duration, interval: Duration) -> Check {
     let hangs = hangs(last_turn, interval);
     let says = match (is_running, hangs) {
@@ -84,28 +86,28 @@ fn turning(name: &str, is_running: bool, last_turn: Duration, interval: Duration
     }
 }
 
-/// What is looked at to say whether the agent takes part.
+/// The inputs of the readiness checks.
 struct Seen {
     standing: Standing,
     is_synced: bool,
     is_isolated: bool,
-    /// It has seeds, none of them answers, and it knows nobody else.
+    /// Whether it has seeds, but none answers and it knows no other member.
     is_alone: bool,
     up: u64,
     down: u64,
     suspect: u64,
-    /// Members that have not come back after all agents were stopped.
+    /// Members that have not returned after a restart of the whole cluster.
     missing: u64,
-    /// How long no other member has known the same.
+    /// How long its table hash has matched no peer's.
     unsettled: Duration,
 }
 
-/// What whoever asks wants to hold, too.
+/// Additional readiness conditions from the request.
 #[derive(Clone, Copy, Debug, Default)]
 struct Wanted {
-    /// At most so many members are down or missing.
+    /// The maximum number of members that are down or missing.
     max_down: Option<u64>,
-    /// Another member has known the same within this time.
+    /// The maximum time since the table hash matched a peer's.
     unsettled: Option<Duration>,
 }
 
@@ -159,7 +161,7 @@ impl Seen {
             },
         });
         let always = [
-            // A node that has lost its name to another one has left.
+            // A node that lost a name conflict also counts as left.
             Check {
                 name: "standing",
                 verdict: Verdict::unless(standing == Standing::Up, Verdict::Crit),
@@ -187,7 +189,7 @@ impl Seen {
 }
 
 impl Control {
-    /// Whether the node's loop runs. If it hangs while it holds the node, there is no answer.
+    /// Serves `/livez`. If the event loop hangs while it holds the node's lock, so does this.
     pub(super) fn live(&self, request: &Request) -> Answer {
         let (handle, interval) = (&self.handle, self.config.node.interval);
         let last_turn = handle.last_turn();
@@ -195,7 +197,7 @@ impl Control {
         judged(&[check], request)
     }
 
-    /// Whether the node takes part in its cluster.
+    /// Serves `/readyz`.
     pub(super) fn ready(&self, request: &Request) -> Result<Answer, Refusal> {
         let max_down = request.parameter("max_down").map(str::parse).transpose();
         let max_down = max_down.map_err(|_| {
@@ -237,7 +239,7 @@ impl Control {
     }
 }
 
-/// The worst verdict counts, and the checks are listed for whoever wants to know.
+/// Builds a response with the worst verdict. With `verbose`, it also lists each check.
 fn judged(checks: &[Check], request: &Request) -> Answer {
     let verdicts = checks.iter().map(|check| check.verdict);
     let verdict = verdicts.max().unwrap_or(Verdict::Ok);

@@ -1,7 +1,7 @@
-//! From a request to its answer.
+//! Maps requests to responses.
 //!
-//! Whoever may read may use `GET`. What changes something is a `POST` with a [`Command`] in its public form, without its
-//! name: that stands in the path.
+//! `GET` requests only read. A change is a `POST` whose body is a [`Command`] in its serde form,
+//! except that the command's name is in the path.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::atomic::Ordering;
@@ -16,32 +16,32 @@ use super::journal::Wanted;
 use super::{Control, metrics, timed};
 use crate::map;
 
-/// The commands that may be given in their public form.
+/// The commands that are passed to the node as they are.
 pub(super) const COMMANDS: [&str; 6] = ["set", "unset", "set_many", "put", "resolve", "broadcast"];
 
-/// How long an answer waits for the disk.
+/// How long a response waits for the change to reach the disk.
 const STORED_WITHIN: Duration = Duration::from_secs(3);
 
-/// What is said to a request.
+/// The response to a request.
 #[derive(Debug)]
 pub(crate) enum Answer {
     Value(Value),
-    /// The same where it says that something does not hold: a probe looks at the status alone.
+    /// A JSON body with status 503, for probes that check only the status code.
     Unmet(Value),
-    /// What Prometheus reads.
+    /// Metrics in the Prometheus text format.
     Metrics(String),
-    /// A stream of what happens.
+    /// An event stream.
     Events(Wanted),
-    /// What a browser shows.
+    /// The HTML status page.
     Page,
     Refused(Refusal),
 }
 
-/// Why a request is refused.
+/// An error response.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) status: u16,
-    /// What is wrong; behind the first colon, what to do about it.
+    /// The problem, followed by the remedy after the first colon.
     sentence: String,
 }
 
@@ -73,7 +73,7 @@ impl From<CommandError> for Refusal {
             CommandError::UnknownMember(_) => 404,
             _ => 409,
         };
-        // These speak to programmers.
+        // The library's messages for these errors refer to its API, so use CLI terms.
         let sentence = match error {
             CommandError::UnknownMember(_) => {
                 "unknown member: list the members with gossip members".to_owned()
@@ -90,7 +90,7 @@ impl From<CommandError> for Refusal {
     }
 }
 
-/// Something in the request is wrong.
+/// A 400 Bad Request error.
 pub(super) fn wrong(sentence: impl ToString) -> Refusal {
     Refusal::new(400, sentence.to_string())
 }
@@ -109,7 +109,7 @@ impl Control {
             ("GET", ["v1", "members", name]) => self.member(name)?,
             ("GET", ["v1", "neighbours"]) => self.neighbours(),
             ("GET", ["v1", "map"]) => self.map(request),
-            // A key may hold slashes.
+            // A key may contain slashes.
             ("GET", ["v1", "map", key @ ..]) => self.values(&key_of(&key.join("/"))?)?,
             ("GET", ["v1", "agreement", key @ ..]) => self.agreement(&key_of(&key.join("/"))?),
             ("GET", ["v1", "config"]) => self.settings()?,
@@ -157,7 +157,7 @@ impl Control {
         Ok(Answer::Value(answer))
     }
 
-    /// Waits until what was commanded is on the disk, where there is a store.
+    /// Waits until earlier commands are durable, if the agent has a store.
     fn flush(&self) -> Result<(), Refusal> {
         match self.handle.flush(STORED_WITHIN) {
             Ok(()) | Err(NotStored::NoStore) => Ok(()),
@@ -168,8 +168,8 @@ impl Control {
         }
     }
 
-    /// Deletes a key of the shared map. Who is told that this is done can rely on it, so a key that the node does not know is
-    /// refused: others may have it.
+    /// Deletes a map key. A key that the node does not know is an error, because other members may
+    /// still have it and success would be misleading.
     fn delete(&self, key: Key) -> Result<Value, Refusal> {
         if !self.handle.delete(key)? {
             let sentence = self.handle.read(map::unknown_key);
@@ -179,7 +179,7 @@ impl Control {
         Ok(timed(json!({})))
     }
 
-    /// Has the agent leave, and remove what it keeps on disk if it is to forget that.
+    /// Makes the agent leave. With `forget`, it also removes its store.
     fn leave(&self, request: &Request) -> Result<Value, Refusal> {
         let forgets = match object(&request.body)?.get("forget") {
             Some(forgets) => forgets
@@ -195,7 +195,7 @@ impl Control {
         Ok(timed(json!({})))
     }
 
-    /// Takes over what the agent's file says now.
+    /// Reloads the config file.
     fn reload(&self) -> Result<Value, Refusal> {
         let reload = self.reload.as_ref();
         let reload = reload.ok_or_else(|| wrong("this agent has no config file"))?;
@@ -205,7 +205,7 @@ impl Control {
         }
     }
 
-    /// The settings that anybody may see.
+    /// The settings, without paths and handler commands.
     fn settings(&self) -> Result<Value, Refusal> {
         let reload = self.reload.as_ref();
         let shown = reload.map(|reload| reload.shown());
@@ -238,7 +238,7 @@ impl Control {
         })
     }
 
-    /// Asks the members, and tells what they answer.
+    /// Starts a query, and returns the filter for its events.
     fn query(&self, request: &Request) -> Result<Wanted, Refusal> {
         let number = self.queries.fetch_add(1, Ordering::Relaxed) + 1;
         let mut form = object(&request.body)?;
@@ -255,8 +255,8 @@ impl Control {
         })
     }
 
-    /// Adds seeds to those that the node has. Where some of these have names, the next look-up forgets the added ones: by
-    /// then they have answered, or they do not.
+    /// Adds seeds to the node. If any configured seed is a host name, the next DNS refresh drops
+    /// the added ones, which have had their chance to answer by then.
     fn add_seeds(&self, request: &Request) -> Result<Value, Refusal> {
         let form = object(&request.body)?;
         let named = form.get("seeds").and_then(Value::as_array);
@@ -278,7 +278,7 @@ impl Control {
     }
 }
 
-/// The member that a name, or the digits of an id, stand for.
+/// Finds a member by name or by hexadecimal id.
 pub(super) fn id_of(node: &Node, name: &str) -> Result<NodeId, Refusal> {
     let named = Name::new(name).ok().map(|name| NodeId::of(&name));
     let numbered = serde_json::from_value(name.into()).ok();
@@ -334,7 +334,7 @@ mod tests {
         Control::new(handle, Arc::new(peers), Arc::default(), config)
     }
 
-    /// The status and what is answered.
+    /// The status and body of the response.
     fn ask(control: &Control, method: &str, target: &str, body: &str) -> (u16, Value) {
         match control.answer(&Request::new(method, target, body.into())) {
             Answer::Value(value) => (200, value),
@@ -410,7 +410,7 @@ mod tests {
         assert_eq!(refused("GET", "/v1/events?since=soon", ""), 400);
         assert_eq!(refused("POST", "/v1/put", "{"), 400);
         assert_eq!(refused("POST", "/v1/seeds", r#"{"seeds": ["x"]}"#), 400);
-        // Reading changes nothing.
+        // A `GET` never changes anything.
         assert_eq!(refused("GET", "/v1/leave", ""), 404);
         let own = json!({ "id": control.handle.read(Node::id) }).to_string();
         assert_eq!(refused("POST", "/v1/forget", &own), 409);

@@ -1,4 +1,5 @@
-//! What an answer shows of the node. Members, values and agreements have the public form that `gossip-core` gives them.
+//! The responses of the read-only routes. Members, values and agreements use the serde form of
+//! `gossip-core`.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -14,23 +15,23 @@ use super::{Control, joined, timed};
 use crate::roster::{Entry, Roster};
 use crate::{map, seeds};
 
-/// How many members or keys are copied at a time: the node waits meanwhile.
+/// The number of members copied per acquisition of the node's lock.
 const PAGE: usize = 256;
 
-/// How many keys of the map an answer has at most.
+/// The maximum number of map keys in a response.
 const MAX_KEYS: usize = 1000;
 
-/// How many members an answer names of those that are down.
+/// The maximum number of down or suspect members listed in the status.
 const NAMED: usize = 100;
 
-/// Between two exchanges in which others know the same, there are rarely so many intervals.
+/// The number of intervals without a matching table hash that is still normal.
 const USUAL: u32 = 5;
 
-/// What is counted and named of all members.
+/// Member counts by status.
 #[derive(Default)]
 pub(super) struct Census {
     by_status: Map<String, Value>,
-    /// Those of whom something has to be said.
+    /// The down and suspect members, up to `NAMED`.
     named: Vec<(NodeId, Name, Status)>,
 }
 
@@ -72,13 +73,13 @@ impl Census {
 }
 
 impl Control {
-    /// This node and its cluster at a glance.
+    /// A summary of this node and its cluster.
     pub(crate) fn status(&self) -> Value {
         let settings = &self.config.node;
         let local = self.handle.local_addr();
         let (own, census) = self.handle.read(|node| {
             let metrics = node.metrics();
-            // Who has met others has found them through some seed, and what it refuses is no reason to be alone.
+            // Silent seeds and refused datagrams matter only while the node knows no other member.
             let (silent, refused) = match node.members().nth(1) {
                 None => (seeds::silent(node, local), seeds::refused(&metrics)),
                 Some(_) => (Vec::new(), None),
@@ -137,13 +138,12 @@ impl Control {
         timed(joined(own, rest))
     }
 
-    /// Those that were there when this agent ran last, and of which it has not heard since.
+    /// The members of the previous run that have not been seen since this agent started.
     pub(super) fn missing(&self) -> Vec<Entry> {
         self.peers.roster().map(Roster::missing).unwrap_or_default()
     }
 
-    /// How long no other member has known the same as this node. Zero while that is normal: exchanges come several times in an
-    /// interval.
+    /// How long the table hash has matched no peer's, or zero if that is under `USUAL` intervals.
     pub(super) fn unsettled(&self) -> Duration {
         let unsettled = self.handle.unsettled();
         match unsettled < USUAL * self.config.node.interval {
@@ -152,21 +152,21 @@ impl Control {
         }
     }
 
-    /// All members, this node included, in the order of their names.
+    /// All members, including this node, sorted by name.
     pub(super) fn members(&self) -> Value {
         let mut members = self.snapshots(|_| true);
         members.sort_by(|a, b| a.name.cmp(&b.name));
         members.into_iter().map(|one| self.form(one)).collect()
     }
 
-    /// The members whose heartbeats this node hears.
+    /// The members that this node monitors, highest phi first.
     pub(super) fn neighbours(&self) -> Value {
         let mut members = self.snapshots(|member| member.phi.is_some());
         members.sort_by(|a, b| b.phi.unwrap_or(0.0).total_cmp(&a.phi.unwrap_or(0.0)));
         members.into_iter().map(|one| self.form(one)).collect()
     }
 
-    /// One member: who observes it, who votes against it, and when it has written what it shows.
+    /// One member, with its observers, the votes against it and its attributes' write times.
     pub(super) fn member(&self, name: &str) -> Result<Value, Refusal> {
         let (snapshot, more) = self.handle.read(|node| {
             let id = id_of(node, name)?;
@@ -206,7 +206,7 @@ impl Control {
         written.into_iter().map(Written::form).collect()
     }
 
-    /// All values that stand under a key of the shared map, the latest first.
+    /// All siblings of a map key, newest first.
     pub(super) fn values(&self, key: &Key) -> Result<Value, Refusal> {
         let written: Vec<_> = self.handle.read(|node| {
             let readings = node.siblings(key);
@@ -224,7 +224,7 @@ impl Control {
         Ok(written.into_iter().map(Written::form).collect())
     }
 
-    /// Who shows what of an attribute.
+    /// The live members, grouped by their value of an attribute.
     pub(super) fn agreement(&self, key: &Key) -> Value {
         let (agreement, names) = self.handle.read(|node| {
             let agreement = node.agreement(key);
@@ -242,7 +242,7 @@ impl Control {
         form
     }
 
-    /// Copies the members that are wanted, some at a time.
+    /// Copies the matching members, `PAGE` at a time.
     pub(super) fn snapshots(
         &self,
         wanted: impl Fn(&MemberSnapshot) -> bool,
@@ -262,10 +262,10 @@ impl Control {
         }
     }
 
-    /// The public form of a member, with the time since when it has its status.
+    /// A member as JSON, with the time of its last status change.
     fn form(&self, member: MemberSnapshot) -> Value {
         let up_since = match member.status {
-            // It went at a time that this agent has not seen.
+            // `up_since` does not say when it went down or left.
             Status::Down | Status::Left => None,
             _ => member.up_since.map(|time| time.as_millis()),
         };
@@ -273,14 +273,14 @@ impl Control {
         timed(joined(json!(member), json!({ "since_ms": since })))
     }
 
-    /// When a member's status has changed, in milliseconds since 1970.
+    /// When a member's status last changed, in Unix milliseconds.
     fn changed(&self, id: NodeId) -> Option<u64> {
         let since = self.peers.changed(id)?.duration_since(UNIX_EPOCH);
         u64::try_from(since.ok()?.as_millis()).ok()
     }
 }
 
-/// A value of the shared map, and who has written it. Its form takes longer to make than the copy, for which the node waits.
+/// A copy of a map value and its writer, so that the JSON can be built outside the node's lock.
 struct Written {
     key: String,
     value: Option<gossip_core::Value>,
@@ -313,13 +313,13 @@ impl Written {
     }
 }
 
-/// An id with the name, where that is known.
+/// A member's id, and its name if known.
 fn named(node: &Node, id: NodeId) -> Value {
     let name = node.member(id).map(|member| member.name());
     json!({ "id": id, "name": name })
 }
 
-/// A seed that is of no use, and why.
+/// An unusable seed, with the reason.
 fn without(seed: &impl ToString, reason: Option<&str>) -> Value {
     json!({ "seed": seed.to_string(), "reason": reason })
 }

@@ -1,4 +1,4 @@
-//! Reads settings from a file, and writes them as one. What is wrong is told with its line and a remedy.
+//! Reads and writes the config file. Errors give the line number and a remedy.
 
 use std::fs;
 use std::path::Path;
@@ -31,7 +31,7 @@ impl Settings {
     }
 
     pub(crate) fn parse(text: &str) -> Result<Self, toml::de::Error> {
-        // Only this error knows its place in the text.
+        // Only errors from parsing the text directly have a position.
         let said: Self = toml::from_str(text)?;
         let mut all = Self::of(said.preset).table();
         lay(&mut all, toml::from_str(text)?);
@@ -46,7 +46,7 @@ impl std::fmt::Display for Settings {
     }
 }
 
-/// Replaces what is in a table by what another one says.
+/// Recursively merges `over` into `under`.
 fn lay(under: &mut Table, over: Table) {
     for (key, value) in over {
         match (under.get_mut(&key), value) {
@@ -58,7 +58,7 @@ fn lay(under: &mut Table, over: Table) {
     }
 }
 
-/// Lists the fields in which two tables differ. Their names begin with `section`.
+/// Appends the names of the fields in which two tables differ, prefixed with `section`.
 #[cfg(unix)]
 pub(super) fn differ(section: &str, one: &Table, other: &Table, names: &mut Vec<String>) {
     let added = other.keys().filter(|key| !one.contains_key(*key));
@@ -74,7 +74,7 @@ pub(super) fn differ(section: &str, one: &Table, other: &Table, names: &mut Vec<
     }
 }
 
-/// Settings that people look for at the top of the file, and the sections in which they stand.
+/// Keys that are often misplaced at the top level, with their correct sections.
 const ELSEWHERE: [(&str, &str); 7] = [
     ("key_file", "encryption"),
     ("socket", "control"),
@@ -85,7 +85,7 @@ const ELSEWHERE: [(&str, &str); 7] = [
     ("fanout", "protocol"),
 ];
 
-/// What the parser found wrong, in one sentence with a remedy.
+/// Formats a parser error as one sentence with a remedy.
 fn sentence(message: &str) -> String {
     // Such as: unknown field `a`, expected one of `b`, `c`
     let mut words = quoted(message);

@@ -1,4 +1,5 @@
-//! The options of the command line that a file may say, too. Each has a variable of its own: see [`crate::variables`].
+//! The flags that override the config file. Each also has an environment variable: see
+//! [`crate::variables`].
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -117,8 +118,8 @@ pub(crate) struct Flags {
 }
 
 impl Flags {
-    /// What the file says, or else the defaults, with these options and their variables over it. A list takes the place of
-    /// the file's list; of attributes, those of the same key are replaced.
+    /// Applies the flags and variables over the file, or over the defaults without one. A list
+    /// replaces the file's list, except that attributes are merged by key.
     pub(crate) fn settings(&self) -> Result<Settings, Failure> {
         let flags = self.clone();
         let read = flags.config.as_deref().map(Settings::read).transpose();
@@ -172,7 +173,7 @@ fn replace<T>(list: &mut Vec<T>, given: Vec<T>) {
     }
 }
 
-/// Another option says how to do what is not done without this one.
+/// The error for a missing flag that another flag depends on.
 fn missing(option: &str) -> Failure {
     Failure::Usage(format!("{option} is missing: add it, or see --help"))
 }

@@ -1,6 +1,6 @@
-//! What an agent is started with: the options of its command line, before its file, before a preset.
+//! The agent's configuration. Flags override the config file, which overrides the preset.
 //!
-//! [`Settings`] is the whole of it, in the form of the file. [`flags`] lays the options over it.
+//! [`Settings`] holds all of it, in the structure of the file. [`flags`] applies the flags.
 
 mod file;
 mod flags;
@@ -30,7 +30,7 @@ use crate::{Failure, parse, store};
 pub(crate) use flags::Flags;
 use protocol::Protocol;
 
-/// The settings of an agent. Each has a value before a file says another one, but for its name.
+/// The agent's settings. All except the name have a default.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Settings {
@@ -44,7 +44,7 @@ pub(crate) struct Settings {
     seeds: Vec<String>,
     expect: u16,
     attributes: BTreeMap<Key, Value>,
-    /// The folder with what the node keeps over restarts.
+    /// The directory for persistent state.
     state_dir: Option<PathBuf>,
     admit: Admit,
     encryption: Keys,
@@ -52,18 +52,18 @@ pub(crate) struct Settings {
     pub(crate) control: Control,
     #[cfg(unix)]
     pub(crate) http: Http,
-    /// What the agent asks for besides the default before it says that it is ready.
+    /// Additional readiness conditions.
     #[cfg(unix)]
     pub(crate) ready: Ready,
     log: Log,
     protocol: Protocol,
-    /// What is started when something happens.
+    /// The event handlers.
     #[cfg(unix)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) on: Vec<Rule>,
 }
 
-/// The values that `[protocol]` has where nothing else is said.
+/// The set of defaults for `[protocol]`.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Preset {
@@ -73,7 +73,7 @@ enum Preset {
     Local,
 }
 
-/// Whom the node hears.
+/// The nodes that are admitted to the cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Admit {
@@ -122,7 +122,7 @@ impl Default for Keys {
 pub(crate) struct Control {
     pub(crate) enabled: bool,
     pub(crate) socket: Option<PathBuf>,
-    /// Whose members may ask the agent, besides its own user.
+    /// A Unix group whose members may also use the socket.
     pub(crate) group: Option<String>,
 }
 
@@ -151,7 +151,7 @@ impl Default for Log {
     }
 }
 
-/// Takes away what only the machine of the agent should know.
+/// Removes file paths and handler commands, which API clients must not see.
 #[cfg(unix)]
 fn hide(value: &mut serde_json::Value) {
     const HIDDEN: [&str; 5] = ["state_dir", "key_file", "socket", "token_file", "run"];
@@ -205,7 +205,7 @@ impl Settings {
         }
     }
 
-    /// The node's name. Without one there is no node.
+    /// The node's name, which is required.
     pub(crate) fn name(&self) -> Result<&Name, Failure> {
         self.name.as_ref().ok_or_else(|| {
             let sentence =
@@ -233,7 +233,7 @@ impl Settings {
         self.encryption.key_file.as_deref()
     }
 
-    /// The file of what the node keeps over restarts, if it keeps anything.
+    /// The path of the store, if a state directory is set.
     pub(crate) fn store_file(&self) -> Result<Option<PathBuf>, Failure> {
         let folder = self.state_dir.as_deref();
         folder
@@ -241,7 +241,7 @@ impl Settings {
             .transpose()
     }
 
-    /// Opens what the node keeps over restarts, if it keeps anything.
+    /// Opens the store, if a state directory is set.
     pub(crate) fn store(&self) -> Result<Option<Store>, Failure> {
         let folder = self.state_dir.as_deref();
         folder
@@ -249,7 +249,7 @@ impl Settings {
             .transpose()
     }
 
-    /// Who was in the cluster when the agent ran last, if it keeps anything.
+    /// Opens the roster, if a state directory is set.
     pub(crate) fn roster(&self) -> Result<Option<Roster>, Failure> {
         let name = self.name()?;
         let folder = self.state_dir.as_deref();
@@ -257,7 +257,7 @@ impl Settings {
         Ok(file.map(|file| Roster::open(file, self.protocol.remove_after)))
     }
 
-    /// What the node is started with, and the file of its keys.
+    /// Builds the node's configuration, and reads the key file if there is one.
     pub(crate) fn config(&self) -> Result<(Config, Option<KeyFile>), Failure> {
         let mut config = Config::new(self.name()?.as_str(), self.bind);
         config.advertise = self.advertise;
@@ -285,12 +285,12 @@ impl Settings {
         Ok((config, key_file))
     }
 
-    /// Finds out whether an agent could start with these settings, without starting one.
+    /// Validates the settings without starting an agent.
     pub(crate) fn check(&self) -> Result<Config, Failure> {
         let (config, _) = self.config()?;
         let mut local = config.bind;
         if local.port() == 0 {
-            // The system would choose another one.
+            // Any port can stand in for the one that the OS would choose.
             local.set_port(1);
         }
         config.node(local, [0; 32], SystemTime::now().into())?;
@@ -318,7 +318,7 @@ impl Settings {
         names
     }
 
-    /// What those may see who ask the agent: no commands, and no paths of its machine.
+    /// The settings for API clients, without paths and handler commands.
     #[cfg(unix)]
     pub(crate) fn shown(&self) -> serde_json::Value {
         let mut all = serde_json::to_value(self).unwrap_or_default();
@@ -326,9 +326,9 @@ impl Settings {
         all
     }
 
-    /// All settings, as a file would say them.
+    /// All settings as a TOML table.
     fn table(&self) -> Table {
-        // Each of them has such a form, which tests make sure of.
+        // Tests ensure that every setting can be serialised.
         Table::try_from(self).unwrap_or_default()
     }
 }

@@ -1,4 +1,4 @@
-//! The section `[protocol]`: the settings of the protocol itself, under the names that they have in [`Config`].
+//! The `[protocol]` section. Its keys have the names of the fields of [`Config`].
 
 use std::time::Duration;
 
@@ -139,7 +139,7 @@ enum PhiModelText {
     Exponential,
 }
 
-/// A duration as people write it, such as `500ms`.
+/// Serialises a duration as text, such as `500ms`.
 mod time {
     use std::time::Duration;
 
@@ -161,7 +161,7 @@ mod time {
 mod tests {
     use super::*;
 
-    /// What a file may set elsewhere, or not at all.
+    /// The `Config` fields that are set outside `[protocol]`, or cannot be set in the file.
     const ELSEWHERE: [&str; 10] = [
         "cluster",
         "datacenter",
