@@ -34,8 +34,8 @@
 //!
 //! - The file holds a prefix of the batches, and each batch is atomic.
 //! - A batch is *acknowledged* once [`Store::wait`] or [`Store::poll_stored`] reports it. After a
-//!   crash or power loss at any point, including creation and compaction, the store opens with every
-//!   acknowledged batch. This assumes that the disk honours `fsync`.
+//!   crash or power loss at any point, including creation and compaction, the store opens with
+//!   every acknowledged batch. This assumes that the disk honours `fsync`.
 //! - Corruption that affects an acknowledged batch is reported as [`OpenError::Damaged`], never
 //!   rolled back silently. A missing or empty file, or an intact older copy, cannot be detected.
 //! - The memory of pending batches is proportional to the node's state.

@@ -88,7 +88,7 @@ enum Basis {
         parts: usize,
         /// [`Map::unnoted`](Map) when it was built.
         unnoted: u64,
-        /// The value of the map's death count that it is current with.
+        /// The map's death count when deaths were last appended.
         died: u64,
     },
 }

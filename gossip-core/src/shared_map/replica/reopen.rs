@@ -106,8 +106,8 @@ impl Map {
         }
     }
 
-    /// Moves the writes of one key out of the retiring log, oldest first. A local write of the key must
-    /// come after them.
+    /// Moves the writes of one key out of the retiring log, oldest first. A local write of the key
+    /// must come after them.
     pub(super) fn move_retiring_key(&mut self, key: &[u8]) {
         let Some(old) = self.retiring else { return };
         let Some(first) = self.first_of(key) else {

@@ -168,7 +168,7 @@ fn a_merge_in_steps_is_atomic_for_readers_events_and_the_store() {
         let (rng, time) = (&mut ChaCha8Rng::seed_from_u64(seed), &mut 10);
         let (mut receiver, sender) = diverged(rng, time);
         let chunks = delta(&receiver.map, &sender);
-        // The model makes the same local writes, and merges in one step at the moment of the commit.
+        // The model makes the same local writes, and merges in one step at the time of the commit.
         let mut model = receiver.map.clone();
         model.limit_steps(usize::MAX);
         assert!(!receive(&mut receiver.map, sender.own(), &chunks));
