@@ -113,10 +113,11 @@ impl State {
     /// Notes a list of seeds with its number, and gives the node its addresses. Both under one lock: of two lists that are
     /// given at the same time, the node has the one that counts.
     pub(crate) fn give_seeds(&mut self, now: Instant, list: SeedList, number: u64) {
-        let seeds = list.addresses();
+        if self.is_running() {
+            self.tell_wall(now);
+            self.node.handle_seeds(now, &list);
+        }
         self.seeds = (list, number);
-        // Refused by a node that is leaving, which needs none.
-        let _ = self.command(now, Command::SetSeeds { seeds });
         self.call();
     }
 

@@ -102,7 +102,8 @@ impl Config {
         wall: UnixTime,
     ) -> Result<Node, SpawnError> {
         let (settings, identity) = self.parts(local)?;
-        let node = Node::new(settings, identity, random, Instant::ORIGIN, wall)?;
+        let mut node = Node::new(settings, identity, random, Instant::ORIGIN, wall)?;
+        node.set_seed_order(&self.seeds()?);
         Ok(node)
     }
 
@@ -118,7 +119,8 @@ impl Config {
         records: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Node, SpawnError> {
         let (settings, identity) = self.parts(local)?;
-        let node = Node::restore(settings, identity, random, Instant::ORIGIN, wall, records)?;
+        let mut node = Node::restore(settings, identity, random, Instant::ORIGIN, wall, records)?;
+        node.set_seed_order(&self.seeds()?);
         Ok(node)
     }
 

@@ -114,13 +114,18 @@ pub struct Config {
     /// later. Default empty.
     pub attributes: Vec<(Key, Value)>,
     /// Addresses to contact when joining: three to five nodes that are usually up. The node skips
-    /// its own address, so all nodes can share one list. Default empty, which suits the first node
-    /// of a cluster.
+    /// its own address, so all nodes can share one list. The first listed seed may start the
+    /// cluster; see [`Node::readiness`](crate::Node::readiness). Default empty, which suits the
+    /// first node of a cluster.
     pub seeds: Vec<SocketAddr>,
     /// Whether more seeds will arrive through [`Command::SetSeeds`](crate::Command::SetSeeds), for
     /// example after a DNS lookup. A node without seeds starts a new cluster immediately; with this
     /// set, it first waits three intervals for an answer. Default `false`.
     pub seeds_to_come: bool,
+    /// Whether this node may start a cluster when none of its seeds answers. Without it, such a
+    /// node is not [ready](crate::Node::readiness) until it finds a member, unless it is the first
+    /// listed seed. It contacts its seeds either way. Set it on one node at most. Default `false`.
+    pub bootstrap: bool,
     /// The number of members that the node must know before it completes its join, counting itself
     /// and members that are live, joining or down. Set it when the cluster size is known, so that
     /// nodes that start together or during a partition do not each form a cluster. A node that
@@ -283,6 +288,7 @@ impl Config {
             attributes: Vec::new(),
             seeds: Vec::new(),
             seeds_to_come: false,
+            bootstrap: false,
             expect: 0,
             admit: Admission::everybody(),
             interval: Duration::from_secs(1),

@@ -189,8 +189,8 @@ pub use hlc::Stamp;
 pub use identity::{Generation, Identity, IdentityError, MAX_NAME, Name, NameError, NodeId};
 pub use metrics::{Dropped, Metrics, Sample, SampleKind};
 pub use node::{
-    Agreement, Broadcast, Heartbeats, Member, MemberSnapshot, Node, Shown, Standing, Status,
-    Transmit, Vote,
+    Agreement, Broadcast, Heartbeats, Member, MemberSnapshot, Node, Readiness, Shown, Standing,
+    Status, Transmit, Vote,
 };
 pub use query::{AnswerToken, MAX_QUERIES, QueryId, Targets};
 pub use seed::{Seed, SeedError, SeedList};

@@ -65,13 +65,13 @@ pub struct SeedError(pub String);
 ///
 /// 1. it looks up all [`names`](Self::names);
 /// 2. for each it tells the result: [`found`](Self::found) or [`missed`](Self::missed);
-/// 3. it gives the node [`Command::SetSeeds`](crate::Command::SetSeeds) with all
-///    [`addresses`](Self::addresses);
+/// 3. it passes the list to [`Node::handle_seeds`](crate::Node::handle_seeds);
 /// 4. it waits for the [`pause`](Self::pause).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SeedList {
     fixed: Vec<SocketAddr>,
     named: Vec<Named>,
+    first_is_name: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,6 +91,7 @@ impl SeedList {
         let mut seeds = Self {
             fixed: known.to_vec(),
             named: Vec::new(),
+            first_is_name: false,
         };
         for text in texts {
             match text.parse()? {
@@ -101,6 +102,7 @@ impl SeedList {
                     missed: None,
                 }),
             }
+            seeds.first_is_name |= seeds.fixed.is_empty();
         }
         Ok(seeds)
     }
@@ -110,6 +112,15 @@ impl SeedList {
     pub fn addresses(&self) -> Vec<SocketAddr> {
         let found = self.named.iter().flat_map(|named| &named.addresses);
         self.fixed.iter().chain(found).copied().collect()
+    }
+
+    /// The addresses of the first listed seed. Empty if it is a name that has not resolved.
+    #[must_use]
+    pub fn first(&self) -> &[SocketAddr] {
+        match self.named.first().filter(|_| self.first_is_name) {
+            Some(named) => &named.addresses,
+            None => self.fixed.get(..1).unwrap_or_default(),
+        }
     }
 
     /// The names to look up, as `host:port`.

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::mpsc;
 use std::thread;
 
-use gossip_core::{Command, SeedList};
+use gossip_core::SeedList;
 
 use crate::shared::Shared;
 
@@ -63,11 +63,7 @@ pub(crate) fn give(shared: &Shared, seeds: &SeedList, number: u64) {
         return;
     }
     state.faults.unresolved = seeds.unresolved();
-    let seeds = seeds.addresses();
-    // Refused by a node that has left, which needs none.
-    let _ = state
-        .node
-        .handle_command(shared.now(), Command::SetSeeds { seeds });
+    state.node.handle_seeds(shared.now(), seeds);
     drop(state);
     shared.wake();
 }

@@ -103,6 +103,7 @@ pub(super) fn vary(seed: u64, config: &mut Config, hosts: usize) {
         admit
     });
     v.vary(&mut config.admit, &admissions);
+    v.vary(&mut config.bootstrap, &[true]);
 }
 
 fn name_of(host: usize) -> gossip_core::Name {

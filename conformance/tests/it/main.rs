@@ -36,6 +36,7 @@ mod partition;
 mod paths;
 mod protocol;
 mod queries;
+mod readiness;
 mod removal;
 mod repair_floods;
 mod room;

@@ -136,8 +136,7 @@ impl Local {
         if self.standing != Standing::Joining {
             return;
         }
-        let known = context.table.living_len();
-        if known < usize::from(context.config.expect) {
+        if awaits_members(context) {
             let at = context.in_intervals(1);
             return context.timers.set(Timer::Announce, Some(at));
         }
@@ -160,6 +159,11 @@ impl Local {
             context.tell(Event::Joined { members, cause });
         }
         tells
+    }
+
+    /// Whether the node is up and has emitted [`Event::Joined`].
+    pub(super) fn has_joined(&self) -> bool {
+        self.standing == Standing::Up && !self.joining.is_to_be_told
     }
 
     /// Begins to leave. The caller pushes the latest entry.
@@ -231,6 +235,12 @@ impl Local {
             other => context.write(STATUS, Some(other.encode())),
         }
     }
+}
+
+/// Whether the node knows fewer members than `Config::expect`.
+pub(super) fn awaits_members(context: &Context) -> bool {
+    let known = context.table.living_len();
+    known < usize::from(context.config.expect)
 }
 
 /// Sets when the next step of leaving is due: late enough for the news to cross the cluster while this

@@ -8,6 +8,7 @@
 //! | part | what it does |
 //! |---|---|
 //! | [`lifecycle`] | joins, leaves, refutes votes, raises the generation |
+//! | [`readiness`] | decides whether the node is ready to serve |
 //! | [`name_conflict`] | settles which of two live nodes keeps a name |
 //! | [`attributes`] | writes what the application sets |
 //! | [`broadcast`] | writes events of the application, and tells those of others |
@@ -25,6 +26,7 @@ pub(crate) mod attributes;
 pub(crate) mod broadcast;
 mod lifecycle;
 mod name_conflict;
+pub(crate) mod readiness;
 pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
@@ -63,6 +65,7 @@ pub enum Standing {
 pub(crate) struct Local {
     standing: Standing,
     joining: Joining,
+    readiness: readiness::Tracker,
     /// When this node announced itself, by the clocks of the members that it knew.
     up_since: UnixTime,
     /// How often the departure has been announced.
@@ -78,6 +81,7 @@ impl Local {
         Self {
             standing: Standing::Joining,
             joining: Joining::default(),
+            readiness: readiness::Tracker::default(),
             up_since: UnixTime::from_millis(0),
             farewells: 0,
             conflict: None,

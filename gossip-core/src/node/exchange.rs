@@ -69,7 +69,9 @@ impl Node {
         #[cfg(feature = "map")]
         if head.leg == FIRST_LEG {
             let (map, items) = (datagram.found.map, datagram.items);
-            if !self.shared_map.agrees(map) {
+            if self.shared_map.agrees(map) {
+                self.shared_map.on_equal_summary(&self.context, sender.id);
+            } else {
                 let peer = self.map_peer(from, sender);
                 self.shared_map
                     .on_summary(&mut self.context, peer, head.mode, map, items);

@@ -23,6 +23,7 @@
 //! | `queries` | questions of others, and the answers to them (feature `queries`) |
 //! | `storing` | outputs: what to keep over restarts (feature `store`) |
 //! | [`outbox`], [`events`] | outputs: the bounded queues |
+//! | [`readiness`] | the readiness view |
 //! | [`view`] | what the application may look at |
 //!
 //! # Invariants
@@ -42,6 +43,7 @@ mod keys;
 mod outbox;
 #[cfg(feature = "queries")]
 mod queries;
+mod readiness;
 mod receive;
 mod settle;
 mod snapshot;
@@ -99,6 +101,7 @@ pub use crate::failure::Heartbeats;
 pub use crate::local::Standing;
 pub use crate::local::agreement::{Agreement, Shown};
 pub use crate::local::broadcast::Broadcast;
+pub use crate::local::readiness::Readiness;
 pub use encode::Transmit;
 pub use snapshot::MemberSnapshot;
 pub use view::{Member, Status, Vote};

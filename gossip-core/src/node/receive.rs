@@ -58,6 +58,9 @@ impl Node {
         if !self.context.admits(datagram.sender.id) {
             return count(&mut self.context.metrics.dropped.stranger);
         }
+        if datagram.sender == self.context.sender() {
+            self.local.on_own_datagram(&self.context, from);
+        }
         let skipped = &mut self.context.metrics.items_skipped;
         *skipped = skipped.saturating_add(datagram.found.skipped);
         let room = Room::of(opened.body.len());

@@ -85,6 +85,7 @@ impl Node {
         let next = next.chain(introduces_at).min();
         self.context.timers.set(Timer::Verdicts, next);
         self.local.review_agreements(&mut self.context);
+        self.review_readiness();
     }
 
     /// Tells the application of members that are up, and what they say of themselves: of all that can be told

@@ -118,6 +118,8 @@ impl Node {
     ///   [`Event::AttributesNotRestored`](crate::Event::AttributesNotRestored) lists those that no
     ///   longer fit.
     /// - It looks for the cluster at the addresses of all members that it knew, too, and not only at the seeds.
+    /// - The stored map does not make it [ready](Self::readiness), because the cluster may have
+    ///   moved on. It needs another member, unless it may start a cluster.
     ///
     /// O(n log n) in the number of records.
     ///
@@ -150,6 +152,7 @@ impl Node {
         let known = stored.addresses.iter().map(|(id, at)| (*id, *at));
         let mut known: Vec<(NodeId, SocketAddr)> = known.filter(is_sought).collect();
         // While others may answer, this node does not take itself for the first.
+        let seeds_to_come = config.seeds_to_come;
         config.seeds_to_come |= !known.is_empty();
         // The clock may have gone back since. If it was wrong before, this life does not begin at what it said then. Its stamps
         // are put right as if the process had gone on.
@@ -158,6 +161,8 @@ impl Node {
         let begins = if is_credible { wall.max(next) } else { wall };
         let mut node =
             Self::with_stored_attributes(config, identity, seed, now, begins, attributes)?;
+        // Stored members delay the join, but they are not seeds: readiness does not wait for them.
+        node.context.config.seeds_to_come = seeds_to_come;
         node.context.clock.set(now, wall);
         node.context.clock.resume(stored.stamp);
         #[cfg(feature = "map")]

@@ -15,6 +15,7 @@ mod limits;
 #[cfg(feature = "map")]
 mod nat;
 mod queries;
+mod readiness;
 mod settings;
 #[cfg(feature = "store")]
 mod storing;

@@ -3,12 +3,17 @@
 //! It has what another node has once it has applied that one's delta to the end. But that one may be as new as this
 //! one. So being synced is handed on, from older members to younger ones: the delta of a synced member says so
 //! at its end, and whoever applies it is synced, too. It begins with the oldest member, which has nobody to ask.
+//!
+//! A node whose seeds do not answer is the oldest member that it knows, so its sync ends at once.
+//! If it finds the cluster later, ordinary anti-entropy brings the map, and the node only watches
+//! for evidence that it has caught up (rule N3c).
 
 use alloc::vec::Vec;
 
 use super::replica::Map;
 use crate::context::Context;
 use crate::identity::NodeId;
+use crate::local::readiness::MapSync;
 use crate::membership::{Condition, Record, Table};
 use crate::rng::below;
 use crate::time::UnixTime;
@@ -16,6 +21,9 @@ use crate::time::UnixTime;
 /// Rounds after which a node takes what it has for the whole map although no synced member has answered. The older
 /// ones may be microcontrollers without a map.
 const MOST_ROUNDS: u8 = 30;
+
+/// The age of a member that is not up: younger than any other.
+const NOT_UP: UnixTime = UnixTime::from_millis(u64::MAX);
 
 /// How far a node has come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,6 +34,8 @@ pub(super) enum FirstSync {
     /// It has asked members for what it lacks, in so many rounds. It asks each of them twice in a row: the first time,
     /// a member that has not met it only wants to know whether it is where it says.
     Asking(u8, Option<NodeId>),
+    /// The sync ended while no other member was live. Counts the idle rounds since one was found.
+    Unconfirmed(u8),
     /// It is synced, and its application was told.
     Done,
 }
@@ -33,7 +43,26 @@ pub(super) enum FirstSync {
 impl FirstSync {
     /// Whether this node has had the whole map, and its application was told.
     pub(super) const fn is_done(self) -> bool {
-        matches!(self, Self::Done)
+        matches!(self, Self::Unconfirmed(_) | Self::Done)
+    }
+
+    pub(super) const fn progress(self, map: &Map) -> MapSync {
+        match self {
+            Self::Joining | Self::Asking(..) => MapSync::Pending,
+            Self::Unconfirmed(_) if !map.has_synced_delta() => MapSync::Unconfirmed,
+            Self::Unconfirmed(_) | Self::Done => MapSync::Confirmed,
+        }
+    }
+
+    /// A peer holds the same map. That confirms the sync if the peer is older, since a younger one
+    /// may not have the map yet. The oldest member has to rely on any member that is up.
+    pub(super) fn on_equal_summary(&mut self, context: &Context, peer: NodeId) {
+        if matches!(self, Self::Unconfirmed(_)) {
+            let (own, other) = (age(&context.table, context.own), age(&context.table, peer));
+            if other < own || (other.0 != NOT_UP && is_oldest(context)) {
+                *self = Self::Done;
+            }
+        }
     }
 
     /// This node has joined.
@@ -44,23 +73,33 @@ impl FirstSync {
 
     /// Restarts the timeout, because a member has answered with a map that does not fit.
     pub(super) const fn extend(&mut self) {
-        if let Self::Asking(rounds, _) = self {
+        if let Self::Asking(rounds, _) | Self::Unconfirmed(rounds) = self {
             *rounds = 0;
         }
     }
 
     /// Whether the application is to be told now that this node is synced.
-    pub(super) fn ends(&mut self, map: &Map) -> bool {
+    pub(super) fn ends(&mut self, context: &Context, map: &Map) -> bool {
         let ends = matches!(self, Self::Asking(..)) && map.is_synced();
         if ends {
-            *self = Self::Done;
+            *self = match context.table.live_len() {
+                ..=1 => Self::Unconfirmed(0),
+                _ => Self::Done,
+            };
         }
         ends
     }
 
     /// Whom to ask for a delta in this round. The map is synced if there is nobody who could have more.
     pub(super) fn next(&mut self, context: &mut Context, map: &mut Map) -> Option<NodeId> {
-        let Self::Asking(rounds, asked) = self else {
+        if let Self::Unconfirmed(rounds) = *self {
+            *self = match context.table.live_len() {
+                ..=1 => Self::Unconfirmed(0),
+                _ if rounds >= MOST_ROUNDS => Self::Done,
+                _ => Self::Unconfirmed(rounds.saturating_add(1)),
+            };
+        }
+        let (Self::Asking(rounds, asked), false) = (self, map.is_synced()) else {
             return None;
         };
         if *rounds >= MOST_ROUNDS || is_oldest(context) {
@@ -87,7 +126,7 @@ fn age(table: &Table, id: NodeId) -> (UnixTime, NodeId) {
     let record = table.get(id);
     let live = record.filter(|record| record.condition == Condition::Live);
     let since = live.and_then(Record::up_since);
-    (since.unwrap_or(UnixTime::from_millis(u64::MAX)), id)
+    (since.unwrap_or(NOT_UP), id)
 }
 
 /// One of the members with which this node exchanges: of the older half of those that are older, or any if none is. So
@@ -135,11 +174,48 @@ mod tests {
         for _ in 0..MOST_ROUNDS {
             let asked = first_sync.next(&mut context, &mut map);
             assert_eq!(asked, Some(older));
-            assert!(!first_sync.ends(&map));
+            assert!(!first_sync.ends(&context, &map));
         }
         assert_eq!(first_sync.next(&mut context, &mut map), None);
-        assert!(first_sync.ends(&map) && first_sync.is_done());
-        assert!(!first_sync.ends(&map), "it is told once");
+        assert!(first_sync.ends(&context, &map) && first_sync.is_done());
+        assert!(!first_sync.ends(&context, &map), "it is told once");
+    }
+
+    /// A node whose sync has ended while it was alone.
+    fn synced_alone() -> (Context, Map, FirstSync) {
+        let mut context = context(|_| ());
+        let (id, generation) = (context.own, Generation::ZERO);
+        let mut map = Map::new(Origin { id, generation }, "", 0);
+        let mut first_sync = FirstSync::Asking(0, None);
+        assert_eq!(first_sync.next(&mut context, &mut map), None);
+        assert!(first_sync.ends(&context, &map) && first_sync.is_done());
+        (context, map, first_sync)
+    }
+
+    #[test]
+    fn a_sync_that_ended_alone_is_confirmed_thirty_rounds_after_a_member_is_found() {
+        let (mut context, mut map, mut first_sync) = synced_alone();
+        for _ in 0..2 * MOST_ROUNDS {
+            assert_eq!(first_sync.next(&mut context, &mut map), None);
+        }
+        context.learn(1);
+        for _ in 0..=MOST_ROUNDS {
+            assert_eq!(first_sync.progress(&map), MapSync::Unconfirmed);
+            assert_eq!(first_sync.next(&mut context, &mut map), None);
+        }
+        assert_eq!(first_sync.progress(&map), MapSync::Confirmed);
+        assert!(!first_sync.ends(&context, &map), "the event fires once");
+    }
+
+    #[test]
+    fn only_an_older_member_with_the_same_map_confirms_a_sync_that_ended_alone() {
+        let (mut context, map, mut first_sync) = synced_alone();
+        let (older, younger) = (context.learn(1), context.learn(u16::MAX));
+        assert!(older < context.own && context.own < younger);
+        first_sync.on_equal_summary(&context, younger);
+        assert_eq!(first_sync.progress(&map), MapSync::Unconfirmed);
+        first_sync.on_equal_summary(&context, older);
+        assert_eq!(first_sync.progress(&map), MapSync::Confirmed);
     }
 
     #[test]

@@ -27,6 +27,7 @@ use crate::event::Event;
 use crate::failure::votes::Votes;
 use crate::hlc::Stamp;
 use crate::identity::{Generation, NodeId};
+use crate::local::readiness::MapSync;
 use crate::state::room::Room;
 #[cfg(feature = "store")]
 use crate::store::{RestoreError, StoreBatch};
@@ -78,6 +79,16 @@ impl SharedMap {
     /// Whether this node has had the whole map.
     pub(crate) const fn is_synced(&self) -> bool {
         self.first_sync.is_done()
+    }
+
+    /// The progress of the initial sync, for readiness.
+    pub(crate) const fn sync_progress(&self) -> MapSync {
+        self.first_sync.progress(&self.map)
+    }
+
+    /// A peer's summary equals this node's.
+    pub(crate) fn on_equal_summary(&mut self, context: &Context, peer: NodeId) {
+        self.first_sync.on_equal_summary(context, peer);
     }
 
     /// The number of peers whose writes do not fit into the map.
@@ -146,8 +157,7 @@ impl SharedMap {
         if self.overflow_peers() > 0 {
             self.first_sync.extend();
         }
-        if !self.map.is_synced()
-            && !self.receiving.is_busy()
+        if !self.receiving.is_busy()
             && !self.map.is_busy()
             && let Some(member) = self.first_sync.next(context, &mut self.map)
         {
@@ -168,7 +178,7 @@ impl SharedMap {
 
     /// Tells the application once this node is synced.
     fn tell_synced(&mut self, context: &mut Context) {
-        if self.first_sync.ends(&self.map) {
+        if self.first_sync.ends(context, &self.map) {
             context.tell(Event::MapSynced);
         }
     }

@@ -407,7 +407,8 @@ impl Map {
                 self.write_prune_marker();
             }
         }
-        self.is_synced |= merge.end == ChunkEnd::Synced;
+        self.has_synced_delta |= merge.end == ChunkEnd::Synced;
+        self.is_synced |= self.has_synced_delta;
         ChunkOutcome::Applied {
             latest: merge.latest,
             own: standing,

@@ -181,6 +181,8 @@ pub struct Map {
     /// The number of tombstones collected.
     collected: u64,
     is_synced: bool,
+    /// Whether a complete delta from a synced peer has been applied.
+    has_synced_delta: bool,
     /// The budget of one [step](work).
     step: usize,
     /// The delta that is being merged.
@@ -222,6 +224,7 @@ impl Map {
             merged: 0,
             collected: 0,
             is_synced: false,
+            has_synced_delta: false,
             step: budget::STEP,
             merge: None,
             hidden_keys: 0,
@@ -236,6 +239,11 @@ impl Map {
     #[must_use]
     pub const fn is_synced(&self) -> bool {
         self.is_synced
+    }
+
+    /// Whether a complete delta from a synced peer has been applied.
+    pub(crate) const fn has_synced_delta(&self) -> bool {
+        self.has_synced_delta
     }
 
     /// Declares this replica synced, because no known peer could have more.

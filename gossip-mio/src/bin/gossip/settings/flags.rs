@@ -39,6 +39,11 @@ pub(crate) struct Flags {
     #[arg(long = "seed", env = "GOSSIP_SEED", value_name = "HOST:PORT", value_parser = parse::item(str::parse::<String>))]
     seeds: Vec<String>,
 
+    /// Let this node start a cluster if no seed answers. Otherwise it is not ready until it finds a
+    /// member, unless it is the first listed seed
+    #[arg(long, env = "GOSSIP_BOOTSTRAP", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
+    bootstrap: Option<bool>,
+
     /// Wait for this many members, including this node, before completing the join. Keeps nodes
     /// that start together from forming separate clusters
     #[arg(long, env = "GOSSIP_EXPECT", value_name = "N", value_parser = parse::members)]
@@ -130,6 +135,7 @@ impl Flags {
         all.cluster = flags.cluster.unwrap_or(all.cluster);
         all.datacenter = flags.datacenter.or(all.datacenter);
         all.bridge = flags.bridge.unwrap_or(all.bridge);
+        all.bootstrap = flags.bootstrap.unwrap_or(all.bootstrap);
         all.expect = flags.expect.unwrap_or(all.expect);
         all.attributes.extend(flags.attributes);
         all.state_dir = flags.state.or(all.state_dir);

@@ -42,6 +42,7 @@ pub(crate) struct Settings {
     datacenter: Option<Name>,
     bridge: bool,
     seeds: Vec<String>,
+    bootstrap: bool,
     expect: u16,
     attributes: BTreeMap<Key, Value>,
     /// The directory for persistent state.
@@ -187,6 +188,7 @@ impl Settings {
             datacenter: None,
             bridge: config.bridge,
             seeds: Vec::new(),
+            bootstrap: config.bootstrap,
             expect: config.expect,
             attributes: BTreeMap::new(),
             state_dir: None,
@@ -267,6 +269,7 @@ impl Settings {
         node.cluster.clone_from(&self.cluster);
         node.datacenter.clone_from(&self.datacenter);
         node.bridge = self.bridge;
+        node.bootstrap = self.bootstrap;
         node.expect = self.expect;
         node.encryption = self.encryption.level;
         for range in &self.admit.ranges {

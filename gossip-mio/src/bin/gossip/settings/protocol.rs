@@ -162,13 +162,14 @@ mod tests {
     use super::*;
 
     /// The `Config` fields that are set outside `[protocol]`, or cannot be set in the file.
-    const ELSEWHERE: [&str; 10] = [
+    const ELSEWHERE: [&str; 11] = [
         "cluster",
         "datacenter",
         "bridge",
         "attributes",
         "seeds",
         "seeds_to_come",
+        "bootstrap",
         "expect",
         "admit",
         "keys",

@@ -1,0 +1,130 @@
+//! When the nodes of a cluster report that they are ready.
+
+use conformance::sim::Durability;
+use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND};
+use gossip_core::{Config, Event, Readiness};
+
+fn is_ready(number: usize) -> impl Fn(&Cluster) -> bool {
+    move |cluster| cluster.node(number).readiness().is_ready()
+}
+
+fn write_keys(cluster: &mut Cluster, keys: usize) {
+    for key in 0..keys {
+        cluster.put(key % 3, &format!("key {key}"), [b'x'; 100]);
+        cluster.pass(MILLI);
+    }
+    cluster.pass(5 * SECOND);
+}
+
+/// Runs until a node is ready, and returns the number of keys that it has at that moment.
+fn keys_when_ready(cluster: &mut Cluster, number: usize) -> usize {
+    for _ in 0..20_000 {
+        if is_ready(number)(cluster) {
+            return cluster.node(number).entries("key").count();
+        }
+        cluster.pass(MILLI);
+    }
+    panic!("{} after 20 s", cluster.node(number).readiness());
+}
+
+#[test]
+fn a_node_that_cannot_join_is_not_ready() {
+    let mistakes: &[fn(&mut Config)] = &[
+        #[cfg(feature = "encryption")]
+        |config| config.keys = vec![gossip_core::SecretKey::new([7; 32])],
+        |config| config.cluster = "other".into(),
+        |config| config.seeds[0].set_port(1),
+    ];
+    for mistake in mistakes {
+        let options = Cluster::of(3).seeds([0]).each(|number, config| {
+            if number == 2 {
+                mistake(config);
+            }
+        });
+        let mut cluster = options.start();
+        for _ in 0..120 {
+            cluster.pass(SECOND / 2);
+            assert!(!cluster.node(2).readiness().has_joined());
+        }
+        assert_eq!(cluster.node(2).readiness(), Readiness::NoSeedAnswered);
+        assert!(is_ready(0)(&cluster) && is_ready(1)(&cluster));
+        assert!(cluster.tells(2, |event| matches!(event, Event::Joined { .. })));
+        assert!(cluster.tells(2, |event| matches!(event, Event::MapSynced)));
+    }
+}
+
+#[test]
+fn a_node_that_joins_late_is_ready_only_with_the_whole_map() {
+    for (seed, keys) in [(1, 0), (2, 1), (3, 20), (4, 1000), (5, 1000)] {
+        let mut cluster = Cluster::of(3).spare(2).seed(seed).form();
+        write_keys(&mut cluster, keys);
+        cluster.isolate([3, 4]);
+        cluster.start(3);
+        cluster.start(4);
+        cluster.pass(MINUTE);
+        assert_eq!(cluster.node(3).readiness(), Readiness::NoSeedAnswered);
+        cluster.mend();
+        assert_eq!(keys_when_ready(&mut cluster, 3), keys, "seed {seed}");
+        let synced = cluster.count_told(|event| matches!(event, Event::MapSynced));
+        assert_eq!(synced, 2, "once per newcomer");
+    }
+}
+
+#[test]
+fn a_node_that_is_older_than_its_cluster_is_ready_only_with_the_whole_map() {
+    let mut cluster = Cluster::of(0).spare(4).start();
+    cluster.isolate([3]);
+    cluster.start(3);
+    cluster.pass(MINUTE);
+    (0..3).for_each(|number| cluster.start(number));
+    cluster.pass(10 * SECOND);
+    write_keys(&mut cluster, 1000);
+    cluster.mend();
+    assert_eq!(keys_when_ready(&mut cluster, 3), 1000);
+}
+
+#[test]
+fn a_ready_node_stays_ready_while_isolated_until_it_leaves() {
+    let mut cluster = Cluster::of(3).form();
+    cluster.cut_off([2]);
+    cluster.until(MINUTE, |cluster| cluster.node(2).is_isolated());
+    assert_eq!(cluster.node(2).readiness(), Readiness::Ready);
+    cluster.leave(2);
+    assert_eq!(cluster.node(2).readiness(), Readiness::Leaving);
+}
+
+#[test]
+fn a_restarted_first_seed_is_ready_only_with_the_whole_map() {
+    let mut cluster = Cluster::of(3).form();
+    write_keys(&mut cluster, 1000);
+    cluster.restart(0);
+    assert_eq!(keys_when_ready(&mut cluster, 0), 1000);
+}
+
+#[test]
+fn after_a_full_outage_a_restored_node_needs_a_member_unless_it_may_start_a_cluster() {
+    for first_has_seeds in [false, true] {
+        let options = Cluster::of(3).seeds([0]).disks(Durability::Synced);
+        let options = options.each(|number, config| {
+            if number == 0 && !first_has_seeds {
+                config.seeds.clear();
+            }
+        });
+        let mut cluster = options.form();
+        write_keys(&mut cluster, 20);
+        (0..3).for_each(|number| cluster.crash(number));
+
+        cluster.start(0);
+        assert_eq!(cluster.node(0).readiness(), Readiness::Joining);
+        assert_eq!(keys_when_ready(&mut cluster, 0), 20);
+        cluster.crash(0);
+
+        cluster.start(1);
+        cluster.pass(MINUTE);
+        assert_eq!(cluster.node(1).readiness(), Readiness::NoSeedAnswered);
+        // Neither is a seed: they find each other through their stores.
+        cluster.start(2);
+        assert_eq!(keys_when_ready(&mut cluster, 2), 20);
+        assert_eq!(keys_when_ready(&mut cluster, 1), 20);
+    }
+}

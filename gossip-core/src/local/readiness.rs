@@ -1,0 +1,186 @@
+//! Whether this node is ready to serve, and whether it may start a cluster on its own (rule N3b).
+
+use core::fmt;
+use core::net::SocketAddr;
+
+use super::{Local, Standing};
+use crate::context::Context;
+
+/// Whether a node has joined its cluster and has the shared map, or why not. See
+/// [`Node::readiness`](crate::Node::readiness).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
+#[non_exhaustive]
+pub enum Readiness {
+    /// The node is contacting its seeds or learning the member table.
+    Joining,
+    /// The node knows fewer members than [`Config::expect`](crate::Config::expect).
+    AwaitingMembers,
+    /// The node knows no other live member, and none of its seeds has an address yet.
+    SeedsUnresolved,
+    /// The node knows no other live member and may not start a cluster. It keeps contacting its
+    /// seeds.
+    NoSeedAnswered,
+    /// The node has joined and is waiting for the shared map.
+    Syncing,
+    /// The node has joined or started a cluster, and has the shared map.
+    Ready,
+    /// The node is announcing its departure.
+    Leaving,
+    /// The node has left, or has lost its name to another node.
+    Left,
+}
+
+impl Readiness {
+    /// Whether the node is [`Ready`](Self::Ready).
+    #[must_use]
+    pub const fn is_ready(self) -> bool {
+        matches!(self, Self::Ready)
+    }
+
+    /// Whether the node is a member of a cluster: [`Syncing`](Self::Syncing) or
+    /// [`Ready`](Self::Ready).
+    #[must_use]
+    pub const fn has_joined(self) -> bool {
+        matches!(self, Self::Syncing | Self::Ready)
+    }
+}
+
+impl fmt::Display for Readiness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Joining => "joining",
+            Self::AwaitingMembers => "waiting for the expected number of members",
+            Self::SeedsUnresolved => "no seed name has resolved",
+            Self::NoSeedAnswered => "no seed has answered",
+            Self::Syncing => "syncing the shared map",
+            Self::Ready => "ready",
+            Self::Leaving => "leaving",
+            Self::Left => "left",
+        })
+    }
+}
+
+/// The progress of the initial sync of the shared map.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(
+    not(feature = "map"),
+    expect(dead_code, reason = "a node without a map has nothing to sync")
+)]
+pub(crate) enum MapSync {
+    Pending,
+    /// The sync ended while no other member was live, so it says nothing about the cluster's map.
+    Unconfirmed,
+    Confirmed,
+}
+
+/// The seed that is listed first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum FirstSeed {
+    /// The first of `Config::seeds`.
+    #[default]
+    Configured,
+    /// A name without an address.
+    Unresolved,
+    Resolved(SocketAddr),
+}
+
+/// The state that readiness needs beyond the standing, the member table and the map.
+#[derive(Debug, Default)]
+pub(super) struct Tracker {
+    was_ready: bool,
+    first_seed: FirstSeed,
+    /// A seed address that leads back to this node, although the node advertises another one.
+    alias: Option<SocketAddr>,
+}
+
+impl Tracker {
+    fn first_seed(&self, context: &Context) -> Option<SocketAddr> {
+        match self.first_seed {
+            FirstSeed::Configured => context.config.seeds.first().copied(),
+            FirstSeed::Unresolved => None,
+            FirstSeed::Resolved(address) => Some(address),
+        }
+    }
+
+    fn may_start_cluster(&self, context: &Context) -> bool {
+        let config = &context.config;
+        let is_own = |seed| is_same(seed, context.address) || Some(seed) == self.alias;
+        config.bootstrap
+            || (config.seeds.is_empty() && !config.seeds_to_come)
+            || self.first_seed(context).is_some_and(is_own)
+    }
+}
+
+/// Compares two addresses regardless of IPv4 mapping and IPv6 scope.
+fn is_same(one: SocketAddr, other: SocketAddr) -> bool {
+    one.ip().to_canonical() == other.ip().to_canonical() && one.port() == other.port()
+}
+
+impl Local {
+    /// O(1).
+    pub(crate) fn readiness(&self, context: &Context, map: MapSync) -> Readiness {
+        let is_alone = context.table.live_len() <= 1;
+        match self.standing {
+            Standing::Left => Readiness::Left,
+            Standing::Leaving => Readiness::Leaving,
+            _ if self.readiness.was_ready => Readiness::Ready,
+            Standing::Joining if super::lifecycle::awaits_members(context) => {
+                Readiness::AwaitingMembers
+            }
+            _ if !self.has_joined() => Readiness::Joining,
+            _ if is_alone && !self.readiness.may_start_cluster(context) => {
+                match context.config.seeds.is_empty() {
+                    true => Readiness::SeedsUnresolved,
+                    false => Readiness::NoSeedAnswered,
+                }
+            }
+            _ => match map {
+                MapSync::Confirmed => Readiness::Ready,
+                MapSync::Unconfirmed if is_alone => Readiness::Ready,
+                MapSync::Unconfirmed | MapSync::Pending => Readiness::Syncing,
+            },
+        }
+    }
+
+    /// Latches readiness, so that the failure of other members does not take this node out of
+    /// service.
+    pub(crate) fn review_readiness(&mut self, context: &Context, map: MapSync) {
+        self.readiness.was_ready |= self.readiness(context, map).is_ready();
+    }
+
+    /// Records the addresses of the first listed seed.
+    ///
+    /// DNS rotates its answers, so the lowest address stands for the name: nodes that share a name
+    /// then agree on one of them. This node's address family is preferred, because the A and AAAA
+    /// records of a name usually belong to the same hosts.
+    pub(crate) fn set_first_seed(&mut self, context: &Context, addresses: &[SocketAddr]) {
+        let rank = |seed: &SocketAddr| (seed.is_ipv4() != context.address.is_ipv4(), *seed);
+        let lowest = addresses.iter().copied().min_by_key(rank);
+        self.readiness.first_seed = lowest.map_or(FirstSeed::Unresolved, FirstSeed::Resolved);
+    }
+
+    /// Makes the first of `Config::seeds` the first listed seed again.
+    pub(crate) const fn clear_first_seed(&mut self) {
+        self.readiness.first_seed = FirstSeed::Configured;
+    }
+
+    /// A datagram that this node sent has come back from `from`.
+    pub(crate) fn on_own_datagram(&mut self, context: &Context, from: SocketAddr) {
+        let Some(seed) = self.readiness.first_seed(context) else {
+            return;
+        };
+        // A datagram to 127.0.1.1, which Debian assigns to the host name, comes from 127.0.0.1.
+        let is_other_loopback = seed.ip().is_loopback()
+            && from.ip().is_loopback()
+            && seed.port() == from.port()
+            && !context.config.seeds.contains(&from);
+        if is_same(seed, from) || is_other_loopback {
+            self.readiness.alias = Some(seed);
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! When a node without peers is ready.
+
+use alloc::string::ToString;
+
+use super::*;
+use crate::node::Readiness;
+use crate::seed::SeedList;
+
+/// The readiness of the node at port 2 after the join timeout.
+fn alone(change: impl FnOnce(&mut Config)) -> Readiness {
+    let mut node = node_with("b", 2, change);
+    node.handle_timeout(at(4_000));
+    node.readiness()
+}
+
+#[test]
+fn only_the_first_seed_or_a_bootstrap_node_is_ready_alone() {
+    assert_eq!(node().readiness(), Readiness::Ready, "no seeds");
+    for (ports, bootstrap, expected) in [
+        (&[1][..], false, Readiness::NoSeedAnswered),
+        (&[1, 2], false, Readiness::NoSeedAnswered),
+        (&[2, 1], false, Readiness::Ready),
+        (&[1], true, Readiness::Ready),
+        (&[], false, Readiness::SeedsUnresolved),
+        (&[], true, Readiness::Ready),
+    ] {
+        let readiness = alone(|config| {
+            config.seeds = ports.iter().copied().map(address).collect();
+            config.seeds_to_come = ports.is_empty();
+            config.bootstrap = bootstrap;
+        });
+        assert_eq!(readiness, expected, "{ports:?}, {bootstrap}");
+    }
+}
+
+#[test]
+fn a_bootstrap_node_waits_for_its_seeds_and_for_the_expected_members() {
+    let node = node_with("b", 2, |config| {
+        config.seeds = [address(1)].into();
+        config.bootstrap = true;
+    });
+    assert_eq!(node.readiness(), Readiness::Joining);
+    let expecting = alone(|config| (config.bootstrap, config.expect) = (true, 2));
+    assert_eq!(expecting, Readiness::AwaitingMembers);
+}
+
+#[test]
+fn a_seed_name_stands_for_its_lowest_address_once_it_resolves() {
+    let other_family: SocketAddr = "[fd00::1]:1".parse().unwrap();
+    let dual_stack = "[::]:2".parse().unwrap();
+    for (first, expected) in [
+        (&[][..], Readiness::NoSeedAnswered),
+        (&[address(1)], Readiness::NoSeedAnswered),
+        (&[address(2), address(1)], Readiness::NoSeedAnswered),
+        (&[address(3), address(2)], Readiness::Ready),
+        (&[other_family, address(2)], Readiness::Ready),
+    ] {
+        // The node's own address is listed too, but not first.
+        let texts = ["first:1".to_string(), address(2).to_string()];
+        let mut list = SeedList::parse(&[], &texts).unwrap();
+        let mut node = node_with("b", 2, |config| config.seeds_to_come = true);
+        node.handle_seeds(at(1), &list);
+        node.handle_timeout(at(4_000));
+        assert_eq!(node.readiness(), Readiness::NoSeedAnswered);
+        list.found("first:1", first.iter().copied(), dual_stack);
+        node.handle_seeds(at(4_001), &list);
+        assert_eq!(node.readiness(), expected, "{first:?}");
+    }
+}
+
+#[test]
+fn a_node_recognises_itself_as_the_first_seed_under_another_address() {
+    let (other, own) = ("192.0.2.1:2", "192.0.2.2:2");
+    for (seeds, from, expected) in [
+        ([own, other], own, Readiness::Ready),
+        ([other, own], own, Readiness::NoSeedAnswered),
+        (["127.0.1.1:2", other], "127.0.0.1:2", Readiness::Ready),
+        (
+            ["127.0.1.1:2", "127.0.0.1:2"],
+            "127.0.0.1:2",
+            Readiness::NoSeedAnswered,
+        ),
+    ] {
+        let mut node = node_with("b", 2, |config| {
+            config.seeds = seeds.map(|seed| seed.parse().unwrap()).into();
+        });
+        let (_, datagram) = next(&mut node, at(0)).unwrap();
+        node.handle_datagram(at(1), from.parse().unwrap(), &datagram);
+        node.handle_timeout(at(4_000));
+        assert_eq!(node.readiness(), expected, "{seeds:?}");
+    }
+}
