@@ -1,8 +1,8 @@
-//! The questions of others.
+//! Incoming queries.
 //!
-//! A question is told to the application once, however often it comes. Its answer is kept, and sent again whenever the
-//! asker asks again. After the asker's timeout the answer goes, and a little later the question: by then no late copy of
-//! it is on its way.
+//! Each request is emitted to the application once, however often it arrives. Its answer is cached
+//! and sent again for each retransmission. The answer is dropped after the requester's timeout, and
+//! the request a little later, when no duplicate can still be in flight.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -15,70 +15,70 @@ use crate::event::Event;
 use crate::time::Instant;
 use crate::wire::message::{Sender, Ticket};
 
-/// The most questions that are remembered at a time. Further ones are not told, and counted.
+/// The maximum number of remembered requests. Further ones are counted and dropped.
 const MOST: usize = 1024;
 
-/// The most bytes of answers that are kept. Beyond that the oldest goes, and is not repeated.
+/// The maximum total size of cached answers. Beyond it, the oldest is evicted and not sent again.
 const MOST_BYTES: usize = 65_536;
 
-/// For so many intervals after its time is over a question is known again.
+/// The number of intervals after its deadline for which a request is recognised as a duplicate.
 const LINGERS: u32 = 10;
 
-/// The questions that this node has been asked. See the [module](self).
+/// The requests that this node has received. See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Answering {
-    /// The latest last.
+    /// Oldest first.
     questions: Vec<Question>,
 }
 
 #[derive(Debug)]
 struct Question {
-    /// Who asks, in the life and at the address from which it has asked last.
+    /// The requester, with the generation and address of its latest retransmission.
     asker: Sender,
     address: SocketAddr,
     ticket: Ticket,
-    /// The bytes of its name and payload.
+    /// The size of its topic and payload, in bytes.
     size: usize,
-    /// When its time is over.
+    /// The deadline for the answer.
     until: Instant,
     answer: Answer,
-    /// Whether the answer waits for the asker to prove its address.
+    /// Whether the answer is waiting for address validation.
     is_held: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 enum Answer {
-    /// The application has yet to give it.
+    /// The application has not answered yet.
     Awaited,
-    /// It has been given.
+    /// The cached answer.
     Given(Value),
-    /// It has been given, and is kept no longer.
+    /// The answer has been evicted or has expired.
     Dropped,
 }
 
-/// What is asked.
+/// A decoded request.
 #[derive(Debug)]
 pub(crate) struct Said<'a> {
     pub(crate) ticket: Ticket,
-    /// The milliseconds that are left for the answer.
+    /// The milliseconds left for the answer.
     pub(crate) left: u16,
     pub(crate) name: Key,
     pub(crate) payload: &'a [u8],
 }
 
-/// An answer that is due.
+/// An answer that is ready to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reply {
     pub(crate) to: SocketAddr,
     pub(crate) asker: Sender,
     pub(crate) ticket: Ticket,
-    /// Whether the answer is no longer than the question. Then it may go to an address that has not been proved.
+    /// Whether the answer is no longer than the request, so it may go to an unvalidated address.
     pub(crate) is_short: bool,
 }
 
 impl Answering {
-    /// A member asks. Tells the application, unless it has been told of this question. Returns the answer, if there is one
-    /// to repeat.
+    /// Handles a request. Emits it if it is new; for a duplicate, returns the cached answer, if
+    /// any.
     pub(crate) fn on_question(
         &mut self,
         context: &mut Context,
@@ -119,11 +119,11 @@ impl Answering {
         None
     }
 
-    /// The application answers.
+    /// Records the application's answer.
     ///
     /// # Errors
-    /// [`CommandError::QuestionOver`] if the time is over, or if the question has been answered.
-    /// [`CommandError::EntryTooLarge`].
+    /// [`CommandError::QuestionOver`] if the query has timed out or was already answered, and
+    /// [`CommandError::EntryTooLarge`] if the answer does not fit a datagram.
     pub(crate) fn answer(
         &mut self,
         context: &Context,
@@ -146,7 +146,7 @@ impl Answering {
         Ok(reply)
     }
 
-    /// Drops the oldest answers but this one, until those that are left have few enough bytes.
+    /// Evicts the oldest answers, except `but`, until the rest fit in `MOST_BYTES`.
     fn bound(&mut self, but: AnswerToken) {
         let sizes = self.questions.iter().map(|question| question.kept());
         let mut held: usize = sizes.fold(0, usize::saturating_add);
@@ -161,7 +161,7 @@ impl Answering {
         }
     }
 
-    /// The answer has to wait until the asker has proved its address.
+    /// Holds an answer until the requester has validated its address.
     pub(crate) fn hold(&mut self, reply: &Reply) {
         let mut questions = self.questions.iter_mut();
         if let Some(question) = questions.find(|question| question.is(reply.asker, reply.ticket)) {
@@ -169,7 +169,7 @@ impl Answering {
         }
     }
 
-    /// An asker has proved its address: returns the answers that have waited for that.
+    /// Returns the answers that were waiting for this address to be validated.
     pub(crate) fn release(&mut self, address: SocketAddr, asker: Sender) -> Vec<Reply> {
         let held = self.questions.iter_mut();
         let released = held.filter(|question| question.awaits_proof(address, asker));
@@ -180,7 +180,7 @@ impl Answering {
         released.collect()
     }
 
-    /// What the answer to a question says.
+    /// The cached answer to a request.
     pub(super) fn given(&self, asker: Sender, ticket: Ticket) -> Option<&Value> {
         let mut questions = self.questions.iter();
         match &questions
@@ -192,14 +192,15 @@ impl Answering {
         }
     }
 
-    /// This process stood still for so long, and so did what came for it meanwhile: it may hold questions that are known.
+    /// Extends all deadlines by the length of a process pause, because duplicates may have been
+    /// queued in the socket for that long.
     pub(crate) fn on_pause(&mut self, gap: Duration) {
         for question in &mut self.questions {
             question.until = question.until.saturating_add(gap);
         }
     }
 
-    /// Drops answers whose time is over, and forgets questions that do not come again.
+    /// Drops expired answers, and forgets requests whose duplicates can no longer arrive.
     pub(crate) fn forget(&mut self, context: &Context) {
         let (now, lingers) = (context.now, context.intervals(LINGERS));
         self.questions
@@ -216,7 +217,7 @@ impl Answering {
 }
 
 impl Question {
-    /// Whether it is what this member has asked under this ticket, in whichever life.
+    /// Whether this is the member's request with this ticket, in any generation.
     fn is(&self, asker: Sender, ticket: Ticket) -> bool {
         self.asker.id == asker.id && self.ticket == ticket
     }
@@ -225,7 +226,7 @@ impl Question {
         self.is_held && self.asker == asker && self.address == address
     }
 
-    /// The bytes that its answer takes.
+    /// The size of its cached answer.
     fn kept(&self) -> usize {
         match &self.answer {
             Answer::Given(answer) => answer.as_bytes().len(),
@@ -233,7 +234,7 @@ impl Question {
         }
     }
 
-    /// Its answer, if it has been given.
+    /// The reply to send, if an answer is cached.
     fn reply(&self) -> Option<Reply> {
         let Answer::Given(answer) = &self.answer else {
             return None;
@@ -242,7 +243,7 @@ impl Question {
             to: self.address,
             asker: self.asker,
             ticket: self.ticket,
-            // A question has a few bytes more beside its name and payload than an answer has beside its own.
+            // A request has a few more bytes of overhead than an answer.
             is_short: answer.as_bytes().len() <= self.size,
         })
     }

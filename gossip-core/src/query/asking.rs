@@ -1,8 +1,8 @@
-//! The queries of this node.
+//! Outgoing queries.
 //!
-//! Targets are asked in batches, so that neither the questions nor the answers overflow a socket. A target that has not
-//! answered is asked again after a time that follows from how long answers take (RFC 6298), and then after twice that
-//! time, again and again.
+//! Requests are sent in paced batches, so that neither they nor the answers overflow a socket
+//! buffer. An unanswered request is retransmitted after a timeout derived from the measured RTT
+//! (RFC 6298), with exponential backoff.
 
 use alloc::vec::Vec;
 use core::mem::take;
@@ -20,39 +20,39 @@ use crate::state::attribute::Declared;
 use crate::time::{Instant, part};
 use crate::wire::message::{Sender, TICKET, Ticket};
 
-/// So many questions are sent at once, and no more within a [`PAUSE`]: 1000 within 50 ms.
+/// The maximum number of requests sent per [`PAUSE`]: 1,000 in 50 ms.
 const BATCH: usize = 40;
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// How long answers take as long as none has come, and by how much that varies.
+/// The initial RTT estimate and its deviation.
 const FIRST_TRIP: Duration = Duration::from_millis(100);
 const FIRST_DEVIATION: Duration = Duration::from_millis(25);
 
-/// The shortest and the longest time after which a target is asked for the second time.
+/// The bounds on the timeout before the first retransmission.
 const SHORTEST_PATIENCE: Duration = Duration::from_millis(50);
 const LONGEST_PATIENCE: Duration = Duration::from_secs(1);
 
-/// The queries that are open. See the [module](self).
+/// The open queries. See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Asking {
     open: Vec<Query>,
     trip: Trip,
-    /// Before this time no question is sent.
+    /// No request is sent before this time.
     pauses_until: Instant,
 }
 
-/// A query that is open.
+/// An open query.
 #[derive(Debug)]
 struct Query {
     id: QueryId,
-    /// What the tickets of this query have in common.
+    /// The random part of this query's tickets.
     secret: [u8; 4],
     name: Key,
     payload: Value,
     until: Instant,
-    /// Each at the place that its ticket tells.
+    /// Indexed by the first part of the ticket.
     targets: Vec<Target>,
-    /// How many of them are awaited.
+    /// The number of targets whose answers are outstanding.
     awaited: usize,
 }
 
@@ -64,19 +64,20 @@ struct Target {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// It has been asked so often, the last time then.
+    /// The request has been sent `times` times, most recently at `at`.
     Awaited { times: u8, at: Instant },
     /// It has answered.
     Answered,
-    /// It is down, has left, or never was there.
+    /// It is down, has left, or is unknown.
     Gone,
 }
 
 impl Asking {
-    /// Begins a query, and asks the first targets.
+    /// Starts a query and sends the first requests.
     ///
     /// # Errors
-    /// [`CommandError`] where too many are open, one has this id, or the question does not fit a datagram.
+    /// [`CommandError`] if too many queries are open, the id is in use, or the request does not fit
+    /// a datagram.
     pub(crate) fn begin(
         &mut self,
         context: &mut Context,
@@ -112,7 +113,7 @@ impl Asking {
         Ok(())
     }
 
-    /// A secret that no open query has.
+    /// Draws a secret that no open query uses.
     fn new_secret(&self, context: &mut Context) -> [u8; 4] {
         loop {
             let secret = context.rng.next_u32().to_le_bytes();
@@ -122,7 +123,7 @@ impl Asking {
         }
     }
 
-    /// Asks the next targets, ends what is over, and sets the timer.
+    /// Ends finished queries, sends the requests that are due, and sets the timer.
     pub(crate) fn on_due(&mut self, context: &mut Context) {
         self.end_where(context, |query, now| {
             query.awaited == 0 || query.until <= now
@@ -156,7 +157,7 @@ impl Asking {
         context.timers.set(Timer::Query, next);
     }
 
-    /// Who was given a ticket, as long as the query is open.
+    /// The target that holds a ticket, while its query is open.
     pub(crate) fn recognise(&self, table: &Table, ticket: Ticket) -> Option<Sender> {
         let (place, secret) = parts(ticket);
         let query = self.open.iter().find(|query| query.secret == secret)?;
@@ -167,7 +168,7 @@ impl Asking {
         })
     }
 
-    /// A member answers. Tells the application, if the member was asked that and has not answered yet.
+    /// Handles an answer. Emits it if the ticket is this member's and it has not answered yet.
     pub(crate) fn on_answer(
         &mut self,
         context: &mut Context,
@@ -192,7 +193,7 @@ impl Asking {
             State::Gone => {}
             State::Awaited { times, at } => {
                 query.awaited = query.awaited.saturating_sub(1);
-                // Of several questions nobody knows which was answered (Karn and Partridge 1987).
+                // The RTT of a retransmitted request is ambiguous (Karn and Partridge 1987).
                 if times == 1 {
                     self.trip.note(context.now.saturating_since(at));
                 }
@@ -208,7 +209,7 @@ impl Asking {
         }
     }
 
-    /// Members may have gone: this one, or any. What was asked of them is awaited no longer.
+    /// Stops waiting for targets that are gone. Checks only `one` if given, otherwise all.
     pub(crate) fn review(&mut self, context: &mut Context, one: Option<NodeId>) {
         for query in &mut self.open {
             for target in &mut query.targets {
@@ -222,12 +223,12 @@ impl Asking {
         self.end_where(context, |query, _| query.awaited == 0);
     }
 
-    /// Ends all queries, since this node leaves.
+    /// Ends all queries, because this node is leaving.
     pub(crate) fn end(&mut self, context: &mut Context) {
         self.end_where(context, |_, _| true);
     }
 
-    /// Ends some queries, and tells the application who has not answered them.
+    /// Ends the matching queries and emits `QueryDone` for each.
     fn end_where(&mut self, context: &mut Context, is_over: impl Fn(&Query, Instant) -> bool) {
         if self.open.is_empty() {
             return;
@@ -249,7 +250,8 @@ impl Asking {
         }
     }
 
-    /// What a ticket asks, and how much time is left for the answer. `None` if that is over.
+    /// The topic, payload and remaining milliseconds of a ticket's request. `None` if it is no
+    /// longer awaited.
     pub(super) fn question(&self, now: Instant, ticket: Ticket) -> Option<(&Key, &Value, u16)> {
         let (place, secret) = parts(ticket);
         let query = self.open.iter().find(|query| query.secret == secret)?;
@@ -266,7 +268,7 @@ impl Target {
     }
 }
 
-/// The ticket of the target at a place.
+/// The ticket of the target at this index.
 fn ticket(place: usize, [c, d, e, f]: [u8; 4]) -> Ticket {
     let place = u16::try_from(place);
     debug_assert!(place.is_ok(), "`choose` leaves out the others");
@@ -274,16 +276,16 @@ fn ticket(place: usize, [c, d, e, f]: [u8; 4]) -> Ticket {
     Ticket([a, b, c, d, e, f])
 }
 
-/// The place of the target that has a ticket, and the secret of the query.
+/// Splits a ticket into the target's index and the query's secret.
 fn parts(Ticket([a, b, c, d, e, f]): Ticket) -> (usize, [u8; 4]) {
     const _: () = assert!(TICKET == 6, "two bytes of a place and four of a secret");
     (usize::from(u16::from_le_bytes([a, b])), [c, d, e, f])
 }
 
-/// Whom a query asks.
+/// Resolves the targets of a query.
 fn choose(context: &Context, targets: &Targets) -> Vec<Target> {
     let (own, table) = (context.own, &context.table);
-    // As the views show it, so that nobody is awaited whose log alone says that it lives.
+    // Match the views, so that no member is awaited that was never reported as up.
     let is_up = |record: &Record| {
         record.id != own
             && record.condition == Condition::Live
@@ -306,7 +308,7 @@ fn choose(context: &Context, targets: &Targets) -> Vec<Target> {
         }
     };
     let target = |(place, id)| {
-        // A ticket has no room for further places. A cluster has 10,000 members.
+        // A ticket holds a 16-bit index, which is enough for the 10,000 members of a cluster.
         let can_be_asked = table.get(id).is_some_and(is_up) && u16::try_from(place).is_ok();
         let (times, at) = (0, Instant::ORIGIN);
         let state = if can_be_asked {
@@ -319,7 +321,7 @@ fn choose(context: &Context, targets: &Targets) -> Vec<Target> {
     ids.into_iter().enumerate().map(target).collect()
 }
 
-/// Whether a member will not answer any more. One that starts again will.
+/// Whether a member can no longer answer. One that has restarted still can.
 fn has_gone(record: Option<&Record>) -> bool {
     record.is_none_or(|record| {
         record.condition != Condition::Live
@@ -327,11 +329,11 @@ fn has_gone(record: Option<&Record>) -> bool {
     })
 }
 
-/// How long answers take, the applications' time included.
+/// An RTT estimator for queries, including the time that applications take to answer.
 #[derive(Debug)]
 struct Trip {
     usual: Duration,
-    /// By how much it varies.
+    /// The mean deviation.
     deviation: Duration,
 }
 
@@ -345,14 +347,14 @@ impl Default for Trip {
 }
 
 impl Trip {
-    /// Takes in how long an answer took.
+    /// Adds an RTT sample.
     fn note(&mut self, trip: Duration) {
         let off = trip.abs_diff(self.usual);
         self.deviation = part(self.deviation.saturating_mul(3).saturating_add(off), 4);
         self.usual = part(self.usual.saturating_mul(7).saturating_add(trip), 8);
     }
 
-    /// How long a target that has been asked so often has for its answer. Who has not been asked yet has none.
+    /// The timeout after a request has been sent `times` times. Zero if it has not been sent.
     fn patience(&self, times: u8) -> Duration {
         let Some(doublings) = times.checked_sub(1) else {
             return Duration::ZERO;

@@ -1,19 +1,22 @@
-//! Queries: one member asks many, and gathers what they answer.
+//! Queries: one member sends a request to many and gathers their answers.
 //!
-//! [`Queries`] is the machine. The asker sends the question to each target itself, not all at once, and each answers the
-//! asker straight. So the answers come spread over time, too, and nobody has to trust an address that a third node tells.
-//! Nothing is acknowledged: whoever has not answered is asked again.
+//! [`Queries`] is the component. The requester sends to each target directly, in paced batches, and
+//! each target answers directly. The answers are therefore paced too, and no node has to trust an
+//! address from a third party. There are no acknowledgements: the request is retransmitted until it
+//! is answered.
 //!
-//! | part | what it does |
+//! | Module | Responsibility |
 //! |---|---|
-//! | [`asking`] | the queries of this node: whom they await, whom to ask when, what has been answered |
-//! | [`answering`] | the questions of others: each told to the application once, its answer repeated |
+//! | [`asking`] | Outgoing queries: their targets, pacing, retransmission and answers |
+//! | [`answering`] | Incoming requests: each is emitted once, and its answer is cached |
 //!
 //! # Invariants
 //!
-//! - Each query ends with one [`Event::QueryDone`](crate::Event::QueryDone), which comes at its timeout at the latest.
-//! - A member answers a query once, or is missing.
-//! - Nothing is remembered of a query that is over, and of a question no longer than its asker may repeat it.
+//! - Each query ends with one [`Event::QueryDone`](crate::Event::QueryDone), at its timeout at the
+//!   latest.
+//! - Each target either answers once or is reported as missing.
+//! - A finished query leaves no state. An incoming request is kept only while duplicates may
+//!   arrive.
 
 #[cfg(feature = "queries")]
 mod answering;
@@ -44,23 +47,24 @@ pub(crate) use answering::{Answering, Reply, Said};
 #[cfg(feature = "queries")]
 pub(crate) use asking::Asking;
 
-/// The most queries of one node that are open at a time. One query asks as many members as it likes. An application that asks
-/// single members more often than that waits for a [`QueryDone`](crate::Event::QueryDone), or talks to them itself.
+/// The maximum number of open queries per node. One query can have any number of targets. To send
+/// more, wait for a [`QueryDone`](crate::Event::QueryDone), or contact the members through the
+/// application's own transport.
 pub const MAX_QUERIES: usize = 16;
 
-/// The longest time in which a query can be answered. A longer [`timeout`](crate::Command::Query::timeout) counts as this
-/// one.
+/// The maximum [`timeout`](crate::Command::Query::timeout). Longer ones are clamped to it.
 #[cfg(feature = "queries")]
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// A number that the application gives its query, to know the answers by. Of two open queries of a node each has its own.
+/// An id that the application assigns to a query, to match its events. It must be unique among the
+/// node's open queries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct QueryId(pub u64);
 
-/// Whom a query asks. It never asks the node itself: what that would answer, the application knows.
+/// The targets of a query. They never include the requesting node itself.
 ///
-/// Here one node asks the other, and has the answer after a round trip:
+/// In this example, one node queries another and has the answer after one round trip:
 ///
 /// ```
 /// use core::time::Duration;
@@ -127,9 +131,9 @@ pub struct QueryId(pub u64);
 pub enum Targets {
     /// All other members that are up.
     All,
-    /// These. One that is not up is missing at once, and so is the node itself.
+    /// These members. Any that is not up, and the node itself, immediately counts as missing.
     Members(Vec<NodeId>),
-    /// All other members that are up and show this value of an attribute, such as `db` as their `role`.
+    /// All other members that are up and have this attribute value, such as `role` = `db`.
     Showing {
         /// The attribute.
         key: Key,
@@ -138,14 +142,14 @@ pub enum Targets {
     },
 }
 
-/// Names a question that this node was asked: [`Command::Answer`](crate::Command::Answer) takes it.
+/// Identifies an incoming query. Pass it to [`Command::Answer`](crate::Command::Answer).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AnswerToken {
     pub(crate) asker: NodeId,
     pub(crate) ticket: Ticket,
 }
 
-/// The part of a node that asks and answers queries. See the [module](self).
+/// The query component. See the [module](self).
 #[cfg(feature = "queries")]
 #[derive(Debug, Default)]
 pub(crate) struct Queries {
@@ -155,7 +159,7 @@ pub(crate) struct Queries {
 
 #[cfg(feature = "queries")]
 impl Queries {
-    /// Writes a question or an answer. `None` if it has become pointless, or does not fit.
+    /// Encodes a request or an answer. `None` if it is obsolete or does not fit.
     pub(crate) fn write_message(
         &self,
         context: &Context,

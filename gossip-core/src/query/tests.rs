@@ -1,4 +1,4 @@
-//! The two sides of a query, each alone.
+//! Unit tests of the requesting and the answering side of queries.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -36,7 +36,7 @@ fn begin(
     asking.begin(context, QueryId(id), targets, said, 2 * SECOND)
 }
 
-/// Whom this node asks now, and under which ticket.
+/// Drains the queued requests, as targets with their tickets.
 fn asked(context: &mut Context) -> Vec<(NodeId, Ticket)> {
     let asked = context.drain_messages().map(|message| match message {
         Outgoing::Query(QueryOutgoing::Ask { to, ticket }) => (to, ticket),
@@ -45,7 +45,7 @@ fn asked(context: &mut Context) -> Vec<(NodeId, Ticket)> {
     asked.collect()
 }
 
-/// Lets the next deadline come.
+/// Advances to the next deadline and returns the requests sent.
 fn wake(asking: &mut Asking, context: &mut Context) -> Vec<(NodeId, Ticket)> {
     context.now = context.timers.next().expect("something is due");
     assert!(context.timers.take_due(Timer::Query, context.now));
@@ -53,7 +53,7 @@ fn wake(asking: &mut Asking, context: &mut Context) -> Vec<(NodeId, Ticket)> {
     asked(context)
 }
 
-/// What is told, in few words.
+/// Drains the emitted events, in an abbreviated form.
 fn told(context: &mut Context) -> Vec<String> {
     let told = context.drain_events().map(|event| match event {
         Event::Answer { query, from, .. } => std::format!("{} {}", query.0, from.as_u64()),
@@ -87,7 +87,7 @@ fn targets_are_asked_in_batches_and_again_until_they_answer() {
         asking.on_answer(&mut context, *id, *ticket, b"");
     }
     assert_eq!(told(&mut context).len(), 99);
-    // All but one have answered within 4 ms. So that one is late soon.
+    // All but one have answered within 4 ms, so the last one times out soon.
     let (silent, ticket) = first[0];
     context.timers.set(Timer::Query, Some(at(4)));
     assert_eq!(wake(&mut asking, &mut context), []);
@@ -150,7 +150,7 @@ fn who_goes_is_awaited_no_longer_and_who_starts_again_is() {
     assert!(told(&mut context).is_empty());
     asking.review(&mut context, None);
     assert!(told(&mut context).is_empty());
-    // An answer that was on its way counts all the same.
+    // An answer that was already in flight still counts.
     asking.on_answer(&mut context, down, tickets[0].1, b"");
     asking.on_answer(&mut context, again, tickets[2].1, b"");
     assert_eq!(told(&mut context), ["1 1", "1 3", "1 done 2 [2]"]);
@@ -213,7 +213,7 @@ fn queries_are_bounded_and_each_has_its_own_id() {
 
 const ASKER: u16 = 5;
 
-/// The member with this number asks.
+/// Delivers a request from the member with this number.
 fn ask(
     answering: &mut Answering,
     context: &mut Context,
@@ -233,7 +233,7 @@ fn ask(
     answering.on_question(context, address(ASKER), asker, said)
 }
 
-/// The questions that are told.
+/// Drains the tokens of the emitted `Query` events.
 fn questions(context: &mut Context) -> Vec<AnswerToken> {
     let told = context.drain_events().map(|event| match event {
         Event::Query { token, .. } => token,

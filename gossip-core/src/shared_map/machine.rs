@@ -1,4 +1,4 @@
-//! The machine: it gives each input to the part that deals with it.
+//! The map component, which routes each input to the part that handles it.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -35,11 +35,11 @@ use crate::time::{Instant, UnixTime};
 use crate::wire::datagram::{Encoder, Items};
 use crate::wire::message::{Item, MapSummary, ModeTag, PushHead};
 
-/// The most runs that are pushed at a time, and the time until the next ones are. That is 2 MB a second.
+/// The maximum number of batches pushed at once, and the delay before the next ones: 2 MB/s.
 const RUNS: usize = 8;
 const PACE: Duration = Duration::from_millis(5);
 
-/// A node's part in the shared map. See the [module](super).
+/// A node's shared map component. See the [module](super).
 #[derive(Debug)]
 pub(crate) struct SharedMap {
     pub(super) map: Map,
@@ -51,10 +51,9 @@ pub(crate) struct SharedMap {
     pub(super) reclaim: Reclaim,
     first_sync: FirstSync,
     stepping: Stepping,
-    /// Room for the writes of a run.
+    /// Scratch space for encoding a batch.
     buffer: Vec<u8>,
-    /// The application is told of changes of keys that begin with one of these. If there are none, it is
-    /// told of all changes.
+    /// The key prefixes for which change events are emitted. Empty means all keys.
     pub(super) watched: Vec<Key>,
 }
 
@@ -76,7 +75,7 @@ impl SharedMap {
         }
     }
 
-    /// Whether this node has had the whole map.
+    /// Whether the initial sync is complete.
     pub(crate) const fn is_synced(&self) -> bool {
         self.first_sync.is_done()
     }
@@ -102,7 +101,7 @@ impl SharedMap {
     }
 }
 
-/// What outlives the process.
+/// Persistence.
 #[cfg(feature = "store")]
 impl SharedMap {
     /// Loads the stored replica of a node whose cluster had `members` members.
@@ -115,28 +114,28 @@ impl SharedMap {
         self.map.restore(stored)
     }
 
-    /// Tells what the store lacks of the map.
+    /// Adds the map's unstored changes to `batch`.
     pub(crate) fn poll_store(&mut self, batch: &mut StoreBatch) {
         self.map.poll_store(batch);
     }
 }
 
-/// Time, and this node's own log.
+/// Timers and the own log.
 impl SharedMap {
-    /// This node has raised its generation, so it writes a new log from now on. A delta that is on its way was made for
-    /// the earlier life.
+    /// Opens a new own log after this node has raised its generation. Discards any delta in
+    /// progress, which was built for the earlier generation.
     pub(crate) fn reopen(&mut self, generation: Generation) {
         self.receiving.discard();
         self.map.reopen(generation, OwnLog::Sound);
     }
 
-    /// This node's wall clock was ahead, and is right again.
+    /// Handles the correction of a wall clock that was ahead.
     pub(crate) fn leave_future(&mut self, context: &mut Context) {
         let now = Generation::new(context.clock.tick(context.now));
         self.map.leave_future(context.clock.limit(context.now), now);
     }
 
-    /// A peer has advertised its wall clock.
+    /// Handles a peer's advertised wall clock.
     pub(crate) fn on_peer_clock(&mut self, context: &Context, peer: NodeId, wall: UnixTime) {
         self.reclaim.quorum.on_peer_clock(context, peer, wall);
     }
@@ -146,13 +145,13 @@ impl SharedMap {
         self.reclaim.needs_clocks()
     }
 
-    /// This node has joined.
+    /// Starts the initial sync once this node has joined.
     pub(crate) fn on_joined(&mut self, context: &mut Context) {
         self.first_sync.begin();
         self.go_on_syncing(context);
     }
 
-    /// Asks a member for what a node lacks that is not synced, unless a delta is on its way.
+    /// Requests the initial sync from a member, unless the map is synced or a delta is in progress.
     fn go_on_syncing(&mut self, context: &mut Context) {
         if self.overflow_peers() > 0 {
             self.first_sync.extend();
@@ -176,14 +175,14 @@ impl SharedMap {
         }
     }
 
-    /// Tells the application once this node is synced.
+    /// Emits `MapSynced` once the initial sync completes.
     fn tell_synced(&mut self, context: &mut Context) {
         if self.first_sync.ends(context, &self.map) {
             context.tell(Event::MapSynced);
         }
     }
 
-    /// Asks again for a delta that has come to a halt, and does what time does to the map. `enough` is as
+    /// Runs one round: resumes a stalled delta, expires values and collects garbage. `enough` is as
     /// in [`Receiving::urge`].
     pub(crate) fn tend(&mut self, context: &mut Context, enough: Option<u32>) {
         self.sending.begin_round(&self.map);
@@ -204,7 +203,7 @@ impl SharedMap {
         self.go_on_syncing(context);
     }
 
-    /// Chunks of the delta that is on its way are late.
+    /// Handles the retransmission timeout of the delta in progress.
     pub(crate) fn on_gap_due(&mut self, context: &mut Context) {
         self.receiving
             .on_gap_due(context, self.repair.asking.patience());
@@ -225,7 +224,8 @@ impl SharedMap {
         self.has_work().then(|| self.stepping.deadline(now))
     }
 
-    /// Fixes the deadline of the next step at the end of an input, so that later inputs do not move it.
+    /// Fixes the deadline of the next step at the end of an input, so that later inputs do not
+    /// postpone it.
     pub(crate) fn schedule_work(&mut self, now: Instant) {
         if self.has_work() {
             self.stepping.schedule(now);
@@ -246,7 +246,7 @@ impl SharedMap {
         } else if self.map.has_work() {
             self.work_on_map(context);
         } else if self.reclaim.has_work() {
-            // This goes before live sets, since mass collection would keep invalidating them.
+            // This precedes building live sets, which mass collection would keep invalidating.
             self.sending.sessions.follow_deaths(&self.map);
             self.reclaim.step(context, &mut self.map);
         } else {
@@ -270,16 +270,16 @@ impl SharedMap {
         }
     }
 
-    /// As [`Map::limit_steps`].
+    /// See [`Map::limit_steps`].
     #[cfg(any(test, feature = "unstable"))]
     pub(crate) fn limit_steps(&mut self, units: usize) {
         self.map.limit_steps(units);
     }
 }
 
-/// Pushes, and what is missed of them.
+/// Eager push and its repair.
 impl SharedMap {
-    /// Pushes what this node has written to the map since the last time, and what waits to go on.
+    /// Pushes the new local writes, and the batches that are waiting to be forwarded.
     pub(crate) fn flush(&mut self, context: &mut Context, votes: &Votes) {
         if !context.is_eager() {
             return self.map.drop_unpushed();
@@ -297,7 +297,7 @@ impl SharedMap {
         }
     }
 
-    /// What this node has written since the last time, as runs that fit datagrams.
+    /// Takes the unpushed local writes, as batches that each fit a datagram.
     fn take_written(&mut self, context: &mut Context) -> Vec<SharedRun> {
         let (usual, most) = (context.entries_limit(), context.entry_limit());
         let mut runs = Vec::new();
@@ -312,7 +312,7 @@ impl SharedMap {
         runs
     }
 
-    /// Runs of the map have come down a tree.
+    /// Handles batches that arrive through a push tree.
     pub(crate) fn on_push(
         &mut self,
         context: &mut Context,
@@ -342,7 +342,7 @@ impl SharedMap {
         self.tell_changes(context);
     }
 
-    /// Runs have come in that this node has asked for. Those that are new to everybody go on.
+    /// Handles the response to a repair request. Forwards the batches that are still fresh (M10f).
     pub(crate) fn on_runs(
         &mut self,
         context: &mut Context,
@@ -373,7 +373,7 @@ impl SharedMap {
         self.tell_changes(context);
     }
 
-    /// Has a run passed on to the members of a segment.
+    /// Queues a batch for forwarding to the members of a segment.
     fn serve(&mut self, context: &mut Context, votes: &Votes, head: PushHead, run: &Run<'_>) {
         if let Some(writes) = self.repair.runs.share(run.origin, run.upto) {
             let run = SharedRun::new(run.origin, run.after, run.upto, writes);
@@ -381,15 +381,15 @@ impl SharedMap {
         }
     }
 
-    /// No run has come for a while.
+    /// Advertises the latest frontiers after a pause in new batches (M10e).
     pub(crate) fn on_tell_runs_due(&mut self, context: &mut Context) {
         self.pushing.tell(context, &self.repair.runs);
     }
 
-    /// A run has come in: applies it, or lets it wait.
+    /// Applies a received batch, or buffers it if it is early.
     ///
-    /// A run is passed on whether it could be applied or not. Otherwise what one node misses would be missed
-    /// by all nodes that it serves.
+    /// A batch is forwarded whether or not it could be applied. Otherwise a gap at one node would
+    /// spread to all the nodes that it serves.
     fn on_run(
         &mut self,
         context: &mut Context,
@@ -427,14 +427,14 @@ impl SharedMap {
         taken
     }
 
-    /// A peer asks for versions that it lacks.
+    /// Handles a peer's repair request.
     pub(crate) fn on_want(&mut self, context: &mut Context, peer: Peer, items: Items<'_>) {
         if let Some(wanted) = read_wanted(items.bytes()) {
             self.repair.on_want(context, peer.receiver(), wanted);
         }
     }
 
-    /// Something has been missing for a while.
+    /// Handles the repair timer.
     pub(crate) fn on_repair_due(&mut self, context: &mut Context) {
         if let Some(member) = self.repair.on_due(context, &self.map) {
             self.ask_for_delta(context, member);
@@ -442,14 +442,14 @@ impl SharedMap {
     }
 }
 
-/// The conversation with a peer.
+/// Anti-entropy.
 impl SharedMap {
-    /// Adds to a SYN what it says of the map.
+    /// Adds the map's digest to a SYN.
     pub(crate) fn write_summary(&self, encoder: &mut Encoder<'_>) {
         self.sending.write_summary(&self.map, encoder);
     }
 
-    /// Whether the map has changed lately.
+    /// Whether the map has changed recently.
     pub(crate) fn has_news(&self) -> bool {
         self.sending.has_news(&self.map)
     }
@@ -459,7 +459,7 @@ impl SharedMap {
         summary_of(told) == self.map.summary()
     }
 
-    /// A SYN tells of its sender's map.
+    /// Handles the map digest in a SYN.
     pub(crate) fn on_summary(
         &mut self,
         context: &mut Context,
@@ -483,11 +483,12 @@ impl SharedMap {
             ModeTag::Pull => (true, false),
         };
         let pull = summary_of(told).to_pull(may_give);
-        // One datagram: several nodes may answer the same peer, and the peer goes on with one of them.
+        // Send only one datagram: several nodes may answer the peer, and it continues with just
+        // one.
         self.answer_pull(context, peer, &pull, &frontiers, Some(1), may_ask);
     }
 
-    /// A request has come in.
+    /// Handles a delta request.
     pub(crate) fn on_pull(&mut self, context: &mut Context, peer: Peer, items: Items<'_>) {
         let Some((pull, told)) = read_pull(items.bytes()) else {
             return;
@@ -506,7 +507,7 @@ impl SharedMap {
         window: Option<u32>,
         may_ask: bool,
     ) {
-        // What is missing by little is asked for by name: that is soon repeated where a datagram is lost.
+        // Small gaps are requested by version range, which recovers quickly from a lost datagram.
         for told in told {
             self.repair
                 .note_told(context, &self.map, *told, peer.origin.id);
@@ -534,11 +535,11 @@ impl SharedMap {
         }
     }
 
-    /// Sends a peer what it lacks, in `window` datagrams at most: runs where it has missed only the latest,
-    /// otherwise a delta.
+    /// Sends a peer what it lacks, in at most `window` datagrams: batches if it missed only recent
+    /// writes, otherwise a delta.
     fn give(&self, context: &mut Context, peer: Peer, number: u32, pull: &Pull, window: u32) {
         let session = (peer.origin, number);
-        // Only a delta says that its receiver is synced.
+        // Only a delta can mark its receiver as synced.
         let is_delta = pull.ask == Ask::Delta && self.map.is_synced();
         let lacking = (pull.session == 0 && !is_delta)
             .then(|| self.sending.sessions.lacking(&self.map, session))
@@ -558,7 +559,7 @@ impl SharedMap {
         }
     }
 
-    /// A chunk of a delta has come in.
+    /// Handles a chunk of a delta.
     pub(crate) fn on_chunk(&mut self, context: &mut Context, peer: Peer, items: Items<'_>) {
         if self.map.is_busy() || self.sending.sessions.is_rebuilding() {
             return;
@@ -576,7 +577,8 @@ impl SharedMap {
     }
 }
 
-/// Whether a run is so young that others lack it, too: it was written within an interval, by this node's clock.
+/// Whether a batch was written within the last interval by this node's clock, so that other nodes
+/// probably lack it too.
 fn is_new_to_all(context: &Context, run: &Run<'_>) -> bool {
     let latest = stamps(run).max().unwrap_or_default();
     let written = latest.time().as_millis();
@@ -585,7 +587,7 @@ fn is_new_to_all(context: &Context, run: &Run<'_>) -> bool {
         && u128::from(now.saturating_sub(written)) <= context.config.interval.as_millis()
 }
 
-/// Own writes come after those of a run. If it is from the future, it moves no clock, and the application is told.
+/// Advances the clock past a batch's stamps. Future stamps are reported instead.
 fn observe(context: &mut Context, run: &Run<'_>) {
     let stamps = stamps(run).chain([run.origin.generation.stamp()]);
     let refused = stamps.filter(|stamp| context.clock.observe(context.now, *stamp).is_err());
@@ -599,7 +601,7 @@ fn has_values(run: &Run<'_>) -> bool {
     writes.any(|write| write.value.is_some())
 }
 
-/// The stamps of the writes of a run.
+/// The stamps of a batch's writes.
 fn stamps(run: &Run<'_>) -> impl Iterator<Item = Stamp> {
     run.writes()
         .filter_map(Write::decode)

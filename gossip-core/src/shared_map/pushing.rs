@@ -1,13 +1,14 @@
-//! How new writes go to all nodes at once: as runs, down one push tree.
+//! Eager push of new map writes, in batches down one push tree.
 //!
-//! One tree brings each run to each node once. Loss, and delegates that nobody knows to be dead, cut off branches
-//! of it. What mends that costs little while nothing is lost:
+//! A single tree delivers each batch to each node once, but packet loss and undetected failures of
+//! delegates cut off whole branches. These repairs cost little while nothing is lost:
 //!
-//! - While runs come to a node otherwise than down that tree, it pushes its own runs down all trees.
-//! - Each push tells of the latest runs that went before it, so what is lost shows with what comes next.
-//! - A node to which no further run comes for a moment tells another node of its latest ones.
-//! - A run that comes late, because it had to be asked for, is passed on to the part that its taker serves in the
-//!   tree. So the members of that part need not ask for it, too.
+//! - A node that receives batches by other routes than the first tree pushes its own down all
+//!   trees.
+//! - Each push advertises the batches that preceded it, so the next push reveals a loss.
+//! - A node that receives no new batch for a moment advertises its latest ones to another node.
+//! - A batch that is obtained through repair is forwarded to the segment that its receiver serves,
+//!   so those members need not request it too.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -21,31 +22,32 @@ use crate::failure::votes::Votes;
 use crate::membership::segment::{Delegation, Division, Segment};
 use crate::wire::message::PushHead;
 
-/// The tree down which runs go while none are lost.
+/// The tree that batches use while none are lost.
 pub(super) const TREE: u8 = 0;
 
-/// So many runs that wait for the same segment go on at once: some datagrams full.
+/// The number of batches queued for one segment at which they are forwarded without further delay.
+/// They fill a few datagrams.
 const ENOUGH: usize = 64;
 
-/// The time without a new run after which another node is told of the latest ones, and of how many at most. Under
-/// sustained writes pushes tell of them.
+/// The idle time after which the latest batches are advertised to another node, and the maximum
+/// number advertised. Under sustained writes, the pushes themselves advertise them.
 const TELL: Duration = Duration::from_millis(50);
 const TOLD: usize = 64;
 
-/// Runs on their way through this node.
+/// The batches that this node has to forward.
 #[derive(Debug, Default)]
 pub(super) struct Pushing {
     relay: Relay<SharedRun>,
-    /// How many runs have come since another node was told of the latest ones.
+    /// The number of batches since the last idle advertisement.
     untold: usize,
 }
 
 impl Pushing {
-    /// Pushes runs that this node has written down so many trees.
+    /// Pushes locally written batches down the first `trees` trees.
     pub(super) fn begin(&mut self, context: &mut Context, runs: &[SharedRun], trees: u8) {
         self.tell_soon(context, runs.len());
-        // The trees of other datacenters begin at bridges. Several of them are handed the runs, in case a datagram
-        // is lost on the way, and each run goes on once.
+        // The trees of other datacenters start at their bridges. Several bridges receive the
+        // batches in case a datagram is lost, and each batch is forwarded once.
         let bridges = hand_over(context).map(|(_, delegation)| delegation);
         send(context, TREE, bridges, runs);
         for tree in 0..trees {
@@ -54,7 +56,7 @@ impl Pushing {
         }
     }
 
-    /// Has a run passed on to the members of a segment, with others that come within a moment.
+    /// Queues a batch for the members of a segment, coalescing it with others that arrive shortly.
     pub(super) fn serve(
         &mut self,
         context: &mut Context,
@@ -80,7 +82,7 @@ impl Pushing {
         }
     }
 
-    /// Passes on what waits, now or when it has waited long enough.
+    /// Forwards the queued batches if they are due, and otherwise sets the timer.
     pub(super) fn pass_on_when_due(&mut self, context: &mut Context, votes: &Votes) {
         match self.relay.due() {
             Some(due) if due > context.now => context.timers.advance(Timer::Flush, due),
@@ -89,7 +91,7 @@ impl Pushing {
         }
     }
 
-    /// Passes on all that waits.
+    /// Forwards all queued batches.
     pub(super) fn pass_on(&mut self, context: &mut Context, votes: &Votes) {
         let now = context.now;
         while let Some(batch) = self.relay.take(now) {
@@ -102,14 +104,14 @@ impl Pushing {
         }
     }
 
-    /// New runs have come. Has another node told of them, once no further ones come.
+    /// Counts new batches and restarts the idle advertisement timer.
     fn tell_soon(&mut self, context: &mut Context, runs: usize) {
         self.untold = self.untold.saturating_add(runs);
         let at = context.now.saturating_add(TELL);
         context.timers.set(Timer::TellRuns, Some(at));
     }
 
-    /// No run has come for a while: tells another node how far this one has the latest.
+    /// Advertises the frontiers of the latest batches to one other node (M10e).
     pub(super) fn tell(&mut self, context: &mut Context, runs: &RecentRuns) {
         let untold = core::mem::take(&mut self.untold).min(TOLD);
         let mut told: Vec<VectorItem> = Vec::new();
@@ -124,7 +126,7 @@ impl Pushing {
     }
 }
 
-/// Hands runs to the members that serve segments.
+/// Sends batches to the delegates of segments.
 fn send(
     context: &mut Context,
     tree: u8,

@@ -1,4 +1,4 @@
-//! How a node gets a delta: it asks one peer at a time, and asks again for what does not arrive.
+//! Fetching deltas: from one peer at a time, with retransmission requests for lost chunks.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -18,26 +18,26 @@ use crate::hlc::Stamp;
 use crate::membership::{Condition, Record};
 use crate::time::{Instant, nanos, part};
 
-/// The most frontiers in a request. If more differ, the whole table is told.
+/// The maximum number of frontiers in a request. If more differ, the full version vector is sent.
 pub(super) const PULL_FRONTIERS: usize = 24;
 
-/// Intervals after which a delta is given up, even if it makes progress, unless it has brought as many bytes as
-/// [`PACE`] for each: other peers have something to tell, too.
+/// The number of intervals after which a delta is abandoned even if it is progressing, unless it
+/// has delivered [`PACE`] bytes per interval. Other peers may have updates too.
 const LONGEST: u32 = 300;
 const PACE: usize = 32 * 1024;
 
-/// How often the time doubles after which a delta is asked for again while nothing comes.
+/// The maximum number of times that the retransmission timeout doubles.
 const MOST_DOUBLINGS: u32 = 4;
 
-/// For how many times the usual time between two chunks none comes before the delta is asked for again. On a slow
-/// link that is longer than a round trip.
+/// The minimum retransmission timeout, as a multiple of the average gap between chunks. On a slow
+/// link this exceeds the RTT.
 const SPACINGS: u32 = 4;
 
-/// The most chunks that wait because they have overtaken others: all of a window.
+/// The maximum number of buffered out-of-order chunks: one full window.
 const AHEAD: usize = 64;
 
-/// Intervals for which nothing is fetched of a peer whose delta was too large, and the most such peers that are remembered.
-/// Its next delta would most likely be the same.
+/// The number of intervals for which a peer is avoided after its delta was too large, and the
+/// maximum number of such peers. Its next delta would most likely be the same.
 const SHUNNED_INTERVALS: u32 = 10;
 const SHUNNED: usize = 16;
 
@@ -45,27 +45,29 @@ const SHUNNED: usize = 16;
 #[derive(Debug, Default)]
 pub(super) struct Receiving {
     receiver: DeltaReceiver,
-    /// When the first chunk of the delta came.
+    /// When the delta's first chunk arrived.
     began: Instant,
     /// When the delta last grew.
     progress: Instant,
-    /// How often the delta has been asked for again since then.
+    /// The number of rounds for which the delta has stalled since then.
     tries: u32,
-    /// When a chunk of the delta last came or was asked for again, and how often it was asked for since it grew.
+    /// When a chunk last arrived or was requested again, and the number of retransmission requests
+    /// since the delta last grew.
     heard_at: Instant,
     asked_again: u32,
-    /// Whether the last chunk of a window has overtaken others, and this node has not asked since.
+    /// Whether the last chunk of a window has arrived out of order, with no request sent since.
     is_window_over: bool,
-    /// The usual time between two chunks.
+    /// The smoothed gap between two chunks.
     spacing: Duration,
-    /// When this node asked for the next chunks, if none has come since, and the usual time until one does.
+    /// When the outstanding request was sent, and the smoothed RTT of requests.
     asked_at: Option<Instant>,
     trip: Duration,
-    /// When this node last answered a request by one of its own, if no delta has been applied since.
+    /// When this node last answered a request with its own, if no delta has been applied since.
     asked_back: Option<Instant>,
-    /// Chunks that have overtaken others, and who sent them.
+    /// The out-of-order chunks, with their senders.
     ahead: Vec<(Origin, ChunkHead, Vec<u8>)>,
-    /// The peers whose deltas were too large, each with the time until which nothing is fetched of it. The latest last.
+    /// The peers whose deltas were too large, with the time until which each is avoided. Oldest
+    /// first.
     shunned: Vec<(Origin, Instant)>,
     pub(super) overflow: Overflow,
     /// The sender of the last delta that took several steps to merge.
@@ -73,24 +75,25 @@ pub(super) struct Receiving {
 }
 
 impl Receiving {
-    /// Whether a delta is on its way.
+    /// Whether a delta is in progress.
     pub(super) fn is_busy(&self) -> bool {
         self.receiver.peer().is_some()
     }
 
-    /// Drops the delta that is on its way.
+    /// Drops the delta in progress.
     pub(super) fn discard(&mut self) {
         self.receiver.discard();
     }
 
-    /// The request with which a peer's delta goes on, or begins.
+    /// The request that resumes or starts a delta from `peer`.
     pub(super) fn pull(&self, map: &Map, peer: Origin) -> Pull {
         self.receiver.pull(map, peer)
     }
 
-    /// Asks a peer for a delta, or to go on with the one that is on its way: then `told` is empty. Asks
-    /// nothing if another delta is on its way, since its sender would give that one up. The sender of a delta that has
-    /// come to a halt is told frontiers again: it may have forgotten the session.
+    /// Requests a delta from a peer or, if `told` is empty, more of the one in progress. Does
+    /// nothing while another delta is in progress, because its sender would abandon that one. A
+    /// request for a stalled delta may repeat the frontiers, because the sender may have forgotten
+    /// the session.
     pub(super) fn ask(
         &mut self,
         context: &mut Context,
@@ -102,7 +105,7 @@ impl Receiving {
             return;
         }
         if !self.is_busy() {
-            // Nothing may have answered an earlier request, so what comes next says nothing of how long that takes.
+            // An earlier request may have gone unanswered, so it must not yield an RTT sample.
             self.asked_at = None;
         }
         self.is_window_over = false;
@@ -124,7 +127,7 @@ impl Receiving {
         self.receiver.peer().is_none_or(goes_on) && !self.shuns(context, peer)
     }
 
-    /// Whether nothing is fetched of a peer for now.
+    /// Whether a peer is currently avoided because its delta was too large.
     pub(super) fn shuns(&self, context: &Context, peer: Origin) -> bool {
         self.shunned
             .iter()
@@ -144,9 +147,9 @@ impl Receiving {
             .push((peer, context.in_intervals(SHUNNED_INTERVALS)));
     }
 
-    /// Answers a request by one of its own, once in half an interval until a delta has been applied. Otherwise two nodes
-    /// that each lack something of the other would ask each other without end while either cannot apply what it gets.
-    /// A request that is not sent does not count.
+    /// Answers a request with one of its own, at most once per half interval until a delta is
+    /// applied (M12). Otherwise two nodes that cannot apply each other's deltas would exchange
+    /// requests forever. A request that is not sent does not count.
     pub(super) fn ask_back(&mut self, context: &mut Context, peer: Peer, told: Vec<VectorItem>) {
         let pause = part(context.config.interval, 2);
         let is_over = |asked| context.now.saturating_since(asked) >= pause;
@@ -156,7 +159,7 @@ impl Receiving {
         }
     }
 
-    /// Takes in a chunk, and after it those that have overtaken it.
+    /// Handles a chunk, then the buffered chunks that it unblocks.
     pub(super) fn on_chunk(
         &mut self,
         context: &mut Context,
@@ -180,7 +183,7 @@ impl Receiving {
         }
     }
 
-    /// The index of a waiting chunk with which the delta goes on.
+    /// The index of a buffered chunk that continues the delta.
     fn next_ahead(&self) -> Option<usize> {
         let of = self.receiver.peer()?;
         let mut ahead = self.ahead.iter();
@@ -197,7 +200,7 @@ impl Receiving {
         }
         let limits = limits(context, chunk.len());
         let me = context.sender().into();
-        // The first chunk of a delta may come after others, too.
+        // Other chunks may also overtake the first chunk of a delta.
         let is_ahead = if self.is_busy() {
             self.receiver.is_ahead(peer.origin, &head)
         } else {
@@ -222,7 +225,7 @@ impl Receiving {
                 self.note_progress(context, begins);
                 self.ask(context, peer.address, peer.origin, Vec::new());
             }
-            // A peer that says nothing does not keep this node from asking others.
+            // Empty chunks are not progress, so a peer cannot use them to block requests to others.
             ChunkOutcome::Kept | ChunkOutcome::Ask => {}
             ChunkOutcome::Merging => self.merging = Some(peer.origin),
             ChunkOutcome::Applied { latest, own } => {
@@ -234,7 +237,7 @@ impl Receiving {
         }
     }
 
-    /// Does the next step of the map's long operations, such as merging the delta that has arrived.
+    /// Runs the next step of the map's long operations, such as merging a received delta.
     pub(super) fn merge(&mut self, context: &mut Context, map: &mut Map) {
         let before = map.merged();
         match (map.work(), self.merging) {
@@ -272,11 +275,11 @@ impl Receiving {
         self.receiver.work();
     }
 
-    /// Keeps a chunk that has overtaken others, which may be late or lost.
+    /// Buffers a chunk that has overtaken others, which may be late or lost.
     fn keep_ahead(&mut self, of: Origin, head: ChunkHead, chunk: &[u8]) {
         let place = (of, head.session, head.after);
         let is_there = |of, known: &ChunkHead| (of, known.session, known.after) == place;
-        // Of two chunks for one place, the later one is kept: the other may not fit any more.
+        // Of two chunks at one position, keep the later: the earlier may be stale by now.
         self.ahead
             .retain(|(of, known, _)| !is_there(*of, known) || known.as_of >= head.as_of);
         let is_new = (self.ahead.iter()).all(|(of, known, _)| !is_there(*of, known));
@@ -285,8 +288,8 @@ impl Receiving {
         }
     }
 
-    /// A chunk has come. If it answers a request, that shows how long the way there and back takes, or more if some have
-    /// been lost. So what is shorter counts at once, and what is longer by and by.
+    /// Takes an RTT sample if the chunk answers a request. Loss can only inflate a sample, so a
+    /// lower one is adopted immediately and a higher one is smoothed.
     fn note_trip(&mut self, now: Instant) {
         if let Some(asked_at) = self.asked_at.take() {
             let took = now.saturating_since(asked_at);
@@ -311,7 +314,7 @@ impl Receiving {
         (self.heard_at, self.asked_again) = (context.now, 0);
     }
 
-    /// A chunk has come, perhaps before others. While chunks come, those that are missing may come, too.
+    /// Records the arrival of any chunk. While chunks keep arriving, the missing ones may too.
     fn note_chunk(&mut self, now: Instant) {
         if self.asked_again == 0 {
             let since = now.saturating_since(self.heard_at);
@@ -320,15 +323,15 @@ impl Receiving {
         self.heard_at = now;
     }
 
-    /// Has the delta asked for again if nothing more of it comes for a while.
+    /// Sets the retransmission timer.
     pub(super) fn watch(&mut self, context: &mut Context, patience: Duration) {
         let due = self.is_busy().then(|| self.next_ask(patience));
         context.timers.set(Timer::Gap, due);
     }
 
-    /// When to ask again, if nothing more of the delta comes: later each time.
+    /// The retransmission deadline, with exponential backoff.
     fn next_ask(&self, patience: Duration) -> Instant {
-        // After the end of a window only what was overtaken can still come (RFC 8985, 6.2).
+        // After the end of a window, only reordered chunks can still arrive (RFC 8985, 6.2).
         let patience = match self.is_window_over {
             true => GRACE.max(part(self.trip, 4)),
             false => patience.max(self.trip.saturating_mul(2)),
@@ -339,8 +342,8 @@ impl Receiving {
         self.heard_at.saturating_add(pause)
     }
 
-    /// No part of the delta has come for a while, so some must be lost: asks for the delta again from where
-    /// it stands. Not at once, because each request brings a window of datagrams.
+    /// Handles the retransmission timeout by requesting the delta again from its cursor. A gap does
+    /// not trigger this immediately, because each request draws a whole window of datagrams.
     pub(super) fn on_gap_due(&mut self, context: &mut Context, patience: Duration) {
         let Some(peer) = self.receiver.peer() else {
             return;
@@ -356,14 +359,14 @@ impl Receiving {
         self.watch(context, patience);
     }
 
-    /// Asks again for a delta that has come to a halt. `enough` is how many requests without an answer
-    /// are more than chance explains, at the loss that is measured now. The delta is dropped if
-    /// - its peer is gone,
-    /// - its peer has not answered `enough` requests, or
+    /// Requests a stalled delta again. `enough` is the number of unanswered requests that the
+    /// measured loss rate could explain. The delta is dropped if
+    /// - its sender is gone,
+    /// - more than `enough` requests have gone unanswered, or
     /// - it takes far too long.
     pub(super) fn urge(&mut self, context: &mut Context, enough: Option<u32>) {
         let Some(peer) = self.receiver.peer() else {
-            // What is left of deltas that have ended, or never began.
+            // Drop leftover chunks of deltas that have ended or never started.
             self.ahead = Vec::new();
             return;
         };

@@ -1,5 +1,5 @@
-//! How a node gets exactly what it misses: it asks for versions. If nobody has them among its recent runs, a delta
-//! brings them.
+//! Repair of lost pushes: requests the missing version ranges, and falls back to a delta if no peer
+//! has them among its recent batches.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -14,57 +14,57 @@ use crate::dissemination::asking::{
 use crate::identity::NodeId;
 use crate::time::Instant;
 
-/// After so many requests a delta is asked for, too: at 50 % loss, where one in eight attempts succeeds,
-/// 24 of 25 have succeeded by then.
+/// The number of requests after which a delta is requested too. At 50 % loss, where one attempt in
+/// eight succeeds, 96 % of repairs have succeeded by then.
 const ENOUGH: u32 = 24;
 
-/// After so many requests what others have told counts as a mistake.
+/// The number of requests after which an advertised frontier is discarded as wrong.
 const MOST: u32 = 64;
 
-/// The most ranges in one message.
+/// The maximum number of ranges per request.
 const WANTED: usize = 24;
 
-/// The most bytes of runs in answer to one message: what one request of a delta brings, too.
+/// The maximum size of the response to one request, in bytes. It equals a delta's initial window.
 const ANSWERED: usize = 16 * 1400;
 
-/// What a run takes in an answer beyond its writes, at most: its kind, its origin and three numbers.
+/// The maximum size of a batch's header in a response: its kind, its origin and three numbers.
 const RUN_HEAD: usize = 40;
 
-/// Of how many of the latest a push tells while something is missed: at hundreds of writes a second a node soon has
-/// later ones than the one that another node lacks. Among 200 nodes that lose 1 % of 300 writes a second, 99 of 100
-/// are read by all within 0.27 s with two, and within 0.11 s with four.
+/// The number of latest origins that a push advertises while batches are being lost. At hundreds of
+/// writes per second, a lost batch is soon no longer among the latest. With 200 nodes, 300 writes
+/// per second and 1 % loss, p99 latency to all nodes is 0.27 s with two and 0.11 s with four.
 const TOLD_WHILE_MISSED: usize = 4;
 
-/// Among how many of the latest runs those are found of which a push tells.
+/// The number of latest batches that are searched for origins to advertise.
 const LOOKED_AT: usize = 16;
 
-/// For how many rounds after a run has not come down the first tree own runs are pushed down all trees.
+/// The number of rounds for which local batches use all trees after a batch missed the first tree.
 const LOSSY: u32 = 4;
 
-/// The recent runs, and what has been asked for.
+/// The recent batches and the outstanding repair requests.
 #[derive(Debug, Default)]
 pub(super) struct Repair {
     pub(super) runs: RecentRuns,
     asked: BTreeMap<Origin, Asked>,
     pub(super) asking: Asking,
-    /// For how many rounds to go on to push down all trees.
+    /// The remaining rounds for which to push down all trees.
     lossy: u32,
-    /// The origin that was told of last in its turn.
+    /// The origin most recently advertised in rotation.
     turn: Option<Origin>,
 }
 
-/// What has been done about the missing versions of an origin.
+/// The state of the requests for one origin's missing versions.
 #[derive(Debug)]
 struct Asked {
-    /// The node that showed that they exist.
+    /// The node that revealed that they exist.
     shown_by: NodeId,
     tries: u32,
-    /// When to ask next.
+    /// When to send the next request.
     next: Instant,
 }
 
 impl Repair {
-    /// Something of an origin is missing, as another node has shown.
+    /// Schedules a request for an origin's missing versions, which `shown_by` has revealed.
     pub(super) fn note_missing(&mut self, context: &mut Context, origin: Origin, shown_by: NodeId) {
         let next = context.now.saturating_add(GRACE);
         self.asked.entry(origin).or_insert(Asked {
@@ -75,7 +75,7 @@ impl Repair {
         context.timers.advance(Timer::Repair, next);
     }
 
-    /// Another node has told of its latest runs.
+    /// Handles a frontier that a peer has advertised.
     pub(super) fn note_told(
         &mut self,
         context: &mut Context,
@@ -90,7 +90,7 @@ impl Repair {
         }
     }
 
-    /// What a push tells of, beside its runs: how far this node has the runs of some other origins.
+    /// The frontiers to piggyback on a push, for origins other than those of the batches `beside`.
     pub(super) fn tell(&mut self, now: Instant, beside: &[SharedRun]) -> SmallVec<[VectorItem; 6]> {
         let mut told = SmallVec::<[VectorItem; 6]>::new();
         let is_told = |told: &[VectorItem], origin| {
@@ -117,12 +117,12 @@ impl Repair {
         told
     }
 
-    /// Whether runs have come otherwise than down the first tree lately: some are lost on their way.
+    /// Whether batches have recently missed the first tree, which indicates loss.
     pub(super) const fn is_lossy(&self) -> bool {
         self.lossy > 0
     }
 
-    /// A round begins.
+    /// Starts a round.
     pub(super) fn begin_round(&mut self, map: &mut Map) {
         self.lossy = self.lossy.saturating_sub(1);
         if self.runs.begin_round(map) {
@@ -130,12 +130,12 @@ impl Repair {
         }
     }
 
-    /// Asks for what has been missing for long enough. Returns a node that is to be asked for a delta, because
-    /// nobody asked so far has given what it showed.
+    /// Sends the repair requests that are due. Returns a node to request a delta from, if the
+    /// versions that it revealed could not be repaired.
     pub(super) fn on_due(&mut self, context: &mut Context, map: &Map) -> Option<NodeId> {
         let now = context.now;
         let missing = self.runs.missing(map);
-        // They are in the order of the origins.
+        // `missing` is sorted by origin.
         self.asked.retain(|origin, _| {
             let at = missing.binary_search_by_key(origin, |wanted| wanted.origin);
             at.is_ok()
@@ -185,7 +185,7 @@ impl Repair {
         }
     }
 
-    /// A peer asks for versions.
+    /// Answers a peer's repair request.
     pub(super) fn on_want(
         &mut self,
         context: &mut Context,
@@ -198,8 +198,8 @@ impl Repair {
         }
     }
 
-    /// Gives a peer the versions that it lacks, in so many bytes at most, if the recent runs hold all of them.
-    /// Tells whether they do.
+    /// Sends a peer up to `bytes` of the versions that it lacks, if the recent batches cover all of
+    /// them. Returns whether it sent any.
     pub(super) fn give(
         &self,
         context: &mut Context,
@@ -212,7 +212,8 @@ impl Repair {
             && self.send_runs(context, to, lacking.iter().copied(), bytes)
     }
 
-    /// Sends the runs that hold some of these versions, in so many bytes at most. Tells whether there are any.
+    /// Sends up to `limit` bytes of the batches that overlap these ranges. Returns whether there
+    /// were any.
     fn send_runs(
         &self,
         context: &mut Context,
@@ -232,15 +233,15 @@ impl Repair {
             .collect();
         let has_any = !runs.is_empty();
         if has_any {
-            // The next one last.
+            // The encoder pops from the end.
             runs.reverse();
             context.send(Outgoing::Map(MapOutgoing::Runs { to, runs }));
         }
         has_any
     }
 
-    /// Runs of an origin come in. While they do, those that are missing may come, too, so they are not asked for
-    /// again: on a slow link an answer takes longer than a round trip.
+    /// Postpones an origin's next request while a response is making progress on it. On a slow
+    /// link, a response takes longer than an RTT.
     pub(super) fn note_coming(&mut self, context: &Context, origin: Origin) {
         if let Some(asked) = self.asked.get_mut(&origin).filter(|asked| asked.tries > 0) {
             let next = self.asking.next(context, asked.tries);

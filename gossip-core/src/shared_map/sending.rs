@@ -1,4 +1,4 @@
-//! What a node tells others of its map: summaries, recent frontiers and deltas.
+//! The sending side of map anti-entropy: digests, recent frontiers and deltas.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -10,23 +10,23 @@ use crate::time::{Instant, part};
 use crate::wire::datagram::Encoder;
 use crate::wire::message::{Item, MapSummary, Sender};
 
-/// The most frontiers in a SYN.
+/// The maximum number of frontiers in a SYN.
 const SYN_FRONTIERS: usize = 8;
 
-/// For how many rounds a risen frontier counts as recent.
+/// The number of rounds for which an advanced frontier counts as recent.
 const RECENT_ROUNDS: usize = 4;
 
-/// The node that a datagram comes from.
+/// The sender of a datagram.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Peer {
     pub(crate) origin: Origin,
     pub(crate) address: SocketAddr,
-    /// Whether a table of frontiers, or a part of one, waits to be sent there already. A table is long.
+    /// Whether a full version vector, which is large, is already queued for this address.
     pub(crate) awaits_vector: bool,
 }
 
 impl Peer {
-    /// The peer as the receiver of an answer.
+    /// The peer as the receiver of a response.
     pub(super) fn receiver(&self) -> Receiver {
         Receiver::Peer(self.address, self.origin.into())
     }
@@ -54,11 +54,11 @@ impl From<Sender> for Origin {
 #[derive(Debug, Default)]
 pub(super) struct Sending {
     pub(super) sessions: DeltaSender,
-    /// The latest position in the apply order at each of the last rounds, the latest round first.
+    /// The latest position in the apply order at the start of each recent round, newest first.
     rounds: [u64; RECENT_ROUNDS],
-    /// How much each peer is sent at a time, the one that has not asked for the longest time first.
+    /// Each peer's flow control window, least recently used first.
     windows: Vec<(Origin, Window)>,
-    /// The answers that wait for a merge to end or for a live set, at most one for each peer.
+    /// The responses that wait for a merge to end or for a live set, at most one per peer.
     postponed: Vec<Postponed>,
 }
 
@@ -70,34 +70,34 @@ pub(super) struct Postponed {
     pub(super) left: u32,
 }
 
-/// How many datagrams of a delta are sent in answer to one request.
+/// The flow control window: the number of chunks sent in response to one request (M6c).
 ///
-/// The window adapts to what arrives. It grows by a quarter with each request that follows quickly on a window of
-/// which all has arrived: within [`QUICK`], or within half as much again as the quickest has taken. So it fills little
-/// more of a link than the link carries in that time, and what others have to say is not late because of it. It shrinks by
-/// a quarter where something is missing and the request comes late. Something that is missing soon has been lost by chance.
+/// It grows by a quarter if the previous window arrived in full and the next request is quick:
+/// within [`QUICK`], or 1.5 times the fastest so far. It therefore holds little more than the link
+/// carries in that time, and does not delay other traffic. It shrinks by a quarter if chunks were
+/// lost and the request is late. Loss with a quick request is taken to be random.
 #[derive(Clone, Copy, Debug)]
 struct Window {
     datagrams: u32,
     sent_at: Instant,
-    /// The shortest time in which a request has followed on a window of which all has arrived.
+    /// The shortest time between sending a window that arrived in full and the next request.
     quickest: Option<Duration>,
 }
 
-/// The first, the smallest and the largest window. 16 datagrams of 1400 bytes are 22 kB: little for a socket
-/// buffer, much for one round trip. 64 of them still fit the buffer that Linux gives a socket.
+/// The initial, minimum and maximum window. 16 datagrams of 1400 bytes are 22 kB, which is small
+/// for a socket buffer but substantial for one RTT. Even 64 fit Linux's default socket buffer.
 const FIRST_WINDOW: u32 = 16;
 const LEAST_WINDOW: u32 = 4;
 const MOST_WINDOW: u32 = 64;
 
-/// A request that comes within this time is quick.
+/// A request that arrives within this time always counts as quick.
 const QUICK: Duration = Duration::from_millis(100);
 
-/// The most peers whose windows are remembered: those that are served at a time.
+/// The maximum number of windows tracked, which is the number of peers served at once.
 const WINDOWS: usize = 8;
 
 impl Window {
-    /// The window that follows on this one. `has_all` tells whether all of it has arrived.
+    /// The next window. `has_all` is whether this one arrived in full.
     fn next(self, now: Instant, has_all: bool) -> Self {
         let quarter = self.datagrams.div_euclid(4).max(1);
         let took = now.saturating_since(self.sent_at);
@@ -124,7 +124,7 @@ impl Window {
 }
 
 impl Sending {
-    /// Notes that a round begins.
+    /// Starts a round.
     pub(super) fn begin_round(&mut self, map: &Map) {
         let latest = map.latest_position();
         debug_assert!(self.rounds.iter().all(|at| *at <= latest), "it only rises");
@@ -132,11 +132,11 @@ impl Sending {
         if let Some(first) = self.rounds.first_mut() {
             *first = latest;
         }
-        // A peer that still wants its answer asks again in each round.
+        // A peer that still wants its response repeats its request every round.
         self.postponed.clear();
     }
 
-    /// Keeps an answer until its session can send.
+    /// Defers a response until its session can send.
     pub(super) fn postpone(&mut self, answer: Postponed) {
         let (peer, _) = answer.session;
         self.postponed.retain(|other| other.session.0 != peer);
@@ -146,7 +146,7 @@ impl Sending {
         self.postponed.push(answer);
     }
 
-    /// Sends the postponed answers whose sessions no longer have to wait.
+    /// Sends the postponed responses whose sessions no longer have to wait.
     pub(super) fn resume(&mut self, context: &mut Context, map: &Map) {
         self.postponed.retain(|answer| {
             let Postponed { to, session, left } = *answer;
@@ -158,19 +158,19 @@ impl Sending {
         });
     }
 
-    /// Whether a frontier rose within the last rounds.
+    /// Whether a frontier has advanced within `RECENT_ROUNDS`.
     pub(super) fn has_news(&self, map: &Map) -> bool {
         let [.., since] = self.rounds;
         since < map.latest_position()
     }
 
-    /// The frontiers that rose within the last rounds, the latest first, at most `limit`.
+    /// Up to `limit` frontiers that have advanced within `RECENT_ROUNDS`, newest first.
     pub(super) fn recent(&self, map: &Map, limit: usize) -> Vec<VectorItem> {
         let [.., since] = self.rounds;
         map.recent(since, limit).into_vec()
     }
 
-    /// Adds to a SYN what it says of the map. Adds nothing if the map is empty.
+    /// Adds the map's digest and recent frontiers to a SYN, unless the map is empty.
     pub(super) fn write_summary(&self, map: &Map, encoder: &mut Encoder<'_>) {
         let summary = map.summary();
         if summary == ReplicaSummary::default() {
@@ -185,7 +185,8 @@ impl Sending {
         }
     }
 
-    /// How many datagrams of a delta a peer is sent now. `goes_on` is as in [`PullReply`](super::replica::PullReply).
+    /// Updates and returns a peer's window size. `goes_on` is as in
+    /// [`PullReply`](super::replica::PullReply).
     pub(super) fn window(&mut self, now: Instant, peer: Origin, goes_on: Option<bool>) -> u32 {
         let at = self.windows.iter().position(|(known, _)| *known == peer);
         let before = at.map(|at| self.windows.remove(at).1);
@@ -206,7 +207,7 @@ impl Sending {
     }
 }
 
-/// What a SYN tells of its sender's map. It tells nothing if the map is empty.
+/// The map digest of a SYN's sender. A SYN without one implies an empty map.
 pub(super) fn summary_of(told: Option<MapSummary>) -> ReplicaSummary {
     told.map_or_else(ReplicaSummary::default, |told| ReplicaSummary {
         hash: u128::from_le_bytes(told.hash),

@@ -1,4 +1,4 @@
-//! How the messages about the map are written: from the map as it is when they leave.
+//! Encoding of map messages, from the state of the map at the time of sending.
 
 use alloc::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::wire::datagram::{Encoder, Space};
 use crate::wire::message::{Item, Message, PushHead};
 
 impl SharedMap {
-    /// Writes a message about the map. Returns how long it is, and what is left of it.
+    /// Encodes one datagram of a message. Returns its length and the remainder of the message.
     pub(crate) fn write_message(
         &mut self,
         context: &Context,
@@ -39,7 +39,8 @@ impl SharedMap {
                 let pull = self.receiving.pull(&self.map, peer);
                 let (head, room) = Encoder::split(space, sender, Message::MapPull)?;
                 let (len, written) = write_pull(&pull, &told, room)?;
-                // A part of the frontiers explains nothing. The whole vector follows, which may take several datagrams.
+                // A partial list cannot account for the hash, so follow it with the full vector,
+                // which may take several datagrams.
                 let whole = MapOutgoing::Vector {
                     to,
                     after: None,
@@ -70,7 +71,7 @@ impl SharedMap {
                 let mut encoder = Encoder::new(space, sender, Message::Push(push))?;
                 let mut fits = |run: &SharedRun| encoder.item(&Item::MapRun(run.run()));
                 let left = runs.get(sent..)?;
-                // A run that is too long for the path is left to repair. Those after it are not.
+                // A batch that exceeds the path MTU is left to repair. Later ones are still sent.
                 let too_long = left.iter().position(&mut fits)?;
                 let (_, left) = left.split_at(too_long);
                 let more = left.iter().skip(1).take_while(|run| fits(run)).count();

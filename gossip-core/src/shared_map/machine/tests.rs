@@ -1,4 +1,4 @@
-//! The machine alone: two shared maps that talk to each other, without nodes.
+//! Tests of two map components that exchange messages directly, without nodes.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -21,10 +21,10 @@ mod pushes;
 mod room;
 mod steps;
 
-/// The number of the other node, which is its id and the port of its address.
+/// The other node's id and port.
 const OTHER: u16 = 2;
 
-/// Milliseconds of an interval.
+/// The interval, in milliseconds.
 const INTERVAL: u64 = 1000;
 
 /// One of two nodes, reduced to its map.
@@ -84,7 +84,7 @@ impl Side {
         self.map.tend(&mut self.context, enough);
     }
 
-    /// As a peer of the other side, known to be at its address.
+    /// This side as the other sees it, with a validated address.
     fn peer(&self) -> Peer {
         Peer {
             origin: self.context.sender().into(),
@@ -106,7 +106,7 @@ impl Side {
         self.context.drain_events().collect()
     }
 
-    /// The datagrams of everything that this side wants sent.
+    /// Encodes all of this side's queued messages.
     fn datagrams(&mut self) -> Vec<(SocketAddr, Vec<u8>)> {
         let mut datagrams = Vec::new();
         for message in self.messages() {
@@ -130,7 +130,7 @@ impl Side {
         datagrams
     }
 
-    /// Takes in a datagram of a peer.
+    /// Handles a peer's datagram.
     fn take(&mut self, peer: Peer, body: &[u8]) {
         let Self { context, map } = self;
         let datagram = Datagram::decode(body).unwrap();
@@ -151,7 +151,7 @@ impl Side {
         }
     }
 
-    /// Takes in what a SYN of `other` says of its map.
+    /// Handles the map digest of a SYN from `other`.
     fn hear_summary(&mut self, other: &Self, mode: ModeTag) {
         let mut body = [0; 500];
         // Which message carries the items does not matter.
@@ -167,7 +167,7 @@ impl Side {
         map.on_summary(context, other.peer(), mode, told, datagram.items);
     }
 
-    /// Has time pass.
+    /// Advances the clock.
     fn wait(&mut self, millis: u64) {
         self.context.now = self
             .context
@@ -176,7 +176,7 @@ impl Side {
     }
 }
 
-/// Delivers everything that the two sides want sent, until neither says any more.
+/// Delivers datagrams in both directions until neither side has more to send.
 fn deliver(a: &mut Side, b: &mut Side) {
     for _ in 0..100 {
         let (from_a, from_b) = (a.datagrams(), b.datagrams());
@@ -195,7 +195,7 @@ fn deliver(a: &mut Side, b: &mut Side) {
     panic!("they go on for ever");
 }
 
-/// `b` has the first chunk of a delta of `a`. Returns the other chunks.
+/// Delivers the first chunk of a delta from `a` to `b`, and returns the other chunks.
 fn begin_delta(a: &mut Side, b: &mut Side) -> Vec<Vec<u8>> {
     for n in 0..20 {
         a.put(&format!("k{n}"), &"v".repeat(100));
@@ -273,7 +273,7 @@ fn what_nobody_has_among_its_recent_runs_is_brought_by_a_delta() {
     a.flush();
     assert!(!a.messages().is_empty(), "and they are lost");
     for _ in 0..10 {
-        // So long that nobody remembers.
+        // Age out the recent batches.
         a.tend(None);
     }
     a.messages();
@@ -316,7 +316,7 @@ fn a_peer_that_has_missed_the_latest_is_sent_runs_and_no_delta() {
     b.hear_summary(&a, ModeTag::PushPull);
     deliver(&mut a, &mut b);
     assert_eq!(b.get("first").unwrap(), b"1");
-    // What is not among the recent runs needs a delta.
+    // Writes that are not among the recent batches need a delta.
     a.put("second", "2");
     b.wait(600);
     b.hear_summary(&a, ModeTag::PushPull);
@@ -518,7 +518,7 @@ fn the_log_of_a_node_that_is_gone_is_pruned_when_it_holds_nothing() {
     assert_eq!(a.map.map().frontier(log), 2);
     a.tend(None);
     assert_eq!(a.map.map().empty_logs(), 0, "its node lives");
-    // The same node starts again, so that nobody writes its earlier log.
+    // The node restarts, so its earlier log has no writer.
     a.wait(120_000);
     let later = Generation::new(a.context.clock.tick(a.context.now));
     let up = log_of(later, OTHER, Declared::Up);
@@ -541,7 +541,7 @@ fn a_delta_goes_on_at_once_whose_sender_has_forgotten_the_session() {
     begin_delta(&mut a, &mut b);
     a.map.sending = Sending::default();
     b.wait(INTERVAL);
-    // Meanwhile the sender begins another session, and the taker has a request that it does not send.
+    // Meanwhile the sender starts another session, and the receiver has an unsent request.
     let summary = b.map.map().pull(true);
     let sessions = &mut a.map.sending.sessions;
     let reply = sessions.on_pull(&a.map.map, b.peer().origin, &summary, core::iter::empty());
