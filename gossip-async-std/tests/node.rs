@@ -77,9 +77,9 @@ fn a_seed_that_cannot_be_looked_up_is_told_and_hinders_nothing() {
 }
 
 #[test]
-fn a_seed_that_is_no_host_with_a_port_is_refused() {
+fn a_malformed_seed_is_refused() {
     let mut config = config("a");
-    config.seeds = vec!["nowhere".to_owned()];
+    config.seeds = vec!["no where".to_owned()];
     let refused = block_on(spawn(config)).unwrap_err();
     assert!(matches!(refused, SpawnError::Seed(_)), "{refused}");
 }
@@ -88,6 +88,7 @@ fn a_seed_that_is_no_host_with_a_port_is_refused() {
 fn the_unspecified_address_must_not_be_advertised() {
     let mut config = config("a");
     config.bind = "0.0.0.0:0".parse().unwrap();
+    config.advertise = Some(config.bind);
     let refused = block_on(spawn(config.clone())).unwrap_err();
     assert!(refused.to_string().contains("advertise"), "{refused}");
     config.advertise = Some("127.0.0.1:0".parse().unwrap());

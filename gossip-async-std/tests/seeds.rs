@@ -15,7 +15,7 @@ fn a_node_finds_its_cluster_by_seeds_that_it_is_given_later() {
     block_on(async {
         let (a, _events) = spawn(config("a")).await.unwrap();
         let (b, mut events) = spawn(config("b")).await.unwrap();
-        let refused = b.set_seeds(&["nowhere".into()]).unwrap_err();
+        let refused = b.set_seeds(&["no where".into()]).unwrap_err();
         assert!(matches!(refused, SpawnError::Seed(_)), "{refused}");
         // By name: it has to be looked up.
         let seed = format!("localhost:{}", a.local_addr().port());

@@ -6,6 +6,7 @@
 //! - [`Faults`]: what failed around it since;
 //! - [`Durations`]: how late it was, and how long [`Convergence`] took.
 
+mod advertise;
 mod convergence;
 mod durations;
 mod paging;
@@ -25,6 +26,7 @@ use crate::seed::{SeedError, SeedList};
 use crate::store::RestoreError;
 use crate::time::{Instant, UnixTime};
 
+pub use advertise::{AdvertiseError, AdvertisedHost};
 pub use convergence::Convergence;
 pub use durations::Durations;
 pub use paging::read_page;
@@ -43,18 +45,25 @@ pub struct Config {
     pub name: String,
     /// The local address to receive on. With port 0 the system chooses a free port.
     pub bind: SocketAddr,
-    /// The address that peers are told. It is needed behind a NAT, and if `bind` is `0.0.0.0` or `[::]`, to
-    /// which nobody can send. Port 0 stands for the port that was bound. Default `None`: the address that
-    /// was bound.
+    /// The address at which peers reach this node, if it differs from the bound one, as behind a
+    /// NAT. Port 0 stands for the bound port.
     ///
-    /// Where a name stands for a changing address, look it up, and send
-    /// [`Command::SetAddress`](crate::Command::SetAddress) when it has changed.
+    /// Default `None`: `advertise_host`, or else the bound address. If `bind` is `0.0.0.0` or
+    /// `[::]`, the adapter advertises the host's only routable address, and fails with
+    /// [`SpawnError::Advertise`] if there are several or none.
     pub advertise: Option<SocketAddr>,
-    /// Where to find the cluster, each a [`Seed`](crate::Seed) as text, in addition to the addresses in
-    /// `node.seeds`. The adapter looks up names again and again.
+    /// An interface, host name or IP address to advertise, with an optional port: `eth0` or
+    /// `node.example:7946`. Ignored if `advertise` is set. Default `None`.
+    ///
+    /// The adapter resolves it once, at start. If the address changes later, send
+    /// [`Command::SetAddress`](crate::Command::SetAddress).
+    pub advertise_host: Option<String>,
+    /// Where to find the cluster, each a [`Seed`](crate::Seed) as text, after the addresses in
+    /// `node.seeds`. The adapter resolves names periodically.
     pub seeds: Vec<String>,
-    /// Time between two look-ups of the names among `seeds`, at least 2 s. Default 60 s: DNS records that are
-    /// meant to change usually live as long. After a look-up that failed, the adapter tries again in 2 s.
+    /// The period of the lookups of seed names, at least 2 s. Default 60 s, a common DNS TTL. A
+    /// failed lookup is retried after 2 s. While no seed is a live member, lookups back off
+    /// exponentially from 1 s to this period, or to 8 s if the node has no live peer.
     pub resolve_every: Duration,
 }
 
@@ -67,6 +76,7 @@ impl Config {
             name: name.into(),
             bind,
             advertise: None,
+            advertise_host: None,
             seeds: Vec::new(),
             resolve_every: Duration::from_secs(60),
         }
@@ -144,7 +154,7 @@ pub enum SpawnError {
     /// The name cannot be used, or nobody can send to the address.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// A seed is not of the form `host:port`.
+    /// A seed is malformed.
     #[error(transparent)]
     Seed(#[from] SeedError),
     /// The node cannot begin with what its store holds.
@@ -161,6 +171,12 @@ pub enum SpawnError {
     /// The system refuses a resource that every node needs: a thread, a poll, random numbers.
     #[error("cannot allocate a system resource for the node: {0}; check the process limits")]
     System(#[source] io::Error),
+    /// No address to advertise was found.
+    #[error(transparent)]
+    Advertise(#[from] AdvertiseError),
+    /// This seed is an SRV name, but the adapter was built without its `srv` feature.
+    #[error("seed {0:?} is an SRV name: enable the adapter's `srv` feature, or use host:port")]
+    SrvUnsupported(String),
 }
 
 fn refusal(address: &SocketAddr, source: &io::Error) -> String {
@@ -304,7 +320,7 @@ mod tests {
         let told = made.member(made.id()).unwrap().address();
         assert_eq!(told.to_string(), "10.0.0.1:4000");
 
-        config.seeds = vec!["nowhere".into()];
+        config.seeds = vec!["no where".into()];
         assert!(matches!(node(&config), Err(SpawnError::Seed(_))));
     }
 

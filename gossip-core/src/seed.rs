@@ -1,138 +1,189 @@
-//! Seeds as people write them down, and how their names are looked up.
+//! The syntax of seeds, and the list that holds the results of their lookups.
 //!
-//! A node knows seeds by address. An adapter is given text. It parses the text here, looks up the names with
-//! its own resolver, and tells [`SeedList`] the results.
+//! A node knows seeds only by address. An adapter parses the configured text here, resolves the
+//! names, and records the results in a [`SeedList`].
 
 use alloc::borrow::ToOwned;
+use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
-use core::net::{Ipv6Addr, SocketAddr};
+use core::net::{IpAddr, Ipv6Addr, SocketAddr};
 use core::str::FromStr;
 use core::time::Duration;
 
-/// The wait after a look-up that failed, and the shortest wait after any look-up.
+/// The delay after a failed lookup, and the minimum period of lookups.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// A seed as people write it down: an address, or a host name with a port.
+/// A configured seed: an IP address or a host name, each with an optional port, or an SRV name.
 ///
 /// ```
 /// use gossip_core::Seed;
 /// assert!(matches!("10.0.0.1:7946".parse(), Ok(Seed::Address(_))));
-/// assert!(matches!("gossip.example:7946".parse(), Ok(Seed::Name(_))));
-/// assert!("gossip.example".parse::<Seed>().is_err());
+/// assert_eq!("gossip.example".parse(), Ok(Seed::Name("gossip.example:7946".into())));
+/// assert!(Seed::is_srv("_gossip._udp.example"));
+/// assert!("gossip.example:0".parse::<Seed>().is_err());
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seed {
-    /// An address: nothing to look up.
+    /// An address, which needs no lookup.
     Address(SocketAddr),
-    /// A host name, a colon, and a port other than 0, in the form that resolvers take.
+    /// A name to resolve: `host:port` with a nonzero port, or an [SRV name](Self::is_srv). The host
+    /// may also be an IPv6 address with a named zone, such as `[fe80::1%eth0]`.
     Name(String),
+}
+
+impl Seed {
+    /// The port of a seed that specifies none.
+    pub const DEFAULT_PORT: u16 = 7946;
+
+    /// Whether `name` is an SRV name: `_service._protocol.domain`, without a port.
+    #[must_use]
+    pub fn is_srv(name: &str) -> bool {
+        let mut labels = name.split('.');
+        let mut has_underscore = || labels.next().is_some_and(|label| label.starts_with('_'));
+        has_underscore() && has_underscore() && is_host_name(name)
+    }
 }
 
 impl FromStr for Seed {
     type Err = SeedError;
 
     fn from_str(text: &str) -> Result<Self, SeedError> {
+        if Self::is_srv(text) {
+            return Ok(Self::Name(text.to_owned()));
+        }
         let refused = || SeedError(text.to_owned());
-        if let Ok(address) = text.parse::<SocketAddr>() {
-            return match address.port() {
-                0 => Err(refused()),
-                _ => Ok(Self::Address(address)),
-            };
+        let (host, port) = split_host_port(text).ok_or_else(refused)?;
+        let full = match port {
+            Some(0) => return Err(refused()),
+            Some(_) => text.to_owned(),
+            None if host.contains(':') => format!("[{host}]:{}", Self::DEFAULT_PORT),
+            None => format!("{host}:{}", Self::DEFAULT_PORT),
+        };
+        Ok(full.parse().map_or(Self::Name(full), Self::Address))
+    }
+}
+
+/// Splits `host` or `host:port`, and removes the brackets around an IPv6 address.
+pub(crate) fn split_host_port(text: &str) -> Option<(&str, Option<u16>)> {
+    if let Some(bracketed) = text.strip_prefix('[') {
+        let (host, rest) = bracketed.split_once(']')?;
+        let port = match rest {
+            "" => None,
+            _ => Some(rest.strip_prefix(':')?.parse().ok()?),
+        };
+        return is_ipv6(host).then_some((host, port));
+    }
+    let with_port = text.rsplit_once(':');
+    match with_port.and_then(|(host, port)| Some((host, port.parse().ok()?))) {
+        Some((host, port)) if is_host_name(host) => Some((host, Some(port))),
+        // `fd00::1:7946` is a valid address, but more likely an address and a port.
+        Some((host, _)) if is_ipv6(host) => None,
+        _ => {
+            // The system resolver would read a lone port or `10.0.1` as an IPv4 address.
+            let is_numeric = text.chars().all(|c| c.is_ascii_digit() || c == '.');
+            let is_ip = text.parse::<IpAddr>().is_ok() || is_ipv6(text);
+            (is_ip || (is_host_name(text) && !is_numeric)).then_some((text, None))
         }
-        let (host, port) = text.rsplit_once(':').ok_or_else(refused)?;
-        let is_host = |c: char| c.is_alphanumeric() || matches!(c, '.' | '-' | '_');
-        match port.parse::<u16>() {
-            Ok(1..) if !host.is_empty() && host.chars().all(is_host) => {
-                Ok(Self::Name(text.to_owned()))
-            }
-            _ => Err(refused()),
-        }
+    }
+}
+
+fn is_host_name(text: &str) -> bool {
+    let is_allowed = |c: char| c.is_alphanumeric() || matches!(c, '.' | '-' | '_');
+    !text.is_empty() && text.chars().all(is_allowed)
+}
+
+/// Whether `text` is an IPv6 address with an optional zone.
+fn is_ipv6(text: &str) -> bool {
+    match text.split_once('%') {
+        Some((ip, zone)) => ip.parse::<Ipv6Addr>().is_ok() && is_host_name(zone),
+        None => text.parse::<Ipv6Addr>().is_ok(),
     }
 }
 
 /// This text is not a [`Seed`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "seed {0:?} is not host:port: use a form like 10.0.0.1:7946, [2001:db8::1]:7946 or gossip.example:7946"
+    "seed {0:?} is not host:port: use a form like 10.0.0.1:7946, [2001:db8::1]:7946, gossip.example or _gossip._udp.example"
 )]
 pub struct SeedError(pub String);
 
-/// The seeds of one node: addresses, and names with the addresses that were last found for them.
+/// The seeds of one node in their configured order, with the latest addresses of each name.
 ///
-/// An adapter does this again and again:
+/// The `gossip-net` crate has a resolver that maintains this list. An adapter with its own resolver
+/// repeats these steps:
 ///
-/// 1. it looks up all [`names`](Self::names);
-/// 2. for each it tells the result: [`found`](Self::found) or [`missed`](Self::missed);
-/// 3. it passes the list to [`Node::handle_seeds`](crate::Node::handle_seeds);
-/// 4. it waits for the [`pause`](Self::pause).
+/// 1. resolve all [`names`](Self::names);
+/// 2. record each result with [`found`](Self::found) or [`missed`](Self::missed);
+/// 3. pass the list to [`Node::handle_seeds`](crate::Node::handle_seeds);
+/// 4. wait for the [`pause`](Self::pause).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SeedList {
-    fixed: Vec<SocketAddr>,
-    named: Vec<Named>,
-    first_is_name: bool,
+    entries: Vec<Entry>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Named {
-    name: String,
+struct Entry {
+    /// `None` for a seed that is an address.
+    name: Option<String>,
     addresses: Vec<SocketAddr>,
-    /// Why the latest look-up failed.
-    missed: Option<String>,
+    /// Why the latest lookup failed.
+    error: Option<String>,
+}
+
+impl Entry {
+    fn new(seed: Seed) -> Self {
+        let (name, addresses) = match seed {
+            Seed::Address(address) => (None, [address].into()),
+            Seed::Name(name) => (Some(name), Vec::new()),
+        };
+        Self {
+            name,
+            addresses,
+            error: None,
+        }
+    }
 }
 
 impl SeedList {
-    /// Parses the texts. The addresses that are `known` already are seeds, too.
+    /// Builds a list of the `known` addresses, followed by the parsed `texts`.
     ///
     /// # Errors
     /// [`SeedError`] names the first text that is not a [`Seed`].
     pub fn parse(known: &[SocketAddr], texts: &[String]) -> Result<Self, SeedError> {
-        let mut seeds = Self {
-            fixed: known.to_vec(),
-            named: Vec::new(),
-            first_is_name: false,
-        };
-        for text in texts {
-            match text.parse()? {
-                Seed::Address(address) => seeds.fixed.push(address),
-                Seed::Name(name) => seeds.named.push(Named {
-                    name,
-                    addresses: Vec::new(),
-                    missed: None,
-                }),
-            }
-            seeds.first_is_name |= seeds.fixed.is_empty();
-        }
-        Ok(seeds)
+        let known = known.iter().map(|address| Ok(Seed::Address(*address)));
+        let seeds = known.chain(texts.iter().map(|text| text.parse()));
+        let entries = seeds.map(|seed| seed.map(Entry::new));
+        Ok(Self {
+            entries: entries.collect::<Result<_, _>>()?,
+        })
     }
 
-    /// All addresses known so far.
+    /// All addresses known so far, in the order of the seeds.
     #[must_use]
     pub fn addresses(&self) -> Vec<SocketAddr> {
-        let found = self.named.iter().flat_map(|named| &named.addresses);
-        self.fixed.iter().chain(found).copied().collect()
+        let addresses = self.entries.iter().flat_map(|entry| &entry.addresses);
+        addresses.copied().collect()
     }
 
-    /// The addresses of the first listed seed. Empty if it is a name that has not resolved.
+    /// The addresses of the first listed seed. Empty while that seed is unresolved.
     #[must_use]
     pub fn first(&self) -> &[SocketAddr] {
-        match self.named.first().filter(|_| self.first_is_name) {
-            Some(named) => &named.addresses,
-            None => self.fixed.get(..1).unwrap_or_default(),
-        }
+        self.entries.first().map_or(&[], |entry| &entry.addresses)
     }
 
-    /// The names to look up, as `host:port`.
+    /// The names to resolve, each as in [`Seed::Name`].
     #[must_use]
     pub fn names(&self) -> Vec<String> {
-        self.named.iter().map(|named| named.name.clone()).collect()
+        let names = self.entries.iter().filter_map(|entry| entry.name.clone());
+        names.collect()
     }
 
-    /// These addresses were found for a name.
+    /// Records the addresses of a name, in the given order.
     ///
-    /// Addresses of a family that a socket bound to `local` cannot reach are left out. A socket bound to
-    /// `[::]` reaches both families. If no address is left, the name counts as missed.
+    /// Addresses of a family that a socket bound to `local` cannot reach are dropped. A socket
+    /// bound to `[::]` reaches both families. If no address remains, the lookup counts as failed.
     pub fn found(
         &mut self,
         name: &str,
@@ -140,50 +191,64 @@ impl SeedList {
         local: SocketAddr,
     ) {
         let is_dual = local.ip() == Ipv6Addr::UNSPECIFIED;
+        let is_ipv4 = local.ip().to_canonical().is_ipv4();
         let reachable = addresses
             .into_iter()
-            .filter(|address| is_dual || address.is_ipv4() == local.is_ipv4());
+            .filter(|address| is_dual || address.is_ipv4() == is_ipv4);
         let reachable: Vec<_> = reachable.collect();
         if reachable.is_empty() {
-            let family = if local.is_ipv4() { "IPv4" } else { "IPv6" };
+            let family = if is_ipv4 { "IPv4" } else { "IPv6" };
             return self.missed(name, format_args!("it has no {family} address"));
         }
-        for named in self.named.iter_mut().filter(|named| named.name == name) {
-            named.addresses.clone_from(&reachable);
-            named.missed = None;
+        for entry in self.named(name) {
+            entry.addresses.clone_from(&reachable);
+            entry.error = None;
         }
     }
 
-    /// The look-up of a name failed. The addresses that were found for it before stay: a name server that
-    /// fails must not cost a node its seeds.
+    /// Records a failed lookup. The name keeps its previous addresses, so that a DNS outage does
+    /// not leave the node without seeds.
     pub fn missed(&mut self, name: &str, reason: impl fmt::Display) {
-        for named in self.named.iter_mut().filter(|named| named.name == name) {
-            named.missed = Some(reason.to_string());
+        for entry in self.named(name) {
+            entry.error = Some(reason.to_string());
         }
     }
 
-    /// The names whose latest look-up failed, each with the reason.
+    /// Copies the lookup results of the names that are also in `previous`.
+    pub fn inherit(&mut self, previous: &Self) {
+        for entry in self.entries.iter_mut().filter(|entry| entry.name.is_some()) {
+            if let Some(old) = previous.entries.iter().find(|old| old.name == entry.name) {
+                entry.clone_from(old);
+            }
+        }
+    }
+
+    /// The names whose latest lookup failed, each with the reason.
     #[must_use]
     pub fn unresolved(&self) -> Vec<(String, String)> {
-        let missed = |named: &Named| Some((named.name.clone(), named.missed.clone()?));
-        self.named.iter().filter_map(missed).collect()
+        let failed = |entry: &Entry| Some((entry.name.clone()?, entry.error.clone()?));
+        self.entries.iter().filter_map(failed).collect()
     }
 
-    /// How long to wait before the names are looked up again: `every`, but at least two seconds, and two
-    /// seconds if the last look-up of a name failed.
+    /// The delay before the next lookup: `every`, but at least two seconds, and two seconds if the
+    /// latest lookup of any name failed.
     #[must_use]
     pub fn pause(&self, every: Duration) -> Duration {
-        match self.named.iter().any(|named| named.missed.is_some()) {
+        match self.entries.iter().any(|entry| entry.error.is_some()) {
             true => RETRY,
             false => every.max(RETRY),
         }
+    }
+
+    fn named(&mut self, name: &str) -> impl Iterator<Item = &mut Entry> {
+        let entries = self.entries.iter_mut();
+        entries.filter(move |entry| entry.name.as_deref() == Some(name))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::format;
     use std::vec;
 
     fn address(text: &str) -> SocketAddr {
@@ -191,27 +256,53 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_is_an_address_or_a_name_with_a_port() {
-        for text in ["10.0.0.1:7946", "[::1]:7946"] {
-            assert_eq!(text.parse(), Ok(Seed::Address(address(text))));
+    fn a_seed_is_an_address_or_a_name_with_an_optional_port() {
+        for (text, expected) in [
+            ("10.0.0.1:1", "10.0.0.1:1"),
+            ("10.0.0.1", "10.0.0.1:7946"),
+            ("[::1]:1", "[::1]:1"),
+            ("[fd00::1:2]", "[fd00::1:2]:7946"),
+            ("fd00::1", "[fd00::1]:7946"),
+            ("fe80::1%2", "[fe80::1%2]:7946"),
+        ] {
+            assert_eq!(text.parse(), Ok(Seed::Address(address(expected))));
         }
-        for text in ["localhost:7946", "gossip-0.gossip_svc.example:1"] {
-            assert_eq!(text.parse(), Ok(Seed::Name(text.to_owned())));
+        for (text, expected) in [
+            ("localhost", "localhost:7946"),
+            ("a-0.a_svc.example:1", "a-0.a_svc.example:1"),
+            ("fe80::1%eth0", "[fe80::1%eth0]:7946"),
+            ("[fe80::1%eth0]:1", "[fe80::1%eth0]:1"),
+            ("_gossip._udp.example", "_gossip._udp.example"),
+            ("_gossip.example", "_gossip.example:7946"),
+        ] {
+            assert_eq!(text.parse(), Ok(Seed::Name(expected.to_owned())));
         }
+    }
+
+    #[test]
+    fn a_name_with_a_port_is_never_an_srv_name() {
+        assert!(Seed::is_srv("_gossip._udp.example."));
+        assert!(!Seed::is_srv("_gossip._udp.example:7946"));
     }
 
     #[test]
     fn other_text_is_refused_with_examples_of_what_works() {
         for text in [
             "",
-            "host",
+            "7946",
+            "10.0.1",
             ":7946",
             "host:",
             "host:0",
             "host:65536",
             "10.0.0.1:0",
             "::1:7946",
+            "fe80::1%eth0:7946",
+            "[::1]7946",
+            "[fe80::1%]:1",
+            "[host]:1",
             "a b:1",
+            "_a._b c",
             "http://a:1",
         ] {
             let error = text.parse::<Seed>().unwrap_err().to_string();
@@ -220,6 +311,21 @@ mod tests {
                 "{error}"
             );
         }
+    }
+
+    #[test]
+    fn addresses_keep_the_configured_order() {
+        let (one, two) = (address("10.0.0.9:1"), address("10.0.0.2:1"));
+        let texts = ["a:1".to_owned(), two.to_string()];
+        let mut seeds = SeedList::parse(&[], &texts).unwrap();
+        assert_eq!((seeds.first(), seeds.addresses()), (&[][..], vec![two]));
+        seeds.found("a:1", [one], two);
+        assert_eq!(seeds.addresses(), [one, two]);
+        assert_eq!(seeds.first(), [one]);
+
+        let mut reordered = SeedList::parse(&[two], &texts[..1]).unwrap();
+        reordered.inherit(&seeds);
+        assert_eq!(reordered.addresses(), [two, one]);
     }
 
     #[test]
@@ -256,8 +362,8 @@ mod tests {
 
     #[test]
     fn if_one_seed_is_wrong_all_are_refused() {
-        let texts = ["10.0.0.1:1".to_owned(), "nowhere".to_owned()];
+        let texts = ["10.0.0.1:1".to_owned(), "no where".to_owned()];
         let refused = SeedList::parse(&[], &texts).unwrap_err();
-        assert_eq!(refused, SeedError("nowhere".to_owned()));
+        assert_eq!(refused, SeedError("no where".to_owned()));
     }
 }

@@ -81,6 +81,7 @@ fn a_taken_address_is_refused_with_advice() {
 fn the_unspecified_address_must_not_be_advertised() {
     let mut config = config("a", &[]);
     config.bind = "0.0.0.0:0".parse().unwrap();
+    config.advertise = Some(config.bind);
     let refused = spawn(config.clone()).unwrap_err();
     assert!(refused.to_string().contains("advertise"), "{refused}");
     config.advertise = Some("127.0.0.1:0".parse().unwrap());
@@ -89,8 +90,8 @@ fn the_unspecified_address_must_not_be_advertised() {
 }
 
 #[test]
-fn a_seed_that_is_no_host_with_a_port_is_refused() {
-    let refused = spawn(config("a", &["nowhere".into()])).unwrap_err();
+fn a_malformed_seed_is_refused() {
+    let refused = spawn(config("a", &["no where".into()])).unwrap_err();
     assert!(matches!(refused, SpawnError::Seed(_)), "{refused}");
 }
 

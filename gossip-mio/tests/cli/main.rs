@@ -61,8 +61,11 @@ fn a_wrong_command_line_gets_one_sentence_and_exit_code_2() {
         (&["--interval", "soon"], "500ms, 1s or 2m"),
         (&["--fanout", "0"], "fanout is 0"),
         (&["--bind", "localhost"], "like 127.0.0.1:7946"),
-        (&["--bind", "0.0.0.0:0"], "advertise"),
-        (&["--seed", "10.0.0.1"], "use a form like 10.0.0.1:7946"),
+        (
+            &["--bind", "127.0.0.1:0", "--advertise", "0.0.0.0:1"],
+            "advertise",
+        ),
+        (&["--seed", "127.0.0.1:0"], "use a form like 10.0.0.1:7946"),
         (&["--set", "schema"], "use key=value"),
         (&["--set", &long_key], "shorten it to at most 64"),
         (&["--set", &long_value], "shorten it to at most 1024"),

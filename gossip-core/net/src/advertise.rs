@@ -1,0 +1,255 @@
+//! The choice of the address that a node advertises.
+
+use std::io;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6, ToSocketAddrs};
+
+use gossip_core::adapter::{AdvertiseError, AdvertisedHost, Config};
+
+use crate::interfaces::{self, Interface};
+use crate::mapping::is_link_local;
+
+/// What the choice needs from the operating system.
+pub(crate) trait Network {
+    fn interfaces(&self) -> io::Result<Vec<Interface>>;
+    fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>>;
+}
+
+pub(crate) struct System;
+
+impl Network for System {
+    fn interfaces(&self) -> io::Result<Vec<Interface>> {
+        interfaces::list()
+    }
+
+    fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
+        Ok((host, 0).to_socket_addrs()?.collect())
+    }
+}
+
+/// An address that the node could advertise.
+#[derive(Debug)]
+struct Candidate {
+    /// The interface or host name.
+    name: String,
+    address: SocketAddr,
+}
+
+impl From<Interface> for Candidate {
+    fn from(interface: Interface) -> Self {
+        let address = match interface.ip {
+            IpAddr::V6(ip) => SocketAddrV6::new(ip, 0, 0, interface.index).into(),
+            ip => SocketAddr::new(ip, 0),
+        };
+        let name = interface.name;
+        Self { name, address }
+    }
+}
+
+/// The address to advertise for a socket that is bound to `local`. Port 0 stands for the bound
+/// port.
+pub(crate) fn choose(
+    config: &Config,
+    local: SocketAddr,
+    network: &impl Network,
+) -> Result<SocketAddr, AdvertiseError> {
+    if let Some(address) = config.advertise {
+        return Ok(address);
+    }
+    let seeds = config.seeds().unwrap_or_default().addresses();
+    let choice = Choice {
+        bound: local.ip().to_canonical(),
+        prefers_ipv6: !seeds.is_empty() && seeds.iter().all(SocketAddr::is_ipv6),
+    };
+    match &config.advertise_host {
+        Some(text) => {
+            let AdvertisedHost { host, port, .. } = text.parse()?;
+            let mut address = choice.named(&host, network)?;
+            address.set_port(port);
+            Ok(address)
+        }
+        None if choice.bound.is_unspecified() => choice.detect(network),
+        None => Ok(local),
+    }
+}
+
+struct Choice {
+    bound: IpAddr,
+    prefers_ipv6: bool,
+}
+
+impl Choice {
+    fn detect(&self, network: &impl Network) -> Result<SocketAddr, AdvertiseError> {
+        let mut all = network.interfaces().map_err(AdvertiseError::Interfaces)?;
+        all.retain(|interface| interface.is_running && is_routable(interface.ip));
+        let candidates = self.best(all.into_iter().map(Candidate::from));
+        only(candidates, AdvertiseError::NoAddress)
+    }
+
+    /// The address of an IP literal, an interface or a host name.
+    fn named(&self, name: &str, network: &impl Network) -> Result<SocketAddr, AdvertiseError> {
+        if let Ok(ip) = name.parse() {
+            return Ok(SocketAddr::new(ip, 0));
+        }
+        // A host name must work in a sandbox that denies the listing.
+        let interfaces = network.interfaces().unwrap_or_default();
+        let own = interfaces.iter().filter(|interface| interface.name == name);
+        let mut all: Vec<_> = own.cloned().map(Candidate::from).collect();
+        if all.is_empty() {
+            let unresolved = |error| AdvertiseError::Unresolved(name.to_owned(), error);
+            for address in network.resolve(name).map_err(unresolved)? {
+                let name = name.to_owned();
+                all.push(Candidate { name, address });
+            }
+        }
+        let mut candidates = self.best(all);
+        // A name that several hosts share still identifies this one.
+        prefer(&mut candidates, |ip| interfaces.iter().any(|i| i.ip == ip));
+        only(candidates, AdvertiseError::WrongFamily(name.to_owned()))
+    }
+
+    /// The most suitable of the candidates that the socket can serve.
+    fn best(&self, all: impl IntoIterator<Item = Candidate>) -> Vec<Candidate> {
+        let is_dual = self.bound == Ipv6Addr::UNSPECIFIED;
+        let mut best: Vec<_> = all.into_iter().collect();
+        best.retain(|one| is_dual || one.address.is_ipv4() == self.bound.is_ipv4());
+        prefer(&mut best, |ip| ip == self.bound);
+        prefer(&mut best, is_routable);
+        prefer(&mut best, |ip| ip.is_ipv6() == self.prefers_ipv6);
+        best
+    }
+}
+
+/// Keeps only the preferred candidates, unless there are none.
+fn prefer(candidates: &mut Vec<Candidate>, is_preferred: impl Fn(IpAddr) -> bool) {
+    if candidates.iter().any(|one| is_preferred(one.address.ip())) {
+        candidates.retain(|one| is_preferred(one.address.ip()));
+    }
+}
+
+fn only(
+    mut candidates: Vec<Candidate>,
+    none: AdvertiseError,
+) -> Result<SocketAddr, AdvertiseError> {
+    candidates.sort_by(|a, b| (a.address.ip(), &a.name).cmp(&(b.address.ip(), &b.name)));
+    candidates.dedup_by_key(|one| one.address.ip());
+    match candidates.as_slice() {
+        [] => Err(none),
+        [one] => Ok(one.address),
+        _ => {
+            let named = |one: Candidate| (one.name, one.address.ip());
+            let all = candidates.into_iter().map(named);
+            Err(AdvertiseError::Ambiguous(all.collect()))
+        }
+    }
+}
+
+const fn is_routable(ip: IpAddr) -> bool {
+    let is_autoconfigured = matches!(ip, IpAddr::V4(ip) if ip.is_link_local());
+    !(ip.is_loopback() || ip.is_unspecified() || is_autoconfigured || is_link_local(ip))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Interfaces as `name=ip`; those named `down` are not running. `dns=ip` is an address of the
+    /// host name `dns`.
+    struct Mock(&'static str);
+
+    impl Mock {
+        fn pairs(&self) -> impl Iterator<Item = (&str, IpAddr)> {
+            let pairs = self.0.split(' ').map(|pair| pair.split_once('=').unwrap());
+            pairs.map(|(name, ip)| (name, ip.parse().unwrap()))
+        }
+
+        fn choose(&self, bind: &str, host: Option<&str>, seeds: &[&str]) -> String {
+            let mut config = Config::new("a", bind.parse().unwrap());
+            config.advertise_host = host.map(str::to_owned);
+            config.seeds = seeds.iter().map(|seed| (*seed).to_owned()).collect();
+            match choose(&config, config.bind, self) {
+                Ok(address) if is_link_local(address.ip()) => address.to_string(),
+                Ok(address) => SocketAddr::new(address.ip(), address.port()).to_string(),
+                Err(error) => error.to_string(),
+            }
+        }
+    }
+
+    impl Network for Mock {
+        fn interfaces(&self) -> io::Result<Vec<Interface>> {
+            let all = self.pairs().filter(|(name, _)| *name != "dns");
+            let all = all.map(|(name, ip)| Interface {
+                name: name.to_owned(),
+                ip,
+                index: 7,
+                is_running: name != "down",
+            });
+            Ok(all.collect())
+        }
+
+        fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
+            let found = self.pairs().filter(|(name, _)| *name == "dns");
+            match host {
+                "dns" => Ok(found.map(|(_, ip)| SocketAddr::new(ip, 0)).collect()),
+                _ => Err(io::Error::other("no such host")),
+            }
+        }
+    }
+
+    const ANY: &str = "0.0.0.0:1";
+    const DUAL: &str = "[::]:1";
+
+    #[test]
+    fn the_only_routable_address_is_detected() {
+        let host =
+            Mock("lo=127.0.0.1 down=172.17.0.1 a=169.254.0.1 b=10.0.0.1 b=fe80::1 b=fd00::1");
+        assert_eq!(host.choose(ANY, None, &[]), "10.0.0.1:0");
+        assert_eq!(host.choose(ANY, None, &["fd00::2"]), "10.0.0.1:0");
+        assert_eq!(host.choose(DUAL, None, &[]), "10.0.0.1:0");
+        assert_eq!(host.choose(DUAL, None, &["fd00::2"]), "[fd00::1]:0");
+        assert_eq!(host.choose("127.0.0.1:1", None, &[]), "127.0.0.1:1");
+        assert_eq!(Mock("a=fd00::1").choose(DUAL, None, &[]), "[fd00::1]:0");
+    }
+
+    #[test]
+    fn detection_refuses_several_addresses_or_none() {
+        assert_eq!(
+            Mock("b=10.0.1.1 a=10.0.0.1 lo=127.0.0.1").choose(ANY, None, &[]),
+            "cannot choose between 10.0.0.1 (a), 10.0.1.1 (b): advertise one of them"
+        );
+        let none = Mock("lo=127.0.0.1 a=fd00::1").choose(ANY, None, &[]);
+        assert!(none.starts_with("found no routable address"), "{none}");
+    }
+
+    #[test]
+    fn an_interface_or_an_ip_address_is_advertised_with_an_optional_port() {
+        let host = Mock("a=10.0.0.1 a=fe80::1 b=fe80::2 c=10.0.2.1 c=10.0.2.2");
+        for (bind, text, expected) in [
+            (ANY, "a", "10.0.0.1:0"),
+            (DUAL, "a:9", "10.0.0.1:9"),
+            (DUAL, "b", "[fe80::2%7]:0"),
+            ("10.0.2.2:1", "c", "10.0.2.2:0"),
+            (ANY, "192.0.2.1", "192.0.2.1:0"),
+            (ANY, "[fd00::9]:9", "[fd00::9]:9"),
+            (ANY, "b", "cannot advertise b: it has no address in the"),
+            (ANY, "c", "cannot choose between 10.0.2.1 (c), 10.0.2.2"),
+            (ANY, "d", "cannot advertise d: no interface with an address"),
+            (ANY, "a:b", "cannot advertise \"a:b\": use an IP address"),
+        ] {
+            let chosen = host.choose(bind, Some(text), &[]);
+            assert!(chosen.starts_with(expected), "{text}: {chosen}");
+        }
+    }
+
+    #[test]
+    fn a_host_name_prefers_routable_and_then_local_addresses() {
+        let choose = |host| Mock(host).choose(ANY, Some("dns:9"), &[]);
+        assert_eq!(choose("dns=127.0.0.1 dns=::1"), "127.0.0.1:9");
+        assert_eq!(choose("dns=10.0.0.1 dns=10.0.0.1"), "10.0.0.1:9");
+        assert_eq!(
+            choose("a=127.0.1.1 dns=127.0.1.1 dns=10.0.0.1"),
+            "10.0.0.1:9"
+        );
+        assert_eq!(choose("a=10.0.0.2 dns=10.0.0.1 dns=10.0.0.2"), "10.0.0.2:9");
+        assert!(choose("dns=10.0.0.1 dns=10.0.0.2").starts_with("cannot choose"));
+    }
+}

@@ -1,0 +1,289 @@
+//! Periodic resolution of seed names.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::task::Waker;
+use std::thread;
+use std::time::Duration;
+
+use gossip_core::adapter::{Config, Faults, SpawnError};
+use gossip_core::{Instant, Node, Seed, SeedList, Status};
+
+use crate::lookup;
+use crate::mapping::AddressMap;
+
+/// The maximum number of concurrent lookups. Each has a thread, because the system resolver blocks.
+const MAX_LOOKUPS: usize = 16;
+/// The delay after a failed lookup, and the minimum of `Config::resolve_every`.
+const RETRY: Duration = Duration::from_secs(2);
+/// The first delay while no seed answers.
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
+/// The maximum delay while the node has no live peer.
+const MAX_BACKOFF_ALONE: Duration = Duration::from_secs(8);
+/// The minimum time between two scans of the member table.
+const CONTACT_PERIOD: Duration = Duration::from_secs(1);
+
+type Answer = io::Result<Vec<SocketAddr>>;
+
+/// Resolves a node's seed names in the background and passes the addresses to the node.
+///
+/// No method blocks, so the resolver can live under the same lock as the node. Each name has its
+/// own schedule, and up to 16 lookups run at a time, so a slow name does not delay the others. A
+/// name is resolved again:
+///
+/// - after `Config::resolve_every`, while a seed is a live member;
+/// - after 2 s, if its lookup failed;
+/// - otherwise after 1 s, 2 s, 4 s and so on, because the answer may be stale. The delay grows to
+///   `Config::resolve_every`, but only to 8 s while the node has no live peer.
+#[derive(Debug)]
+pub struct Resolver {
+    seeds: SeedList,
+    /// The list that the node has, or `None` if it must get the current one in any case.
+    published: Option<SeedList>,
+    schedules: BTreeMap<String, Schedule>,
+    /// The names with a lookup in progress, including those that are no longer seeds.
+    running: BTreeSet<String>,
+    contact: Contact,
+    next_scan: Instant,
+    /// When the next lookup is due. `None` if only the end of a lookup can start one.
+    deadline: Option<Instant>,
+    is_changed: bool,
+    period: Duration,
+    local: SocketAddr,
+    addresses: AddressMap,
+    lookup: fn(&str) -> Answer,
+    answers: (Sender<(String, Answer)>, Receiver<(String, Answer)>),
+    waker: Waker,
+}
+
+/// Whom the node is in contact with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Contact {
+    Seed,
+    OtherMembers,
+    Nobody,
+}
+
+impl Contact {
+    fn of(node: &Node) -> Self {
+        let mut contact = Self::Nobody;
+        for member in node.members().filter(|member| member.id() != node.id()) {
+            if !matches!(member.status(), Status::Down | Status::Left) {
+                if node.seeds().contains(&member.address()) {
+                    return Self::Seed;
+                }
+                contact = Self::OtherMembers;
+            }
+        }
+        contact
+    }
+}
+
+/// When one name is resolved.
+#[derive(Clone, Copy, Debug, Default)]
+struct Schedule {
+    /// When the latest lookup ended.
+    ended: Option<Instant>,
+    has_failed: bool,
+    /// The delay while no seed answers.
+    backoff: Duration,
+}
+
+impl Schedule {
+    fn due(&self, contact: Contact, period: Duration) -> Instant {
+        let backoff = self.backoff.max(MIN_BACKOFF).min(period);
+        let delay = match contact {
+            _ if self.has_failed => RETRY,
+            Contact::Seed => period,
+            Contact::OtherMembers => backoff,
+            Contact::Nobody => backoff.min(MAX_BACKOFF_ALONE),
+        };
+        let due = self.ended.map(|ended| ended.saturating_add(delay));
+        due.unwrap_or(Instant::ORIGIN)
+    }
+
+    fn on_lookup(&mut self, now: Instant, has_failed: bool) {
+        self.ended = Some(now);
+        self.has_failed = has_failed;
+        if !has_failed {
+            self.backoff = self.backoff.saturating_mul(2).max(MIN_BACKOFF);
+        }
+    }
+}
+
+impl Resolver {
+    pub(crate) fn new(
+        config: &Config,
+        local: SocketAddr,
+        addresses: AddressMap,
+    ) -> Result<Self, SpawnError> {
+        let seeds = config.seeds()?;
+        let mut resolver = Self {
+            seeds: SeedList::default(),
+            published: None,
+            schedules: BTreeMap::new(),
+            running: BTreeSet::new(),
+            contact: Contact::Nobody,
+            next_scan: Instant::ORIGIN,
+            deadline: None,
+            is_changed: false,
+            period: config.resolve_every.max(RETRY),
+            local,
+            addresses,
+            lookup: lookup::resolve,
+            answers: mpsc::channel(),
+            waker: Waker::noop().clone(),
+        };
+        resolver.replace(seeds.clone());
+        // The node is created with these seeds.
+        resolver.published = Some(seeds);
+        Ok(resolver)
+    }
+
+    /// Sets the waker that is woken when a lookup ends. Call it before the first
+    /// [`poll`](Self::poll).
+    pub fn set_waker(&mut self, waker: Waker) {
+        self.waker = waker;
+    }
+
+    /// Replaces all seeds. The next [`poll`](Self::poll) passes them to the node.
+    ///
+    /// If the new seeds are all unresolved names, the node keeps its previous seeds until one name
+    /// has resolved or all have failed.
+    ///
+    /// # Errors
+    /// [`SpawnError::Seed`] or [`SpawnError::SrvUnsupported`]. The seeds then stay as they were.
+    pub fn set_seeds(&mut self, seeds: &[String]) -> Result<(), SpawnError> {
+        let seeds = normalise(seeds, &self.addresses)?;
+        self.replace(SeedList::parse(&[], &seeds)?);
+        Ok(())
+    }
+
+    fn replace(&mut self, mut seeds: SeedList) {
+        seeds.inherit(&self.seeds);
+        let names = seeds.names().into_iter();
+        self.schedules = names.map(|name| (name, Schedule::default())).collect();
+        self.seeds = seeds;
+        self.published = None;
+        self.is_changed = true;
+    }
+
+    /// Passes the results of finished lookups to the node and to `faults.unresolved`, and starts
+    /// the lookups that are due. Returns when the next one is due.
+    ///
+    /// Call it in every turn of the event loop, before the node's `poll_transmit`. It is O(1),
+    /// except for one scan of the member table per second.
+    pub fn poll(&mut self, now: Instant, node: &mut Node, faults: &mut Faults) -> Option<Instant> {
+        while let Ok((name, answer)) = self.answers.1.try_recv() {
+            self.on_answer(now, &name, answer);
+        }
+        if now >= self.next_scan && !self.schedules.is_empty() {
+            self.next_scan = now.saturating_add(CONTACT_PERIOD);
+            self.on_contact(Contact::of(node));
+        }
+        if self.is_changed || self.deadline.is_some_and(|due| due <= now) {
+            self.start_lookups(now);
+            self.publish(now, node, faults);
+            self.is_changed = false;
+        }
+        self.deadline
+    }
+
+    fn on_answer(&mut self, now: Instant, name: &str, answer: Answer) {
+        self.running.remove(name);
+        self.is_changed = true;
+        let Some(schedule) = self.schedules.get_mut(name) else {
+            return;
+        };
+        match answer {
+            Ok(found) => {
+                let found = found.into_iter().map(|one| self.addresses.incoming(one));
+                self.seeds.found(name, found, self.local);
+            }
+            Err(error) => self.seeds.missed(name, error),
+        }
+        let unresolved = self.seeds.unresolved();
+        schedule.on_lookup(now, unresolved.iter().any(|(failed, _)| failed == name));
+    }
+
+    fn on_contact(&mut self, contact: Contact) {
+        // A loss of contact restarts the backoff.
+        let is_lost = self.contact == Contact::Seed || contact == Contact::Nobody;
+        if contact != self.contact && is_lost {
+            for schedule in self.schedules.values_mut() {
+                schedule.backoff = Duration::ZERO;
+            }
+        }
+        self.is_changed |= contact != self.contact;
+        self.contact = contact;
+    }
+
+    /// Starts the most overdue lookups, and sets the deadline for the others.
+    fn start_lookups(&mut self, now: Instant) {
+        self.deadline = None;
+        while self.running.len() < MAX_LOOKUPS {
+            let idle = self.schedules.iter();
+            let idle = idle.filter(|(name, _)| !self.running.contains(*name));
+            let due = idle.map(|(name, schedule)| (schedule.due(self.contact, self.period), name));
+            let Some((due, name)) = due.min() else { return };
+            if due > now {
+                self.deadline = Some(due);
+                return;
+            }
+            let name = name.clone();
+            self.running.insert(name.clone());
+            if let Err(error) = self.spawn(name.clone()) {
+                self.on_answer(now, &name, Err(error));
+            }
+        }
+    }
+
+    fn spawn(&self, name: String) -> io::Result<()> {
+        let (lookup, answers, waker) = (self.lookup, self.answers.0.clone(), self.waker.clone());
+        let run = move || {
+            // Without an answer, the name would never be resolved again.
+            let answer = catch_unwind(AssertUnwindSafe(|| lookup(&name)))
+                .unwrap_or_else(|_| Err(io::Error::other("the lookup panicked")));
+            if answers.send((name, answer)).is_ok() {
+                waker.wake();
+            }
+        };
+        let thread = thread::Builder::new().name("gossip-resolver".to_owned());
+        thread.spawn(run).map(drop)
+    }
+
+    fn publish(&mut self, now: Instant, node: &mut Node, faults: &mut Faults) {
+        faults.unresolved = self.seeds.unresolved();
+        let seeds = self.seeds.addresses();
+        let is_pending = self.schedules.values().any(|one| one.ended.is_none());
+        // An unchanged list must not undo seeds that the application has set by command.
+        let is_same =
+            |old: &SeedList| old.addresses() == seeds && old.first() == self.seeds.first();
+        if (seeds.is_empty() && is_pending) || self.published.as_ref().is_some_and(is_same) {
+            return;
+        }
+        node.handle_seeds(now, &self.seeds);
+        self.published = Some(self.seeds.clone());
+    }
+}
+
+/// Validates seeds, and rewrites those that are addresses in the form that the node uses.
+pub(crate) fn normalise(
+    seeds: &[String],
+    addresses: &AddressMap,
+) -> Result<Vec<String>, SpawnError> {
+    let normalise = |text: &String| match text.parse()? {
+        Seed::Address(address) => Ok(addresses.incoming(address).to_string()),
+        Seed::Name(name) if Seed::is_srv(&name) && !cfg!(feature = "srv") => {
+            Err(SpawnError::SrvUnsupported(name))
+        }
+        Seed::Name(name) => Ok(name),
+    };
+    seeds.iter().map(normalise).collect()
+}
+
+#[cfg(test)]
+mod tests;
