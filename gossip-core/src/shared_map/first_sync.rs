@@ -1,11 +1,12 @@
-//! How a node finds out that it has the whole map for the first time.
+//! The initial sync: detecting when a node first has the complete map (M12a, M12b).
 //!
-//! It has what another node has once it has applied that one's delta to the end. But that one may be as new as this
-//! one. So being synced is handed on, from older members to younger ones: the delta of a synced member says so
-//! at its end, and whoever applies it is synced, too. It begins with the oldest member, which has nobody to ask.
+//! Applying a peer's whole delta yields that peer's map, but the peer may be new too. The synced
+//! state is therefore inherited from older members: a synced member marks the end of its delta, and
+//! a node that applies that delta becomes synced. The state originates at the oldest member, which
+//! has no older member to ask.
 //!
 //! A node whose seeds do not answer is the oldest member that it knows, so its sync ends at once.
-//! If it finds the cluster later, ordinary anti-entropy brings the map, and the node only watches
+//! If it finds the cluster later, ordinary anti-entropy delivers the map, and the node only watches
 //! for evidence that it has caught up (rule N3c).
 
 use alloc::vec::Vec;
@@ -18,30 +19,30 @@ use crate::membership::{Condition, Record, Table};
 use crate::rng::below;
 use crate::time::UnixTime;
 
-/// Rounds after which a node takes what it has for the whole map although no synced member has answered. The older
-/// ones may be microcontrollers without a map.
+/// The number of rounds after which a node treats its map as complete although no synced member has
+/// answered. The older members may be built without a map.
 const MOST_ROUNDS: u8 = 30;
 
 /// The age of a member that is not up: younger than any other.
 const NOT_UP: UnixTime = UnixTime::from_millis(u64::MAX);
 
-/// How far a node has come.
+/// The state of the initial sync.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum FirstSync {
-    /// It has not joined yet.
+    /// The node has not joined yet.
     #[default]
     Joining,
-    /// It has asked members for what it lacks, in so many rounds. It asks each of them twice in a row: the first time,
-    /// a member that has not met it only wants to know whether it is where it says.
+    /// The number of rounds spent requesting a delta, and the member to ask again. Each member is
+    /// asked twice in a row, because the first request may only trigger address validation.
     Asking(u8, Option<NodeId>),
     /// The sync ended while no other member was live. Counts the idle rounds since one was found.
     Unconfirmed(u8),
-    /// It is synced, and its application was told.
+    /// The node is synced and has emitted `MapSynced`.
     Done,
 }
 
 impl FirstSync {
-    /// Whether this node has had the whole map, and its application was told.
+    /// Whether the sync has ended and `MapSynced` has been emitted.
     pub(super) const fn is_done(self) -> bool {
         matches!(self, Self::Unconfirmed(_) | Self::Done)
     }
@@ -54,8 +55,9 @@ impl FirstSync {
         }
     }
 
-    /// A peer holds the same map. That confirms the sync if the peer is older, since a younger one
-    /// may not have the map yet. The oldest member has to rely on any member that is up.
+    /// Handles a peer with the same map digest. That confirms the sync if the peer is older, since
+    /// a younger one may not have the map yet. The oldest member has to rely on any member that is
+    /// up.
     pub(super) fn on_equal_summary(&mut self, context: &Context, peer: NodeId) {
         if matches!(self, Self::Unconfirmed(_)) {
             let (own, other) = (age(&context.table, context.own), age(&context.table, peer));
@@ -65,7 +67,7 @@ impl FirstSync {
         }
     }
 
-    /// This node has joined.
+    /// Starts the sync once this node has joined.
     pub(super) fn begin(&mut self) {
         debug_assert_eq!(*self, Self::Joining, "a node joins once");
         *self = Self::Asking(0, None);
@@ -78,7 +80,7 @@ impl FirstSync {
         }
     }
 
-    /// Whether the application is to be told now that this node is synced.
+    /// Ends the sync if the map has become synced. Returns whether to emit `MapSynced` now.
     pub(super) fn ends(&mut self, context: &Context, map: &Map) -> bool {
         let ends = matches!(self, Self::Asking(..)) && map.is_synced();
         if ends {
@@ -90,7 +92,8 @@ impl FirstSync {
         ends
     }
 
-    /// Whom to ask for a delta in this round. The map is synced if there is nobody who could have more.
+    /// The member to request a delta from in this round. Declares the map synced if this node is
+    /// the oldest or the sync has timed out.
     pub(super) fn next(&mut self, context: &mut Context, map: &mut Map) -> Option<NodeId> {
         if let Self::Unconfirmed(rounds) = *self {
             *self = match context.table.live_len() {
@@ -114,14 +117,14 @@ impl FirstSync {
     }
 }
 
-/// Whether no other member that is up has been so for longer.
+/// Whether no other member has been up for longer.
 fn is_oldest(context: &Context) -> bool {
     let own = age(&context.table, context.own);
     let mut others = context.table.iter().map(|record| record.id);
     !others.any(|id| age(&context.table, id) < own)
 }
 
-/// Since when a member is up. Who is not up is the youngest.
+/// The sort key that puts the oldest member first, and members that are not up last.
 fn age(table: &Table, id: NodeId) -> (UnixTime, NodeId) {
     let record = table.get(id);
     let live = record.filter(|record| record.condition == Condition::Live);
@@ -129,8 +132,9 @@ fn age(table: &Table, id: NodeId) -> (UnixTime, NodeId) {
     (since.unwrap_or(NOT_UP), id)
 }
 
-/// One of the members with which this node exchanges: of the older half of those that are older, or any if none is. So
-/// being synced is handed on in few steps: each takes at most two rounds, and there are at most `log2(members)`.
+/// Picks a random exchange peer from the older half of those older than this node, or from all if
+/// none is older. The synced state thus spreads in at most `log2(members)` steps, each of at most
+/// two rounds.
 fn whom_to_ask(context: &mut Context) -> Option<NodeId> {
     let Context {
         table, rng, own, ..
