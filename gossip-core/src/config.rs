@@ -25,7 +25,7 @@ pub use check::{ConfigError, ConfigWarning};
 pub use digest::SettingsDigest;
 pub use setting::Setting;
 
-/// Members that observe a node, by default.
+/// The default of `Config::neighbours`.
 pub(crate) const DEFAULT_NEIGHBOURS: u8 = 8;
 
 /// The default of [`Config::safe_datagram`].

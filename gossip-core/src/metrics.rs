@@ -86,7 +86,7 @@ pub struct Metrics {
     /// Gauge: keys of the shared map. A deleted one counts until its tombstone is collected.
     #[cfg(feature = "map")]
     pub map_keys: u64,
-    /// Gauge: bytes of the tombstones of the shared map, and of what has expired. They are collected after `gc_grace`.
+    /// Gauge: bytes of the shared map's tombstones and expired values, collected after `gc_grace`.
     #[cfg(feature = "map")]
     pub map_dead_bytes: u64,
     /// Gauge: peers whose writes do not fit into this node's map, up to 16. See
@@ -118,8 +118,8 @@ pub struct Metrics {
     pub refutations: u64,
     /// Times a member went down in this node's view.
     pub verdicts: u64,
-    /// Times a member that was down came up again under the same generation. Either the verdict was wrong, or
-    /// the member was cut off or paused.
+    /// Times a down member came up again under the same generation. Either the verdict was wrong,
+    /// or the member was partitioned or paused.
     pub flaps: u64,
     /// Process pauses, detected as a deadline missed by more than one interval.
     pub pauses: u64,
@@ -155,11 +155,11 @@ pub struct Dropped {
     pub version: u64,
     /// It has flags that this version does not know.
     pub flags: u64,
-    /// It is of another cluster.
+    /// It belongs to another cluster.
     pub cluster: u64,
     /// It is damaged: the checksum does not match.
     pub checksum: u64,
-    /// It is undamaged, but not a message.
+    /// Its checksum matches, but it cannot be decoded.
     pub malformed: u64,
     /// It is a message of a kind that this version does not know.
     pub unknown: u64,
@@ -173,7 +173,7 @@ pub struct Dropped {
     pub replayed: u64,
     /// It is encrypted for another node, or for an earlier incarnation of this one.
     pub misdirected: u64,
-    /// It was sent under this node's own name: by this node, or by another one that claims the name.
+    /// It was sent under this node's name, by this node or by another that claims the name.
     pub own: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Whom a node hears: names and ranges of addresses.
+//! The admission list: allowed names and address ranges.
 
 use alloc::borrow::ToOwned;
 use alloc::string::String;
@@ -10,11 +10,11 @@ use core::str::FromStr;
 
 use crate::identity::{Name, NodeId};
 
-/// The bits of an IPv6 address, and of its beginning if an IPv4 address is mapped into it.
+/// The bits of an IPv6 address. `MAPPED` is the prefix length of IPv4-mapped addresses.
 const BITS: u8 = 128;
 const MAPPED: u8 = 96;
 
-/// Whom a node hears, and whom it takes for a member: see [`Config::admit`](super::Config::admit).
+/// An allowlist of node names and address ranges. See [`Config::admit`](super::Config::admit).
 ///
 /// ```
 /// # use gossip_core::{Config, Name};
@@ -28,14 +28,14 @@ const MAPPED: u8 = 96;
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Admission {
-    /// The ids of the names, in order.
+    /// The ids of the allowed names, sorted.
     names: Vec<NodeId>,
     /// The ranges, ordered by first address and prefix length.
     ranges: Vec<AddressRange>,
 }
 
 impl Admission {
-    /// Every node from every address.
+    /// Admits every node from every address.
     #[must_use]
     pub const fn everybody() -> Self {
         Self {
@@ -44,7 +44,7 @@ impl Admission {
         }
     }
 
-    /// Admits the node of this name. With the first name, those that are not named are out.
+    /// Admits the node with this name. Once any name is listed, all unlisted names are excluded.
     pub fn allow_name(&mut self, name: &Name) {
         let id = NodeId::of(name);
         if let Err(at) = self.names.binary_search(&id) {
@@ -52,7 +52,7 @@ impl Admission {
         }
     }
 
-    /// Admits nodes at these addresses. With the first range, those elsewhere are out.
+    /// Admits nodes in this range. Once any range is listed, all other addresses are excluded.
     pub fn allow_range(&mut self, range: AddressRange) {
         let order = |range: &AddressRange| (range.first, range.prefix);
         if let Err(at) = self.ranges.binary_search_by_key(&order(&range), order) {
@@ -60,13 +60,13 @@ impl Admission {
         }
     }
 
-    /// Whether a node of this name is admitted, if its address is.
+    /// Whether the list admits this name, regardless of the address.
     #[must_use]
     pub fn admits_name(&self, name: &Name) -> bool {
         self.admits_id(NodeId::of(name))
     }
 
-    /// Whether a node at this address is admitted, if its name is. O(ranges).
+    /// Whether the list admits this address, regardless of the name. O(ranges).
     #[must_use]
     pub fn admits_address(&self, address: SocketAddr) -> bool {
         let mut ranges = self.ranges.iter();
@@ -86,7 +86,7 @@ impl Admission {
         }
     }
 
-    /// Whether it matters where a node is.
+    /// Whether all addresses are admitted.
     pub(crate) const fn is_everywhere(&self) -> bool {
         self.ranges.is_empty()
     }
@@ -97,23 +97,24 @@ impl Admission {
     }
 }
 
-/// A range of IP addresses: all that begin with the same bits.
+/// A range of IP addresses with a common prefix.
 ///
-/// It is written as `10.0.0.0/8`, `2001:db8::/32`, or as an address, which stands for itself alone. IPv4 addresses are a
-/// part of the IPv6 addresses, `::ffff:0:0/96`, since a socket of both families reports them so: `::/0` is everybody.
+/// It is written in CIDR notation, such as `10.0.0.0/8` or `2001:db8::/32`, or as a single address.
+/// IPv4 addresses are treated as `::ffff:0:0/96`, as a dual-stack socket reports them, so `::/0`
+/// contains every address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct AddressRange {
     /// The first address of the range.
     first: u128,
-    /// How many of its bits all others share.
+    /// The prefix length, as an IPv6 prefix.
     prefix: u8,
 }
 
 impl AddressRange {
-    /// The range of the addresses that share the first `prefix` bits with this one.
+    /// Creates the range of addresses that share their first `prefix` bits with `first`.
     ///
     /// # Errors
-    /// [`AddressRangeError`] if the address has fewer bits, or is not the first of its range.
+    /// [`AddressRangeError`] if `prefix` is longer than the address, or `first` has host bits set.
     pub fn new(first: IpAddr, prefix: u8) -> Result<Self, AddressRangeError> {
         let skipped = if first.is_ipv4() { MAPPED } else { 0 };
         let prefix = prefix
@@ -138,7 +139,7 @@ impl AddressRange {
         bits(address) & !self.rest() == self.first
     }
 
-    /// The bits in which the addresses of the range differ.
+    /// The mask of the host bits.
     const fn rest(self) -> u128 {
         match u128::MAX.checked_shr(u32::from_le_bytes([self.prefix, 0, 0, 0])) {
             Some(rest) => rest,
@@ -147,7 +148,7 @@ impl AddressRange {
     }
 }
 
-/// The bits of an address, as IPv6 has them.
+/// The bits of an address, with IPv4 mapped into IPv6.
 const fn bits(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(address) => address.to_ipv6_mapped().to_bits(),
@@ -181,7 +182,7 @@ impl fmt::Display for AddressRange {
     }
 }
 
-/// Why something is no [`AddressRange`].
+/// The error for an invalid [`AddressRange`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AddressRangeError {

@@ -1,4 +1,4 @@
-//! The ranges of settings: which values work, and which are recommended.
+//! The valid and recommended ranges of the settings.
 
 use alloc::vec::Vec;
 use core::fmt::{self, Display};
@@ -89,7 +89,7 @@ impl Config {
         warnings
     }
 
-    /// Checks every field. The error names the first one that cannot work.
+    /// Validates every field. The error names the first invalid one.
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
         self.check_gossip()?;
         self.check_detection()?;
@@ -282,7 +282,7 @@ fn time(
     refuse_beyond(field, value, low, high, allowed)
 }
 
-/// Refuses a value that is less than `low` or more than `high`, and one that cannot be compared.
+/// Rejects a value outside `low..=high`, including NaN.
 fn refuse_beyond(
     field: &'static str,
     value: Setting,

@@ -1,4 +1,4 @@
-//! A digest of the settings that all members need the same.
+//! A digest of the settings that must match on all nodes.
 
 use core::fmt;
 use core::hash::Hasher;
@@ -28,7 +28,8 @@ impl SettingsDigest {
             Mode::Pull => 1,
             Mode::PushPull => 2,
         };
-        // A shorter fill holds fewer votes, and a node judges by its own list whether another one is full.
+        // A lower `safe_datagram` shortens the vote list, and a node uses its own limit to decide
+        // whether a peer's list is full.
         let fill = config.safe_datagram.min(DEFAULT_SAFE_DATAGRAM);
         let shortfall = config
             .max_datagram

@@ -1,4 +1,4 @@
-//! Encryption keys that the members of a cluster share, and how strictly they are used.
+//! The cluster's shared encryption keys and the enforcement level.
 
 use core::fmt;
 
@@ -6,31 +6,32 @@ use chacha20poly1305::aead::{AeadInPlace, KeyInit};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use zeroize::Zeroize;
 
-/// The most keys that a node holds at a time. A rotation needs two.
+/// The maximum number of keys that a node holds. A rotation needs two.
 pub const MAX_KEYS: usize = 8;
 
-/// A secret of 256 bits that the members of a cluster share.
+/// A 256-bit secret shared by the members of a cluster.
 ///
-/// It must come from a source of randomness, not from a password. It is wiped from memory when it is dropped,
-/// and `Debug` does not show it.
+/// Generate it randomly; do not derive it from a password. It is zeroed on drop, and `Debug` does
+/// not show it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SecretKey([u8; 32]);
 
 impl SecretKey {
-    /// The key with these bytes.
+    /// Creates a key from its bytes.
     #[must_use]
     pub const fn new(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    /// A number by which people tell keys apart. Anybody may see it: it does not help to find the key.
+    /// A short identifier of the key. It is safe to publish, since it does not help to recover the
+    /// key.
     #[must_use]
     pub fn fingerprint(&self) -> u32 {
         let cipher = XChaCha20Poly1305::new(self.bytes().into());
-        // Of a datagram's nonce 128 bits are random, so none has this one.
+        // A datagram's nonce has 128 random bits, so it never equals this one.
         let nonce = XNonce::from([0xff; 24]);
         let tag = cipher.encrypt_in_place_detached(&nonce, b"fingerprint", &mut []);
-        // Only what is too long cannot be sealed.
+        // Encryption fails only for oversized input.
         let [a, b, c, d, ..]: [u8; 16] = tag.unwrap_or_default().into();
         u32::from_be_bytes([a, b, c, d])
     }
@@ -52,8 +53,8 @@ impl fmt::Debug for SecretKey {
     }
 }
 
-/// How strictly a node that holds keys uses them. A cluster moves from plaintext to encryption, or back, one
-/// level at a time: all nodes take a level before any takes the next.
+/// How strictly a node with keys enforces encryption. To move a cluster to or from encryption,
+/// change the level one step at a time, on all nodes before the next step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(
     feature = "serde",
@@ -62,11 +63,11 @@ impl fmt::Debug for SecretKey {
 )]
 #[non_exhaustive]
 pub enum Encryption {
-    /// It sends plaintext and accepts both.
+    /// Sends plaintext, and accepts both plaintext and encrypted datagrams.
     Accept,
-    /// It encrypts what it sends and accepts both.
+    /// Sends encrypted datagrams, and accepts both.
     Prefer,
-    /// It encrypts what it sends and drops plaintext.
+    /// Sends encrypted datagrams, and drops plaintext.
     #[default]
     Require,
 }
@@ -75,7 +76,7 @@ pub enum Encryption {
 mod tests {
     use super::*;
 
-    /// Nodes of different versions show the same of a key.
+    /// Fingerprints must be stable across versions.
     #[test]
     fn a_key_has_the_same_fingerprint_for_ever_and_others_have_another() {
         let fingerprint = |byte| SecretKey::new([byte; 32]).fingerprint();

@@ -1,23 +1,23 @@
-//! The values of settings, and how they are shown.
+//! The values of settings and their formatting.
 
 use core::fmt::{self, Display, Formatter};
 use core::time::Duration;
 
 /// The value of a field of [`Config`](super::Config).
-// It is not text: a program that never shows it should not carry the code that would format it.
+// Not a string, so that a program that never displays it does not link the formatting code.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 #[non_exhaustive]
 pub enum Setting {
     /// A whole number.
     Whole(u64),
-    /// A number.
+    /// A floating-point number.
     Decimal(f64),
-    /// A time.
+    /// A duration.
     Seconds(Duration),
 }
 
 impl Setting {
-    /// Whether it lies from `low` to `high`. NaN lies nowhere.
+    /// Whether the value is in `low..=high`. False for NaN.
     pub(super) fn lies_within(self, low: Self, high: Self) -> bool {
         self >= low && self <= high
     }
@@ -33,8 +33,8 @@ impl Display for Setting {
     }
 }
 
-/// Shows a number to six decimals. The formatting of `core` can show every digit of every number, and takes a
-/// tenth of a microcontroller's flash.
+/// Formats a number with up to six decimals. The float formatting of `core` would take a tenth of a
+/// microcontroller's flash.
 struct Decimal(f64);
 
 impl Display for Decimal {

@@ -1,13 +1,12 @@
-//! Whether all live members show the same value of an attribute.
+//! Agreement: whether all live members publish the same value of an attribute (A1).
 //!
-//! Every member publishes its own value, and every node compares what the members have published. So
-//! whatever a member shows here, it has written itself. Cassandra agrees on a schema in this way. An
-//! acknowledgement by the others of what one node wrote would cost as much and say less.
+//! Each member publishes its own value and every node compares them, as in Cassandra's schema
+//! agreement. Acknowledging one node's write would cost as much and prove less.
 //!
 //! # Invariants of a watched attribute
 //!
-//! - A digest is kept of each member that counts, and of no other.
-//! - `counts` says how many members show each digest, and holds no zero.
+//! - There is a digest for exactly the members that count.
+//! - `counts` holds the number of members per digest, and never zero.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -23,51 +22,51 @@ use crate::identity::NodeId;
 use crate::membership::{Condition, Record, Table};
 use crate::state::attribute::Declared;
 
-/// What the live members show of one attribute. Members that are still joining do not count.
+/// The values of one attribute among the live members, excluding those that are still joining.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Agreement {
-    /// How far this node has come. It can tell of an agreement only while it is up.
+    /// This node's lifecycle state. It can report agreement only while it is up.
     pub standing: Standing,
-    /// Each value that is shown, with the members that show it. The value that this node shows comes
-    /// first, then the others in their order.
+    /// Each distinct value, with the members that publish it. This node's value comes first, then
+    /// the others in sorted order.
     pub shown: Vec<Shown>,
 }
 
-/// A value, and the members that show it.
+/// A value and the members that publish it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Shown {
-    /// The value, or `None` of members without the attribute.
+    /// The value, or `None` for members without the attribute.
     pub value: Option<Value>,
     /// The members, in the order of their ids.
     pub members: Vec<NodeId>,
 }
 
 impl Agreement {
-    /// Whether all members show the same value, or none shows any. A node that has not joined yet or is
-    /// leaving says no: it does not know what the others show, or it is no longer one of them.
+    /// Whether all members publish the same value, or none publishes any. False while this node is
+    /// joining, since it does not know the other values, and once it is leaving.
     #[must_use]
     pub fn is_reached(&self) -> bool {
         self.standing == Standing::Up && self.shown.len() <= 1
     }
 
-    /// How many members show what this node shows, itself included.
+    /// The number of members that publish this node's value, including this node.
     #[must_use]
     pub fn agreeing(&self) -> usize {
         self.shown.first().map_or(0, |shown| shown.members.len())
     }
 
-    /// The members that show something else than this node.
+    /// The members whose value differs from this node's.
     pub fn differing(&self) -> impl Iterator<Item = NodeId> + '_ {
         let others = self.shown.iter().skip(1);
         others.flat_map(|shown| &shown.members).copied()
     }
 }
 
-/// The attributes whose agreement is tracked: the application is told of it, or somebody waits for it.
+/// The attributes whose agreement is tracked, for events or for waiters.
 #[derive(Debug, Default)]
 pub(crate) struct Watches(Vec<Watch>);
 
@@ -75,17 +74,18 @@ pub(crate) struct Watches(Vec<Watch>);
 #[derive(Debug)]
 struct Watch {
     key: Key,
-    /// Whether the application wants to be told.
+    /// Whether the application has subscribed to events.
     tells: bool,
-    /// How many wait for agreement.
+    /// The number of waiters.
     waits: usize,
-    /// Makes the digests.
+    /// The keyed hasher for the digests.
     digest: SipHasher24,
-    /// A digest of what each member shows, by its id. A map of a second type would take kilobytes of flash.
+    /// The digest of each member's value, by id. The keys are `u64` because another `BTreeMap`
+    /// instantiation would take kilobytes of flash.
     shown: BTreeMap<u64, u64>,
-    /// How many members show each digest.
+    /// The number of members per digest.
     counts: BTreeMap<u64, u64>,
-    /// The digest on which all agree, as the application was told last.
+    /// The agreed digest that was last reported.
     told: Option<u64>,
 }
 
@@ -106,19 +106,19 @@ impl Watch {
         self.counts.len() <= 1
     }
 
-    /// The digest that all members show.
+    /// The digest on which all members agree, if any.
     fn agreed(&self) -> Option<u64> {
         let shown = self.counts.keys().next().copied();
         self.is_agreed().then(|| shown.unwrap_or_default())
     }
 
-    /// Takes over what a member shows now; `None` if the member does not count any more.
+    /// Updates a member's digest. `record` is `None` if the member no longer counts.
     ///
-    /// O(log members) if its value has changed, beyond the search in the member's own state.
+    /// O(log members) if the value has changed, plus the search in the member's log.
     fn look(&mut self, id: NodeId, record: Option<&Record>) {
         let new = record.map(|record| {
             let value = record.log.get(self.key.as_str().as_bytes());
-            // No value differs from an empty one: a digest of a value is never 0.
+            // A value's digest is never 0, so an empty value differs from a missing one.
             value.map_or(0, |value| self.digest.hash(value) | 1)
         });
         let old = match new {
@@ -138,7 +138,7 @@ impl Watch {
         debug_assert!(self.counts.len() <= self.shown.len());
     }
 
-    /// One member less shows a digest.
+    /// Decrements the count of a digest.
     fn uncount(&mut self, old: u64) {
         let Some(count) = self.counts.get_mut(&old) else {
             debug_assert!(false, "a digest that was shown is counted");
@@ -151,7 +151,7 @@ impl Watch {
         }
     }
 
-    /// Whether the counts add up. O(members).
+    /// Asserts that the counts are consistent. O(members).
     #[cfg(test)]
     fn check(&self) {
         let mut counts = BTreeMap::new();
@@ -163,13 +163,13 @@ impl Watch {
 }
 
 impl Watches {
-    /// Whether all live members show the same of an attribute. `None` unless it is watched. O(1).
+    /// Whether all live members agree on an attribute. `None` unless it is watched. O(1).
     pub(super) fn is_agreed(&self, key: &Key) -> Option<bool> {
         let watch = self.0.iter().find(|watch| watch.key == *key);
         watch.map(Watch::is_agreed)
     }
 
-    /// Has the application told of agreement on an attribute. A second time changes nothing.
+    /// Subscribes the application to agreement events for an attribute. Idempotent.
     ///
     /// # Errors
     /// [`CommandError::TooManyWatched`].
@@ -178,7 +178,7 @@ impl Watches {
         Ok(())
     }
 
-    /// One more waits for agreement on an attribute.
+    /// Registers a waiter for agreement on an attribute.
     ///
     /// # Errors
     /// [`CommandError::TooManyWatched`].
@@ -192,7 +192,7 @@ impl Watches {
         Ok(())
     }
 
-    /// The tracked attribute of this name, which is tracked from now on.
+    /// Returns the watch of an attribute, creating it if necessary.
     fn track(&mut self, context: &mut Context, key: &Key) -> Result<&mut Watch, CommandError> {
         let known = self.0.iter().position(|watch| watch.key == *key);
         let at = match known {
@@ -202,13 +202,13 @@ impl Watches {
         self.0.get_mut(at).ok_or(CommandError::TooManyWatched)
     }
 
-    /// Tracks one more attribute. Returns its place.
+    /// Adds a watch and returns its index.
     fn add(&mut self, context: &mut Context, key: Key) -> Result<usize, CommandError> {
         let at = self.0.len();
         if at >= MAX_WATCHED {
             return Err(CommandError::TooManyWatched);
         }
-        // The digest has a key, so that nobody can pick two values that look the same.
+        // The hash is keyed, so that a peer cannot choose values that collide.
         let digest = SipHasher24::new_with_keys(context.rng.next_u64(), context.rng.next_u64());
         let mut watch = Watch::new(key, digest);
         for record in counting(&context.table, context.own) {
@@ -219,7 +219,7 @@ impl Watches {
         Ok(at)
     }
 
-    /// Tells the application no more of an attribute.
+    /// Unsubscribes the application from an attribute.
     pub(crate) fn unwatch(&mut self, context: &mut Context, key: &Key) {
         if let Some(watch) = self.0.iter_mut().find(|watch| watch.key == *key) {
             (watch.tells, watch.told) = (false, None);
@@ -227,7 +227,7 @@ impl Watches {
         self.forget_unused(context);
     }
 
-    /// One of those that wait for agreement on an attribute waits no longer.
+    /// Unregisters a waiter.
     pub(crate) fn end_wait(&mut self, context: &mut Context, key: &Key) {
         if let Some(watch) = self.0.iter_mut().find(|watch| watch.key == *key) {
             debug_assert!(watch.waits > 0, "each wait ends once");
@@ -243,14 +243,13 @@ impl Watches {
         }
     }
 
-    /// Whether the invariants of all watched attributes hold. O(members).
+    /// Asserts the invariants of all watches. O(members).
     #[cfg(test)]
     pub(super) fn check(&self) {
         self.0.iter().for_each(Watch::check);
     }
 
-    /// Brings the watched attributes up to date with the table, and tells the application what has
-    /// changed, if this node is up.
+    /// Updates the watches from the table and, if this node is up, emits the resulting events.
     pub(super) fn review(&mut self, context: &mut Context, standing: Standing) {
         if self.0.is_empty() {
             return;
@@ -279,7 +278,7 @@ impl Watches {
     }
 }
 
-/// What the live members show of an attribute. O(size of all live members' state).
+/// Collects the live members' values of an attribute. O(size of all live members' state).
 pub(crate) fn agreement(context: &Context, standing: Standing, key: &Key) -> Agreement {
     let key = key.as_str().as_bytes();
     let ours = context.own_log().and_then(|own| own.get(key));
@@ -291,7 +290,7 @@ pub(crate) fn agreement(context: &Context, standing: Standing, key: &Key) -> Agr
     let first = members.remove_entry(&ours);
     let shown = first.into_iter().chain(members);
     let shown = shown.map(|(value, members)| Shown {
-        // Whatever is in a log has a legal size.
+        // Every value in a log has a valid size.
         value: value.and_then(|value| Value::new(value).ok()),
         members,
     });
@@ -306,13 +305,13 @@ fn counting(table: &Table, own: NodeId) -> impl Iterator<Item = &Record> {
     table.iter().filter(move |record| counts(record, own))
 }
 
-/// Whether a member's values count. It must be live. Another node must have announced itself, too.
+/// Whether a member's values count: it is live and, unless it is this node, no longer joining.
 fn counts(record: &Record, own: NodeId) -> bool {
     record.condition == Condition::Live
         && (record.id == own || record.declared() != Declared::Joining)
 }
 
-/// The value that this node shows of an attribute.
+/// This node's value of an attribute.
 fn own_value(context: &Context, key: &Key) -> Option<Value> {
     Value::new(context.own_log()?.get(key.as_str().as_bytes())?).ok()
 }

@@ -1,4 +1,4 @@
-//! What the application says of its node: attributes in the own log.
+//! Writes the application's attributes to this node's log.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -9,10 +9,10 @@ use crate::event::Event;
 use crate::state::attribute::{LEAST_DEAD, MEMBERSHIP_SETTINGS};
 use crate::state::log::Log;
 
-/// Writes some attributes at once, or deletes them: others see all of that or nothing.
+/// Writes or deletes several attributes atomically.
 ///
 /// # Errors
-/// As [`set`], of the first change that is refused. Nothing has changed then.
+/// As for [`set`], for the first change that is rejected. Nothing is changed.
 pub(crate) fn set_many(
     context: &mut Context,
     changes: &[(Key, Option<Value>)],
@@ -47,12 +47,11 @@ pub(crate) fn restore(context: &mut Context, stored: Vec<(Key, Value)>) {
     }
 }
 
-/// Writes an attribute, or deletes it. Writing the value that stands there already changes nothing, and neither does
-/// deleting what is not there.
+/// Writes or deletes an attribute. Does nothing if that would not change its value.
 ///
 /// # Errors
-/// [`CommandError`] where the entry does not fit a datagram, or the state is full. Nothing has changed
-/// then.
+/// [`CommandError`] if the entry does not fit in a datagram or the state is full. Nothing is
+/// changed.
 pub(crate) fn set(
     context: &mut Context,
     key: &[u8],
@@ -68,7 +67,7 @@ pub(crate) fn set(
     Ok(())
 }
 
-/// Whether the own log may be written so.
+/// Checks a write against the size limits.
 fn check(
     context: &Context,
     own: &Log,
@@ -80,15 +79,15 @@ fn check(
     if size > limit {
         return Err(CommandError::EntryTooLarge { size, limit });
     }
-    // Tombstones make room for what lives, and a deletion takes none.
-    // The membership digest is in the protocol's reserve, so that what fit in 0.2.0 still fits.
+    // Tombstones do not count, since they are collected when live entries need the space. The
+    // membership digest is in the protocol's reserve, so that what fit in 0.2.0 still fits.
     let exempt = own
         .dead_size()
         .saturating_add(own.size_of(MEMBERSHIP_SETTINGS));
     let size = own.size_with(context.age(), key, value);
     let size = size.saturating_sub(exempt);
     let limit = max_state(context);
-    // A write that makes the state smaller is welcome even where the state is over its limit.
+    // A write that shrinks the state is allowed even if the state is over its limit.
     if value.is_some() && size > limit && size > own.size().saturating_sub(exempt) {
         return Err(CommandError::StateFull { size, limit });
     }
@@ -99,8 +98,8 @@ fn max_state(context: &Context) -> usize {
     usize::try_from(context.config.max_state).unwrap_or(usize::MAX)
 }
 
-/// Collects the earliest tombstones of the own log before their time, where they take the room of what lives. The
-/// latest stay, a sixteenth of the room at least: a peer that lacks what was collected is sent the whole log.
+/// Collects this node's oldest tombstones early if the log exceeds `max_state` (T4a). The most
+/// recent are kept, because a peer below the GC watermark must be sent the whole log.
 fn collect_early(context: &mut Context) {
     let limit = max_state(context);
     let Some(own) = context.own_log() else {
@@ -109,7 +108,7 @@ fn collect_early(context: &mut Context) {
     let least = limit.div_euclid(LEAST_DEAD);
     let (over, dead) = (own.size().checked_sub(limit), own.dead_size());
     if let Some(over) = over.filter(|_| dead > least) {
-        // An eighth more than need be, so that many go at a time.
+        // Collect an eighth more than necessary, so that collection happens in batches.
         let bytes = over.saturating_add(limit.div_euclid(8));
         let bytes = bytes.min(dead.saturating_sub(least.div_euclid(2)));
         let own = context.own;

@@ -1,9 +1,9 @@
-//! Broadcasts: events of the application, told once by every node, in their writer's order.
+//! Broadcasts: application events that every node delivers once, in their writer's order.
 //!
-//! A broadcast is an entry of its writer's log. So it is pushed, repaired and served like every other entry,
-//! and a node that takes over a claim sees each broadcast exactly once. When a broadcast has expired by its
-//! writer's clock, the writer ends it ([`state::broadcast`](crate::state::broadcast)), and every replica
-//! drops it. Only where the writer may be gone does a node go by clocks: by the earliest that it knows.
+//! A broadcast is an entry in its writer's log, so it is pushed and repaired like any other, and a
+//! node that applies a complete delta sees it exactly once. The writer expires it by its own clock
+//! ([`state::broadcast`](crate::state::broadcast)), and every replica then drops it. Only if the
+//! writer may be gone does a node decide expiry itself, by the earliest clock that it knows (B6).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -18,20 +18,22 @@ use crate::state::broadcast::{self, Body, BroadcastNumber};
 use crate::state::log::Log;
 use crate::time::{Instant, UnixTime};
 
-/// Of so many members a node remembers what it was told beyond their logs.
+/// The maximum number of writers whose delivery position is remembered ahead of their logs (B3).
 const OUTLIVED: usize = 32;
 
-/// The broadcasts of this node that have not expired, and what its application was told of those of others.
+/// This node's unexpired broadcasts, and its delivery positions for other writers.
 #[derive(Debug, Default)]
 pub(crate) struct Broadcasts {
-    /// The incarnation start that the first one told. A clock that is put right changes the node's, and numbers go on.
+    /// The incarnation start of the first broadcast. A clock correction changes the node's, but the
+    /// numbering continues.
     since: Option<Generation>,
-    /// The number of the last one.
+    /// The number of the last broadcast.
     last: u64,
-    /// When each of those that have not expired will, oldest first. The last has number `last`.
+    /// The expiry times of the unexpired broadcasts, oldest first. The last has the number `last`.
     expire: VecDeque<Instant>,
-    /// What was told of logs that a log with fewer broadcasts has replaced, the latest last. After clocks have gone back, that may
-    /// be an earlier log of the same process, which then writes its broadcasts anew.
+    /// The last broadcast delivered per writer, oldest first, kept when an earlier log replaces the
+    /// writer's log. This prevents duplicates if the process rewrites its broadcasts after clocks
+    /// were set back.
     outlived: Vec<(NodeId, BroadcastNumber)>,
     /// Writers whose broadcasts look expired by the local clock alone, with the delivery position
     /// before them. The decision waits for the clock of a peer.
@@ -51,14 +53,13 @@ enum Judge {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Broadcast<'a> {
-    /// The generation in which the writer's process began, whatever the process has raised its
-    /// generation to since.
+    /// The generation with which the writer's process started, even if it was raised since.
     pub incarnation_start: Generation,
-    /// Its number among the broadcasts of that process: 1, 2, 3, …
+    /// The sequence number among that process's broadcasts: 1, 2, 3, …
     pub number: u64,
-    /// What it is about.
+    /// The name that the application gave it.
     pub name: &'a str,
-    /// What it says.
+    /// The application's payload.
     pub payload: &'a [u8],
 }
 
@@ -66,7 +67,7 @@ impl Broadcasts {
     /// Writes a broadcast.
     ///
     /// # Errors
-    /// [`CommandError`] where there are too many, or this one is too large.
+    /// [`CommandError`] if there are too many broadcasts or this one is too large.
     pub(crate) fn write(
         &mut self,
         context: &mut Context,
@@ -104,8 +105,8 @@ impl Broadcasts {
         *self.since.get_or_insert(context.incarnation_start)
     }
 
-    /// Writes all anew, in their order, if one was written by a clock that has turned out to be behind: newcomers would take it
-    /// for old. Who knows them is told nothing twice.
+    /// Rewrites all broadcasts in order if one was written while the clock was behind, since new
+    /// members would consider it expired. Nodes that know them do not deliver them again.
     pub(crate) fn correct(&self, context: &mut Context) {
         if self.expire.is_empty() {
             return;
@@ -122,7 +123,7 @@ impl Broadcasts {
                 .as_millis();
             anew.push((broadcast.number, Body { until, ..body }.encode()));
         }
-        // A later time may take a byte more.
+        // A later expiry time may take one more byte.
         let most = context.entry_limit();
         let fits = |(number, value): &(u64, Vec<u8>)| {
             value.len() <= MAX_VALUE.min(most.saturating_sub(broadcast::key(*number).len()))
@@ -134,12 +135,12 @@ impl Broadcasts {
         }
     }
 
-    /// The latest broadcast of a member that was told before its log changed from `old` to what it is.
+    /// Returns a member's last broadcast that was delivered before its log changed from `old`.
     fn told(&mut self, member: &Record, old: &Log) -> BroadcastNumber {
         let nothing = BroadcastNumber::default();
         let at = self.outlived.iter().position(|(id, _)| *id == member.id);
         let outlived = at.map(|at| self.outlived.remove(at).1);
-        // What a node removes, it forgets.
+        // Removing a member discards its delivery position (B4).
         let outlived = outlived.filter(|_| old.frontier() > 0 && old.buried().is_none());
         let told = outlived.unwrap_or_else(|| broadcast::latest(old.entries()));
         let is_behind = |shown: BroadcastNumber| {
@@ -155,7 +156,7 @@ impl Broadcasts {
         told
     }
 
-    /// Ends those that have expired, all with one entry.
+    /// Expires the broadcasts that are due, with a single entry (B5).
     pub(crate) fn end(&mut self, context: &mut Context) {
         let over = self.expire.partition_point(|at| *at <= context.now);
         if over == 0 {
@@ -170,15 +171,14 @@ impl Broadcasts {
         context.write(broadcast::OVER, Some(&over.encode()));
     }
 
-    /// Tells the application what a member's log holds that `old`, the log before, did not: all up
-    /// to the latest in there has been told.
+    /// Delivers the broadcasts in a member's log that follow those in its previous log, `old`.
     pub(crate) fn tell(&mut self, context: &mut Context, from: NodeId, old: &Log) {
         let Some(record) = context.table.get(from) else {
             return;
         };
         let told = self.told(record, old);
-        // What a live writer has not ended has not expired, whatever the clocks show. A member that
-        // is new here may be dead for long.
+        // A live writer expires its own broadcasts, so clocks do not matter. A newly learned member
+        // may have died long ago.
         let ends_them = record.condition == Condition::Live && old.frontier() > 0;
         match self.undecided.iter().position(|(id, _)| *id == from) {
             Some(at) => {
@@ -213,7 +213,7 @@ impl Broadcasts {
             return;
         };
         let mut has_skipped = false;
-        // Where a clock is wrong, what is old is told rather than what is new left out.
+        // Under clock skew, delivering an old broadcast is preferred to skipping a new one.
         let [earliest, _] = context.range_of_clocks();
         let news = held(record).filter_map(|(body, broadcast)| {
             let is_up_to = |last: BroadcastNumber| {
@@ -249,7 +249,7 @@ impl Broadcasts {
     }
 }
 
-/// Whether a broadcast has expired by a clock that shows `now`, and by all that differ from it as much as the cluster tolerates.
+/// Whether a broadcast expired more than `max_clock_skew` before `now`.
 fn seems_old(context: &Context, body: &Body<'_>, now: UnixTime) -> bool {
     UnixTime::from_millis(body.until).saturating_add(context.config.max_clock_skew) < now
 }

@@ -1,4 +1,4 @@
-//! The life of a node: joining, up, leaving, left; and a greater generation where peers remember one.
+//! This node's lifecycle: joining, leaving, refuting votes and raising its generation.
 
 use core::time::Duration;
 
@@ -11,28 +11,29 @@ use crate::state::attribute::{Declared, PublishedVote, STATUS, encode_up};
 use crate::state::log::Log;
 use crate::time::{Instant, part};
 
-/// Rounds without anything new after which a node announces itself although its table may not be whole. If its
-/// seeds are silent, it may be the first.
+/// Intervals without new information after which a joining node declares itself up anyway, since it
+/// may be the first (N3).
 const JOINING_ROUNDS: u32 = 3;
 
-/// Rounds after which a node announces itself though answers still bring something new.
+/// Intervals after which a joining node declares itself up even if new information still arrives.
 const MOST_JOINING_ROUNDS: u32 = 30;
 
-/// How often a departure is pushed. With 30 % loss, three times make it certain enough.
+/// How many times `Left` is pushed. Three is reliable enough at 30 % loss.
 const FAREWELLS: u8 = 3;
 
-/// How a node joins.
+/// The state of a join.
 #[derive(Debug)]
 pub(super) struct Joining {
-    /// Why the node announces itself, if it does so now.
+    /// The cause to report if the join completes now.
     cause: JoinCause,
-    /// The node announces itself by then.
+    /// The deadline of the join.
     latest: Instant,
-    /// Whether the node waits for parts of an answer, and then asks whether that was all.
+    /// Whether the node is waiting for reordered parts of a response, and will then contact a seed
+    /// again.
     asks_again: bool,
-    /// Which of the seeds it asked last.
+    /// The position in the rotation of seeds.
     turn: usize,
-    /// Whether the node has announced itself and its application has not been told so yet.
+    /// Whether the node is up but has not emitted `Joined` yet.
     is_to_be_told: bool,
 }
 
@@ -48,18 +49,18 @@ impl Default for Joining {
     }
 }
 
-/// What comes of a step of leaving.
+/// The action after a step of leaving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Farewell {
-    /// The departure is to be pushed, again or for the first time.
+    /// Push the departure.
     Push,
-    /// The departure has been pushed often enough. This node is silent from now on.
+    /// The departure has been pushed often enough. The node sends nothing more.
     Silent,
 }
 
 impl Local {
-    /// Begins to learn the table from the seeds. Without any, and with none to come, the node announces
-    /// itself at once.
+    /// Starts the join. A node without seeds, and with none to come, declares itself up
+    /// immediately.
     pub(crate) fn begin_joining(&mut self, context: &mut Context) {
         debug_assert_eq!(self.standing, Standing::Joining);
         if context.config.seeds.is_empty() && !context.config.seeds_to_come {
@@ -72,14 +73,14 @@ impl Local {
         }
     }
 
-    /// Another node of this cluster has said something.
+    /// Records that another node of this cluster has responded.
     pub(crate) fn on_answer(&mut self) {
         if self.joining.cause == JoinCause::NoAnswer {
             self.joining.cause = JoinCause::Incomplete;
         }
     }
 
-    /// An answer has brought something new, and there may be more.
+    /// Extends the join timeout because a response delivered new information.
     pub(crate) fn on_news(&self, context: &mut Context) {
         if self.standing == Standing::Joining && !self.joining.asks_again {
             let at = context.in_intervals(JOINING_ROUNDS);
@@ -88,7 +89,7 @@ impl Local {
         }
     }
 
-    /// The table is learned.
+    /// Completes the join because the table has been learned.
     pub(crate) fn on_learned(&mut self, context: &mut Context) {
         if self.standing == Standing::Joining {
             self.joining.cause = JoinCause::Learned;
@@ -96,8 +97,8 @@ impl Local {
         }
     }
 
-    /// The table is learned, but for datagrams that others have overtaken or that are lost. A joining node asks
-    /// again at this time.
+    /// Makes a joining node contact a seed again at `at`, because parts of a response may have been
+    /// reordered or lost.
     pub(crate) fn ask_again_at(&mut self, context: &mut Context, at: Instant) {
         if self.standing == Standing::Joining {
             self.joining.asks_again = true;
@@ -105,7 +106,8 @@ impl Local {
         }
     }
 
-    /// Asks all seeds; in a large cluster one of them, each in its turn: there many may join at once.
+    /// Contacts all seeds, or one in rotation in a large cluster, where many nodes may join at
+    /// once.
     pub(crate) fn ask_seeds(&mut self, context: &mut Context) {
         debug_assert_eq!(self.standing, Standing::Joining);
         if context.table.is_large() {
@@ -120,7 +122,7 @@ impl Local {
         context.ask_a_seed(self.joining.turn);
     }
 
-    /// A joining node has waited for long enough: for parts of an answer, or for anything new.
+    /// Handles the join timer: contacts a seed again or completes the join.
     pub(crate) fn on_announce_due(&mut self, context: &mut Context) {
         if core::mem::take(&mut self.joining.asks_again) && context.now < self.joining.latest {
             self.ask_next_seed(context);
@@ -130,8 +132,8 @@ impl Local {
         }
     }
 
-    /// The table is learned, or answers bring nothing new. A joining node takes part from now on; for any other
-    /// this changes nothing.
+    /// Declares a joining node up, once it knows `Config::expect` members. Does nothing in other
+    /// states.
     pub(crate) fn announce(&mut self, context: &mut Context) {
         if self.standing != Standing::Joining {
             return;
@@ -147,8 +149,8 @@ impl Local {
         self.declare(context);
     }
 
-    /// The verdicts are drawn, and the members that are up have been told: tells the application that this
-    /// node has joined them. Returns whether it has told so now.
+    /// Emits `Joined` if it is pending, and returns whether it did. Call it after the verdicts are
+    /// evaluated and the members that are up have been reported.
     pub(crate) fn tell_joined(&mut self, context: &mut Context) -> bool {
         let tells =
             self.standing == Standing::Up && core::mem::take(&mut self.joining.is_to_be_told);
@@ -166,7 +168,7 @@ impl Local {
         self.standing == Standing::Up && !self.joining.is_to_be_told
     }
 
-    /// Begins to leave. The caller pushes the latest entry.
+    /// Starts leaving. The caller pushes the latest entry.
     pub(crate) fn leave(&mut self, context: &mut Context) {
         debug_assert!(matches!(self.standing, Standing::Joining | Standing::Up));
         self.standing = Standing::Leaving;
@@ -175,10 +177,10 @@ impl Local {
         schedule_farewell(context);
     }
 
-    /// Takes the next step of leaving: declares that it has left, repeats that, falls silent.
+    /// Takes the next step of leaving: declares `Left`, repeats it, and then stops (N5).
     ///
-    /// The caller pushes the departure whatever the mode is. In rounds alone the news would come too
-    /// late, and nobody can repair it afterwards.
+    /// The caller pushes the departure in every mode. Rounds alone would be too slow, and the node
+    /// cannot repair a loss once it has stopped.
     pub(crate) fn on_leave_due(&mut self, context: &mut Context) -> Farewell {
         debug_assert_eq!(self.standing, Standing::Leaving);
         debug_assert!(self.farewells <= FAREWELLS);
@@ -197,14 +199,14 @@ impl Local {
         Farewell::Push
     }
 
-    /// Does nothing from now on.
+    /// Stops the node permanently.
     pub(super) fn fall_silent(&mut self, context: &mut Context) {
         debug_assert!(!self.has_left());
         self.standing = Standing::Left;
         context.timers.clear();
     }
 
-    /// A member votes against this node. One more entry voids the vote.
+    /// Refutes a vote against this node by writing one more entry (F19).
     pub(crate) fn refute(&self, context: &mut Context, vote: &PublishedVote) {
         debug_assert_eq!(vote.subject, context.own);
         let (generation, frontier) = context.known(context.own);
@@ -213,22 +215,23 @@ impl Local {
             return;
         }
         if vote.frontier > frontier {
-            // Nobody can know more of this log than its writer. The vote is forged, and a write could
-            // never reach it; or it remembers an earlier process of the same generation.
+            // No peer can know more of this log than its writer. The vote is forged, with a
+            // frontier that writes might never reach, or refers to an earlier process with the same
+            // generation.
             return request_new_generation(context, vote.generation);
         }
         count(&mut context.metrics.refutations);
         self.declare(context);
     }
 
-    /// Others have removed this node. One more entry, behind the burial of its log, voids that.
+    /// Refutes this node's removal by writing an entry above its member tombstone (N11).
     pub(super) fn refute_removal(&self, context: &mut Context) {
         count(&mut context.metrics.refutations);
         context.table.change_log(context.own, Log::pass_burial);
         self.declare(context);
     }
 
-    /// Writes the own status, be it new or the same again: the one more entry that refutes a vote.
+    /// Writes this node's status, even if unchanged, since any new entry refutes a vote.
     fn declare(&self, context: &mut Context) {
         match self.declared() {
             Declared::Up => context.write(STATUS, Some(&encode_up(self.up_since))),
@@ -243,20 +246,19 @@ pub(super) fn awaits_members(context: &Context) -> bool {
     known < usize::from(context.config.expect)
 }
 
-/// Sets when the next step of leaving is due: late enough for the news to cross the cluster while this
-/// node still answers.
+/// Schedules the next step of leaving, late enough for the update to cross the cluster while this
+/// node still responds.
 fn schedule_farewell(context: &mut Context) {
     let step: Duration = part(context.config.interval, 4);
     let at = context.now.saturating_add(step);
     context.timers.set(Timer::Leave, Some(at));
 }
 
-/// Peers remember this id under a generation that this process did not begin, or further than it has
-/// written. It is that of an earlier process whose clock was ahead.
+/// Requests a generation above `generation`, because peers hold state under this node's id that
+/// this process did not write, such as that of an earlier process whose clock was ahead.
 ///
-/// Requests a generation above it, under which this node outlives that memory. The generation is raised
-/// once at the end of the input, however many such generations the input names. One that is too far ahead
-/// is refused.
+/// The generation is raised once at the end of the input, however many requests there are (N8). A
+/// generation too far in the future is rejected.
 pub(crate) fn request_new_generation(context: &mut Context, generation: Generation) {
     debug_assert!(generation >= context.generation, "it is outlived already");
     match context.clock.observe(context.now, generation.stamp()) {
@@ -267,8 +269,8 @@ pub(crate) fn request_new_generation(context: &mut Context, generation: Generati
     }
 }
 
-/// Takes a new generation by the clock, and issues the own log anew under it. It is above all stamps that the clock has
-/// seen, unless the clock [began anew](crate::hlc::Clock::begin_anew).
+/// Takes a new generation from the clock and rewrites this node's log under it. It is above every
+/// stamp that the clock has seen, unless the clock [was reset](crate::hlc::Clock::begin_anew).
 pub(crate) fn raise_generation(context: &mut Context) {
     count(&mut context.metrics.outlived);
     let generation = Generation::new(context.clock.tick(context.now));

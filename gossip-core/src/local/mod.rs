@@ -1,25 +1,25 @@
-//! This node itself: how far it has come, what it says of itself, and other nodes of its name.
+//! The local node: its lifecycle, its published state and conflicts over its name.
 //!
-//! [`Local`] is the machine. It owns the standing of the node, its open name conflict, its broadcasts
-//! and the attributes that the application watches. What the node says of itself stands in its own log,
-//! in the table, like the logs of all others. This machine decides what is written there. But the node writes what follows
-//! from its identity and its configuration, and failure detection writes the votes.
+//! [`Local`] owns the node's lifecycle state, any open name conflict, its broadcasts and the
+//! watched attributes. The node's published state is its log in the table, like any other member's.
+//! This component decides what is written there, except that `Node` writes the identity and
+//! configuration, and failure detection writes the votes.
 //!
-//! | part | what it does |
+//! | Module | Responsibility |
 //! |---|---|
 //! | [`lifecycle`] | joins, leaves, refutes votes, raises the generation |
 //! | [`readiness`] | decides whether the node is ready to serve |
-//! | [`name_conflict`] | settles which of two live nodes keeps a name |
-//! | [`attributes`] | writes what the application sets |
-//! | [`broadcast`] | writes events of the application, and tells those of others |
-//! | [`agreement`] | compares what the members show of an attribute |
+//! | [`name_conflict`] | decides which of two live nodes keeps a name |
+//! | [`attributes`] | writes the application's attributes |
+//! | [`broadcast`] | writes broadcasts and delivers those of others |
+//! | [`agreement`] | compares the members' values of an attribute |
 //! | [`settings`] | publishes and compares the digests of the settings |
 //!
 //! # Invariants
 //!
-//! - The standing only moves forward: joining, up, leaving, left. A node may skip some of these.
-//! - A node that has left is silent: none of its timers is set.
-//! - The own generation only grows.
+//! - The standing only moves forward: joining, up, leaving, left. A node may skip states.
+//! - A node that has left sends nothing and has no timers.
+//! - The generation only grows, except when a skewed clock is corrected (C4).
 
 pub(crate) mod agreement;
 pub(crate) mod attributes;
@@ -42,7 +42,7 @@ pub(crate) use lifecycle::{Farewell, raise_generation, request_new_generation};
 pub(crate) use name_conflict::NameClaim;
 use name_conflict::NameConflict;
 
-/// How far this node itself has come.
+/// The lifecycle state of the local node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(
     feature = "serde",
@@ -50,27 +50,27 @@ use name_conflict::NameConflict;
     serde(rename_all = "snake_case")
 )]
 pub enum Standing {
-    /// The node learns the table from its seeds. It has not announced itself yet.
+    /// The node is learning the member table from its seeds, and has not declared itself up yet.
     Joining,
-    /// The node has announced itself.
+    /// The node has joined the cluster.
     Up,
-    /// The node announces its departure.
+    /// The node is announcing its departure.
     Leaving,
-    /// The node is silent: it has left, or has lost its name to another node.
+    /// The node has stopped: it has left, or has lost its name to another node.
     Left,
 }
 
-/// What a node knows of itself beyond its log. See the [module](self).
+/// The local node's state beyond its log. See the [module](self).
 #[derive(Debug)]
 pub(crate) struct Local {
     standing: Standing,
     joining: Joining,
     readiness: readiness::Tracker,
-    /// When this node announced itself, by the clocks of the members that it knew.
+    /// When this node came up, by the clocks of the members that it knew.
     up_since: UnixTime,
-    /// How often the departure has been announced.
+    /// How many times `Left` has been pushed.
     farewells: u8,
-    /// The other node of this name that has been asked who is older, while the conflict is open.
+    /// The open conflict with another node of this name, if any.
     conflict: Option<NameConflict>,
     pub(crate) broadcasts: Broadcasts,
     pub(crate) watches: Watches,
@@ -90,29 +90,29 @@ impl Local {
         }
     }
 
-    /// How far this node has come.
+    /// This node's lifecycle state.
     pub(crate) const fn standing(&self) -> Standing {
         self.standing
     }
 
-    /// Whether this node is silent for good.
+    /// Whether this node has stopped permanently.
     pub(crate) fn has_left(&self) -> bool {
         self.standing == Standing::Left
     }
 
-    /// The own status as peers are told it.
+    /// The status that this node publishes.
     const fn declared(&self) -> Declared {
         match self.standing {
             Standing::Joining => Declared::Joining,
             Standing::Up => Declared::Up,
-            // It has said goodbye once, and does not take that back.
+            // Once `Left` is published, it must not revert to `Leaving`.
             Standing::Leaving if self.farewells > 0 => Declared::Left,
             Standing::Leaving => Declared::Leaving,
             Standing::Left => Declared::Left,
         }
     }
 
-    /// Ends the broadcasts of this node that have expired, and corrects those that only seem so.
+    /// Expires this node's broadcasts, and corrects for clock skew in their expiry.
     pub(crate) fn end_broadcasts(&mut self, context: &mut Context) {
         debug_assert!(!self.has_left());
         self.broadcasts.end(context);
@@ -120,14 +120,13 @@ impl Local {
         self.broadcasts.review_undecided(context);
     }
 
-    /// Whether all live members show the same of an attribute, as far as this node may say so. `None` unless
-    /// the attribute is watched. O(1).
+    /// Whether this node is up and all live members agree on an attribute. `None` unless the
+    /// attribute is watched. O(1).
     pub(crate) fn is_agreed(&self, key: &Key) -> Option<bool> {
         Some(self.watches.is_agreed(key)? && self.standing == Standing::Up)
     }
 
-    /// Brings the watched attributes up to date with the table, and tells the application what has
-    /// changed. A node that has not joined or is leaving tells nothing.
+    /// Updates the watched attributes and, if this node is up, emits the resulting events.
     pub(crate) fn review_agreements(&mut self, context: &mut Context) {
         debug_assert!(!self.has_left());
         self.watches.review(context, self.standing);

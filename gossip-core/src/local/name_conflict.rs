@@ -1,17 +1,17 @@
-//! Which of two live nodes keeps a name.
+//! Decides which of two live nodes keeps a name (N17 to N19).
 //!
-//! A peer may serve a log of this node's name that this node has not written. The log is that of an
-//! earlier process of this node, or that of another live node. The address in the log decides:
+//! A peer may send a log under this node's name that this node did not write. It belongs to an
+//! earlier process or to another live node, depending on its address:
 //!
-//! - It is the own address, or none. Then it was an earlier process, and this node
-//!   [outlives](super::request_new_generation) it at once.
-//! - It is another address. Then this node sends a claim there: "I have held this name since my process
-//!   started, then." The younger node repeats its own claim once and falls silent. It does not declare
-//!   that it has left, because peers would read that as the elder's word. If nobody answers within
-//!   [`PATIENCE`], it was an earlier process that had moved, and this node outlives it.
+//! - With this node's address, or none, it belongs to an earlier process. This node [raises its
+//!   generation](super::request_new_generation) immediately.
+//! - With another address, this node sends a `NameClaim` there, with its incarnation start. The
+//!   younger node repeats its own claim once and stops. It does not declare `Left`, which peers
+//!   would attribute to the older node. Without a response within [`PATIENCE`] intervals, the log
+//!   belongs to an earlier process at an old address, and this node raises its generation.
 //!
-//! A claim alone silences nobody: it may be forged, or be a record of an earlier life. The younger node sends a token to
-//! the elder first, and falls silent once the elder has echoed it.
+//! A claim alone never stops a node, because it may be forged or replayed. The younger node first
+//! sends a token to the older one, and stops once that is echoed.
 
 use core::net::SocketAddr;
 
@@ -24,33 +24,33 @@ use crate::state::entry::Entries;
 use crate::state::log::{Log, say_buried};
 use crate::wire::message::{Delta, Sender};
 
-/// Intervals in which the other node may answer a claim.
+/// The timeout of a name claim, in intervals.
 const PATIENCE: u32 = 2;
 
-/// What is known of another node of this name.
+/// An open conflict with another node of this name.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NameConflict {
     address: SocketAddr,
-    /// The greatest generation under which peers remember more than this node had written.
+    /// The greatest generation under which peers hold more than this node has written.
     remembered: Option<Generation>,
-    /// Whether it has answered, and the application has been told.
+    /// Whether the other node has responded and that was reported.
     told: bool,
-    /// Whether it has claimed to be the elder, and has yet to echo a token.
+    /// Whether the other node claims to be older and has yet to echo a token.
     is_unproven: bool,
 }
 
-/// What becomes of a claim to this node's name.
+/// The outcome of a claim to this node's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NameClaim {
-    /// Nothing has to be proved: this node is the elder.
+    /// This node is older, so no proof is needed.
     Answered,
-    /// The other node says that it is the elder. It has to echo a token.
+    /// The other node claims to be older and must echo a token.
     Unproven,
 }
 
 impl Local {
-    /// A peer serves a log of this node's name. This node has not written it if it says more than is known here, or if it
-    /// names another address.
+    /// Handles a delta under this node's name. Another process wrote it if it is ahead of the local
+    /// log or has another address.
     pub(crate) fn on_own_delta(&mut self, context: &mut Context, delta: &Delta<'_>) {
         debug_assert_eq!(delta.origin, context.own);
         let says_more = (delta.generation, delta.frontier) > context.known(context.own);
@@ -60,8 +60,8 @@ impl Local {
             None if buries_own_log(context, delta) => self.refute_removal(context),
             None if says_more => request_new_generation(context, delta.generation),
             None => {}
-            // One conflict is open at a time, because a datagram can name many addresses. The next one
-            // is opened after that, when a peer serves the log again.
+            // Only one conflict is open at a time, because a datagram can contain many addresses.
+            // The next opens when a peer sends that log again.
             Some(address) if self.conflict.is_none_or(|other| other.address == address) => {
                 let rival = Sender {
                     id: context.own,
@@ -79,13 +79,13 @@ impl Local {
         self.conflict.is_some_and(|other| other.address == address)
     }
 
-    /// A datagram came from another node of this name.
+    /// Handles a datagram from another node with this name.
     pub(crate) fn claim_name(&mut self, context: &mut Context, from: SocketAddr, rival: Sender) {
         self.contest(context, from, rival);
     }
 
-    /// Notes another node of this name. Sends it a claim, unless the conflict with it is open. A conflict
-    /// with a node at another address ends.
+    /// Returns the conflict with the node at `address`. If it is not open yet, sends a claim and
+    /// replaces any other conflict.
     fn contest(
         &mut self,
         context: &mut Context,
@@ -108,8 +108,8 @@ impl Local {
         })
     }
 
-    /// Another node of this name tells since when it holds it. The elder keeps the name. If both started
-    /// in the same moment, the node with the smaller address keeps it.
+    /// Handles another node's claim to this name. The earlier incarnation start wins, and the lower
+    /// address breaks ties.
     pub(crate) fn on_name_claim(
         &mut self,
         context: &mut Context,
@@ -135,7 +135,8 @@ impl Local {
         NameClaim::Answered
     }
 
-    /// Another node of this name has echoed a token. If it has claimed to be the elder, this node falls silent.
+    /// Handles an echoed token from another node with this name. If that node claimed to be older,
+    /// this node stops.
     pub(crate) fn on_rival_proved(
         &mut self,
         context: &mut Context,
@@ -144,7 +145,7 @@ impl Local {
     ) {
         let is_elder = |other: &NameConflict| other.address == from && other.is_unproven;
         if self.conflict.as_ref().is_some_and(is_elder) {
-            // So that the elder can tell its application.
+            // Lets the older node notify its application.
             let to = Receiver::Peer(from, rival);
             context.send(Outgoing::NameClaim { to });
             self.fall_silent(context);
@@ -152,8 +153,8 @@ impl Local {
         }
     }
 
-    /// The other node has had its time. It has fallen silent, or there never was one. Whatever peers
-    /// remember of it is outlived.
+    /// Closes the conflict after its timeout: the other node has stopped or never existed. Raises
+    /// the generation above whatever peers hold of it.
     pub(crate) fn on_name_conflict_due(&mut self, context: &mut Context) {
         debug_assert!(self.conflict.is_some(), "the timer runs with a conflict");
         let remembered = self.conflict.take().and_then(|other| other.remembered);
@@ -164,8 +165,8 @@ impl Local {
     }
 }
 
-/// Whether others have removed this node as they know it. If they know more than it has written, or if versions end there, a
-/// new generation has to follow.
+/// Whether a delta is the member tombstone that follows this node's log. A tombstone at any other
+/// version, or at the last possible one, requires a new generation instead.
 fn buries_own_log(context: &Context, delta: &Delta<'_>) -> bool {
     let is_next = |log: &Log| log.burial() == delta.frontier && delta.frontier < u64::MAX;
     say_buried(Entries::new(delta.entries))

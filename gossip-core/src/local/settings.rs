@@ -71,7 +71,7 @@ impl Local {
         };
         let is_reported = old.generation() == log.generation() && complete_mismatch(old).is_some();
         let is_unpublished = context.own_log().and_then(membership_digest).is_none();
-        // A farewell has to remain the last entry of the log.
+        // `Left` must remain the last entry of the log.
         let may_write = matches!(self.standing, Standing::Joining | Standing::Up);
         if is_unpublished
             && may_write

@@ -1,4 +1,5 @@
-//! The machine alone: joining, leaving, refuting, name conflicts, attributes, agreement.
+//! Tests of `Local` in isolation: joining, leaving, refutation, name conflicts, attributes and
+//! agreement.
 
 use core::net::SocketAddr;
 use std::vec::Vec;
@@ -23,7 +24,7 @@ const RIVAL: Sender = Sender {
     generation: Generation::ZERO,
 };
 
-/// A node that is up, and its context without notes.
+/// A node that is up, and its context with no pending effects.
 fn up() -> (Local, Context) {
     let mut context = context(|_| {});
     let mut local = Local::new();
@@ -32,7 +33,7 @@ fn up() -> (Local, Context) {
     (local, context)
 }
 
-/// Takes the notes: where claims go, and the events.
+/// Drains the destinations of name claims, and the events.
 fn noted(context: &mut Context) -> (Vec<SocketAddr>, Vec<Event>) {
     let claims = context.drain_messages().map(|message| match message {
         Outgoing::NameClaim { to } => to.address().unwrap(),
@@ -41,13 +42,13 @@ fn noted(context: &mut Context) -> (Vec<SocketAddr>, Vec<Event>) {
     (claims.collect(), context.drain_events().collect())
 }
 
-/// The generation of a process that started so many milliseconds after this one.
+/// The generation of a process that started `millis` milliseconds after this one.
 fn started_after(millis: u64) -> Generation {
     let time = UnixTime::from_millis(WALL.as_millis() + millis);
     Generation::new(Stamp::at(time))
 }
 
-/// Serves a log of this node's own name that it has not written.
+/// Delivers a log under this node's name that it did not write.
 fn serve_own_log(local: &mut Local, context: &mut Context, generation: Generation, port: u16) {
     let mut log = Log::new(generation);
     log.write(0, ADDRESS, Some(&encode_address(address(port))));
@@ -136,7 +137,7 @@ fn a_joining_node_asks_all_seeds_and_in_a_large_cluster_each_in_its_turn() {
     assert_eq!(in_turn, seeds);
 }
 
-/// What a node tells of how it has joined, after so much.
+/// The join cause that a node reports after `happens`.
 fn joined_after(happens: impl FnOnce(&mut Local, &mut Context)) -> JoinCause {
     let mut context = context(|config: &mut Config| config.seeds = [address(2)].into());
     let mut local = Local::new();
@@ -241,7 +242,7 @@ fn a_node_that_others_have_removed_writes_on_behind_that() {
     local.on_own_delta(&mut context, &told);
     assert_eq!(frontier(&context), version + 1, "once is enough");
     assert!(!context.stale.generation);
-    // This node has never been there, so it is a lie.
+    // This node's log never reached that version, so the tombstone is forged.
     (told.frontier, told.upto, told.floor) = (version * 9, version * 9, version * 9);
     local.on_own_delta(&mut context, &told);
     assert_eq!(frontier(&context), version + 1);
@@ -295,7 +296,7 @@ fn a_log_from_elsewhere_is_outlived_if_nobody_answers_there() {
     assert_eq!(noted(&mut context).0, [address(3)], "now the other");
 }
 
-/// The own address from before a move is no reason: that log says no more than this node has written.
+/// A log with this node's previous address needs no new generation unless it is ahead.
 #[test]
 fn a_log_from_elsewhere_under_the_own_generation_is_outlived_if_it_says_more() {
     for more in [0, 1] {
@@ -409,7 +410,7 @@ fn tombstones_make_room_for_attributes_and_the_latest_of_them_stay() {
     attributes::set(&mut context, b"second", Some(&[0; 100])).unwrap();
 }
 
-/// Has a member show a value of the attribute `k`.
+/// Makes a member publish a value of the attribute `k`.
 fn show(context: &mut Context, id: NodeId, value: &[u8]) {
     let log = &context.table.get(id).unwrap().log;
     let mut next = log.clone();
@@ -504,7 +505,7 @@ fn an_old_node_sets_all_attributes_or_none_and_stays_within_its_limit() {
     }
 }
 
-/// A deadline that lies long back would be taken for a pause of this process.
+/// A deadline far in the past would be mistaken for a process pause.
 #[test]
 fn news_sets_no_deadline_in_the_past_for_a_node_that_waits_for_more_members() {
     let mut context = context(|config| config.expect = 10);

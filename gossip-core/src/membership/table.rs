@@ -98,8 +98,8 @@ impl Table {
         self.changes = None;
     }
 
-    /// The members whose log or condition has changed since the last call. A member may occur more than
-    /// once.
+    /// Takes the members whose log or condition has changed since the last call, possibly with
+    /// duplicates.
     pub(crate) fn take_changes(&mut self) -> Vec<NodeId> {
         self.changes
             .as_mut()

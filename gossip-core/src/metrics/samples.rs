@@ -1,10 +1,10 @@
-//! The metrics as a list, for programs that pass them on without knowing each.
+//! The metrics as a generic list of samples, for exporters.
 
 use core::fmt;
 
 use super::{Dropped, Metrics};
 
-/// One number of [`Metrics::samples`].
+/// One sample of [`Metrics::samples`].
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Sample {
@@ -22,12 +22,12 @@ pub struct Sample {
     pub value: f64,
 }
 
-/// How a number behaves over time.
+/// The type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SampleKind {
-    /// It only rises while the node runs.
+    /// A value that only increases while the node runs.
     Counter,
-    /// It rises and falls.
+    /// A value that can increase and decrease.
     Gauge,
 }
 
@@ -100,7 +100,7 @@ impl Metrics {
     /// # Ok::<(), std::fmt::Error>(())
     /// ```
     pub fn samples(&self) -> impl Iterator<Item = Sample> + use<> {
-        // Without `..`: the compiler asks for every new field.
+        // Destructure without `..`, so that a new field is a compile error here.
         let Self {
             datagrams_in,
             datagrams_out,
@@ -298,7 +298,7 @@ mod tests {
             assert!(sample.help.ends_with('.') && !sample.help.contains('\n'));
             assert!(series.insert((name, sample.label)), "{sample:?} twice");
         }
-        // Those of one metric follow one another.
+        // The samples of one metric are adjacent.
         let mut names: Vec<_> = samples.iter().map(|sample| sample.name).collect();
         names.dedup();
         assert_eq!(names.len(), names.iter().collect::<BTreeSet<_>>().len());

@@ -1,16 +1,17 @@
-//! The wall clock: it is set, peers tell theirs, and a node whose clock was wrong leaves the future.
+//! The wall clock: local updates, peers' samples and recovery from skew (C3, C4).
 //!
-//! Nobody accepts a member that began further ahead than `max_clock_skew`, and no clock follows such a stamp. A node whose
-//! clock is that far ahead tells its application, and refuses writes to the shared map. Once its clock is right again, it
-//! puts right what others refuse, without a restart:
+//! Nodes reject a generation more than `max_clock_skew` ahead, and no clock follows such a stamp. A
+//! node whose clock is that far ahead notifies its application and rejects map writes. Once its
+//! clock is corrected, it repairs what others would reject, without a restart:
 //!
-//! - its generation and its log, if they began in that future;
-//! - members under generations that lie in the future: it forgets them, and they tell it of themselves anew.
+//! - It replaces its generation and its log if they started in the future.
+//! - It forgets members with future generations, which then announce themselves again.
 //!
-//! Writes of the shared map stay as they are. Under another dot, a value would escape the write that has replaced it.
+//! Map writes are unchanged, because under a new dot a value would escape the write that replaced
+//! it.
 //!
-//! The clock counts as right if it agrees with those of peers. A clock that was right and is set back wrongly is no
-//! reason to put anything right.
+//! The clock counts as correct only if it agrees with those of peers, so wrongly setting back a
+//! correct clock triggers no repair.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -22,13 +23,13 @@ use crate::membership::{Condition, Record};
 use crate::time::UnixTime;
 
 impl Node {
-    /// Takes over the wall clock.
+    /// Sets the wall clock.
     pub(super) fn set_wall_clock(&mut self, wall: UnixTime) {
         self.context.set_clock(wall);
         self.put_right();
     }
 
-    /// A peer tells what its wall clock shows.
+    /// Handles a sample of a peer's wall clock.
     pub(super) fn on_peer_clock(&mut self, peer: NodeId, wall: UnixTime) {
         self.context.note_peer_clock(peer, wall);
         #[cfg(feature = "map")]
@@ -36,7 +37,7 @@ impl Node {
         self.put_right();
     }
 
-    /// Whether a time differs so much from the own clock that one of the two is worth a word.
+    /// Whether a time differs from the local clock by more than half of `max_clock_skew`.
     pub(super) fn is_skewed(&self, told: UnixTime) -> bool {
         let context = &self.context;
         let own = context.clock.wall(context.now).as_millis();
@@ -44,14 +45,15 @@ impl Node {
         by.saturating_mul(2) > context.config.max_clock_skew
     }
 
-    /// If the clock was ahead and is right now: puts right what others refuse.
+    /// Repairs the state that others would reject, if the clock was ahead and is now correct.
     fn put_right(&mut self) {
         let context = &mut self.context;
         let now = context.now;
         if !context.clock.ran_ahead(now) {
             return;
         }
-        // A dead member stays live here while peers that refuse its generation seem to vouch for it.
+        // A dead member stays live here while peers that reject its generation appear to vouch for
+        // it.
         let silent = self.failure.silent_but_live(context);
         if !context.clock_agrees(&silent) {
             return;
@@ -67,8 +69,8 @@ impl Node {
         self.shared_map.leave_future(&mut self.context);
     }
 
-    /// Forgets the members whose generations are greater than a limit. Whoever lives tells of itself again, under a
-    /// generation that is right.
+    /// Forgets the members whose generations exceed `limit`. Live ones announce themselves again
+    /// under a correct generation.
     fn forget_future(&mut self, limit: Stamp) {
         let (table, own) = (&self.context.table, self.context.own);
         let is_future = |record: &Record| record.log.generation().stamp() > limit;

@@ -1,4 +1,4 @@
-//! Inputs of the application: commands.
+//! Handles the application's commands.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -12,10 +12,10 @@ use crate::state::attribute::{ADDRESS, encode_address};
 use crate::time::Instant;
 
 impl Node {
-    /// Does what the application wants.
+    /// Executes an application command.
     ///
     /// # Errors
-    /// [`CommandError`] says why that is not possible. Nothing has changed then.
+    /// [`CommandError`] if the command is rejected. It then has no effect.
     pub fn handle_command(&mut self, now: Instant, command: Command) -> Result<(), CommandError> {
         self.advance(now);
         let result = self.on_command(command);
@@ -112,11 +112,13 @@ impl Node {
         }
     }
 
-    /// Has [`Node::has_agreement`] answer in O(1) for this attribute until [`Node::end_wait`] is called as often. An
-    /// adapter does so while somebody waits for agreement. The application is told nothing.
+    /// Makes [`Node::has_agreement`] O(1) for this attribute until a matching call of
+    /// [`Node::end_wait`]. An adapter calls it while a caller waits for agreement. It causes no
+    /// events.
     ///
     /// # Errors
-    /// [`CommandError::TooManyWatched`]: the attribute counts as a watched one. [`CommandError::Left`].
+    /// [`CommandError::TooManyWatched`], since the attribute counts as watched, or
+    /// [`CommandError::Left`].
     pub fn begin_wait(&mut self, key: &Key) -> Result<(), CommandError> {
         if matches!(self.local.standing(), Standing::Leaving | Standing::Left) {
             return Err(CommandError::Left);
@@ -124,7 +126,7 @@ impl Node {
         self.local.watches.begin_wait(&mut self.context, key)
     }
 
-    /// Ends what [`Node::begin_wait`] has begun.
+    /// Ends a wait that [`Node::begin_wait`] started.
     pub fn end_wait(&mut self, key: &Key) {
         self.local.watches.end_wait(&mut self.context, key);
     }
@@ -135,7 +137,7 @@ impl Node {
         self.push.push_latest(&mut self.context, votes);
     }
 
-    /// Removes a member that is gone, and looks for it no more.
+    /// Removes a member that is down or has left, and stops contacting it.
     fn forget(&mut self, id: NodeId) -> Result<(), CommandError> {
         match self.context.table.condition(id) {
             None | Some(Condition::Removed) => Err(CommandError::UnknownMember(id)),
@@ -148,7 +150,7 @@ impl Node {
         }
     }
 
-    /// Tells where this node is from now on.
+    /// Publishes a new address for this node (N20a).
     fn set_address(&mut self, address: SocketAddr) -> Result<(), CommandError> {
         if !is_reachable(&address) {
             return Err(CommandError::Unreachable(address));
@@ -160,10 +162,10 @@ impl Node {
         Ok(())
     }
 
-    /// Replaces the seeds. A node that knows nobody asks them at once.
+    /// Replaces the seeds. A node that knows no other live member contacts them immediately.
     fn set_seeds(&mut self, seeds: Vec<SocketAddr>) {
         let context = &mut self.context;
-        // Name servers rotate their answers, so the order says nothing.
+        // DNS servers rotate their answers, so ignore the order.
         let known = &context.config.seeds;
         let is_known = seeds.iter().all(|seed| known.contains(seed));
         if is_known && known.iter().all(|seed| seeds.contains(seed)) {

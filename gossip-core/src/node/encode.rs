@@ -1,7 +1,7 @@
-//! Writing datagrams: an intention becomes bytes at the moment at which it leaves.
+//! Encodes queued messages into datagrams when they are polled.
 //!
-//! A message that does not fit one datagram is written in parts. What is left of it goes back into the
-//! outbox.
+//! A message that does not fit in one datagram is encoded in parts, and its remainder returns to
+//! the outbox.
 
 use core::net::SocketAddr;
 
@@ -24,32 +24,33 @@ use crate::wire::message::{
     Summary, write_beat,
 };
 
-/// The most recent changes that a SYN names. A SYN is to be short, and the answer names the rest.
+/// The maximum number of recent changes in a SYN. This keeps it short; the response covers the
+/// rest.
 const RECENTS_IN_SYN: usize = 16;
 
 /// A datagram to send.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Transmit<'b> {
-    /// Where the datagram goes.
+    /// The destination address.
     pub to: SocketAddr,
-    /// Its bytes: a part of the buffer that was handed to [`Node::poll_transmit`].
+    /// The UDP payload, a prefix of the buffer passed to [`Node::poll_transmit`].
     pub payload: &'b [u8],
 }
 
-/// The length of a body, and what is left of its message.
+/// The length of an encoded body, and the remainder of its message.
 type Written = (usize, Option<Outgoing>);
 
-/// Whether a delta that does not fit the rest of a datagram may be cut there.
+/// Whether a delta that exceeds the remaining space may be split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cut {
-    /// The datagram has nothing in it yet: whatever does not fit now never will.
+    /// The datagram is empty, so the delta would not fit in the next one either.
     Allowed,
-    /// It is left to a datagram of its own.
+    /// The delta waits for a datagram of its own.
     Refused,
 }
 
 impl Cut {
-    /// Deltas are cut only at the beginning of a datagram.
+    /// Deltas are split only at the start of a datagram.
     fn of(encoder: &Encoder<'_>) -> Self {
         if encoder.is_empty() {
             Self::Allowed
@@ -59,28 +60,28 @@ impl Cut {
     }
 }
 
-/// How much of a planned part has been written.
+/// How much of a planned item was encoded.
 enum Progress {
     /// All of it, or there is nothing to write.
     All,
     /// Nothing: it does not fit.
     Nothing,
-    /// A part. This remains.
+    /// A part. Holds the remainder.
     UpTo(Planned),
 }
 
 impl Node {
-    /// Writes the next datagram to send into `buffer`. `None` means that there is none until the next
+    /// Encodes the next datagram into `buffer`. Returns `None` if there is none until the next
     /// input.
     ///
-    /// The buffer should have [`Node::max_datagram`] bytes. A message that does not fit it is dropped.
+    /// The buffer should hold [`Node::max_datagram`] bytes. A message that does not fit is dropped.
     pub fn poll_transmit<'b>(
         &mut self,
         now: Instant,
         buffer: &'b mut [u8],
     ) -> Option<Transmit<'b>> {
         let now = now.max(self.context.now);
-        // A message writes nothing if its receiver is gone, or if it has become pointless.
+        // A message produces no datagram if its receiver is gone or it has become obsolete.
         loop {
             let message = self.outbox.pop()?;
             let Some((to, life)) = self.context.locate(message.receiver()) else {
@@ -130,7 +131,7 @@ impl Node {
         self.context.max_datagram()
     }
 
-    /// How long a message to this address may be.
+    /// The size limits for a message to this address.
     fn lengths(&self, to: SocketAddr, message: &Outgoing) -> Lengths {
         match message {
             Outgoing::PathProbe(PathProbe { len, .. }) => Lengths {
@@ -207,7 +208,7 @@ impl Node {
         Some((len, None))
     }
 
-    /// The head of a leg.
+    /// The header of an exchange step.
     fn head(&self, leg: u8, mode: ModeTag, extent: Extent) -> Message {
         let hash = self.context.table.hash().to_le_bytes();
         Message::Exchange(ExchangeHead {
@@ -219,13 +220,12 @@ impl Node {
         })
     }
 
-    /// The SYN: the table hash, a `first` item if there is one, and the recent changes.
+    /// Encodes a SYN: the table hash, the optional item `first`, and the recent changes.
     ///
-    /// A joining node that knows few members lists them all, so that its seed sees at once what it lacks.
-    /// A node that was asked to echo a token is unknown there. So it gives its own log with the token.
-    ///
-    /// Where there may be something to go on about, it asks for a proof that the receiver is where it is asked: then the
-    /// answer can be answered.
+    /// A joining node that knows few members lists them all, so that its seed sees what it lacks. A
+    /// node that echoes a token is probably unknown to the receiver, so it includes its own log
+    /// (V4). If the exchange may continue beyond the response, the SYN carries a token that
+    /// validates the receiver early (V1a).
     fn write_syn(
         &self,
         now: Instant,
@@ -257,7 +257,7 @@ impl Node {
             self.write_clock(&mut encoder);
         }
         if let Some(region) = self.sync.asked_of(address) {
-            // Recent changes do not explain what a node that is far behind lacks.
+            // Recent changes cannot explain what a node that is far behind lacks.
             self.write_planned(&mut encoder, Planned::Filter(region), Cut::Refused);
         } else if learns && self.list_fits(Region::ALL, &encoder) {
             self.write_list(&mut encoder, Region::ALL);
@@ -266,7 +266,7 @@ impl Node {
         } else {
             let pushes = self.context.config.mode == Mode::Push;
             for (n, id) in recents().take(RECENTS_IN_SYN).enumerate() {
-                // In push mode nobody would ask for it.
+                // In push mode the peer would not request it.
                 if pushes && n < GIVEN {
                     let after = self.context.known(id).1.saturating_sub(1);
                     let after = reach_back(&self.context, id, after);
@@ -279,13 +279,13 @@ impl Node {
         Some(encoder.len())
     }
 
-    /// Tells what the own wall clock shows now.
+    /// Encodes the local wall clock.
     fn write_clock(&self, encoder: &mut Encoder<'_>) -> bool {
         let wall = self.context.clock.wall(self.context.now);
         encoder.item(&Item::Clock(&wall.to_bytes()))
     }
 
-    /// Writes as much of an answer as one datagram holds.
+    /// Encodes as much of a response as fits in one datagram.
     fn write_answer(&self, mut answer: Answer, space: Space<'_>) -> Option<Written> {
         answer.sent = answer.sent.saturating_add(1);
         let mut encoder = Encoder::new(
@@ -293,7 +293,7 @@ impl Node {
             self.context.sender(),
             self.head(answer.leg, answer.mode, Extent::Whole),
         )?;
-        // In each datagram, since one may overtake another.
+        // Every datagram carries the token, since they may be reordered.
         if let Some(token) = answer.echo {
             encoder.extend_head(&Item::Echo(token));
         }
@@ -325,7 +325,7 @@ impl Node {
         Some((encoder.len(), rest))
     }
 
-    /// Writes one part of an answer.
+    /// Encodes one item of a response.
     fn write_planned(&self, encoder: &mut Encoder<'_>, planned: Planned, cut: Cut) -> Progress {
         let written = |fits| {
             if fits {
@@ -391,7 +391,7 @@ impl Node {
         members.saturating_add(1).saturating_mul(SUMMARY) <= encoder.room()
     }
 
-    /// Names every origin of a region. The caller has checked that the list fits.
+    /// Encodes a summary of every origin in a region. The caller has checked that the list fits.
     fn write_list(&self, encoder: &mut Encoder<'_>, region: Region) {
         let salt = self.salt();
         for record in self.context.table.region(region) {
@@ -404,7 +404,7 @@ impl Node {
         debug_assert!(fits, "the caller has checked that");
     }
 
-    /// Writes what lives of an origin above a version, or as much of it as fits if it may be cut.
+    /// Encodes an origin's live entries above `after`, or as many as fit if `cut` allows.
     fn write_delta(
         &self,
         encoder: &mut Encoder<'_>,
@@ -418,8 +418,8 @@ impl Node {
         })
     }
 
-    /// Writes as much of the news as one datagram holds, and takes that off the list. Then tells how far
-    /// some other logs are known.
+    /// Encodes as many updates as fit in one datagram and removes them from `news`. Then appends
+    /// summaries of the logs in `told`.
     fn write_push(
         &self,
         head: PushHead,
@@ -429,7 +429,7 @@ impl Node {
     ) -> Option<usize> {
         let mut encoder = Encoder::new(space, self.context.sender(), Message::Push(head))?;
         while let Some((origin, after)) = news.last() {
-            // Of a log larger than a datagram only the beginning is pushed. The receiver pulls the rest.
+            // A log larger than a datagram is pushed only in part. The receiver requests the rest.
             let cut = Cut::of(&encoder);
             let after = reach_back(&self.context, *origin, *after);
             let written = self.write_delta(&mut encoder, *origin, after, cut);
@@ -448,21 +448,19 @@ impl Node {
         Some(encoder.len())
     }
 
-    /// The salt with which this datagram shortens hashes.
+    /// The salt for this datagram's truncated hashes.
     fn salt(&self) -> Salt {
         Salt::of(&self.context.table.hash().to_le_bytes())
     }
 
-    /// How far an origin is known.
+    /// The summary of an origin's log.
     fn summary(&self, salt: Salt, origin: NodeId) -> Summary {
         let (generation, frontier) = self.context.known(origin);
         summary(salt, origin, generation, frontier)
     }
 
-    /// What to ask for of an origin:
-    ///
-    /// - what follows a partial claim, if one has begun;
-    /// - otherwise what follows the frontier.
+    /// The request for an origin: the rest of its partial delta if there is one, otherwise the
+    /// entries above its frontier.
     fn wanted(&self, origin: NodeId) -> Item<'static> {
         match self.sync.resume(&self.context, origin) {
             Some(begun) => Item::Resume(Resume {
@@ -474,7 +472,7 @@ impl Node {
     }
 }
 
-/// How far an origin is known, in eight bytes.
+/// The summary of a log, typically eight bytes.
 fn summary(salt: Salt, origin: NodeId, generation: Generation, frontier: u64) -> Summary {
     Summary {
         prefix: origin.prefix(),
@@ -483,7 +481,7 @@ fn summary(salt: Salt, origin: NodeId, generation: Generation, frontier: u64) ->
     }
 }
 
-/// Writes what lives of a log above a version, or as much of it as fits if it may be cut.
+/// Encodes a log's live entries above `after`, or as many as fit if `cut` allows.
 fn write_log(
     encoder: &mut Encoder<'_>,
     origin: NodeId,
@@ -506,7 +504,7 @@ fn write_log(
     } else if let Some((entry, part)) = entries.with_bytes().next()
         && part.len() <= most
     {
-        // A single entry may take more than datagrams are filled with.
+        // A single entry may exceed the regular fill size.
         (part, entry.version)
     } else {
         return Progress::Nothing;

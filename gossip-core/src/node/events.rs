@@ -1,20 +1,20 @@
-//! Events that wait for the application: a bounded queue.
+//! The bounded queue of events for the application.
 //!
-//! When the queue is full, all events in it are lost, and one [`Event::Lagged`] takes their place. Events of the
-//! shared map take half of it at most. Beyond that only they are lost, and one [`Event::MapLagged`] takes their
-//! place: so a flood of writes drowns no word about members.
+//! On overflow, one [`Event::Lagged`] replaces all queued events. Map events may use at most half
+//! of the queue. Beyond that, one [`Event::MapLagged`] replaces only them, so a flood of writes
+//! cannot displace membership events.
 //!
 //! # Invariants
 //!
-//! - The queue never holds more than its capacity.
-//! - `of_map` is how many of its events are of the map.
+//! - The queue never exceeds its capacity.
+//! - `of_map` is the number of queued map events.
 
 use alloc::collections::VecDeque;
 
 use crate::context::add;
 use crate::event::Event;
 
-/// Events that the queue keeps room for once it is empty.
+/// The capacity that an empty queue keeps allocated.
 const KEPT: usize = 16;
 
 /// The queue.
@@ -63,12 +63,12 @@ impl Events {
         debug_assert!(self.queue.len() <= self.capacity);
     }
 
-    /// Whether no event waits.
+    /// Whether the queue is empty.
     pub(crate) fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
 
-    /// Gives back the room to grow.
+    /// Releases spare capacity.
     pub(crate) fn trim(&mut self) {
         self.queue.shrink_to(0);
     }
@@ -79,7 +79,7 @@ impl Events {
         let is_of_map = event.as_ref().is_some_and(Event::is_of_map);
         self.of_map = self.of_map.saturating_sub(usize::from(is_of_map));
         if self.queue.is_empty() {
-            // A newcomer is told of all members at once, and never of so many again.
+            // A joining node reports all members at once, and never needs that capacity again.
             self.queue.shrink_to(KEPT);
         }
         event

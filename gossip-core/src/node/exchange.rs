@@ -1,7 +1,7 @@
-//! Routes legs and pushes.
+//! Routes exchange steps and pushes.
 //!
-//! The items of a datagram are handed to the machines one by one. When a delta changes what is known of a
-//! member, all machines that this concerns are told in a fixed order.
+//! The items of a datagram go to the components one by one. When a delta changes a member, the
+//! affected components are notified in a fixed order.
 
 use alloc::vec;
 use core::net::SocketAddr;
@@ -28,7 +28,7 @@ use crate::wire::datagram::Datagram;
 use crate::wire::message::{Delta, ExchangeHead, Item, PushHead, Sender};
 
 impl Node {
-    /// A leg has come in.
+    /// Handles an exchange step.
     pub(super) fn on_exchange(
         &mut self,
         from: SocketAddr,
@@ -80,7 +80,7 @@ impl Node {
         self.raise_prune_time(head.prune_time);
         if !datagram.found.filter && self.agrees(sender, &head) {
             count(&mut self.context.metrics.exchanges_in_agreement);
-            // A node that agrees with a member knows the table, whichever of them began.
+            // A node with the same table as a member has learned it, whichever of them initiated.
             self.failure.on_learned(self.context.now);
             return self.local.on_learned(&mut self.context);
         }
@@ -107,7 +107,7 @@ impl Node {
                     let taken = self.on_delta(&delta, leg.sent(), room);
                     leg.applied(&self.context, &delta, before, taken);
                 }
-                // Only an answer says so: whoever says more has asked for it.
+                // `Full` is valid only in a response.
                 Item::Full(_) if head.leg > FIRST_LEG => {
                     self.context.tell_refused(sender.id, from);
                     self.push.on_refused(sender.id);
@@ -116,19 +116,19 @@ impl Node {
             }
         }
         if leg.only_asks() {
-            // The peer misses something, so others may, too.
+            // If this peer missed a push, others may have too.
             self.push.repair.asking.note_missed(&self.context);
         }
         let loss = self.failure.measured_loss_share();
         match self.sync.conclude(&mut self.context, &mut leg, loss) {
             Learned::All => {
-                // Votes stand in the log of who casts them, which this node may have refused.
+                // Votes are in their author's log, which this node may have rejected.
                 if self.context.known(sender.id).0 == sender.generation {
                     self.failure.on_learned(self.context.now);
                 }
                 self.local.on_learned(&mut self.context);
             }
-            // Who catches up asks others for the rest already.
+            // Catch-up already requests the rest from other peers.
             Learned::AllSoon if self.sync.is_behind() => {}
             Learned::AllSoon => {
                 let soon = self.context.now.saturating_add(OVERTAKING);
@@ -148,14 +148,15 @@ impl Node {
         }
         let has_caught_up = self.sync.answer(&mut self.context, leg);
         if has_caught_up && self.context.table.is_large() {
-            // Where many join at once, no two tables are the same. A node that waited for that would join last.
+            // During a mass join no two tables are equal, so waiting for that would delay the join.
             self.local.announce(&mut self.context);
         }
         let votes = self.failure.votes();
         self.push.serve_early(&mut self.context, votes);
     }
 
-    /// Whether a leg is not answered, because its sender is a member and holds the same table and map.
+    /// Whether a step needs no response, because its sender is a member with the same table and
+    /// map.
     pub(super) fn ends_here(&self, datagram: &Datagram<'_>, head: &ExchangeHead) -> bool {
         #[cfg(feature = "map")]
         if !self.shared_map.agrees(datagram.found.map) {
@@ -164,7 +165,7 @@ impl Node {
         !datagram.found.filter && self.agrees(datagram.sender, head)
     }
 
-    /// Whether a leg is the SYN of a member that holds the same table.
+    /// Whether a step is a SYN from a live member with the same table.
     pub(super) fn agrees(&self, sender: Sender, head: &ExchangeHead) -> bool {
         head.leg == FIRST_LEG
             && head.hash == self.context.table.hash().to_le_bytes()
@@ -179,7 +180,7 @@ impl Node {
             && self.allows(from, sender, Action::Query)
     }
 
-    /// What the shared map has to know of a sender.
+    /// Describes a sender for the shared map.
     #[cfg(feature = "map")]
     pub(super) fn map_peer(&self, from: SocketAddr, sender: Sender) -> Peer {
         Peer {
@@ -189,7 +190,7 @@ impl Node {
         }
     }
 
-    /// News has come down a tree.
+    /// Handles a push.
     pub(super) fn on_push(
         &mut self,
         from: SocketAddr,
@@ -250,7 +251,7 @@ impl Node {
         }
     }
 
-    /// A delta has come in, in a leg or in a push.
+    /// Handles a delta from an exchange step or a push.
     fn on_delta(&mut self, delta: &Delta<'_>, sent: Sent, room: &mut Room) -> Taken {
         let context = &mut self.context;
         if !is_admitted(context, delta) {
@@ -278,7 +279,7 @@ impl Node {
         taken
     }
 
-    /// What is known of a member has changed: tells the machines, then the application.
+    /// Notifies the components of a change to a member, and then emits the events.
     fn on_change(&mut self, change: &MemberChange) {
         let context = &mut self.context;
         let id = change.id;
@@ -294,7 +295,7 @@ impl Node {
             let before = change.old.generation();
             self.failure.note_return(context, id, before);
         }
-        // A member that restarted or was removed has not changed its mind about its votes.
+        // A member that restarted or was removed has not withdrawn its votes.
         let log_change = if change.restarted || change.is_removed {
             LogChange::Replaced
         } else {
@@ -330,25 +331,25 @@ impl Node {
     }
 }
 
-/// Tells a member that others have removed it. If it lives, it writes more.
+/// Sends a member its tombstone. If it is alive, it refutes the removal (N11).
 fn tell_of_removal(context: &mut Context, id: NodeId) {
     let burial = Answer::unasked(id, LAST_LEG, vec![Planned::Burial(id)], 1);
     context.send(Outgoing::Answer(burial));
 }
 
-/// All addresses that a delta tells.
+/// All addresses in a delta.
 fn addresses_in(delta: &Delta<'_>) -> impl Iterator<Item = SocketAddr> {
     let told = Entries::new(delta.entries).filter(|entry| entry.key == ADDRESS);
     told.filter_map(|entry| decode_address(entry.value?))
 }
 
-/// Whether a delta tells of a member at an address at which this node does not know it.
+/// Whether a delta contains an address other than the member's known one.
 fn tells_new_address(context: &Context, delta: &Delta<'_>) -> bool {
     let known = context.table.get(delta.origin).and_then(Record::address);
     addresses_in(delta).any(|address| known != Some(address))
 }
 
-/// Whether a delta tells of a member that is admitted, at an address that is.
+/// Whether the admission list allows a delta's member and its addresses.
 fn is_admitted(context: &Context, delta: &Delta<'_>) -> bool {
     let admit = &context.config.admit;
     context.admits(delta.origin)

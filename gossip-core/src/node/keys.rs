@@ -1,9 +1,10 @@
-//! Encryption as a node meets it: keys that come and go, datagrams that no key opens, and what a seal says.
+//! Encryption in the node: key changes, undecryptable datagrams and replay protection.
 //!
-//! A sealed datagram is for one node in one life. It may change something here, or count as a sign of life, only if
-//! that is this node's present life. Any other one is answered with a ping, which is sealed for its sender and names this
-//! node's life. If the sender meant this node, it says the same again, to the right life: a seed that it knows by address
-//! alone, or a member of whose restart it has not heard, costs it one round trip.
+//! A sealed datagram is addressed to one generation of one node. It may change state or count as
+//! evidence of liveness only if that is this process. Any other is answered with a ping, sealed for
+//! its sender, that reveals this node's generation. The sender then repeats its message with the
+//! right addressee. A seed known only by address, or a member whose restart the sender has missed,
+//! therefore costs one extra round trip.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -22,31 +23,31 @@ use crate::wire::datagram::Datagram;
 use crate::wire::encryption::{Addressee, Arrival, KeyError, Seal};
 use crate::wire::message::{Message, Sender};
 
-/// A node may raise its generation while it runs. Until all have heard of that, they write to an earlier one: so many of
-/// the latest are kept.
+/// The number of this process's latest generations that are accepted as addressee. After a raise,
+/// peers use the earlier one until they learn of it.
 const LIVES: usize = 4;
 
-/// So many seeds are remembered with the life in which they have answered.
+/// The maximum number of seeds whose id and generation are remembered.
 const SEEDS: usize = 32;
 
-/// For so many intervals after a mismatch was told no other one is.
+/// The minimum number of intervals between two mismatch events.
 const QUIET: u32 = 60;
 
-/// What a node with encryption remembers beside its keys.
+/// A node's encryption state, apart from its keys.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
-    /// Where datagrams are decrypted. It is kept, so that the next one need not allocate.
+    /// The decryption buffer, reused to avoid allocation.
     pub(super) plaintext: Vec<u8>,
-    /// Under which generations of this process others may write to this node, the latest last.
+    /// The generations of this process that peers may address, oldest first.
     lives: heapless::Deque<Addressee, LIVES>,
-    /// Who has answered at an address that was known alone, and in which life, the latest last.
+    /// The senders that responded from addresses with no known id, oldest first.
     seeds: Vec<(SocketAddr, Sender)>,
-    /// When [`Event::EncryptionMismatch`] was told last since the keys changed, and of which address.
+    /// The address and time of the last [`Event::EncryptionMismatch`] since the keys changed.
     mismatch: Option<(SocketAddr, Instant)>,
 }
 
 impl Keys {
-    /// This node goes on under a generation.
+    /// Adds a generation of this node as a valid addressee.
     pub(super) fn begin_life(&mut self, life: Sender) {
         if self.lives.is_full() {
             self.lives.pop_front();
@@ -55,7 +56,7 @@ impl Keys {
         debug_assert!(fits, "the eldest has made room");
     }
 
-    /// Somebody answers at an address.
+    /// Records the sender that responded from an address.
     pub(super) fn note_seed(&mut self, address: SocketAddr, life: Sender) {
         self.seeds.retain(|(known, _)| *known != address);
         if self.seeds.len() >= SEEDS {
@@ -64,7 +65,7 @@ impl Keys {
         self.seeds.push((address, life));
     }
 
-    /// Who has answered at an address last.
+    /// The sender that last responded from an address.
     pub(super) fn seed_at(&self, address: SocketAddr) -> Option<Sender> {
         let known = self.seeds.iter().find(|(known, _)| *known == address);
         known.map(|(_, life)| *life)
@@ -76,10 +77,10 @@ impl Keys {
 }
 
 impl Node {
-    /// A datagram of this cluster came under no key of this node, or in plaintext that it does not take.
+    /// Reports a datagram of this cluster that no key decrypts, or plaintext that is not allowed.
     ///
-    /// Most likely the keys of one node are wrong. So the application is told, and again of another address once a
-    /// minute.
+    /// The likely cause is a misconfigured node. After the first report, only another IP address is
+    /// reported, at most once per `QUIET` intervals.
     pub(super) fn tell_mismatch(&mut self, address: SocketAddr) {
         let (now, quiet) = (self.context.now, self.context.intervals(QUIET));
         let is_due = self.keys.mismatch.is_none_or(|(told, at)| {
@@ -91,7 +92,7 @@ impl Node {
         }
     }
 
-    /// A sealed datagram has come in.
+    /// Handles a sealed datagram.
     pub(super) fn on_sealed(
         &mut self,
         from: SocketAddr,
@@ -125,9 +126,9 @@ impl Node {
         }
     }
 
-    /// A datagram was sealed for whoever receives it, for another life of this node, or for another node. It may be a
-    /// replay. If it has a meaning, its sender is asked to say it again. Whoever has replayed it may keep what it gets
-    /// until this node is dead, and hand it on then.
+    /// Handles a datagram sealed for any receiver, another generation or another node. It may be a
+    /// replay, so its sender is asked to repeat it if it matters. An attacker could store the
+    /// response and replay it after this node has died, so that must not prove liveness.
     fn ask_to_repeat(&mut self, from: SocketAddr, datagram: &Datagram<'_>, to: Addressee) {
         let says_nothing = match datagram.message {
             Message::Exchange(head) => self.ends_here(datagram, &head),
@@ -148,13 +149,13 @@ impl Node {
         }
         let to = Receiver::Repeater(from, sender);
         match datagram.message {
-            // The answer says no more than that this node lives, and under which generation.
+            // The response reveals only this node's generation.
             Message::Ping { token } | Message::PathProbe { token } => {
                 context.send(Outgoing::Pong { to, token });
             }
-            // They are shorter than a ping.
+            // These are shorter than a ping, so a challenge would amplify.
             Message::Heartbeat { .. } | Message::Pong { .. } => {}
-            // They come again.
+            // These are retransmitted anyway.
             #[cfg(feature = "queries")]
             Message::Ask { .. } | Message::Answer { .. } => {}
             Message::Exchange(_)
@@ -169,7 +170,7 @@ impl Node {
         }
     }
 
-    /// Whether a datagram answers what this node has asked at its sender's address lately. So it is no replay.
+    /// Whether a datagram echoes a recent token for its source address, and so is not a replay.
     fn echoes(&self, from: SocketAddr, datagram: &Datagram<'_>) -> bool {
         let token = match datagram.message {
             Message::Pong { token } => Some(token),
@@ -184,24 +185,25 @@ impl Node {
         echoed.is_some()
     }
 
-    /// Whether this node may have known a life, and forgotten what had arrived of it. It would take all that somebody has
-    /// recorded for new, so the first number has to be confirmed.
+    /// Whether this node may have known a generation and pruned its replay window. Recorded traffic
+    /// would then look new, so the first sequence number must be confirmed.
     fn may_be_forgotten(&self, life: Sender) -> bool {
         let began = life.generation.stamp().time().as_millis();
         began.div_euclid(1000) <= self.removal.prune_time()
     }
 
-    /// The numbers of a sender count from this one on, if it is a member by now.
+    /// Starts a sender's replay window at this sequence number, if it is a member by now.
     fn count_from(&mut self, sender: Sender, sequence: u64) {
         if let Some(arrived) = self.context.table.arrived(sender.id, sender.generation) {
             arrived.confirm(sequence);
         }
     }
 
-    /// Notes that a sealed datagram with this number has arrived. `None`: its sender is not known under its generation.
+    /// Checks a sequence number against the sender's replay window. `None` if the sender is not
+    /// known under its generation.
     ///
-    /// Numbers are remembered for the known generation of each member alone. What a stranger or an earlier generation
-    /// says is no sign of life, and this node has what it tells already if it comes again.
+    /// Only the known generation of each member has a window. Datagrams from other senders are not
+    /// evidence of liveness, and replaying their contents changes nothing.
     fn note_arrival(
         &mut self,
         from: SocketAddr,
@@ -218,7 +220,8 @@ impl Node {
         if arrival != Arrival::Leap {
             return Some(arrival);
         }
-        // The ping goes to where the member is. Its datagrams may seem to come from elsewhere, and so may its answer.
+        // The ping goes to the member's published address. Its datagrams, including the response,
+        // may come from another one.
         let home = context.table.get(sender.id).and_then(Record::address);
         if self.echoes(from, datagram) {
             self.count_from(sender, sequence);
@@ -252,7 +255,7 @@ impl Node {
     }
 }
 
-/// The application's error for one of the keyring.
+/// Converts a keyring error to a command error.
 fn refused(error: KeyError) -> CommandError {
     match error {
         KeyError::Unknown => CommandError::UnknownKey,

@@ -1,11 +1,10 @@
-//! Messages that wait to be sent: a bounded queue.
+//! The bounded queue of messages to send.
 //!
-//! Messages are queued as intentions and written when the caller polls. So a datagram tells the state at
-//! the moment at which it leaves, and news that came in between rides along. When the queue is full, the
-//! oldest message of repair is dropped, since periodic rounds make up for it; if there is none, the
-//! oldest message.
+//! Messages are encoded only when polled, so a datagram carries the latest state. When the queue is
+//! full, the oldest repair message is dropped, since periodic rounds make up for it. If there is
+//! none, the oldest message is dropped (E14).
 //!
-//! Invariant: the queue never holds more than its capacity.
+//! Invariant: the queue never exceeds its capacity.
 
 use alloc::collections::VecDeque;
 
@@ -49,8 +48,8 @@ impl Outbox {
         debug_assert!(self.queue.len() <= self.capacity);
     }
 
-    /// Whether a version vector of the shared map, or the rest of one, already waits for this address.
-    /// Such a message is long.
+    /// Whether a map version vector, or the rest of one, is already queued for this address. Such
+    /// messages are large.
     #[cfg(feature = "map")]
     pub(crate) fn holds_vector_for(&self, address: SocketAddr) -> bool {
         self.queue.iter().any(|message| match message {
@@ -59,7 +58,7 @@ impl Outbox {
         })
     }
 
-    /// Gives back the room for more than so many messages.
+    /// Releases spare capacity, except for `messages` messages.
     pub(crate) fn trim(&mut self, messages: usize) {
         self.queue.shrink_to(messages);
     }

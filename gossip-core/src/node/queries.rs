@@ -1,4 +1,4 @@
-//! Questions of other members, and the answers to them.
+//! Routes query requests and responses.
 
 use core::net::SocketAddr;
 
@@ -12,7 +12,8 @@ use crate::wire::datagram::read_question;
 use crate::wire::message::{Sender, Ticket};
 
 impl Node {
-    /// Somebody asks. Only members are answered, and only by a node that can answer: others are asked again.
+    /// Handles a request, if it comes from a member and this node is up. An ignored request is
+    /// retransmitted.
     pub(super) fn on_question(
         &mut self,
         from: SocketAddr,
@@ -40,13 +41,13 @@ impl Node {
         }
     }
 
-    /// A member answers what this node has asked.
+    /// Handles a response to one of this node's queries.
     pub(super) fn on_query_answer(&mut self, from: NodeId, ticket: Ticket, payload: &[u8]) {
         let asking = &mut self.queries.asking;
         asking.on_answer(&mut self.context, from, ticket, payload);
     }
 
-    /// The application answers a question.
+    /// Sends the application's response to a request.
     ///
     /// # Errors
     /// [`CommandError::QuestionOver`], [`CommandError::EntryTooLarge`].
@@ -61,7 +62,7 @@ impl Node {
         Ok(())
     }
 
-    /// Sends an answer. One that is longer than its question waits until the asker has proved its address.
+    /// Sends a response. One that is larger than its request waits for address validation (Q5).
     fn reply(&mut self, reply: Reply) {
         if reply.is_short || self.allows(reply.to, reply.asker, Action::LargeResponse) {
             self.send_answer(reply);

@@ -1,4 +1,4 @@
-//! What follows from an input: whatever it has made stale is derived anew before the input ends.
+//! The end of an input: recomputes stale state and applies the recorded effects.
 
 use core::mem::take;
 
@@ -10,28 +10,28 @@ use crate::local::{Standing, raise_generation};
 use crate::state::log::Log;
 use crate::sync::apply::tell_attributes;
 
-/// The most times that stale facts are derived anew after one input.
+/// The maximum number of recomputation passes per input.
 ///
-/// A derivation can make other facts stale: verdicts change the neighbours, and new neighbours change the deadlines
-/// and the own votes. Verdicts can make themselves stale, where a member that comes up brings others back. The next draw
-/// is then put off, so the chain ends long before this bound.
+/// One pass can make other state stale: verdicts change the neighbours, which change the deadlines
+/// and this node's votes. Verdicts can also make themselves stale when one recovery leads to
+/// others, but the next evaluation is rate-limited, so the chain ends well before this bound.
 const MAX_PASSES: usize = 8;
 
 impl Node {
-    /// Derives anew what an input has made stale.
+    /// Recomputes the state that an input has made stale.
     pub(super) fn settle(&mut self) {
         #[cfg(feature = "queries")]
         if matches!(self.local.standing(), Standing::Leaving | Standing::Left) {
             self.queries.asking.end(&mut self.context);
         }
         if self.local.has_left() {
-            // Whatever was due together with the last farewell would set timers again.
+            // Work that was due together with the last step of leaving would set timers again.
             self.context.stale = Stale::default();
             debug_assert_eq!(self.context.timers.next(), None);
             return;
         }
         let now = self.context.now;
-        // An input may come in after a vote begins to count, and before its timer is handled.
+        // An input may arrive after a vote takes effect but before its timer is handled.
         self.context.stale.verdicts |= self.context.timers.take_due(Timer::Verdicts, now);
         if take(&mut self.context.stale.generation) {
             self.raise_generation();
@@ -68,7 +68,7 @@ impl Node {
             }
         }
         debug_assert!(is_settled, "derivations never end");
-        // Verdicts that have to wait stay stale, so that every later input tries again.
+        // Deferred verdicts stay stale, so that every later input retries them.
         self.context.stale.verdicts |= deferred.is_some();
         if deferred.is_none() {
             self.introduce(None);
@@ -88,8 +88,8 @@ impl Node {
         self.review_readiness();
     }
 
-    /// Tells the application of members that are up, and what they say of themselves: of all that can be told
-    /// now, or of this one. A joining node holds this back until it knows what the others say.
+    /// Reports members as up, with their attributes: all that are ready, or only `one`. A joining
+    /// node defers this (N4).
     pub(super) fn introduce(&mut self, one: Option<NodeId>) {
         if self.local.standing() == Standing::Joining {
             return;
@@ -102,7 +102,7 @@ impl Node {
         }
     }
 
-    /// Raises the own generation. Every machine that keeps something under it begins anew.
+    /// Raises this node's generation and resets the components that depend on it.
     pub(super) fn raise_generation(&mut self) {
         raise_generation(&mut self.context);
         #[cfg(feature = "encryption")]
@@ -112,7 +112,7 @@ impl Node {
         self.shared_map.reopen(self.context.generation);
     }
 
-    /// Carries out what the machines have noted, in the order of their notes.
+    /// Moves the recorded messages and events to their queues, in order.
     pub(super) fn carry_out(&mut self) {
         for message in self.context.drain_messages() {
             self.outbox.push(message);

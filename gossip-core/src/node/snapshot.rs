@@ -1,4 +1,4 @@
-//! A member as data of its own.
+//! An owned copy of a member's state.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -11,7 +11,8 @@ use crate::failure::Heartbeats;
 use crate::identity::{Generation, Name, NodeId};
 use crate::time::UnixTime;
 
-/// What a node knew of one member at a moment. It can be kept and sent, where a [`Member`] borrows the node.
+/// An owned snapshot of one member. Unlike [`Member`], it does not borrow the node, so it can be
+/// stored or sent.
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
@@ -43,7 +44,7 @@ pub struct MemberSnapshot {
     pub state_bytes: usize,
     /// As [`Node::phi`](crate::Node::phi).
     pub phi: Option<f64>,
-    /// How many valid votes stand against it, as [`Node::votes`](crate::Node::votes) lists them.
+    /// The number of valid votes against it, as listed by [`Node::votes`](crate::Node::votes).
     pub votes: usize,
     /// As [`Member::flaps`].
     pub flaps: u16,
@@ -54,7 +55,7 @@ pub struct MemberSnapshot {
 }
 
 impl Member<'_> {
-    /// What is known of it now. O(size of its state).
+    /// Takes a snapshot of the member. O(size of its state).
     #[must_use]
     pub fn snapshot(&self) -> MemberSnapshot {
         let owned = |(key, value)| Some((Key::new(key).ok()?, Value::new(value).ok()?));

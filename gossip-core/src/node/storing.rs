@@ -1,4 +1,4 @@
-//! What this node has told its caller to store, and how it begins with what was stored. See [`store`](crate::store).
+//! Produces store batches, and restores a node from its store. See [`store`](crate::store).
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -21,28 +21,29 @@ use crate::store::{Damaged, FORMAT, RecordKey, RestoreError, StoreBatch};
 use crate::time::{Instant, UnixTime};
 use crate::wire::codec;
 
-/// The latest stamp is stored at least so often.
+/// The maximum time between two writes of the latest stamp.
 const STAMP: Duration = Duration::from_secs(60);
 
-/// Intervals between two looks at the addresses of all members.
+/// Intervals between two scans of the members' addresses.
 const ADDRESSES: u32 = 10;
 
-/// So many members stay in the store that this node has not heard of since it started, and as many again as it has.
+/// The store keeps this many members that were not seen since the start, plus one per known member.
 const UNKNOWN: usize = 64;
 
-/// What the store has, as far as this node tells it apart from the map.
+/// What the store holds apart from the map, for detecting changes.
 #[derive(Debug, Default)]
 pub(super) struct Stored {
-    /// The attributes that the configuration names. They are not stored, so that it can drop them.
+    /// The configured attributes. They are not stored, so that removing them from the configuration
+    /// deletes them (K4).
     configured: Vec<Key>,
-    /// Whether the store knows whose it is.
+    /// Whether the `Format` record, which names the owner, has been written.
     is_marked: bool,
     stamp: Stamp,
-    /// How far the own log was known when the attributes were looked at.
+    /// This node's generation and frontier when the attributes were last compared.
     known: Option<(Generation, u64)>,
     attributes: Vec<u8>,
     addresses: BTreeMap<NodeId, SocketAddr>,
-    /// When the addresses of all members were looked at, and how many there were.
+    /// The time of the last address scan, and the member count then.
     looked: Option<(Instant, usize)>,
 }
 
@@ -93,7 +94,7 @@ impl Records {
     }
 }
 
-/// Whether a store is this node's.
+/// Checks that a store belongs to this node and has a supported format.
 fn check_owner(config: &Config, identity: &Identity, value: &[u8]) -> Result<(), RestoreError> {
     let (format, owner) = value.split_first().ok_or(Damaged)?;
     if *format > FORMAT {
@@ -110,21 +111,22 @@ fn check_owner(config: &Config, identity: &Identity, value: &[u8]) -> Result<(),
 }
 
 impl Node {
-    /// A node that begins with what an earlier life of it has stored, in whatever order. From now on
-    /// [`poll_store`](Self::poll_store) tells what to store. Without any records it begins as [`new`](Self::new) does.
+    /// Creates a node from the records that an earlier run has stored, given in any order. From
+    /// then on, [`poll_store`](Self::poll_store) returns what to store. Without records, the node
+    /// starts as with [`new`](Self::new).
     ///
-    /// - It has the map that was stored. No event tells of it.
-    /// - It has the attributes that the application had set. Those that the configuration names begin with the values there.
-    ///   [`Event::AttributesNotRestored`](crate::Event::AttributesNotRestored) lists those that no
-    ///   longer fit.
-    /// - It looks for the cluster at the addresses of all members that it knew, too, and not only at the seeds.
-    /// - The stored map does not make it [ready](Self::readiness), because the cluster may have
-    ///   moved on. It needs another member, unless it may start a cluster.
+    /// - The stored map is restored, without events.
+    /// - The attributes that the application had set are restored, unless the configuration names
+    ///   them. [`Event::AttributesNotRestored`](crate::Event::AttributesNotRestored) lists those
+    ///   that no longer fit.
+    /// - The node contacts the stored addresses of members as well as its seeds.
+    /// - The stored map does not make the node [ready](Self::readiness), because the cluster may
+    ///   have moved on. It needs another member, unless it may start a cluster.
     ///
     /// O(n log n) in the number of records.
     ///
     /// # Errors
-    /// [`RestoreError`] says what is wrong with the configuration or with the store, and what to do.
+    /// [`RestoreError`] if the configuration is invalid or the store cannot be used.
     pub fn restore<K: AsRef<[u8]>, V: AsRef<[u8]>>(
         mut config: Config,
         identity: Identity,
@@ -151,11 +153,11 @@ impl Node {
         };
         let known = stored.addresses.iter().map(|(id, at)| (*id, *at));
         let mut known: Vec<(NodeId, SocketAddr)> = known.filter(is_sought).collect();
-        // While others may answer, this node does not take itself for the first.
+        // While stored members may respond, this node must not assume that it is the first.
         let seeds_to_come = config.seeds_to_come;
         config.seeds_to_come |= !known.is_empty();
-        // The clock may have gone back since. If it was wrong before, this life does not begin at what it said then. Its stamps
-        // are put right as if the process had gone on.
+        // The clock may have gone back since, so start after the stored stamp, unless that came
+        // from a skewed clock (K3). Stamps are then corrected as if the process had kept running.
         let next = stored.stamp.time().saturating_add(Duration::from_millis(1));
         let is_credible = next <= wall.saturating_add(config.max_clock_skew);
         let begins = if is_credible { wall.max(next) } else { wall };
@@ -167,7 +169,7 @@ impl Node {
         node.context.clock.resume(stored.stamp);
         #[cfg(feature = "map")]
         node.shared_map.restore(replica, stored.addresses.len())?;
-        // Not all of them are remembered. So each node begins with others.
+        // The list of addresses is bounded, so shuffle to give each node a different sample.
         for at in 0..known.len() {
             let other = below(&mut node.context.rng, known.len());
             known.swap(at, other);
@@ -179,12 +181,12 @@ impl Node {
         Ok(node)
     }
 
-    /// Tells what to store: what has changed since the last call. `None` if nothing has, and always for a node that was not
-    /// [restored](Self::restore).
+    /// Returns the changes to store since the last call. `None` if there are none, or if the node
+    /// was not [restored](Self::restore).
     ///
-    /// Call it after an input, as soon or as late as the application likes. What it returns has to be stored as a whole, or
-    /// not at all, and in order. Writes that came and went between two calls cost nothing. O(changes), and O(members)
-    /// once in ten intervals and where members have come or gone.
+    /// Call it after an input, as often or as rarely as you like. Each batch must be stored
+    /// atomically and in order. Writes that are overwritten between two calls cost nothing.
+    /// O(changes), plus O(members) once per ten intervals and when the member count changes.
     pub fn poll_store(&mut self) -> Option<StoreBatch> {
         let mut stored = self.stored.take()?;
         let mut batch = StoreBatch::default();
@@ -231,12 +233,13 @@ impl Node {
         }
     }
 
-    /// Members that left stay, since all may have been stopped politely. Those that this node has not heard of since it
-    /// started stay, too, as long as they are not many: it may be the first that is back.
+    /// Stores the members' addresses (K5). Members that left are kept, since the whole cluster may
+    /// have shut down gracefully. So is a limited number not seen since the start, since this node
+    /// may be the first one back.
     fn store_addresses(&self, stored: &mut Stored, batch: &mut StoreBatch) {
         let (now, table) = (self.context.now, &self.context.table);
         if let Some((at, members)) = stored.looked {
-            // All may be killed a moment after they have met, and then need one another's addresses.
+            // Store new members promptly, because all nodes may be killed just after they have met.
             let wait = match table.len() == members {
                 true => ADDRESSES,
                 false => u32::from(table.is_large()),
@@ -272,7 +275,7 @@ impl Node {
     }
 }
 
-/// The attributes of a record.
+/// Decodes the `Attributes` record.
 fn read_attributes(mut bytes: &[u8]) -> Result<Vec<(Key, Value)>, Damaged> {
     let mut attributes = Vec::new();
     while !bytes.is_empty() {

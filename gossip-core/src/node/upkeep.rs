@@ -1,4 +1,4 @@
-//! The periodic round: exchanges with a few peers, and upkeep of a part of the table.
+//! The periodic round: exchanges with a few peers, and incremental table maintenance.
 
 use core::net::SocketAddr;
 
@@ -12,21 +12,22 @@ use crate::membership::removal::{self, Removal, due_prune_time, may_return};
 use crate::sync::leg;
 use crate::time::{Instant, part};
 
-/// After a stop of all, so many intervals later than a node another one may start and still be found at once.
+/// The length of a node's startup phase, in intervals. After a full shutdown, a member that starts
+/// within it is still found immediately.
 const LATE: u64 = 10;
 
-/// The rounds in an interval of a node that starts with many. With two, one start of a hundred nodes in 25 takes more than
-/// 4 s where datagrams take up to 900 ms.
+/// Rounds per interval during a mass startup (N2b). With two, one in 25 starts of 100 nodes takes
+/// over 4 s at delays of up to 900 ms.
 const ROUNDS_WITH_MANY: u32 = 3;
 
-/// So many intervals after the last change of a log a node has come to rest.
+/// Intervals without a log change after which a node is idle.
 const REST: u32 = 8;
 
-/// The most messages of a round at rest: SYNs to a member, a seed and a bridge, and one to spare.
+/// The maximum messages in an idle round: SYNs to a member, a seed and a bridge, and one spare.
 const ROUND_AT_REST: usize = 4;
 
 impl Node {
-    /// Meets the peers of this round, and looks after everything that changes with time alone.
+    /// Runs a round: starts its exchanges and does all periodic maintenance.
     pub(super) fn on_round(&mut self) {
         let next = self.next_round();
         self.context.timers.set(Timer::Round, Some(next));
@@ -44,17 +45,17 @@ impl Node {
         #[cfg(feature = "map")]
         self.shared_map.tend(&mut self.context, enough);
         self.failure.sweep(&mut self.context);
-        // With time, an observer was not heard lately any more, or a member has been down for long.
+        // Verdicts also depend on time: evidence expires, and down observers are replaced.
         self.context.stale.verdicts |= self.failure.has_silence_reports();
     }
 
-    /// Whether this is one of the first two or three rounds at rest.
+    /// Whether this is one of the first two or three idle rounds.
     fn has_come_to_rest(&self) -> bool {
         let changes = |intervals| self.context.changed_within(intervals);
         changes(REST + 2).next().is_some() && changes(REST).next().is_none()
     }
 
-    /// Gives back the memory that joining or a split has taken.
+    /// Releases the memory that a join or a partition needed.
     fn trim(&mut self) {
         let messages = self.failure.neighbours().saturating_add(ROUND_AT_REST);
         self.context.trim(messages);
@@ -64,8 +65,8 @@ impl Node {
         self.trust.trim(&self.context.table);
     }
 
-    /// When the next round is due. Nodes that start together may start before their seeds. So the first rounds of
-    /// one that has not found anybody follow one another faster. So do those of one that starts with many.
+    /// Returns when the next round is due. Rounds are faster for a joining node that has found no
+    /// member, since it may have started before its seeds (N2a), and during a mass startup (N2b).
     fn next_round(&mut self) -> Instant {
         let next = self.context.next_interval();
         let context = &self.context;
@@ -81,8 +82,9 @@ impl Node {
         context.now.saturating_add(part(whole, parts))
     }
 
-    /// Whether this node has just started, and more logs change than a SYN can name. Pushes reach only members that
-    /// are known, so it has to ask. If one answer has no room for the table, it catches up part by part instead.
+    /// Whether this is a mass startup (N2b): the node has just started, and more logs change than a
+    /// SYN can advertise. Pushes reach only known members, so it must pull. A table that exceeds
+    /// one step is left to catch-up instead.
     pub(super) fn starts_with_many(&self) -> bool {
         let context = &self.context;
         self.failure.beats() < LATE
@@ -92,11 +94,11 @@ impl Node {
             && context.changes_much()
     }
 
-    /// With how many random members a round begins exchanges. A node without news meets one: those that have some meet
-    /// more, and give and take in the same exchange. There are two exceptions, since some then wait for an exchange of
-    /// their own: datagrams are lost, or exchanges only give or only take.
+    /// Returns the number of random members to contact in a round (E18a).
     ///
-    /// Where the ring is enough, the round meets none. A heartbeat begins the one exchange then.
+    /// A node without updates contacts one, since nodes with updates contact more and deliver them
+    /// in those exchanges. That does not suffice under loss, or in push or pull mode. If the ring
+    /// suffices, it contacts none, and a heartbeat starts the exchange instead (E18b).
     fn fanout(&self) -> usize {
         let has_news = self.sync.has_news(&self.context);
         #[cfg(feature = "map")]
@@ -109,11 +111,13 @@ impl Node {
         }
     }
 
-    /// Whether a node without news needs no other peers than its neighbours. Tables that differ anywhere differ between
-    /// two neighbours, and whoever learns of that has news. Random peers are needed
-    /// - where anybody is silent, since the ring may be broken;
-    /// - where news is not pushed, since it spreads by pulls, too;
-    /// - where the neighbours are too few to judge the own clock by.
+    /// Whether an idle node needs no peers beyond its neighbours (E18b). If any tables differ,
+    /// those of two neighbours do, and the node that notices has updates. Random peers are needed
+    /// if:
+    ///
+    /// - any member is silent, since the ring may be broken;
+    /// - updates are not pushed, since they then spread by exchanges;
+    /// - there are too few neighbours to check the local clock.
     fn is_ring_enough(&self) -> bool {
         let config = &self.context.config;
         self.local.standing() == Standing::Up
@@ -122,7 +126,7 @@ impl Node {
             && config.neighbours >= DEFAULT_NEIGHBOURS
     }
 
-    /// Sends the heartbeats of this interval. Where the round meets nobody, one of them is a SYN.
+    /// Sends this interval's heartbeats. If the round contacts no member, one of them is a SYN.
     pub(super) fn on_heartbeat_due(&mut self) {
         let met = match self.fanout() {
             0 => self.failure.neighbour_to_meet(&self.context),
@@ -131,7 +135,7 @@ impl Node {
         self.failure.on_heartbeat_due(&mut self.context, met);
     }
 
-    /// Begins exchanges with the peers of this round.
+    /// Starts exchanges with this round's peers.
     fn meet_peers(&mut self) {
         let fanout = self.fanout();
         let awaits_others = self.awaits_others();
@@ -158,7 +162,8 @@ impl Node {
             context.begin_exchange_with(id);
         }
         if let Some(id) = down_abroad {
-            // If it knows the same, it does not answer a SYN. And it may never begin an exchange itself.
+            // With an equal table it would not answer the SYN, and it may never initiate an
+            // exchange.
             context.ping(id);
         }
         match seeds {
@@ -167,7 +172,8 @@ impl Node {
             Seeds::All => context.ask_all_seeds(),
             Seeds::One(index) => {
                 debug_assert!(index < context.config.seeds.len());
-                // Seeds are met so that islands merge. One that lives is on this island, and the ring leads to it.
+                // Contacting seeds merges separate clusters. A live seed is already in this one,
+                // and the ring reaches it.
                 let is_apart = |seed: &&SocketAddr| fanout > 0 || !context.table.lives_at(**seed);
                 if let Some(seed) = context.config.seeds.get(index).filter(is_apart) {
                     context.begin_exchange(*seed);
@@ -176,7 +182,7 @@ impl Node {
             Seeds::None => {}
         }
         if cfg!(feature = "store") && awaits_others {
-            // An earlier life knew them.
+            // These addresses come from the store.
             for at in 0..self.removal.sought.len() {
                 self.removal.look_for(context, at);
             }
@@ -185,14 +191,14 @@ impl Node {
         }
     }
 
-    /// Whether this node has just started, so that members that stopped at the same time as it may start, too. One of them may
-    /// have lost what it knew, and then only others can find it.
+    /// Whether this node has just started, so that members that stopped with it may still be
+    /// starting. One that has lost its store can only be found by the others.
     fn awaits_others(&self) -> bool {
         self.local.standing() == Standing::Joining || self.failure.beats() < LATE
     }
 
-    /// Looks after the next few records of the table: a member that has been gone for long is removed, and of any other
-    /// old tombstones of attributes are collected.
+    /// Checks the next few records: removes members that are due, and collects old attribute
+    /// tombstones of the others.
     fn tend(&mut self) {
         for _ in 0..Removal::records_this_round(&self.context) {
             if self.removal.advance(&self.context) && !self.context.table.are_all_live() {
@@ -214,21 +220,21 @@ impl Node {
         }
     }
 
-    /// A new turn through the table begins: who is gone for too long, or is one of too many, is pruned.
+    /// Prunes expired and excess member tombstones, at the start of each pass over the table.
     fn prune(&mut self) {
         self.raise_prune_time(due_prune_time(&self.context));
-        // What others have brought back meanwhile.
+        // Peers may have reintroduced some since the last pass.
         self.prune_up_to(self.removal.prune_time());
     }
 
-    /// Takes over a prune time that a peer tells, or that is due here, if it is greater than the own.
+    /// Raises the prune time to `told` if that is greater, and prunes accordingly.
     pub(super) fn raise_prune_time(&mut self, told: u64) {
         if self.removal.raise_prune_time(&self.context, told) {
             self.prune_up_to(told);
         }
     }
 
-    /// Prunes what is left of members that were removed, or left, at or before this second of Unix time.
+    /// Prunes the members that left or were removed at or before `prune_time`.
     fn prune_up_to(&mut self, prune_time: u64) {
         for id in removal::left_up_to(&self.context, prune_time) {
             self.remove(id);
@@ -236,7 +242,7 @@ impl Node {
         removal::prune_up_to(&mut self.context, prune_time);
     }
 
-    /// Removes a member: it is down, has left, or was never more than a mistake of a clock.
+    /// Removes a member that is down, has left, or has a generation from a skewed clock.
     pub(super) fn remove(&mut self, id: NodeId) {
         self.failure.withdraw_all_votes_of(&self.context, id);
         self.removal.remove(&mut self.context, id);

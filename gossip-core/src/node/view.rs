@@ -1,4 +1,4 @@
-//! Views: what the application may look at, read-only.
+//! The read API of a node.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -31,18 +31,18 @@ use crate::time::UnixTime;
     serde(rename_all = "snake_case")
 )]
 pub enum Status {
-    /// The member learns the table and has not announced itself yet, or this node has yet to make sure that the member
-    /// lives. [`Event::MemberUp`](crate::Event::MemberUp) tells when it is up.
+    /// The member is still joining, or this node has not yet confirmed that it is alive.
+    /// [`Event::MemberUp`](crate::Event::MemberUp) is emitted when it is up.
     Joining,
     /// The member is alive, as far as is known.
     Up,
-    /// The member is up by verdict, but has been silent towards this node for suspiciously long.
+    /// The member is not down, but this node has not heard from it for suspiciously long.
     Suspect,
-    /// The member announces its departure.
+    /// The member is announcing its departure.
     Leaving,
-    /// The member has announced that it left.
+    /// The member has left gracefully.
     Left,
-    /// The member is down by verdict.
+    /// A majority of the member's witnesses finds it unresponsive.
     Down,
 }
 
@@ -59,7 +59,7 @@ impl fmt::Display for Status {
     }
 }
 
-/// A vote: an observer finds a member silent.
+/// An observer's statement that a member is unresponsive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
@@ -84,19 +84,19 @@ impl<'a> Member<'a> {
         self.node
     }
 
-    /// Its id.
+    /// The member's id.
     #[must_use]
     pub const fn id(&self) -> NodeId {
         self.record.id
     }
 
-    /// Its name, which is hashed into the id.
+    /// The member's name, from which its id is derived.
     #[must_use]
     pub fn name(&self) -> Name {
         self.record.display_name()
     }
 
-    /// Its address. A member that has published no usable address has the unspecified one.
+    /// The member's address, or the unspecified address if it has published no usable one.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.record
@@ -104,23 +104,23 @@ impl<'a> Member<'a> {
             .unwrap_or(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), 0))
     }
 
-    /// Its generation.
+    /// The member's generation.
     #[must_use]
     pub const fn generation(&self) -> Generation {
         self.record.log.generation()
     }
 
-    /// Its datacenter, if it names one.
+    /// The member's datacenter, if it has one.
     #[must_use]
     pub fn datacenter(&self) -> Option<&'a str> {
         self.record.datacenter()
     }
 
-    /// Its status in this node's view.
+    /// The member's status in this node's view.
     ///
-    /// It agrees with what the events have told: [`Event::MemberUp`](crate::Event::MemberUp) comes when a member turns from
-    /// `Joining` or `Down` to `Up`, and each end has its event, too. So whoever looks at the views after each event about a
-    /// member has seen every change.
+    /// The status is consistent with the events: [`Event::MemberUp`](crate::Event::MemberUp) is
+    /// emitted when it changes from `Joining` or `Down` to `Up`, and failures and departures have
+    /// events too. An application that reads it after each member event sees every change.
     #[must_use]
     pub fn status(&self) -> Status {
         match (self.record.condition, self.record.declared()) {
@@ -141,38 +141,40 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Whether all that speaks for the member is its log, which says for ever that it is up.
+    /// Whether the member has not been reported as up. Its log alone is no evidence, since it still
+    /// says `Up` after a crash.
     fn is_unproven(&self) -> bool {
         self.record.told != Told::Up && self.record.id != self.node.context.own
     }
 
-    /// When it joined the cluster in its present life. `None` unless it says that it is up.
+    /// When the member's current incarnation joined the cluster. `None` unless it declares itself
+    /// up.
     ///
-    /// All nodes that know the member read the same, and a member that [raises its generation](Generation) without a
-    /// restart keeps it. It is the time by the clocks of the members that it knew then, not by its own. So the least of
-    /// these times, and of equal ones the least id, is the oldest member for everybody: see
-    /// [`split::oldest`](crate::split::oldest).
+    /// The value is the same on all nodes, and does not change when the member [raises its
+    /// generation](Generation) without a restart. It is based on the clocks of the members that it
+    /// knew then, not on its own. All nodes therefore agree that the oldest member is the one with
+    /// the earliest time, with ties broken by id: see [`split::oldest`](crate::split::oldest).
     #[must_use]
     pub fn up_since(&self) -> Option<UnixTime> {
         self.record.up_since()
     }
 
-    /// Whether it is a bridge, by what this node knows: one of the members of its datacenter that talk to
-    /// other datacenters. With a single datacenter this says nothing.
+    /// Whether the member is a bridge in this node's view: one that communicates with other
+    /// datacenters. Meaningless with a single datacenter.
     #[must_use]
     pub fn is_bridge(&self) -> bool {
         let bridges = self.node.context.table.datacenters().bridges();
         bridges.contains(Liveness::Live, self.record.id)
     }
 
-    /// The version up to which this node knows its log.
+    /// The version up to which this node knows the member's log.
     #[must_use]
     pub const fn frontier(&self) -> u64 {
         self.record.log.frontier()
     }
 
-    /// Its heartbeat counter, if it is a ring neighbour of this node, or this node itself. Other members
-    /// send this node no heartbeats.
+    /// The member's heartbeat counter, if it is this node or a ring neighbour. Other members send
+    /// no heartbeats to this node.
     #[must_use]
     pub fn heartbeat(&self) -> Option<u64> {
         if self.record.id == self.node.context.own {
@@ -181,27 +183,27 @@ impl<'a> Member<'a> {
         self.node.failure.observation(self.record.id)?.counter()
     }
 
-    /// What this node has measured of its heartbeats, if it is a ring neighbour of this node. The silence lasts until the
-    /// latest input of the node, as that of [`Node::phi`].
+    /// The member's heartbeat statistics, if it is a ring neighbour. As for [`Node::phi`], the
+    /// silence is measured up to the node's latest input.
     #[must_use]
     pub fn heartbeats(&self) -> Option<Heartbeats> {
         let node = self.node;
         node.failure.heartbeats(node.context.now, self.record.id)
     }
 
-    /// Bytes of its state, as `max_state` counts them. O(1).
+    /// The size of the member's state in bytes, as counted for `max_state`. O(1).
     #[must_use]
     pub fn state_bytes(&self) -> usize {
         self.record.log.size()
     }
 
-    /// How often it went down and came up again under the same generation.
+    /// How many times the member went down and came up again under the same generation.
     #[must_use]
     pub const fn flaps(&self) -> u16 {
         self.record.flaps
     }
 
-    /// The digest of the settings that all members need the same, as the member was configured.
+    /// The member's digest of the settings that must match on all nodes.
     #[must_use]
     pub fn settings(&self) -> SettingsDigest {
         let settings = self.record.settings();
@@ -216,7 +218,7 @@ impl<'a> Member<'a> {
         crate::local::settings::mismatch(&self.node.context, &self.record.log).is_some()
     }
 
-    /// Its attributes, in the order in which they were written. O(size of its state).
+    /// The member's attributes, in the order in which they were written. O(size of its state).
     pub fn attributes(&self) -> impl Iterator<Item = (&'a str, &'a [u8])> + use<'a> {
         self.record
             .log
@@ -224,21 +226,20 @@ impl<'a> Member<'a> {
             .filter_map(|entry| Some((user_key(entry.key)?, entry.value?)))
     }
 
-    /// Its broadcasts that have not expired, in the order in which it wrote them. They include those that
-    /// were told already, in case [`Event::Lagged`](crate::Event::Lagged) took their place.
-    /// O(size of its state).
+    /// The member's unexpired broadcasts, in order. They include those already emitted, so they can
+    /// be recovered after [`Event::Lagged`](crate::Event::Lagged). O(size of its state).
     pub fn broadcasts(&self) -> impl Iterator<Item = Broadcast<'a>> + use<'a> {
         held(self.record).map(|(_, broadcast)| broadcast)
     }
 
-    /// One of its attributes. O(size of its state).
+    /// The value of one attribute. O(size of the member's state).
     #[must_use]
     pub fn attribute(&self, key: &Key) -> Option<&'a [u8]> {
         self.record.log.get(key.as_str().as_bytes())
     }
 
-    /// The version that its latest write of an attribute has in its log: of two writes the later one has the greater version.
-    /// `None` as for [`Member::written`]. O(size of its state).
+    /// The version of the member's latest write of an attribute. Later writes have greater
+    /// versions. `None` as for [`Member::written`]. O(size of its state).
     #[must_use]
     pub fn version(&self, key: &Key) -> Option<u64> {
         Some(self.entry(key)?.version)
@@ -249,8 +250,8 @@ impl<'a> Member<'a> {
         entries.find(|entry| entry.key == key.as_str().as_bytes())
     }
 
-    /// When it wrote one of its attributes, or deleted it, by its own clock. `None` for one that it never had, and for a
-    /// deletion that is forgotten. O(size of its state).
+    /// When the member last set or deleted an attribute, by its own clock. `None` if it never had
+    /// the attribute, or the tombstone has been collected. O(size of its state).
     #[must_use]
     pub fn written(&self, key: &Key) -> Option<UnixTime> {
         let entry = self.entry(key)?;
@@ -268,32 +269,33 @@ impl Node {
         self.context.own
     }
 
-    /// This node's generation. It rises when peers remember a greater one.
+    /// This node's generation. It is raised if peers know a greater one.
     #[must_use]
     pub const fn generation(&self) -> Generation {
         self.context.generation
     }
 
-    /// How far this node has come.
+    /// This node's lifecycle state.
     #[must_use]
     pub const fn standing(&self) -> Standing {
         self.local.standing()
     }
 
-    /// Whether this node finds every other member down ([`Event::Isolated`](crate::Event::Isolated)). Most likely it is cut
-    /// off itself.
+    /// Whether this node has marked every other member down
+    /// ([`Event::Isolated`](crate::Event::Isolated)), which usually means that it is partitioned
+    /// itself.
     #[must_use]
     pub const fn is_isolated(&self) -> bool {
         self.failure.is_isolated()
     }
 
-    /// The seeds that this node asks now.
+    /// The current seeds.
     #[must_use]
     pub fn seeds(&self) -> &[SocketAddr] {
         &self.context.config.seeds
     }
 
-    /// All members in the order of their ids. They include this node, but no member that was removed.
+    /// All members in id order, including this node and excluding removed members.
     pub fn members(&self) -> impl Iterator<Item = Member<'_>> {
         self.context
             .table
@@ -310,9 +312,9 @@ impl Node {
     }
 
     /// The current phi of a ring neighbour: `-log10` of the probability that its next message
-    /// comes even later than now. `None` for members that this node does not observe.
+    /// arrives later than now. `None` for members that this node does not observe.
     ///
-    /// Now is the time of the latest input. To look at a phi that climbs, feed the time with
+    /// "Now" is the time of the latest input. To get an up-to-date value, call
     /// [`Node::handle_timeout`] first.
     #[must_use]
     pub fn phi(&self, id: NodeId) -> Option<f64> {
@@ -337,8 +339,8 @@ impl Node {
             .chain(others.map(move |cast| vote(cast.observer)))
     }
 
-    /// The members whose votes about a member count, by what this node knows: its neighbours on the ring, which hear its
-    /// heartbeats. In the order of their ids. Nobody observes a member that is unknown here.
+    /// The members whose votes against a member count in this node's view: the ring neighbours that
+    /// monitor its heartbeats. Sorted by id, and empty for an unknown member.
     #[must_use]
     pub fn observers(&self, id: NodeId) -> Vec<NodeId> {
         match self.member(id) {
@@ -347,7 +349,7 @@ impl Node {
         }
     }
 
-    /// The 128-bit hash over the table. Two nodes that know the same have the same hash.
+    /// The 128-bit hash of the member table. Nodes with equal tables have equal hashes.
     #[must_use]
     pub const fn table_hash(&self) -> u128 {
         self.context.table.hash()
@@ -382,15 +384,15 @@ impl Node {
         }
     }
 
-    /// What the live members show of an attribute. O(size of all live members' state).
+    /// The live members' values of an attribute. O(size of all live members' state).
     #[must_use]
     pub fn agreement(&self, key: &Key) -> Agreement {
         agreement(&self.context, self.local.standing(), key)
     }
 
-    /// Whether all live members show the same value of an attribute, or none shows any. A node that has not
-    /// joined yet or is leaving says no. O(1) if the attribute is watched
-    /// ([`Command::Watch`](crate::Command::Watch)), otherwise as [`Node::agreement`].
+    /// Whether all live members publish the same value of an attribute, or none publishes any.
+    /// False unless this node is up. O(1) if the attribute is watched
+    /// ([`Command::Watch`](crate::Command::Watch)), otherwise as for [`Node::agreement`].
     #[must_use]
     pub fn has_agreement(&self, key: &Key) -> bool {
         let watched = self.local.is_agreed(key);
@@ -414,59 +416,62 @@ impl Node {
         self.shared_map.limit_steps(units);
     }
 
-    /// Whether this node has once had the whole shared map since it started: see [`Event::MapSynced`](crate::Event::MapSynced).
+    /// Whether this node has completed its initial sync of the shared map. See
+    /// [`Event::MapSynced`](crate::Event::MapSynced).
     #[must_use]
     pub const fn is_map_synced(&self) -> bool {
         self.shared_map.is_synced()
     }
 
-    /// The 128-bit hash over the shared map. Two nodes whose maps hold the same have the same hash.
+    /// The 128-bit hash of the shared map. Nodes with equal maps have equal hashes.
     #[must_use]
     pub const fn map_hash(&self) -> u128 {
         self.shared_map.map().summary().hash
     }
 
-    /// What is read under a key of the shared map: the latest value where there are several. `None` if the key was deleted,
-    /// if its value has expired, or if this node has never heard of it: [`Node::is_deleted`] tells which.
+    /// The value of a key in the shared map, or the latest one if there are several. `None` if the
+    /// key was deleted, has expired or is unknown; [`Node::is_deleted`] distinguishes the last
+    /// case.
     #[must_use]
     pub fn get(&self, key: &Key) -> Option<Reading<'_>> {
         self.shared_map.map().get(key.as_str().as_bytes())
     }
 
-    /// Whether a key of the shared map had a value that was deleted or has expired, as far as this node knows. `false` for a
-    /// key that has a value.
+    /// Whether a key of the shared map was deleted or has expired, as far as this node knows.
+    /// `false` for a key that has a value.
     ///
-    /// Nodes remember that for `gc_grace` (10 days by default), and for less where it takes the room of values. Who joins
-    /// meanwhile is told. After that the key is as one that never was. Where that is not enough, write a value that means
-    /// "gone" instead of deleting the key.
+    /// Tombstones are replicated, also to new members, and kept for `gc_grace` (10 days by
+    /// default), or less if values need the space. After that the key appears never to have
+    /// existed. For a permanent record, write a marker value instead of deleting the key.
     #[must_use]
     pub fn is_deleted(&self, key: &Key) -> bool {
         self.shared_map.map().is_deleted(key.as_str().as_bytes())
     }
 
-    /// Whether any value is held under a key, read or not.
+    /// Whether any value is stored under a key, visible or not.
     #[cfg(feature = "std")]
     pub(crate) fn holds_value(&self, key: &Key) -> bool {
         let policy = self.shared_map.map().held_policy(key.as_str().as_bytes());
         policy.is_some()
     }
 
-    /// The sum of all that was added under a key of the shared map by [`Command::Add`](crate::Command::Add). 0 if nothing
-    /// was, or if the key holds something else.
+    /// The value of a counter in the shared map: the sum of all
+    /// [`Command::Add`](crate::Command::Add) operations on the key. 0 if there were none, or if the
+    /// key is not a counter.
     #[must_use]
     pub fn count(&self, key: &Key) -> i64 {
         let count = self.shared_map.map().count(key.as_str().as_bytes());
         count.unwrap_or(0)
     }
 
-    /// All values that are read under a key of the shared map, the latest first.
+    /// All visible values of a key in the shared map, the latest first.
     #[must_use]
     pub fn siblings(&self, key: &Key) -> Vec<Reading<'_>> {
         let siblings = self.shared_map.map().siblings(key.as_str().as_bytes());
         siblings.into_vec()
     }
 
-    /// The keys of the shared map that begin with `prefix`, in order, with what is read under each.
+    /// The keys of the shared map that start with `prefix`, in order, with their values.
     pub fn entries<'a>(
         &'a self,
         prefix: &'a str,
@@ -474,8 +479,8 @@ impl Node {
         self.entries_after(prefix, "")
     }
 
-    /// As [`Node::entries`], from the first key behind `after` on. So a large map can be read a page at a time: give the
-    /// last key of each page to get the next one. Finding the place is O(log keys).
+    /// Like [`Node::entries`], but starts at the first key after `after`. To page through a large
+    /// map, pass the last key of the previous page. Seeking is O(log keys).
     pub fn entries_after<'a>(
         &'a self,
         prefix: &'a str,

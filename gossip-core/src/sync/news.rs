@@ -76,7 +76,7 @@ impl Sync {
         changes.next().is_some() || self.differed.is_some_and(|at| at >= lately)
     }
 
-    /// Whether an exchange of the last two intervals has found a difference that the peer had not explained.
+    /// Whether an exchange in the last two intervals found an unexplained difference.
     pub(super) fn differs(&self, context: &Context, now: Instant) -> bool {
         self.differed >= Some(now.saturating_sub(context.intervals(2)))
     }

@@ -122,7 +122,7 @@ fn setting_the_same_value_again_changes_nothing() {
     assert_eq!(own(&node).attribute(&Key::new("k").unwrap()), None);
 }
 
-/// A socket of both address families reports an IPv4 peer that way.
+/// A dual-stack socket reports IPv4 peers this way.
 #[test]
 fn an_ipv4_address_mapped_into_ipv6_counts_as_the_ipv4_address() {
     let mut nodes = [node_with_seed("a", 1, 1), node_with_seed("b", 2, 1)];
@@ -168,7 +168,7 @@ fn an_earlier_now_counts_as_the_latest_one() {
 fn a_silent_member_is_suspect_while_nobody_else_votes_against_it() {
     let mut node = node();
     let generation = generation_after(0);
-    // Ids whose upper bytes differ: heartbeats tell no others.
+    // Heartbeats identify their sender by the upper bytes of its id, so those must differ.
     let id = |member: u64| NodeId::from_u64(member << 48);
     for member in 5..=8 {
         let entries = entries_at(member);
@@ -217,10 +217,10 @@ fn a_member_that_nobody_else_observes_is_up_then_suspect_then_down() {
     assert_eq!(seen, [Status::Up, Status::Suspect, Status::Down]);
 }
 
-/// The votes that go with a voter were not withdrawn.
+/// The votes of a removed voter were not withdrawn.
 #[test]
 fn a_member_stays_down_when_a_voter_is_removed_but_not_when_it_withdraws_its_vote() {
-    // Who comes back is up once this node has heard it.
+    // A recovered member is reported as up only once this node has heard it.
     for (is_removed, status) in [(true, Status::Down), (false, Status::Joining)] {
         let mut node = node();
         let generation = generation_after(0);
@@ -260,7 +260,7 @@ fn a_member_stays_down_when_a_voter_is_removed_but_not_when_it_withdraws_its_vot
 }
 
 proptest! {
-    /// However time is fed, nothing overflows.
+    /// No sequence of times causes an overflow.
     #[test]
     fn the_next_deadline_always_lies_ahead(steps in proptest::collection::vec(any::<u64>(), 1..60)) {
         let mut node = node_with_seed("a", 1, 2);
@@ -277,7 +277,7 @@ proptest! {
         }
     }
 
-    /// Nor does any datagram, in a valid frame or not, make a node send more than it should.
+    /// No datagram, validly framed or not, makes a node send more than it should either.
     #[test]
     fn no_datagram_makes_a_node_panic(
         bodies in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..200), 1..20),
@@ -291,7 +291,7 @@ proptest! {
     }
 }
 
-/// A node that is pinged by a peer that it has just asked answers with a SYN.
+/// A node that is pinged by a peer that it has just contacted answers with a SYN.
 #[test]
 fn a_syn_that_echoes_a_token_is_an_answer() {
     let sender = Sender {
@@ -314,7 +314,7 @@ fn a_syn_that_echoes_a_token_is_an_answer() {
     }
 }
 
-/// A host with several addresses may send from another one than the one at which it is reached.
+/// A multihomed host may send from an address other than its published one.
 #[cfg(feature = "encryption")]
 #[test]
 fn a_leap_of_numbers_is_confirmed_by_an_answer_from_another_address() {

@@ -14,7 +14,7 @@ use rand_core::{Rng, SeedableRng};
 const ORIGINS: usize = 10_000;
 const DIFFERENT: usize = 10;
 
-/// Longer after the beginning than anything is news.
+/// A time at which no initial change is recent any more.
 const LONG: Instant = Instant::from_nanos(600_000_000_000);
 
 /// A node that has been up for a moment.
@@ -24,7 +24,8 @@ fn idle(name: &str, port: u16) -> Node {
     node
 }
 
-/// Reads a datagram of an exchange: its leg, and its bytes without the deltas. `None` for other kinds.
+/// Returns an exchange datagram's step number and its size without deltas. `None` for other
+/// messages.
 fn leg(datagram: &[u8]) -> Option<(u8, usize)> {
     let body = frame::open(ClusterTag::of("test"), 1400, datagram).unwrap();
     let read = Datagram::read(body, |_| None).ok()?;
@@ -39,9 +40,9 @@ fn leg(datagram: &[u8]) -> Option<(u8, usize)> {
     Some((head.leg, datagram.len() - bytes))
 }
 
-/// Teaches a node that a member has left, in so many entries.
+/// Adds a member that has left, with a log of `entries` entries.
 ///
-/// Members that have left take part in exchanges like others, and have no part in the rest.
+/// Such members are reconciled like any other, but cause no other traffic.
 fn teach(node: &mut Node, now: Instant, origin: NodeId, entries: u64) {
     teach_log(node, now, origin, |log| {
         for _ in 0..entries {
@@ -63,11 +64,11 @@ fn teach_log(node: &mut Node, now: Instant, origin: NodeId, write: impl Fn(&mut 
         entries: log.after(0).rest(),
     };
     push(node, now, delta);
-    // The peer is not to hear of it that way.
+    // Discard the resulting messages, so that the peer does not learn of it from them.
     sent(node, now);
 }
 
-/// What exchanges took, deltas not counted.
+/// The cost of exchanges, excluding deltas.
 #[derive(Debug, Default)]
 struct Cost {
     bytes: usize,
@@ -75,7 +76,7 @@ struct Cost {
     exchanges: usize,
 }
 
-/// Carries the legs of exchanges between two nodes until both are quiet. Other messages are lost.
+/// Delivers exchange steps between two nodes until both are quiet, and drops other messages.
 fn carry(nodes: [&mut Node; 2], now: Instant, cost: &mut Cost) {
     let [a, b] = nodes;
     loop {
@@ -102,7 +103,7 @@ fn carry_one_way(from: &mut Node, to: &mut Node, now: Instant, cost: &mut Cost) 
     legs
 }
 
-/// Has two nodes meet until they know each other, or they would be strangers, and hold the same table.
+/// Runs exchanges until two nodes know each other and have the same table.
 fn introduce(a: &mut Node, b: &mut Node) {
     for node in [&mut *a, &mut *b] {
         node.handle_timeout(Instant::ORIGIN);
@@ -121,7 +122,7 @@ fn introduce(a: &mut Node, b: &mut Node) {
     assert_eq!(a.table_hash(), b.table_hash());
 }
 
-/// Has `a` begin exchanges with `b`, in its rounds, until their tables are the same.
+/// Runs the rounds of `a` with `b` until their tables are equal.
 fn reconcile(a: &mut Node, b: &mut Node, mut now: Instant) -> Cost {
     let mut cost = Cost::default();
     a.handle_timeout(now);
@@ -180,8 +181,8 @@ fn a_stranger_introduces_itself_in_the_datagram_that_proves_its_address() {
     assert!(b.member(a.id()).is_some());
 }
 
-/// Its address needs no proof, because the other node has asked it something. But what it said of
-/// itself was lost, and it is no news any more.
+/// Its address needs no validation, because the other node contacted it. But its own log was lost
+/// in transit and is no longer a recent change.
 #[test]
 fn an_unknown_node_that_begins_an_exchange_is_asked_for_its_own_log() {
     let (mut a, mut b) = (among_others("a", 1, 1), among_others("b", 2, 1000));
@@ -227,7 +228,7 @@ fn ten_old_differences_among_ten_thousand_origins_are_narrowed_down() {
     }
 }
 
-/// Wherever tables have differed lately, old news is still remembered as news.
+/// While tables differ, older changes are still advertised.
 #[test]
 fn the_latest_change_is_given_at_once_however_many_came_before() {
     let (mut a, mut b) = (idle("a", 1), idle("b", 2));
@@ -242,7 +243,7 @@ fn the_latest_change_is_given_at_once_however_many_came_before() {
     assert_eq!((cost.exchanges, cost.datagrams), (1, 2), "{cost:?}");
 }
 
-/// Large logs have changed lately, but the peer knows them, as most do where a member is new.
+/// Large logs changed recently but the peer has them, as is typical for a new member.
 #[test]
 fn what_is_given_unasked_fits_one_datagram() {
     let (mut a, mut b) = (idle("a", 1), idle("b", 2));
@@ -253,7 +254,7 @@ fn what_is_given_unasked_fits_one_datagram() {
     };
     for id in 1..=24 {
         let origin = NodeId::from_u64(id << 32);
-        // For `a` it is no news any more: its SYN tells only that the tables differ.
+        // The change is no longer recent for `a`, so its SYN shows only that the tables differ.
         teach_log(&mut a, Instant::ORIGIN, origin, large);
         teach_log(&mut b, LONG, origin, large);
     }
@@ -267,7 +268,7 @@ fn what_is_given_unasked_fits_one_datagram() {
     assert!(answer.len() <= 2);
 }
 
-/// It waits for an answer, to know that it is far behind no longer.
+/// The sender needs a response to complete its catch-up.
 #[test]
 fn who_asks_by_a_filter_is_answered_though_it_lacks_nothing() {
     let (mut a, mut b) = (idle("a", 1), idle("b", 2));
@@ -309,8 +310,8 @@ fn who_asks_by_a_filter_is_answered_though_it_lacks_nothing() {
     }
 }
 
-/// The lengths of all SYNs sent between two moments, in which nodes send nothing but SYNs and
-/// heartbeats. Three bytes are left out where a SYN is a heartbeat, too.
+/// The sizes of all SYNs in a period with only SYNs and heartbeats. The three bytes of a
+/// piggybacked heartbeat are not counted.
 fn syns(nodes: &mut [Node], from: u64, to: u64) -> Vec<usize> {
     let mut lengths = Vec::new();
     play_and_watch(nodes, from, to, |datagram| {
@@ -357,7 +358,8 @@ fn at_rest_a_syn_takes_47_bytes_and_51_once_a_tombstone_was_pruned() {
     }
 }
 
-/// All SYNs are of this length, but for those of one round in five, which tell what the clock shows in eight bytes.
+/// Asserts that all SYNs have this size, except that one round in five adds eight bytes for the
+/// clock.
 fn assert_lengths(lengths: &[usize], expected: usize) {
     let with_clock = lengths.iter().filter(|len| **len == expected + 8).count();
     let bare = lengths.iter().filter(|len| **len == expected).count();

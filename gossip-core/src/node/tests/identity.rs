@@ -1,4 +1,4 @@
-//! Who a node is: its generation, its name, its secrets, and the votes against it.
+//! A node's identity: its generation, name and secrets, and the votes against it.
 
 use super::*;
 use crate::node::{Standing, Status, empty_table};
@@ -104,7 +104,8 @@ fn the_elder_of_two_live_nodes_keeps_the_name_and_both_are_told() {
     assert!(later.iter().all(Vec::is_empty), "nobody fights: {later:?}");
 }
 
-/// A second process of a name is started again and again, and fails each time. Nobody takes it for the first.
+/// A duplicate process is started repeatedly and fails each time. No node mistakes it for the
+/// original.
 #[test]
 fn a_twin_takes_neither_the_name_nor_the_address_of_a_live_member() {
     let mut nodes: Vec<Node> = (1..=6)
@@ -152,7 +153,7 @@ fn a_twin_takes_neither_the_name_nor_the_address_of_a_live_member() {
     assert!(contested >= 20, "{contested}");
 }
 
-/// It crashed, and is back before anybody has missed it.
+/// It crashed and restarted before its failure was detected.
 #[test]
 fn a_member_that_restarts_at_another_address_at_once_is_found_there() {
     for moves in [false, true] {
@@ -177,7 +178,7 @@ fn a_member_that_restarts_at_another_address_at_once_is_found_there() {
     }
 }
 
-/// A claim that nobody stands behind: forged, or recorded of another life.
+/// The claim is forged, or replayed from another incarnation.
 #[test]
 fn a_claim_without_an_echo_silences_nobody() {
     let mut nodes = std::vec![node(), node_with_seed("b", 2, 1)];
@@ -205,7 +206,8 @@ fn a_claim_without_an_echo_silences_nobody() {
     assert_eq!(nodes[1].standing(), Standing::Up);
 }
 
-/// Neither is older by the clock. They are told apart all the same, and one of them keeps the name.
+/// Their clocks give the same start time, but their generations still differ, so one keeps the
+/// name.
 #[test]
 fn two_nodes_of_one_name_that_start_in_the_same_millisecond_do_not_both_stay() {
     for round in 0..20_u8 {

@@ -1,5 +1,5 @@
-//! No input or output does work that grows with the map. Work is counted in accesses to the replica's
-//! lists, and steps are scaled down so that a few thousand keys make a large map.
+//! No input or output does work that grows with the map. Work is counted in accesses to the
+//! replica's lists, and steps are scaled down so that a few thousand keys make a large map.
 
 use std::format;
 
@@ -101,7 +101,7 @@ impl Pair {
         true
     }
 
-    /// Runs for some seconds, and polls the stores only at the end, when they have the most to take.
+    /// Runs for `seconds`, and polls the stores only at the end, when their batches are largest.
     fn run_for(&mut self, seconds: u64) {
         let end = self.now.saturating_add(Duration::from_secs(seconds));
         while self.now < end {

@@ -31,7 +31,7 @@ fn only_a_member_that_is_gone_can_be_forgotten() {
     assert_eq!(forget(own), Err(CommandError::MemberAlive(own)));
 }
 
-/// Whatever else is due at the moment at which it falls silent.
+/// This must hold whatever else is due at the moment when the node stops.
 #[test]
 fn a_node_that_has_left_has_no_deadline_and_sends_nothing() {
     for phase in 0..40 {

@@ -1,4 +1,4 @@
-//! What a node refuses to hold.
+//! The limits on what a node stores.
 
 use super::*;
 use crate::command::MAX_WATCHED;
@@ -51,12 +51,12 @@ fn watched_attributes_are_bounded_and_each_is_reported_once() {
     assert!(node.has_agreement(&key(99)), "a node agrees with itself");
 }
 
-/// One datagram may make a node hold only so much. A missing member may be small, and all that a
-/// datagram has to tell.
+/// The memory budget of a datagram depends on its size, but must allow a small datagram that holds
+/// only one new member.
 #[test]
 fn a_push_may_bring_one_new_member_with_all_its_votes() {
     let mut node = node();
-    // As short as votes are, so that the datagram gives little room for them.
+    // Minimal votes keep the datagram, and so its budget, small.
     let votes: Vec<PublishedVote> = (1..)
         .map(|subject| PublishedVote {
             frontier: 0,

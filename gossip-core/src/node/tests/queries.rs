@@ -1,4 +1,4 @@
-//! Questions and answers at the border of a node.
+//! Black-box tests of queries.
 
 use super::*;
 use crate::query::{QueryId, Targets};
@@ -13,11 +13,11 @@ fn query(targets: Targets) -> Command {
     }
 }
 
-/// A question, and an answer of a ticket alone.
+/// An encoded request, and a response that consists of only a ticket.
 const QUESTION: &[u8] = b"\x0b\x01\x02\x03\x04\x05\x06\x01\x03who";
 const SHORT_ANSWER: &[u8] = &[1, 2, 3, 4, 5, 6];
 
-/// The body of a question of the member at port 5.
+/// The body of a request from the member at port 5.
 fn question() -> Vec<u8> {
     let mut body = NodeId::from_u64(5).as_u64().to_le_bytes().to_vec();
     body.extend(generation_after(0).stamp().to_bits().to_le_bytes());
@@ -60,7 +60,7 @@ fn only_a_member_at_its_address_is_answered_and_at_length_after_a_proof() {
             assert!(challenge[0].1.len() <= framed(&question()).len());
             let again = node.handle_command(at(2), answer);
             assert_eq!(again, Err(CommandError::QuestionOver));
-            // A pong is a ping of the next kind.
+            // A pong is encoded like a ping, with the next message kind.
             let mut pong = question()[..16].to_vec();
             pong.extend(&challenge[0].1[22..challenge[0].1.len() - 4]);
             pong[16] = 2;

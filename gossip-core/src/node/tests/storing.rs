@@ -1,4 +1,4 @@
-//! What a node has stored, and what it makes of that in its next life.
+//! What a node stores, and how it restores that after a restart.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +48,7 @@ fn read(node: &Node, key: &str) -> Option<Vec<u8>> {
     reading.map(|reading| reading.value.to_vec())
 }
 
-/// What a node has stored that has written and deleted, and the node.
+/// The store of a node that has written and deleted, and the node.
 fn stored() -> (Records, Node) {
     let mut records = Records::new();
     let mut node = restore("a", 1, WALL, &records, |_| ()).unwrap();
@@ -71,7 +71,7 @@ fn a_node_begins_with_what_it_has_stored() {
     assert_eq!(read(&node, "gone"), None);
     let role = Key::new("role").unwrap();
     assert_eq!(own(&node).attribute(&role), Some(&b"database"[..]));
-    // The clock stands where it stood, and the life is a later one all the same.
+    // The clock is unchanged, but the generation is still greater.
     assert!(own(&node).generation() > own(&before).generation());
 }
 
@@ -147,7 +147,7 @@ fn the_store_of_another_node_or_of_a_later_version_is_refused() {
     assert_eq!(refused, Some(RestoreError::Later(2)));
 }
 
-/// Whichever record is missing or cut short: a node that begins, or an error.
+/// With any record missing or truncated, restoring either succeeds or returns an error.
 #[test]
 fn a_damaged_store_never_makes_it_panic() {
     let (records, _) = stored();
@@ -165,7 +165,7 @@ fn a_damaged_store_never_makes_it_panic() {
     assert!(refused > 20, "{refused}");
 }
 
-/// A store as the first version of the format wrote it: in each line a key and its value.
+/// A store in format 1, with one key and its value per line.
 const FIRST: &str = include_str!("../../../vectors/store-1.txt");
 
 #[test]
@@ -199,7 +199,7 @@ fn a_clock_that_has_gone_back_makes_no_earlier_life() {
     assert_eq!(read(&node, "kept"), Some(b"2".to_vec()));
 }
 
-/// A later generation numbers its entries anew, so a frontier may come a second time.
+/// A new generation renumbers its entries, so a frontier may repeat.
 #[test]
 fn an_attribute_is_stored_that_is_set_after_the_generation_was_raised() {
     for writes in 1..4 {
