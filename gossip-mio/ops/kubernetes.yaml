@@ -61,6 +61,7 @@ spec:
             - --name=$(POD_NAME)
             # For IPv6 pods: --bind=[$(POD_IP)]:7946
             - --bind=$(POD_IP):7946
+            # Only the first listed seed is ready on its own. The others need a peer.
             - --seed=gossip-0.gossip:7946
             - --seed=gossip-1.gossip:7946
             - --seed=gossip-2.gossip:7946

@@ -364,12 +364,11 @@ fn a_dead_member_is_forgotten_by_all_agents() {
 }
 
 #[test]
-fn an_agent_whose_seeds_are_silent_is_not_simply_well() {
+fn a_bootstrap_agent_whose_seeds_are_silent_gets_a_warning() {
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let seed = silent.local_addr().unwrap().to_string();
-    let a = Agent::start("a", &["--seed", &seed]);
-    a.wait_for("joined", |_| true);
-    a.wait_for("map_synced", |_| true);
+    let a = Agent::start("a", &["--bootstrap", "--seed", &seed]);
+    a.wait_for("ready", |_| true);
     let told = done(&a, &["check"]);
     assert!(
         told.starts_with("WARN") && told.contains("no seed answers"),

@@ -297,7 +297,7 @@ fn an_agent_tells_its_service_manager_that_it_is_up() {
         String::from_utf8(told[..length].to_vec()).unwrap()
     };
     assert!(hear().starts_with("READY=1"));
-    for expected in ["STATUS=up; members: 1 live, 0 down", "WATCHDOG=1"] {
+    for expected in ["STATUS=ready; members: 1 live, 0 down", "WATCHDOG=1"] {
         let deadline = Instant::now() + LIMIT;
         while !hear().starts_with(expected) {
             assert!(Instant::now() < deadline, "it does not tell {expected}");

@@ -28,6 +28,8 @@ mod page;
 mod playground;
 #[cfg(unix)]
 mod printed;
+#[cfg(unix)]
+mod readiness;
 #[cfg(target_os = "linux")]
 mod recovery;
 #[cfg(unix)]

@@ -339,16 +339,23 @@ impl Agent {
         let mut faults = Faults::default();
         let mut conflict = None;
         let mut looked = Instant::now();
+        let (mut may_be_ready, mut was_ready) = (false, false);
         loop {
             match events.next_timeout(FAULTS) {
                 Ok(event) => {
                     self.tell(&event);
+                    may_be_ready |= matches!(event, Event::MapSynced | Event::Lagged { .. });
                     if let Event::IdentityConflict { address } = event {
                         conflict = Some(address);
                     }
                 }
                 Err(NoEvent::Yet) => {}
                 Err(NoEvent::Ended) => break,
+            }
+            // Readiness has no event of its own, and never comes before `MapSynced`.
+            if may_be_ready && !was_ready && self.handle.read(Node::readiness).is_ready() {
+                was_ready = true;
+                self.print(&Line::ready());
             }
             // This also runs under a constant stream of events.
             if looked.elapsed() >= FAULTS {
@@ -442,7 +449,11 @@ impl Agent {
         } else if !self.names.know(event) {
             self.handle.read(|node| self.names.learn_of(node, event));
         }
-        self.print(&Line::of(event, &self.names));
+        let mut line = Line::of(event, &self.names);
+        if matches!(event, Event::Joined { .. } | Event::MapSynced) {
+            line = line.qualified_by(self.handle.read(Node::readiness));
+        }
+        self.print(&line);
         if is_alone {
             let local = self.handle.local_addr();
             for silent in self.handle.read(|node| seeds::silent(node, local)) {

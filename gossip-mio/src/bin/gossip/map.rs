@@ -1,7 +1,7 @@
 //! Text for shared map events and reads.
 
 use gossip_mio::gossip_core::map::{Reading, Version};
-use gossip_mio::gossip_core::{Key, Node, NodeId, Value};
+use gossip_mio::gossip_core::{Key, Node, NodeId, Readiness, Value};
 use serde_json::json;
 
 use crate::printable::readable;
@@ -45,9 +45,18 @@ pub(crate) fn dropping(key: &Key, dropped: &Version) -> String {
     format!("{key} = {value} was dropped: peers have pruned its writer")
 }
 
+/// Whether the node has its cluster's map. `Node::is_map_synced` is also true for a node that has
+/// not found its cluster.
+pub(crate) fn is_synced(node: &Node) -> bool {
+    match node.readiness() {
+        Readiness::Leaving | Readiness::Left => node.is_map_synced(),
+        readiness => readiness.is_ready(),
+    }
+}
+
 /// The error for deleting a key that the node does not know, with its remedy.
-pub(crate) const fn unknown_key(node: &Node) -> &'static str {
-    if node.is_map_synced() {
+pub(crate) fn unknown_key(node: &Node) -> &'static str {
+    if is_synced(node) {
         "this agent has no such key, so nothing was deleted: list the keys with gossip ls"
     } else {
         "this agent has no such key and has not synced the map yet, so nothing was deleted: retry after gossip wait --synced"

@@ -131,8 +131,9 @@ pub(crate) fn attribute_glob(text: &str) -> Result<(Key, String), Box<dyn Error 
 #[cfg(unix)]
 pub(crate) fn event(text: &str) -> Result<String, String> {
     // The events that the agent emits in addition to the node's.
-    const OWN: [&str; 7] = [
+    const OWN: [&str; 8] = [
         "started",
+        "ready",
         "seed_unresolved",
         "seed_silent",
         "datagrams_refused",
@@ -379,7 +380,7 @@ mod tests {
             #[cfg(unix)]
             (
                 "gossip wait",
-                "a required option is missing: add one of --members, --up, --agree, --synced",
+                "a required option is missing: add one of --members, --up, --agree, --synced, --ready",
             ),
             #[cfg(unix)]
             (

@@ -10,7 +10,7 @@ use anstream::{AutoStream, ColorChoice};
 use anstyle::{AnsiColor, Style};
 use clap::Args;
 use gossip_mio::gossip_core::{
-    ClockDeviation, DownReason, Event, JoinCause, Node, NodeId, SuspicionReason, UpCause,
+    ClockDeviation, DownReason, Event, JoinCause, Node, NodeId, Readiness, SuspicionReason, UpCause,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
@@ -216,6 +216,29 @@ impl Line {
             .about(id, name.to_owned())
             .with("address", address.to_string())
             .saying(address.to_string())
+    }
+
+    /// The node has become ready.
+    pub(crate) fn ready() -> Self {
+        Self::new("ready", "ready", Tone::Good).saying("this node is ready to serve")
+    }
+
+    /// Rewords `joined` and `map_synced` for a node that has not found its cluster, which emits
+    /// them too.
+    pub(crate) fn qualified_by(mut self, readiness: Readiness) -> Self {
+        use Readiness::{NoSeedAnswered, SeedsUnresolved, Syncing};
+        let (label, details) = match (self.event, readiness) {
+            ("joined", NoSeedAnswered | SeedsUnresolved) => (
+                "not ready",
+                format!("{readiness}; retrying. If this is the first node, use --bootstrap"),
+            ),
+            ("map_synced", NoSeedAnswered | SeedsUnresolved | Syncing) => {
+                ("not ready", "waiting for the cluster's shared map".into())
+            }
+            _ => return self,
+        };
+        (self.label, self.tone) = (label, Tone::Doubt);
+        self.saying(details)
     }
 
     /// A seed's host name cannot be resolved.

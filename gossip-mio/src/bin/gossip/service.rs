@@ -1,4 +1,7 @@
-//! systemd notifications: readiness, cluster status and the watchdog.
+//! Notifications for a service manager such as systemd: startup, status and the watchdog.
+//!
+//! `READY=1` means that the agent is running. It does not wait for the cluster, so that a missing
+//! seed cannot fail the unit or block the boot. `STATUS=` carries the node's readiness.
 
 use std::env;
 use std::thread;
@@ -6,14 +9,13 @@ use std::time::Duration;
 
 use gossip_mio::Handle;
 use sd_notify::NotifyState;
-use serde_json::json;
 
 use crate::control::health::hangs;
 
-/// The interval between status updates.
-const AGAIN: Duration = Duration::from_secs(5);
+/// The time between status checks.
+const AGAIN: Duration = Duration::from_secs(1);
 
-/// Reports readiness, then starts a thread for updates. Does nothing without `NOTIFY_SOCKET`.
+/// Reports startup, then starts a thread for updates. Does nothing without `NOTIFY_SOCKET`.
 pub(crate) fn tell(handle: Handle, interval: Duration) {
     if env::var_os("NOTIFY_SOCKET").is_none() {
         return;
@@ -44,11 +46,14 @@ pub(crate) fn tell(handle: Handle, interval: Duration) {
 
 /// A one-line summary of the cluster.
 fn status(handle: &Handle) -> String {
-    let (standing, metrics) = handle.read(|node| (node.standing(), node.metrics()));
-    let standing = json!(standing);
-    let standing = standing.as_str().unwrap_or_default();
+    let (readiness, metrics) = handle.read(|node| (node.readiness(), node.metrics()));
+    let prefix = if readiness.is_ready() {
+        ""
+    } else {
+        "not ready: "
+    };
     format!(
-        "{standing}; members: {} live, {} down",
+        "{prefix}{readiness}; members: {} live, {} down",
         metrics.live, metrics.down
     )
 }

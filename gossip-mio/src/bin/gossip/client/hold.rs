@@ -4,7 +4,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use gossip_mio::gossip_core::{Key, Name};
+use gossip_mio::gossip_core::{Key, Name, Readiness};
 use serde_json::Value;
 
 use super::link::{Link, encoded};
@@ -36,9 +36,13 @@ pub(crate) struct Wait {
     #[arg(long, value_name = "KEY", value_parser = Key::new, group = "what")]
     agree: Vec<Key>,
 
-    /// The agent has completed its initial sync of the shared map
+    /// The agent has joined or started a cluster and has synced the shared map
     #[arg(long, group = "what")]
     synced: bool,
+
+    /// The agent passes gossip check: --synced, and the ready section of its config file
+    #[arg(long, group = "what")]
+    ready: bool,
 
     #[command(flatten)]
     reach: Reach,
@@ -47,9 +51,10 @@ pub(crate) struct Wait {
 /// Run a health check: OK, WARN or CRIT
 ///
 /// Exits with 4 on CRIT. By default the agent is healthy once it has joined and synced the shared
-/// map. Other members count only with --max-down, --unsettled or the ready section of the config
-/// file, so that a healthy agent is not restarted because a peer is down. /livez and /readyz serve
-/// the same checks over HTTP.
+/// map. An agent whose seeds do not answer has not joined, unless it is the first listed seed or has
+/// --bootstrap. After that, other members count only with --max-down, --unsettled or the ready
+/// section of the config file, so that an agent stays in service when a peer is down. /livez and
+/// /readyz serve the same checks over HTTP.
 #[derive(Args, Debug)]
 pub(crate) struct Check {
     /// Check readiness (the default)
@@ -110,7 +115,18 @@ impl Wait {
             return Ok(Some(format!("{up} of {wanted} members are up")));
         }
         if self.synced && part(&status, "map_synced") != true {
-            return Ok(Some("the shared map is not synced yet".to_owned()));
+            let reason = serde_json::from_value::<Readiness>(part(&status, "readiness").clone());
+            return Ok(Some(match reason {
+                Ok(Readiness::Syncing) | Err(_) => "the shared map is not synced yet".to_owned(),
+                Ok(reason) => format!("the shared map is not synced yet ({reason})"),
+            }));
+        }
+        if self.ready {
+            let answer = link.probe("/readyz")?;
+            if text(&answer, "verdict") == "CRIT" {
+                let reason = text(&answer, "text");
+                return Ok(Some(format!("the agent is not ready ({reason})")));
+            }
         }
         for name in &self.up {
             let member = link.get(&format!("/v1/members/{}", encoded(name.as_str())));

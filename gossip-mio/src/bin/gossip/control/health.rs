@@ -1,12 +1,12 @@
 //! Liveness and readiness checks, for probes and `gossip check`.
 //!
-//! A failed liveness probe restarts the agent, and a failed readiness probe withholds its traffic.
-//! Neither depends on other members unless the request or the config file asks for that, because
-//! nodes that start together would otherwise wait for each other.
+//! A failed liveness probe restarts the agent, so it never depends on other members. Readiness
+//! follows `Node::readiness`: once the agent is ready, other members count only if the request or
+//! the config file asks for that. Otherwise one failure could take every agent out of service.
 
 use std::time::Duration;
 
-use gossip_mio::gossip_core::{Standing, Status};
+use gossip_mio::gossip_core::{Readiness, Standing, Status};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -14,7 +14,7 @@ use super::http::Request;
 use super::router::{Answer, Refusal};
 use super::views::Census;
 use super::{Control, joined, timed};
-use crate::{parse, seeds};
+use crate::{map, parse, seeds};
 
 /// The minimum time without progress after which the event loop counts as hung.
 const HANGS: Duration = Duration::from_secs(10);
@@ -89,6 +89,7 @@ fn turning(name: &str, is_running: bool, last_turn: Duration, interval: Duration
 /// The inputs of the readiness checks.
 struct Seen {
     standing: Standing,
+    readiness: Readiness,
     is_synced: bool,
     is_isolated: bool,
     /// Whether it has seeds, but none answers and it knows no other member.
@@ -115,6 +116,7 @@ impl Seen {
     fn checks(&self, name: &str, ready: Ready, wanted: Wanted) -> Vec<Check> {
         let Self {
             standing,
+            readiness,
             is_synced,
             is_isolated,
             is_alone,
@@ -178,11 +180,16 @@ impl Seen {
                 says: map_says.to_owned(),
             },
         ];
-        let alone = is_alone.then(|| Check {
+        let seeds = |verdict, says: &str| Check {
             name: "seeds",
-            verdict: Verdict::Warn,
-            says: "no seed answers, see gossip status".to_owned(),
-        });
+            verdict,
+            says: format!("{says}, see gossip status"),
+        };
+        let alone = match readiness {
+            Readiness::SeedsUnresolved => Some(seeds(Verdict::Crit, "no seed name resolves")),
+            Readiness::NoSeedAnswered => Some(seeds(Verdict::Crit, "no seed answers")),
+            _ => is_alone.then(|| seeds(Verdict::Warn, "no seed answers")),
+        };
         let more = [isolated, settled, alone].into_iter().flatten();
         always.into_iter().chain(more).collect()
     }
@@ -216,7 +223,8 @@ impl Control {
             let census = Census::of(node);
             Seen {
                 standing: node.standing(),
-                is_synced: node.is_map_synced(),
+                readiness: node.readiness(),
+                is_synced: map::is_synced(node),
                 is_isolated: node.is_isolated(),
                 is_alone: seeds::are_silent(node, local),
                 up: census.count(Status::Up),
@@ -276,6 +284,7 @@ mod tests {
         ] {
             let seen = Seen {
                 standing,
+                readiness: Readiness::Ready,
                 is_synced,
                 is_isolated: false,
                 is_alone: false,
@@ -306,6 +315,7 @@ mod tests {
         ] {
             let seen = Seen {
                 standing: Standing::Up,
+                readiness: Readiness::Ready,
                 is_synced: true,
                 is_isolated,
                 is_alone: false,
@@ -330,6 +340,7 @@ mod tests {
         let minute = Duration::from_secs(60);
         let seen = Seen {
             standing: Standing::Up,
+            readiness: Readiness::Ready,
             is_synced: true,
             is_isolated: false,
             is_alone: false,

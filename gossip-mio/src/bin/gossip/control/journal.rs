@@ -262,6 +262,7 @@ mod tests {
             Line::silent(&silent),
             Line::unresolved("db:7946", "no such host"),
             Line::refused("they are of another cluster"),
+            Line::ready(),
             Line::unsent(),
             Line::store_failed("the disk is full"),
             Line::store_recovered(),

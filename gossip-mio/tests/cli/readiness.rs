@@ -1,0 +1,103 @@
+//! Every interface of the agent reports the same readiness.
+
+use std::net::UdpSocket;
+use std::os::unix::net::UnixDatagram;
+use std::time::Instant;
+
+use crate::agent::{Agent, LIMIT, cluster, gossip};
+use crate::config::File;
+use crate::control::{done, stderr, stdout};
+use crate::http::{ask, readable};
+
+/// A socket that never answers, and its address.
+fn silent_seed() -> (UdpSocket, String) {
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let address = socket.local_addr().unwrap().to_string();
+    (socket, address)
+}
+
+#[test]
+fn an_agent_with_a_wrong_key_cluster_or_seed_port_is_not_ready() {
+    let seed = Agent::start("seed", &[]);
+    let key = File::new("readiness-key", &"ab".repeat(32));
+    let (_socket, wrong_port) = silent_seed();
+    let other_cluster = format!("not {}", cluster());
+    for arguments in [
+        &["--seed", &seed.address, "--key-file", key.path()][..],
+        &["--seed", &seed.address, "--cluster", &other_cluster],
+        &["--seed", &wrong_port],
+    ] {
+        let (a, http) = readable("a", arguments);
+        assert_eq!(a.wait_for("joined", |_| true)["cause"], "no_answer");
+        a.wait_for("map_synced", |_| true);
+
+        let status = a.json(&["status"]);
+        assert_eq!(status["readiness"], "no_seed_answered");
+        assert!(status["ready"] == false && status["map_synced"] == false);
+        assert!(ask(http, "GET /readyz", "").0.starts_with("HTTP/1.1 503"));
+        assert!(ask(http, "GET /livez", "").0.starts_with("HTTP/1.1 200"));
+        assert!(
+            ask(http, "GET /metrics", "")
+                .1
+                .contains("\ngossip_ready 0\n")
+        );
+        let check = a.asked(&["check"]);
+        assert_eq!(check.status.code(), Some(4));
+        assert!(stdout(&check).contains("no seed answers"), "{check:?}");
+        for condition in ["--synced", "--ready"] {
+            let wait = a.asked(&["wait", condition, "--timeout", "1ms"]);
+            assert_eq!(wait.status.code(), Some(4));
+            assert!(stderr(&wait).contains("no seed"), "{wait:?}");
+        }
+        let kinds = "--kind=joined,map_synced";
+        let events = done(&a, &["events", "--since=1h", "--count=2", kinds]);
+        assert!(events.contains("use --bootstrap"), "{events}");
+        assert!(!events.contains("full copy"), "{events}");
+    }
+}
+
+#[test]
+fn an_agent_that_finds_its_cluster_late_becomes_ready_with_the_map() {
+    let a = Agent::start("a", &[]);
+    done(&a, &["put", "color=blue"]);
+    let (_socket, silent) = silent_seed();
+    let b = Agent::start("b", &["--seed", &silent]);
+    b.wait_for("map_synced", |_| true);
+    done(&b, &["join", &a.address]);
+    b.wait_for("ready", |_| true);
+    assert_eq!(done(&b, &["get", "color"]).trim(), "blue");
+    done(&b, &["wait", "--ready", "--synced"]);
+}
+
+#[test]
+fn bootstrap_can_be_set_in_the_file_and_in_the_environment() {
+    let (_socket, silent) = silent_seed();
+    let file = File::new("readiness-config", "bootstrap = true");
+    let a = Agent::start("a", &["--config", file.path(), "--seed", &silent]);
+    a.wait_for("ready", |_| true);
+
+    let mut command = gossip(&[]);
+    command.env("GOSSIP_BOOTSTRAP", "true");
+    let b = Agent::spawn(command, "100ms", "b", &["--seed", &silent]);
+    b.wait_for("ready", |_| true);
+}
+
+#[test]
+fn systemd_gets_ready_at_once_and_the_readiness_as_status() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("notify");
+    let manager = UnixDatagram::bind(&path).unwrap();
+    manager.set_read_timeout(Some(LIMIT)).unwrap();
+    let mut command = gossip(&[]);
+    command.env("NOTIFY_SOCKET", &path);
+    let (_socket, silent) = silent_seed();
+    let _a = Agent::spawn(command, "100ms", "a", &["--seed", &silent]);
+    let deadline = Instant::now() + LIMIT;
+    for expected in ["READY=1", "STATUS=not ready: no seed has answered;"] {
+        let mut buffer = [0; 128];
+        while !buffer.starts_with(expected.as_bytes()) {
+            assert!(Instant::now() < deadline, "no {expected}");
+            manager.recv(&mut buffer).unwrap();
+        }
+    }
+}
