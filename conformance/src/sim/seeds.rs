@@ -71,6 +71,7 @@ pub(crate) enum TrialStream {
     #[cfg(feature = "encryption")]
     Keys,
     MapSteps,
+    Networks,
 }
 
 /// The seed of a whole run.
@@ -120,6 +121,7 @@ impl Seeds {
             #[cfg(feature = "encryption")]
             TrialStream::Keys => 104,
             TrialStream::MapSteps => 105,
+            TrialStream::Networks => 106,
         };
         self.keyed(purpose, 0, 0)
     }

@@ -15,11 +15,14 @@ mod disks;
 mod display;
 mod equal_reads;
 mod faults;
+mod features;
 mod last_death;
 mod links;
+mod networks;
 mod plan;
 mod queries;
 mod restarts;
+mod roll_call;
 mod settings;
 mod shared_map;
 mod shrink;
@@ -35,6 +38,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use gossip_core::{Command, Key, NodeId, Value};
 
 pub use clocks::WrongClocks;
+pub use features::NetworkFeature;
 pub use last_death::LastDeath;
 pub use plan::{Episode, Plan, What};
 #[allow(deprecated, reason = "the re-export is the deprecated API")]
@@ -189,7 +193,11 @@ impl Player {
             let id = world
                 .add(HostId::at(host).name().as_str(), trial.config_of(host))
                 .expect("plans draw configurations that work");
-            world.set_map_step(id, trial.hosts.get(host).and_then(|own| own.map_step));
+            if let Some(own) = trial.hosts.get(host) {
+                world.set_map_step(id, own.map_step);
+                world.set_shape(id, own.shape);
+                world.set_stale_dns(id, own.stale_dns_until.unwrap_or(Time::START));
+            }
             if let Some(durability) = plan.disks {
                 world.equip(id, Disk::new(durability));
             }
@@ -216,6 +224,10 @@ impl Player {
             return self.check_safety();
         }
         self.come_to_rest(plan.rest());
+        // On a plain network this would shift the rest of the run, which regression seeds rely on.
+        if self.findings.is_empty() && !trial.network_features().is_empty() {
+            self.call_roll();
+        }
         if trial.liveness == Liveness::Eventual {
             return;
         }

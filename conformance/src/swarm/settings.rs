@@ -140,6 +140,7 @@ pub(super) fn draw_hosts(plan: &Plan) -> Vec<HostSettings> {
             bridge: chance(rng, bridges),
             attributes: attribute.into_iter().collect(),
             map_step,
+            ..HostSettings::default()
         }
     };
     (0..plan.hosts).map(draw).collect()

@@ -1,11 +1,15 @@
 //! [`Trial`]: the extensible description of one swarm run.
 
 use core::fmt;
+use core::net::SocketAddr;
+use std::collections::BTreeSet;
 
 use gossip_core::{Config, Key, Value};
 
 use super::shrink::shrink_with;
-use super::{Exploration, Failure, Plan, Recording, settings};
+use super::{Exploration, Failure, NetworkFeature, Plan, Recording, networks, settings};
+use crate::sim::Time;
+use crate::sim::network::{Shape, Stack};
 
 /// One swarm run: a [`Plan`] of faults and commands, per-host settings, and the checks that apply.
 ///
@@ -39,6 +43,12 @@ pub struct HostSettings {
     /// The work budget of one step of the map's long operations. A small one makes a small map
     /// apply deltas in several steps, as a large one does.
     pub map_step: Option<usize>,
+    /// How the host is attached to the network.
+    pub shape: Shape,
+    /// The addresses that the plan's seeds resolve to on this host, if they differ.
+    pub seeds: Option<Vec<SocketAddr>>,
+    /// Until when the seeds resolve to dead addresses.
+    pub stale_dns_until: Option<Time>,
 }
 
 /// What a cluster has to achieve once all faults have ended.
@@ -66,9 +76,18 @@ impl From<Plan> for Trial {
 
 impl Trial {
     /// Draws a trial. Beyond [`Plan::draw`], it varies every setting over its valid range, runs
-    /// maps and attribute logs at their limits, and restarts nodes with wrong clocks.
+    /// maps and attribute logs at their limits, restarts nodes with wrong clocks, and puts hosts
+    /// behind NATs, on several interfaces and on IPv6.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
+        let mut trial = Self::draw_on_plain_network(seed);
+        networks::draw(&trial.plan, &mut trial.hosts);
+        trial
+    }
+
+    /// Draws the same trial as [`Trial::draw`], but with one IPv4 address per host and correct DNS.
+    #[must_use]
+    pub fn draw_on_plain_network(seed: u64) -> Self {
         let plan = Plan::draw_for_trial(seed);
         Self {
             hosts: settings::draw_hosts(&plan),
@@ -102,8 +121,45 @@ impl Trial {
         if let Some(own) = self.hosts.get(host) {
             config.bridge = own.bridge;
             config.attributes.clone_from(&own.attributes);
+            if let Some(seeds) = &own.seeds {
+                config.seeds.clone_from(seeds);
+            }
+        }
+        // A plan's allowlist covers the simulated IPv4 network only.
+        let has_ipv6 = self.hosts.iter().any(|own| own.shape.stack != Stack::V4);
+        if has_ipv6 && config.admit != gossip_core::Admission::everybody() {
+            let range = "fd00::/8".parse().expect("a valid range");
+            config.admit.allow_range(range);
         }
         config
+    }
+
+    /// The network features that at least one host has. Empty for a plain network.
+    #[must_use]
+    pub fn network_features(&self) -> BTreeSet<NetworkFeature> {
+        let features = NetworkFeature::ALL.iter().copied();
+        features
+            .filter(|feature| self.hosts.iter().any(|host| feature.applies_to(host)))
+            .collect()
+    }
+
+    /// One line for each host that is not on a plain network.
+    #[must_use]
+    pub fn describe_network(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (host, own) in self.hosts.iter().enumerate() {
+            let seeds = own.seeds.as_ref();
+            let seeds = seeds.filter(|seeds| **seeds != self.plan.config.seeds);
+            if own.shape == Shape::DIRECT && seeds.is_none() && own.stale_dns_until.is_none() {
+                continue;
+            }
+            let seeds = seeds.map(|seeds| format!("; seeds {seeds:?}"));
+            let stale = own.stale_dns_until;
+            let stale = stale.map(|until| format!("; stale DNS until {until}"));
+            let (seeds, stale) = (seeds.unwrap_or_default(), stale.unwrap_or_default());
+            lines.push(format!("n{host}: {}{seeds}{stale}", own.shape));
+        }
+        lines
     }
 
     /// Runs the trial and checks its invariants.
@@ -136,6 +192,9 @@ impl fmt::Display for Trial {
                 let len = value.as_bytes().len();
                 write!(f, "\n      n{host} starts with {key} ({len} bytes)")?;
             }
+        }
+        for line in self.describe_network() {
+            write!(f, "\n      {line}")?;
         }
         write!(f, "\n      liveness: {:?}", self.liveness)
     }

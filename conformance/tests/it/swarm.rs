@@ -82,7 +82,7 @@ const BASE: [(&str, &[u64]); 7] = [
     ),
 ];
 
-/// Regression seeds of `Trial::draw`.
+/// Regression seeds of `Trial::draw_on_plain_network`.
 const TRIALS: [(&str, &[u64]); 4] = [
     ("one wrong clock erases no TTL value", &[4, 21, 23, 42, 102]),
     (
@@ -133,7 +133,8 @@ fn random_clusters_under_random_faults_come_to_rest_and_agree() {
 /// Replay one with `simulate swarm --seeds 1 --seed N`.
 #[test]
 fn invariants_hold_with_extreme_settings_full_maps_and_wrong_clocks() {
-    assert_all_pass((1..=SEEDS / 2).chain(seeds(&TRIALS)).map(Trial::draw));
+    assert_all_pass((1..=SEEDS / 2).map(Trial::draw));
+    assert_all_pass(seeds(&TRIALS).into_iter().map(Trial::draw_on_plain_network));
 }
 
 #[cfg(feature = "encryption")]

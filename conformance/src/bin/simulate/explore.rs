@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use anstream::println;
 use conformance::scenario::Report;
 use conformance::stats::Sample;
-use conformance::swarm::{Exploration, Failure, Plan, Recording, Trial};
+use conformance::swarm::{Exploration, Failure, NetworkFeature, Plan, Recording, Trial};
 
 use super::args::Swarm;
 use super::runs::progress;
@@ -79,6 +79,7 @@ fn draw(swarm: &Swarm, seed: u64) -> Trial {
 struct Told {
     seeds: u64,
     failed: Vec<u64>,
+    networks: BTreeMap<NetworkFeature, u64>,
     rests: Vec<f64>,
     steps: u64,
     virtual_s: f64,
@@ -91,6 +92,9 @@ impl Told {
         self.steps = self.steps.saturating_add(came.steps);
         self.virtual_s += came.ended.as_secs_f64();
         self.rests.extend(came.rest.map(|rest| rest.as_secs_f64()));
+        for feature in trial.network_features() {
+            *self.networks.entry(feature).or_default() += 1;
+        }
         if swarm.json {
             tell_json(swarm, plan, came);
         }
@@ -123,6 +127,11 @@ impl Told {
                 show(rests.percentile(99)),
                 show(rests.max())
             );
+            if !self.networks.is_empty() {
+                let counts = self.networks.iter();
+                let counts: Vec<String> = counts.map(|(what, n)| format!("{what} {n}")).collect();
+                println!("seeds by network: {}", counts.join(", "));
+            }
             if !self.failed.is_empty() {
                 let seeds: Vec<String> = self.failed.iter().map(u64::to_string).collect();
                 println!("failed: {}", seeds.join(" "));
@@ -165,6 +174,9 @@ fn tell_failure(swarm: &Swarm, trial: &Trial, failure: &Failure) {
         eprintln!("  {line}");
     }
     if swarm.trace || swarm.shrink == 0 {
+        for line in trial.describe_network() {
+            eprintln!("  {line}");
+        }
         return;
     }
     let (smallest, _) = trial.shrink(failure, swarm.shrink);

@@ -114,6 +114,11 @@ impl Nat {
 }
 
 impl Stack {
+    /// Whether a host with this stack can send to an address.
+    pub(crate) fn reaches(self, address: SocketAddr) -> bool {
+        Endpoint::of(address).is_some_and(|to| self.families().contains(&to.family))
+    }
+
     /// The IP versions, the advertised one first.
     pub(super) const fn families(self) -> &'static [Family] {
         match self {

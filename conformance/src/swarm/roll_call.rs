@@ -1,0 +1,77 @@
+//! Checks that in a converged cluster without faults, every node gets an answer from every other.
+
+use core::time::Duration;
+
+use gossip_core::{Command, Event, Key, NodeId, QueryId, Targets, Value};
+
+use super::Player;
+use crate::invariant::QueryViolation;
+use crate::sim::{Action, Answers, Finding, HostId};
+
+/// No episode uses this id.
+const QUERY: QueryId = QueryId(u64::MAX);
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Longer than the query, so that the asker has to prove its address, and short enough for the
+/// smallest datagram.
+const ANSWER_BYTES: usize = 300;
+
+impl Player {
+    /// Has each live node query all others in turn.
+    pub(super) fn call_roll(&mut self) {
+        self.world.set_answers(Some(Answers {
+            after: Duration::ZERO,
+            payload: Value::new(vec![b'a'; ANSWER_BYTES]).expect("a valid value"),
+        }));
+        let truth = self.world.truth();
+        let hosts = self.world.hosts().iter();
+        let hosts = hosts.map(|host| (host.id(), host.node_id()));
+        let live: Vec<(HostId, NodeId)> = hosts.filter(|(_, id)| truth.lives(*id)).collect();
+        for (asker, _) in &live {
+            let others = live.iter().filter(|(host, _)| host != asker);
+            self.query(*asker, others.map(|(_, id)| *id).collect());
+            if !self.findings.is_empty() {
+                break;
+            }
+        }
+    }
+
+    fn query(&mut self, asker: HostId, mut missing: Vec<NodeId>) {
+        let query = Command::Query {
+            id: QUERY,
+            targets: Targets::All,
+            name: Key::new("roll").expect("a valid key"),
+            payload: Value::default(),
+            timeout: TIMEOUT,
+        };
+        let deadline = self.world.now() + TIMEOUT;
+        self.perform(Action::Command(asker, query));
+        let mut answered = Vec::new();
+        while !missing.is_empty()
+            && let Some(step) = self.step(deadline)
+        {
+            for event in self.world.events().iter().filter(|_| step.host == asker) {
+                if let Event::Answer { query, from, .. } = event
+                    && *query == QUERY
+                {
+                    missing.retain(|id| id != from);
+                    answered.push(*from);
+                }
+            }
+        }
+        if !missing.is_empty() {
+            let wrong = QueryViolation::WrongResult {
+                query: QUERY,
+                counted: answered.len(),
+                answered,
+                missing,
+            };
+            self.findings.push(Finding {
+                at: self.world.now(),
+                host: asker,
+                violation: wrong.into(),
+            });
+        }
+    }
+}

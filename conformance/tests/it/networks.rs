@@ -1,0 +1,245 @@
+//! NAT, multi-homed hosts, dual stack and stale DNS: everything works as on a plain network.
+
+use core::time::Duration;
+
+use conformance::sim::Answers;
+use conformance::sim::network::{Nat, Shape, Stack};
+use conformance::testkit::{Cluster, MILLI, MINUTE, Options, SECOND, host, key, value};
+use gossip_core::{Command, Event, QueryId, Status, Targets, Value};
+
+const NODES: usize = 5;
+
+/// The node that joins last.
+const JOINER: usize = NODES - 1;
+
+const REBINDS: Duration = Duration::from_millis(7300);
+
+/// The shapes of all hosts. Node 0 is the only seed.
+#[derive(Clone, Copy, Debug)]
+struct Network {
+    seed: Shape,
+    others: Shape,
+    joiner: Shape,
+}
+
+impl Network {
+    /// Only the joiner has the shape, only the seed has it, and all hosts have it.
+    fn placements(shape: Shape, plain: Shape) -> [Self; 3] {
+        [
+            (plain, plain, shape),
+            (shape, plain, plain),
+            (shape, shape, shape),
+        ]
+        .map(|(seed, others, joiner)| Self {
+            seed,
+            others,
+            joiner,
+        })
+    }
+
+    /// The options without and with keys. The seed is listed under the last of its addresses that
+    /// all can reach, which is not the advertised one if it has several.
+    fn options(self) -> Vec<Options> {
+        let is_v4_only = [self.others, self.joiner].map(|shape| shape.stack == Stack::V4);
+        let mut addresses = self.seed.addresses(host(0));
+        addresses.retain(|address| address.is_ipv4() || !is_v4_only.contains(&true));
+        let seed = *addresses.last().unwrap();
+        let plain = (1..JOINER)
+            .fold(Cluster::of(JOINER), |all, n| all.shape(n, self.others))
+            .spare(1)
+            .shape(0, self.seed)
+            .shape(JOINER, self.joiner)
+            .config(|config| config.seeds = vec![seed]);
+        #[cfg(feature = "encryption")]
+        let keyed = {
+            let keys = vec![gossip_core::SecretKey::new([7; 32])];
+            Some(plain.clone().config(|config| config.keys = keys.clone()))
+        };
+        #[cfg(not(feature = "encryption"))]
+        let keyed = None;
+        core::iter::once(plain).chain(keyed).collect()
+    }
+}
+
+fn assert_everything_works(networks: impl IntoIterator<Item = Network>) {
+    for network in networks {
+        for (keys, options) in network.options().into_iter().enumerate() {
+            println!("{network:?}, {keys} keys");
+            let mut cluster = options.form();
+            joins_and_catches_up(&mut cluster);
+            pushes_writes(&mut cluster);
+            answers_queries(&mut cluster);
+            survives_rebinding(&mut cluster);
+            detects_a_crash(&mut cluster);
+        }
+    }
+}
+
+fn all_read(cluster: &Cluster, name: &str) -> bool {
+    cluster.numbers().all(|n| !cluster.read(n, name).is_empty())
+}
+
+/// Both sides write more than fits a datagram while they are apart, so pushes cannot deliver it.
+fn joins_and_catches_up(cluster: &mut Cluster) {
+    cluster.isolate([JOINER]);
+    cluster.start(JOINER);
+    for writer in [0, JOINER] {
+        for n in 0..10 {
+            cluster.put(writer, &format!("{writer}/{n}"), [b'v'; 500]);
+        }
+    }
+    cluster.pass(2 * SECOND);
+    cluster.mend();
+    cluster.until(15 * SECOND, Cluster::is_at_rest);
+    cluster.show(|_, _| Status::Up).unwrap();
+    cluster.assert_maps_agree();
+    assert!(all_read(cluster, "0/9") && all_read(cluster, &format!("{JOINER}/9")));
+    cluster.pass(20 * SECOND);
+}
+
+/// A write reaches all nodes in a fraction of an interval, which only a push achieves.
+fn pushes_writes(cluster: &mut Cluster) {
+    for writer in cluster.numbers() {
+        let name = format!("pushed/{writer}");
+        cluster.put(writer, &name, "value");
+        cluster.until(200 * MILLI, |cluster| all_read(cluster, &name));
+        cluster.pass(SECOND);
+    }
+}
+
+/// The answers are longer than the query, so each asker has to prove its address.
+fn answers_queries(cluster: &mut Cluster) {
+    let (after, payload) = (Duration::ZERO, value([b'a'; 800]));
+    cluster.world.set_answers(Some(Answers { after, payload }));
+    for asker in cluster.numbers() {
+        let before = cluster.count_told(|event| matches!(event, Event::Answer { .. }));
+        let query = Command::Query {
+            id: QueryId(1),
+            targets: Targets::All,
+            name: key("who"),
+            payload: Value::default(),
+            timeout: 2 * SECOND,
+        };
+        cluster.command(asker, query);
+        cluster.pass(3 * SECOND);
+        let after = cluster.count_told(|event| matches!(event, Event::Answer { .. }));
+        assert_eq!(after - before, NODES - 1, "answers to n{asker}");
+    }
+}
+
+/// All NATs lose their state again and again, and nobody is suspected.
+fn survives_rebinding(cluster: &mut Cluster) {
+    for _ in 0..20 {
+        for number in cluster.numbers() {
+            cluster.world.rebind(host(number));
+        }
+        cluster.pass(3100 * MILLI);
+    }
+    let is_doubt = |event: &Event| {
+        matches!(
+            event,
+            Event::MemberSuspected { .. } | Event::MemberDown { .. }
+        )
+    };
+    assert_eq!(cluster.count_told(is_doubt), 0);
+    pushes_writes_again(cluster);
+    answers_queries(cluster);
+}
+
+fn pushes_writes_again(cluster: &mut Cluster) {
+    cluster.put(JOINER, "rebound", "value");
+    cluster.until(200 * MILLI, |cluster| all_read(cluster, "rebound"));
+}
+
+fn detects_a_crash(cluster: &mut Cluster) {
+    for (victim, survivors) in [(1, &[0, 2, 3, JOINER][..]), (JOINER, &[0, 2, 3])] {
+        cluster.crash(victim);
+        cluster.until(7 * SECOND, |cluster| {
+            let is_down = |viewer: &usize| cluster.status(*viewer, victim) == Some(Status::Down);
+            survivors.iter().all(is_down)
+        });
+        assert!(cluster.is_whole(survivors));
+    }
+}
+
+fn behind(nat: Nat) -> [Network; 3] {
+    Network::placements(Shape::nat(nat), Shape::DIRECT)
+}
+
+#[test]
+fn everything_works_on_a_plain_network() {
+    assert_everything_works([Network::placements(Shape::DIRECT, Shape::DIRECT)[0]]);
+}
+
+#[test]
+fn everything_works_behind_a_published_port() {
+    assert_everything_works(behind(Nat::STABLE));
+    assert_everything_works(behind(Nat::STABLE.with_conntrack()));
+}
+
+#[test]
+fn everything_works_with_a_source_port_per_peer() {
+    assert_everything_works(behind(Nat::PER_PEER));
+    assert_everything_works(behind(Nat::PER_PEER.with_conntrack()));
+}
+
+#[test]
+fn everything_works_behind_a_symmetric_nat() {
+    assert_everything_works(behind(Nat::SYMMETRIC.with_conntrack()));
+    // Without conntrack, two such NATs drop each other's replies.
+    assert_everything_works(behind(Nat::SYMMETRIC).into_iter().take(2));
+}
+
+#[test]
+fn everything_works_while_mappings_are_replaced() {
+    for nat in [Nat::STABLE, Nat::PER_PEER, Nat::SYMMETRIC.with_conntrack()] {
+        assert_everything_works(behind(nat.rebinding(REBINDS)));
+    }
+}
+
+#[test]
+fn everything_works_on_multi_homed_hosts() {
+    for interfaces in [2, 4] {
+        let shape = Shape::multi_homed(interfaces);
+        assert_everything_works(Network::placements(shape, Shape::DIRECT));
+    }
+}
+
+#[test]
+fn everything_works_with_dual_stack() {
+    let [v4, v6] = [Stack::DualAdvertisingV4, Stack::DualAdvertisingV6]
+        .map(|stack| Shape::DIRECT.with_stack(stack));
+    assert_everything_works(Network::placements(v4, Shape::DIRECT));
+    assert_everything_works(Network::placements(v6, v4));
+}
+
+#[test]
+fn everything_works_with_ipv6_only() {
+    let shape = Shape::DIRECT.with_stack(Stack::V6);
+    assert_everything_works([Network::placements(shape, shape)[0]]);
+}
+
+#[test]
+fn nodes_with_stale_dns_join_as_soon_as_their_seeds_are_corrected() {
+    let network = Network::placements(Shape::nat(Nat::STABLE), Shape::DIRECT)[0];
+    for options in network.options() {
+        let mut cluster = options.stale_dns(JOINER, MINUTE).form();
+        cluster.start(JOINER);
+        cluster.put(JOINER, "early", "value");
+        cluster.at(MINUTE - MILLI);
+        assert_eq!(cluster.status(JOINER, 0), None);
+        cluster.until(SECOND, |cluster| cluster.status(JOINER, 0).is_some());
+        cluster.until(10 * SECOND, Cluster::is_at_rest);
+        cluster.assert_all_read("early", &["value"]);
+    }
+}
+
+#[test]
+fn a_node_that_is_paused_while_its_seeds_are_corrected_joins_when_it_resumes() {
+    let mut cluster = Cluster::of(2).seeds([0]).stale_dns(1, 10 * SECOND).start();
+    cluster.pause(1);
+    cluster.at(20 * SECOND);
+    assert_eq!(cluster.status(0, 1), None);
+    cluster.resume(1);
+    cluster.until(SECOND, |cluster| cluster.is_whole(&[0, 1]));
+}
