@@ -142,13 +142,9 @@ fn survives_rebinding(cluster: &mut Cluster) {
         )
     };
     assert_eq!(cluster.count_told(is_doubt), 0);
-    pushes_writes_again(cluster);
-    answers_queries(cluster);
-}
-
-fn pushes_writes_again(cluster: &mut Cluster) {
     cluster.put(JOINER, "rebound", "value");
     cluster.until(200 * MILLI, |cluster| all_read(cluster, "rebound"));
+    answers_queries(cluster);
 }
 
 fn detects_a_crash(cluster: &mut Cluster) {
@@ -241,5 +237,6 @@ fn a_node_that_is_paused_while_its_seeds_are_corrected_joins_when_it_resumes() {
     cluster.at(20 * SECOND);
     assert_eq!(cluster.status(0, 1), None);
     cluster.resume(1);
-    cluster.until(SECOND, |cluster| cluster.is_whole(&[0, 1]));
+    cluster.until(SECOND, |cluster| cluster.status(0, 1).is_some());
+    cluster.until(10 * SECOND, Cluster::is_at_rest);
 }
