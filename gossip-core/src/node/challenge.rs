@@ -59,6 +59,17 @@ impl Node {
         (self.trust).challenge(self.context.now, Source { address, sender })
     }
 
+    /// The address at which catch-up is waiting for the sender of `source`, or else the source
+    /// address itself.
+    pub(super) fn catch_up_address(&self, source: Source) -> SocketAddr {
+        if !self.sync.is_behind() {
+            return source.address;
+        }
+        let mut addresses = (self.trust.addresses_of(&self.context.table, source)).into_iter();
+        let contacted = addresses.find(|address| self.sync.asked_of(*address).is_some());
+        contacted.unwrap_or(source.address)
+    }
+
     /// Handles a number that may be the echo of one of this node's tokens.
     pub(super) fn on_echo(&mut self, source: Source, token: u32) -> Option<Proof> {
         let (now, table) = (self.context.now, &mut self.context.table);
@@ -103,7 +114,7 @@ impl Node {
         // if this node answers from another address than the one it contacted.
         let Sender { id, generation } = source.sender;
         let is_joining = proof.was_awaited && !self.context.table.is_live_under(id, generation);
-        if proof.is_new || is_joining {
+        if (proof.is_new || is_joining) && !proof.is_unstable {
             let peer = Receiver::Peer(proof.address, source.sender);
             self.context.begin_exchange_at(peer);
         }

@@ -18,6 +18,7 @@ use crate::sync::filter;
 use crate::sync::leg::{FIRST_LEG, SUMMARY};
 use crate::sync::news::{GIVEN, reach_back};
 use crate::time::Instant;
+use crate::trust::Source;
 use crate::wire::datagram::{Encoder, Space, write_heartbeat};
 use crate::wire::message::{
     DELTA_HEAD, Delta, ExchangeHead, Extent, Item, Message, ModeTag, PushHead, Resume, Split,
@@ -256,7 +257,9 @@ impl Node {
         if learns || self.sync.tells_clock() {
             self.write_clock(&mut encoder);
         }
-        if let Some(region) = self.sync.asked_of(address) {
+        let source = life.map(|sender| Source { address, sender });
+        let contacted = source.map_or(address, |source| self.catch_up_address(source));
+        if let Some(region) = self.sync.asked_of(contacted) {
             // Recent changes cannot explain what a node that is far behind lacks.
             self.write_planned(&mut encoder, Planned::Filter(region), Cut::Refused);
         } else if learns && self.list_fits(Region::ALL, &encoder) {

@@ -137,11 +137,7 @@ impl Node {
             Learned::Part if leg.brings_news() => self.local.on_news(&mut self.context),
             Learned::Part => {}
         }
-        if self.sync.is_behind() {
-            let mut addresses = (self.trust.addresses_of(&self.context.table, source)).into_iter();
-            let contacted = addresses.find(|address| self.sync.asked_of(*address).is_some());
-            leg.contacted = contacted.unwrap_or(from);
-        }
+        leg.contacted = self.catch_up_address(source);
         if head.leg == FIRST_LEG {
             // The SYN may have introduced its sender.
             self.trust.on_syn_received(&self.context.table, source);
@@ -294,6 +290,9 @@ impl Node {
             self.failure.on_restart(context, id, generation);
             let before = change.old.generation();
             self.failure.note_return(context, id, before);
+            if let Some(record) = context.table.get(id) {
+                self.trust.on_restart(record);
+            }
         }
         // A member that restarted or was removed has not withdrawn its votes.
         let log_change = if change.restarted || change.is_removed {

@@ -6,7 +6,7 @@
 //!
 //! The source address of a member often differs from the one it advertises, because of NAT or
 //! because the host has several interfaces. A member's *own addresses* are the advertised one and
-//! every address that it has validated itself. No rule distinguishes between them.
+//! the last few that it has validated itself. No rule distinguishes between them.
 //!
 //! | [`Action`] | Allowed if the source address is |
 //! |---|---|
@@ -35,7 +35,7 @@ use crate::membership::{Condition, Record, Table};
 use crate::time::Instant;
 use crate::wire::message::Sender;
 use sources::ObservedSources;
-use validation::AddressValidation;
+use validation::{AddressValidation, MAX_ADDRESSES_PER_SENDER};
 
 /// What a datagram asks of its receiver. The [module](self) lists who may cause each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +71,9 @@ pub(crate) struct Proof {
     pub(crate) is_new: bool,
     /// Whether the echo answers a challenge that was still open.
     pub(crate) was_awaited: bool,
+    /// Whether the sender's source address keeps changing, so that its next datagram will probably
+    /// be challenged again.
+    pub(crate) is_unstable: bool,
 }
 
 /// The evidence that this node has about addresses.
@@ -216,8 +219,10 @@ impl Trust {
         {
             record.is_proven = true;
         }
+        let own = self.validation.validated_by(source.sender).count();
         Some(Proof {
             address,
+            is_unstable: address != source.address && own >= MAX_ADDRESSES_PER_SENDER,
             is_new,
             was_awaited,
         })
@@ -238,8 +243,12 @@ impl Trust {
 
     /// The address to which a SYN should be repeated, if a ping from `source` may be a challenge.
     pub(crate) fn take_repeat(&mut self, table: &Table, source: Source) -> Option<SocketAddr> {
-        let mut addresses = self.addresses_of(table, source).into_iter();
-        addresses.find(|address| self.validation.take_repeat(*address))
+        // Anyone can send a ping in a member's name, so an unvalidated one counts only for itself.
+        let may_match_others = self.validation.was_validated_by(source);
+        let addresses = self.addresses_of(table, source).into_iter();
+        addresses
+            .filter(|address| may_match_others || *address == source.address)
+            .find(|address| self.validation.take_repeat(*address))
     }
 
     /// Records where a member's SYN came from, for diagnostics.
@@ -254,6 +263,16 @@ impl Trust {
     /// The source address of a member's latest SYN, if that is not its advertised address.
     pub(crate) fn source_address(&self, table: &Table, id: NodeId) -> Option<SocketAddr> {
         self.sources.get(table.get(id)?)
+    }
+
+    /// Forgets the other addresses of a member's earlier generations, so that their datagrams
+    /// cannot be replayed from there. The advertised address still covers the new process.
+    pub(crate) fn on_restart(&mut self, record: &Record) {
+        self.validation.forget(|source| {
+            source.sender.id == record.id
+                && source.sender.generation < record.log.generation()
+                && record.address() != Some(source.address)
+        });
     }
 
     /// Frees the memory that a burst of joins has taken.

@@ -133,13 +133,27 @@ fn an_isolated_node_accepts_the_clock_of_a_seed_that_answers_from_another_addres
 }
 
 #[test]
-fn a_challenge_from_another_address_repeats_the_syn_to_the_contacted_one() {
-    let Fixture { context, mut trust } = Fixture::with_member();
-    trust.on_syn_sent(address(MEMBER));
-    let table = &context.table;
-    assert_eq!(trust.take_repeat(table, source(STRANGER, NAT_PORT)), None);
-    let repeat = trust.take_repeat(table, source(MEMBER, NAT_PORT));
+fn a_challenge_from_another_own_address_repeats_the_syn_to_the_contacted_one() {
+    let mut fixture = Fixture::with_member();
+    let member = source(MEMBER, NAT_PORT);
+    fixture.trust.on_syn_sent(address(MEMBER));
+    let repeat = fixture.trust.take_repeat(&fixture.context.table, member);
+    assert_eq!(repeat, None, "anyone can send that ping");
+    fixture.echo(member, NAT_PORT).unwrap();
+    let repeat = fixture.trust.take_repeat(&fixture.context.table, member);
     assert_eq!(repeat, Some(address(MEMBER)));
+}
+
+#[test]
+fn a_restart_revokes_the_nat_addresses_of_the_earlier_generation() {
+    let mut fixture = Fixture::with_member();
+    let mut earlier = source(MEMBER, NAT_PORT);
+    earlier.sender.generation = Generation::ZERO;
+    fixture.echo(earlier, NAT_PORT).unwrap();
+    assert!(fixture.allowed(earlier).contains(&Action::LargeResponse));
+    let record = fixture.context.table.get(earlier.sender.id).unwrap();
+    fixture.trust.on_restart(record);
+    assert_eq!(fixture.allowed(earlier), []);
 }
 
 #[test]

@@ -29,7 +29,7 @@ const MAX_CONTACTED: usize = 32;
 /// The maximum number of open challenges that can be echoed from another address.
 const MAX_OPEN_CHALLENGES: usize = 16;
 /// The maximum number of validated addresses per sender. A NAT that rebinds keeps adding new ones.
-const MAX_ADDRESSES_PER_SENDER: usize = 4;
+pub(super) const MAX_ADDRESSES_PER_SENDER: usize = 4;
 /// How many of the latest validations are kept even if the member table has them too.
 const MIN_VALIDATIONS_KEPT: usize = 8;
 /// How often a SYN is repeated with a token. A response may be lost, or a token may expire.
@@ -142,6 +142,11 @@ impl AddressValidation {
         }
         debug_assert!(self.validated.len() <= self.capacity);
         self.challenged.len() < open
+    }
+
+    /// Revokes the validations for which `is_obsolete` returns true.
+    pub(super) fn forget(&mut self, is_obsolete: impl Fn(&Source) -> bool) {
+        self.validated.retain(|source| !is_obsolete(source));
     }
 
     /// Frees a slot for another address of `sender`.

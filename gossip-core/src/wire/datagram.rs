@@ -140,6 +140,8 @@ impl<'a> Datagram<'a> {
         let found = match message {
             Message::MapPull => (HAS_MAP && read_pull(rest).is_some()).then_some(nothing),
             Message::MapChunk => (HAS_MAP && read_chunk(rest).is_some()).then_some(nothing),
+            // An empty request is shorter than the challenge that it would cause.
+            Message::MapWant if rest.is_empty() => None,
             Message::MapWant => (HAS_MAP && read_wanted(rest).is_some()).then_some(nothing),
             Message::Exchange(_) | Message::Push(_) | Message::MapRuns => items.check(),
             Message::Heartbeat { .. }

@@ -131,3 +131,35 @@ fn map_requests_of_a_validated_stranger_are_not_served() {
     assert_eq!(sent(server, at(1)), []);
     assert_eq!(server.metrics().dropped.malformed, 0);
 }
+
+#[test]
+fn a_source_port_that_changes_with_every_datagram_causes_no_message_loop() {
+    let mut pair = Pair::new([0, 0], |_| ());
+    let [stable, unstable] = &mut pair.nodes;
+    let mut port = 100;
+    for _ in 0..100 {
+        let datagrams = sent(unstable, at(1));
+        if datagrams.is_empty() {
+            return assert!(stable.metrics().challenges > 1);
+        }
+        for (_, datagram) in datagrams {
+            port += 1;
+            stable.handle_datagram(at(1), address(port), &datagram);
+        }
+        for (_, datagram) in sent(stable, at(1)) {
+            unstable.handle_datagram(at(1), address(1), &datagram);
+        }
+    }
+    panic!("the nodes keep answering each other");
+}
+
+#[test]
+fn an_empty_repair_request_causes_no_challenge() {
+    let sender = node_with("b", 2, |_| ()).context.sender();
+    let mut body = [0; 64];
+    let encoder = Encoder::new(Space::all(&mut body), sender, Message::MapWant);
+    let len = encoder.unwrap().len();
+    let mut node = node();
+    node.handle_datagram(at(1), address(2), &framed(&body[..len]));
+    assert_eq!(sent(&mut node, at(1)), []);
+}
