@@ -107,24 +107,29 @@ fn pushes_writes(cluster: &mut Cluster) {
     }
 }
 
-/// The answers are longer than the query, so each asker has to prove its address.
 fn answers_queries(cluster: &mut Cluster) {
+    for asker in cluster.numbers() {
+        let answers = count_answers(cluster, asker, 2 * SECOND);
+        assert_eq!(answers, NODES - 1, "answers to n{asker}");
+    }
+}
+
+/// Queries all members. Answers are longer than the query, so the asker has to prove its address.
+fn count_answers(cluster: &mut Cluster, asker: usize, timeout: Duration) -> usize {
     let (after, payload) = (Duration::ZERO, value([b'a'; 800]));
     cluster.world.set_answers(Some(Answers { after, payload }));
-    for asker in cluster.numbers() {
-        let before = cluster.count_told(|event| matches!(event, Event::Answer { .. }));
-        let query = Command::Query {
-            id: QueryId(1),
-            targets: Targets::All,
-            name: key("who"),
-            payload: Value::default(),
-            timeout: 2 * SECOND,
-        };
-        cluster.command(asker, query);
-        cluster.pass(3 * SECOND);
-        let after = cluster.count_told(|event| matches!(event, Event::Answer { .. }));
-        assert_eq!(after - before, NODES - 1, "answers to n{asker}");
-    }
+    let is_answer = |event: &Event| matches!(event, Event::Answer { .. });
+    let before = cluster.count_told(is_answer);
+    let query = Command::Query {
+        id: QueryId(1),
+        targets: Targets::All,
+        name: key("who"),
+        payload: Value::default(),
+        timeout,
+    };
+    cluster.command(asker, query);
+    cluster.pass(timeout + SECOND);
+    cluster.count_told(is_answer) - before
 }
 
 /// All NATs lose their state again and again, and nobody is suspected.
@@ -190,6 +195,17 @@ fn everything_works_behind_a_symmetric_nat() {
 fn everything_works_while_mappings_are_replaced() {
     for nat in [Nat::STABLE, Nat::PER_PEER, Nat::SYMMETRIC.with_conntrack()] {
         assert_everything_works(behind(nat.rebinding(REBINDS)));
+    }
+}
+
+/// A retransmission could come from yet another address, so the query must not depend on one.
+#[test]
+fn a_query_from_a_new_source_address_is_answered_without_a_retransmission() {
+    for options in behind(Nat::PER_PEER)[2].options() {
+        let mut cluster = options.form();
+        cluster.world.rebind(host(1));
+        // Two round trips take at most 40 ms, and the first retransmission at least 50 ms.
+        assert_eq!(count_answers(&mut cluster, 1, 45 * MILLI), JOINER - 1);
     }
 }
 

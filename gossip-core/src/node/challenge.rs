@@ -75,8 +75,10 @@ impl Node {
         let (now, table) = (self.context.now, &mut self.context.table);
         let proof = self.trust.on_echo(now, table, source, token)?;
         #[cfg(feature = "queries")]
-        if self.release_answers(proof.address, source.sender) {
-            // The challenge was sent for these answers, so no request was dropped.
+        if self.release_answers(proof.address, source.sender)
+            | self.release_questions(proof.address, source.sender)
+        {
+            // The challenge was sent for these queries, so no request was dropped.
             return Some(Proof {
                 is_new: false,
                 was_awaited: false,

@@ -7,7 +7,7 @@ use crate::command::{CommandError, Value};
 use crate::context::{Outgoing, QueryOutgoing};
 use crate::identity::NodeId;
 use crate::query::{AnswerToken, Reply, Said};
-use crate::trust::Action;
+use crate::trust::{Action, Source};
 use crate::wire::datagram::read_question;
 use crate::wire::message::{Sender, Ticket};
 
@@ -26,15 +26,46 @@ impl Node {
         let Some((name, payload)) = read_question(question).filter(|_| is_up) else {
             return;
         };
-        if !self.authorize(from, asker, Action::Query) {
-            return;
-        }
         let said = Said {
             ticket,
             left,
             name,
             payload,
         };
+        if !self.authorize(from, asker, Action::Query) {
+            return self.defer_question(from, asker, said);
+        }
+        self.accept_question(from, asker, said);
+    }
+
+    /// Keeps a member's request until it has validated `address` (Q5).
+    fn defer_question(&mut self, address: SocketAddr, sender: Sender, said: Said<'_>) {
+        let Sender { id, generation } = sender;
+        if self.context.table.is_live_under(id, generation) {
+            // A duplicate must not outlast the record of its original (Q4).
+            let latest = self.queries.answering.deadline(sender, said.ticket);
+            let (now, source) = (self.context.now, Source { address, sender });
+            self.queries.deferred.push(now, source, said, latest);
+        }
+    }
+
+    /// Handles the requests that waited for the validation of `address`. Returns whether there were
+    /// any.
+    pub(super) fn release_questions(&mut self, address: SocketAddr, sender: Sender) -> bool {
+        let (now, source) = (self.context.now, Source { address, sender });
+        let mut released = false;
+        while let Some(request) = self.queries.deferred.take(now, source) {
+            if self.local.standing() == Standing::Up && self.allows(address, sender, Action::Query)
+            {
+                self.accept_question(address, sender, request.said(now));
+                released = true;
+            }
+        }
+        released
+    }
+
+    fn accept_question(&mut self, from: SocketAddr, asker: Sender, said: Said<'_>) {
+        self.queries.deferred.remove(asker, said.ticket);
         let answering = &mut self.queries.answering;
         if let Some(reply) = answering.on_question(&mut self.context, from, asker, said) {
             self.reply(reply);

@@ -41,6 +41,8 @@ impl Node {
         self.local.end_broadcasts(&mut self.context);
         #[cfg(feature = "queries")]
         self.queries.answering.forget(&self.context);
+        #[cfg(feature = "queries")]
+        self.queries.deferred.expire(self.context.now);
         self.tend();
         #[cfg(feature = "map")]
         self.shared_map.tend(&mut self.context, enough);

@@ -180,6 +180,12 @@ impl Answering {
         released.collect()
     }
 
+    /// The deadline of a request that has been emitted.
+    pub(crate) fn deadline(&self, asker: Sender, ticket: Ticket) -> Option<Instant> {
+        let mut questions = self.questions.iter();
+        Some(questions.find(|question| question.is(asker, ticket))?.until)
+    }
+
     /// The cached answer to a request.
     pub(super) fn given(&self, asker: Sender, ticket: Ticket) -> Option<&Value> {
         let mut questions = self.questions.iter();

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | [`asking`] | Outgoing queries: their targets, pacing, retransmission and answers |
 //! | [`answering`] | Incoming requests: each is emitted once, and its answer is cached |
+//! | [`deferred`] | Incoming requests from addresses that are being validated |
 //!
 //! # Invariants
 //!
@@ -22,6 +23,8 @@
 mod answering;
 #[cfg(feature = "queries")]
 mod asking;
+#[cfg(feature = "queries")]
+mod deferred;
 #[cfg(all(test, feature = "queries"))]
 mod tests;
 
@@ -46,6 +49,8 @@ use crate::wire::{
 pub(crate) use answering::{Answering, Reply, Said};
 #[cfg(feature = "queries")]
 pub(crate) use asking::Asking;
+#[cfg(feature = "queries")]
+pub(crate) use deferred::Deferred;
 
 /// The maximum number of open queries per node. One query can have any number of targets. To send
 /// more, wait for a [`QueryDone`](crate::Event::QueryDone), or contact the members through the
@@ -155,6 +160,7 @@ pub struct AnswerToken {
 pub(crate) struct Queries {
     pub(crate) asking: Asking,
     pub(crate) answering: Answering,
+    pub(crate) deferred: Deferred,
 }
 
 #[cfg(feature = "queries")]
