@@ -48,6 +48,7 @@ use clap::error::ErrorKind;
 use clap::{FromArgMatches, Parser, Subcommand};
 use gossip_mio::SpawnError;
 use gossip_mio::gossip_core::CommandError;
+use gossip_mio::gossip_core::adapter::AdvertiseError;
 
 /// Leaderless cluster membership, failure detection and shared state over UDP
 ///
@@ -160,6 +161,11 @@ impl From<SpawnError> for Failure {
             SpawnError::Config(_) | SpawnError::Identity(_) | SpawnError::Seed(_) => {
                 Self::Usage(error.to_string())
             }
+            // A lookup or a system call may succeed at the next attempt.
+            SpawnError::Advertise(
+                AdvertiseError::Unresolved(..) | AdvertiseError::Interfaces(_),
+            ) => Self::Runtime(error.to_string()),
+            SpawnError::Advertise(_) => Self::Usage(error.to_string()),
             _ => Self::Runtime(error.to_string()),
         }
     }

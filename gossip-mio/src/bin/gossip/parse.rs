@@ -15,8 +15,8 @@ use crate::variables;
 
 /// `IP:PORT`.
 pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
-    text.parse()
-        .map_err(|_| "expected IP:PORT, like 127.0.0.1:7946 or [::1]:7946".to_owned())
+    gossip_net::parse_address(text)
+        .ok_or_else(|| "expected IP:PORT, like 127.0.0.1:7946 or [::1]:7946".to_owned())
 }
 
 /// A CIDR range. The error suggests `--admit-name`, because a node name is a likely mistake.

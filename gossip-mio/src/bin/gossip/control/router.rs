@@ -3,7 +3,7 @@
 //! `GET` requests only read. A change is a `POST` whose body is a [`Command`] in its serde form,
 //! except that the command's name is in the path.
 
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
@@ -265,10 +265,13 @@ impl Control {
         let mut seeds = self.handle.read(|node| node.seeds().to_vec());
         for seed in named {
             let seed = seed.as_str().unwrap_or_default();
-            let found = seed.to_socket_addrs();
+            let found = gossip_net::resolve(seed);
             let found =
                 found.map_err(|e| wrong(format!("cannot resolve {seed}, {e}: use HOST:PORT")))?;
-            let found: Vec<SocketAddr> = found.filter(|one| !seeds.contains(one)).collect();
+            let found: Vec<SocketAddr> = found
+                .into_iter()
+                .filter(|one| !seeds.contains(one))
+                .collect();
             seeds.extend(found);
         }
         self.handle.command(Command::SetSeeds {
@@ -409,7 +412,7 @@ mod tests {
         assert_eq!(refused("GET", "/v1/members/b", ""), 404);
         assert_eq!(refused("GET", "/v1/events?since=soon", ""), 400);
         assert_eq!(refused("POST", "/v1/put", "{"), 400);
-        assert_eq!(refused("POST", "/v1/seeds", r#"{"seeds": ["x"]}"#), 400);
+        assert_eq!(refused("POST", "/v1/seeds", r#"{"seeds": ["x y"]}"#), 400);
         // A `GET` never changes anything.
         assert_eq!(refused("GET", "/v1/leave", ""), 404);
         let own = json!({ "id": control.handle.read(Node::id) }).to_string();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use gossip_mio::gossip_core::{AddressRange, Encryption, Key, Name, Value};
 
-use super::{Range, Settings};
+use super::{Advertise, Range, Settings};
 #[cfg(unix)]
 use crate::control::tcp::Http;
 use crate::report::Format;
@@ -30,13 +30,14 @@ pub(crate) struct Flags {
     #[arg(long, env = "GOSSIP_BIND", value_name = "IP:PORT", value_parser = parse::address)]
     bind: Option<SocketAddr>,
 
-    /// The address that peers use to reach this node, if it differs from the bound one (NAT,
-    /// 0.0.0.0)
-    #[arg(long, env = "GOSSIP_ADVERTISE", value_name = "IP:PORT", value_parser = parse::address)]
-    advertise: Option<SocketAddr>,
+    /// The IP address, host name or interface at which peers reach this node. Defaults to the bound
+    /// address, or for 0.0.0.0 and :: to the host's only routable address, with the bound port
+    #[arg(long, env = "GOSSIP_ADVERTISE", value_name = "HOST[:PORT]", value_parser = str::parse::<Advertise>)]
+    advertise: Option<Advertise>,
 
-    /// A node to join through; repeatable. Host names are resolved periodically
-    #[arg(long = "seed", env = "GOSSIP_SEED", value_name = "HOST:PORT", value_parser = parse::item(str::parse::<String>))]
+    /// A node to join through (default port 7946), or an SRV name like _gossip._udp.example;
+    /// repeatable. Names are resolved periodically
+    #[arg(long = "seed", env = "GOSSIP_SEED", value_name = "HOST[:PORT]", value_parser = parse::item(str::parse::<String>))]
     seeds: Vec<String>,
 
     /// Let this node start a cluster if no seed answers. Otherwise it is not ready until it finds a

@@ -2,6 +2,7 @@
 //!
 //! [`Settings`] holds all of it, in the structure of the file. [`flags`] applies the flags.
 
+mod address;
 mod file;
 mod flags;
 mod protocol;
@@ -27,6 +28,7 @@ use crate::report::Format;
 use crate::roster::Roster;
 use crate::{Failure, parse, store};
 
+use address::Advertise;
 pub(crate) use flags::Flags;
 use protocol::Protocol;
 
@@ -36,8 +38,9 @@ use protocol::Protocol;
 pub(crate) struct Settings {
     preset: Preset,
     name: Option<Name>,
+    #[serde(deserialize_with = "address::bind")]
     bind: SocketAddr,
-    advertise: Option<SocketAddr>,
+    advertise: Option<Advertise>,
     cluster: String,
     datacenter: Option<Name>,
     bridge: bool,
@@ -262,7 +265,9 @@ impl Settings {
     /// Builds the node's configuration, and reads the key file if there is one.
     pub(crate) fn config(&self) -> Result<(Config, Option<KeyFile>), Failure> {
         let mut config = Config::new(self.name()?.as_str(), self.bind);
-        config.advertise = self.advertise;
+        if let Some(advertise) = &self.advertise {
+            advertise.apply(&mut config);
+        }
         config.seeds.clone_from(&self.seeds);
         let node = &mut config.node;
         self.protocol.apply(node);
@@ -291,12 +296,8 @@ impl Settings {
     /// Validates the settings without starting an agent.
     pub(crate) fn check(&self) -> Result<Config, Failure> {
         let (config, _) = self.config()?;
-        let mut local = config.bind;
-        if local.port() == 0 {
-            // Any port can stand in for the one that the OS would choose.
-            local.set_port(1);
-        }
-        config.node(local, [0; 32], SystemTime::now().into())?;
+        let trial = address::with_placeholders(&config);
+        trial.node(trial.bind, [0; 32], SystemTime::now().into())?;
         if let Some(folder) = &self.state_dir
             && folder.exists()
             && !folder.is_dir()
