@@ -1,4 +1,4 @@
-//! How long it takes until others know what a node knows.
+//! Convergence times of the member table.
 
 use core::mem;
 use core::time::Duration;
@@ -8,28 +8,29 @@ use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::time::Instant;
 
-/// Measures the time from a change of a node's table until an exchange finds the tables of both sides equal, and how long ago
-/// an exchange has last done so.
+/// Measures the time from a change in a node's member table until an exchange finds a peer with the
+/// same table, and the time since the last such exchange.
 #[derive(Debug, Default)]
 pub struct Convergence {
-    /// That of the table at the last look.
+    /// The table hash at the previous sample.
     hash: u128,
-    /// How many exchanges had found the tables equal at the last look.
+    /// The number of exchanges that had found equal tables at the previous sample.
     agreed: u64,
-    /// When one has last done so, or since when others are there. `None` while the node is alone.
+    /// The time of the last such exchange, or else of the first peer. `None` while alone.
     settled: Option<Instant>,
-    /// When the table has changed first since then.
+    /// The time of the first change that has not converged yet.
     changed: Option<Instant>,
     times: Durations,
 }
 
 impl Convergence {
-    /// Looks at the node. An adapter does so in each turn of its loop. It takes a time that does not depend on the cluster.
+    /// Samples the node in O(1). An adapter calls this in every turn of its event loop.
     pub fn look(&mut self, now: Instant, node: &Node) {
         self.compare(now, node.table_hash(), &node.metrics());
     }
 
-    /// How long it has taken so far. Changes between two such exchanges count as one, from the first of them on.
+    /// The convergence times so far. Changes between two exchanges that found equal tables count
+    /// once, from the first change.
     #[must_use]
     pub const fn times(&self) -> Durations {
         self.times
@@ -40,7 +41,7 @@ impl Convergence {
         let agreed = metrics.exchanges_in_agreement;
         let has_agreed = mem::replace(&mut self.agreed, agreed) != agreed;
         if metrics.live < 2 {
-            // Nobody is there who could know the same.
+            // There is no peer to converge with.
             (self.settled, self.changed) = (None, None);
             return;
         }
@@ -49,14 +50,14 @@ impl Convergence {
         }
         self.settled.get_or_insert(now);
         if has_changed {
-            // An exchange of the same turn may have come before the change.
+            // An exchange in the same turn may have preceded the change, so it does not count.
             self.changed.get_or_insert(now);
         } else if has_agreed && let Some(changed) = self.changed.take() {
             self.times.note(now.saturating_since(changed));
         }
     }
 
-    /// How long ago an exchange has last found the tables equal. Zero while the node knows no other live member.
+    /// The time since an exchange last found equal tables, or zero if there is no live peer.
     #[must_use]
     pub fn unsettled(&self, now: Instant) -> Duration {
         let settled = self.settled.map(|at| now.saturating_since(at));
@@ -69,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_ends_with_the_first_exchange_after_the_last_change() {
+    fn convergence_ends_at_the_first_agreeing_exchange_after_the_last_change() {
         let mut convergence = Convergence::default();
         // The time in seconds, the hash, exchanges that agreed, and live members.
         let mut look = |second, hash, agreed, live| {
@@ -80,10 +81,10 @@ mod tests {
             let times = convergence.times;
             (times.count(), times.sum().as_secs())
         };
-        assert_eq!(look(1, 7, 0, 1), (0, 0), "it is alone");
+        assert_eq!(look(1, 7, 0, 1), (0, 0), "no peers");
         assert_eq!(look(100, 8, 0, 2), (0, 0));
         assert_eq!(look(101, 8, 0, 2), (0, 0));
-        assert_eq!(look(102, 9, 1, 2), (0, 0), "one changes and one agrees");
+        assert_eq!(look(102, 9, 1, 2), (0, 0), "change and agreement");
         assert_eq!(look(103, 9, 2, 2), (1, 3));
         assert_eq!(look(200, 9, 3, 2), (1, 3), "nothing has changed");
         assert_eq!(look(201, 10, 3, 2), (1, 3));
@@ -91,14 +92,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_unsettled_since_an_exchange_has_last_found_the_tables_equal() {
+    fn unsettled_is_the_time_since_the_last_agreeing_exchange() {
         let mut convergence = Convergence::default();
         for (second, hash, agreed, live, expected) in [
             (1, 7, 0, 1, 0),
             (50, 8, 0, 2, 0),
             (53, 8, 0, 2, 3),
             (54, 8, 1, 2, 0),
-            // Another one has changed, and this one refuses what it tells.
+            // A peer's table has changed, and this node rejects the update.
             (60, 8, 1, 2, 6),
             (61, 9, 2, 2, 0),
             (70, 9, 2, 1, 0),

@@ -1,17 +1,17 @@
-//! How often something took how long.
+//! A latency histogram.
 
 use core::time::Duration;
 
-/// How often something took how long: a histogram as Prometheus has it.
+/// A histogram of durations with fixed buckets, in the style of Prometheus.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Durations {
-    /// How many were within a limit and beyond the one before; the last is beyond all.
+    /// The samples per bucket, not cumulative. The last bucket has no upper bound.
     counts: [u64; 13],
     sum: Duration,
 }
 
 impl Durations {
-    /// The limits between which durations are counted.
+    /// The inclusive upper bounds of the buckets.
     pub const LIMITS: [Duration; 12] = [
         Duration::from_millis(1),
         Duration::from_millis(5),
@@ -27,7 +27,8 @@ impl Durations {
         Duration::from_secs(60),
     ];
 
-    /// Counts one more.
+    /// Records a sample.
+    #[doc(alias = "observe")]
     pub fn note(&mut self, took: Duration) {
         let at = Self::LIMITS.iter().take_while(|limit| took > **limit);
         if let Some(count) = self.counts.get_mut(at.count()) {
@@ -36,7 +37,7 @@ impl Durations {
         self.sum = self.sum.saturating_add(took);
     }
 
-    /// For each limit, how many were no longer than that.
+    /// The cumulative buckets: each upper bound with the number of samples at or below it.
     pub fn within(&self) -> impl Iterator<Item = (Duration, u64)> + '_ {
         let counts = self.counts.iter().scan(0_u64, |sum, count| {
             *sum = sum.saturating_add(*count);
@@ -45,13 +46,13 @@ impl Durations {
         Self::LIMITS.into_iter().zip(counts)
     }
 
-    /// How many there were.
+    /// The number of samples.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }
 
-    /// The sum of all.
+    /// The sum of all samples.
     #[must_use]
     pub const fn sum(&self) -> Duration {
         self.sum
@@ -64,7 +65,7 @@ mod tests {
     use std::vec::Vec;
 
     #[test]
-    fn each_counts_for_all_limits_that_it_keeps() {
+    fn buckets_are_cumulative_and_include_their_bound() {
         let mut durations = Durations::default();
         for millis in [0, 1, 2, 100, 61_000] {
             durations.note(Duration::from_millis(millis));

@@ -6,17 +6,17 @@ use alloc::vec::Vec;
 use crate::map::Reading;
 use crate::node::Node;
 
-/// The maximum number of keys without a value that one hold of the lock skips.
+/// The maximum number of keys without a value that are skipped per lock acquisition.
 const MAX_SKIPPED: usize = 4096;
 
-/// How often a page starts again because a delta took effect, before it is read in one hold.
+/// How often an applied delta may restart a page before it is read under a single lock.
 const MAX_RESTARTS: u32 = 4;
 
 /// Reads the first `limit` entries of [`Node::entries_after`], each converted by `convert`.
 ///
-/// `read` calls its argument with the node locked. One call is enough unless thousands of deleted or
-/// expired keys, or keys of a delta that is being merged, lie in between. A page never mixes the states
-/// before and after a delta.
+/// `read` calls its argument with the node locked. One call is enough unless the page spans
+/// thousands of keys that are deleted, expired or part of a delta that is being merged. A page
+/// never mixes the states before and after a delta.
 pub fn read_page<T>(
     mut read: impl FnMut(&mut dyn FnMut(&Node)),
     (prefix, after): (&str, &str),
@@ -65,7 +65,7 @@ mod tests {
     use crate::{Command, Config, Identity, Instant, Key, UnixTime, Value};
 
     #[test]
-    fn a_page_behind_many_tombstones_takes_several_holds_of_the_lock() {
+    fn a_page_behind_many_tombstones_releases_the_lock_in_between() {
         let identity = Identity::new("a", "127.0.0.1:1".parse().unwrap()).unwrap();
         let (now, wall) = (Instant::ORIGIN, UnixTime::from_millis(1 << 40));
         let mut node = Node::new(Config::lan(), identity, [1; 32], now, wall).unwrap();
@@ -78,13 +78,13 @@ mod tests {
             }
         }
         let page = |after, limit| {
-            let mut holds = 0;
+            let mut locks = 0;
             let read = |view: &mut dyn FnMut(&Node)| {
-                holds += 1;
+                locks += 1;
                 view(&node);
             };
             let keys = read_page(read, ("k", after), limit, |_, key, _| Some(key.to_string()));
-            (keys.join(" "), holds)
+            (keys.join(" "), locks)
         };
         assert_eq!(page("", 10), ("k0000 k4500 k9000".into(), 3));
         assert_eq!(page("k0000", 1), ("k4500".into(), 2));
