@@ -1,19 +1,17 @@
-//! A node of a gossip cluster as an [async-std](https://docs.rs/async-std) task, over UDP.
+//! A gossip cluster node that runs as an [async-std](https://docs.rs/async-std) task, over UDP.
 //!
-//! The protocol lives in [`gossip_core`], which does no input or output. This crate gives it a
-//! socket, a clock and a task. [`spawn`] starts it and returns two things:
+//! The protocol is in [`gossip_core`], which does no I/O. This crate adds a socket, a clock and a
+//! task. [`spawn`] starts a node and returns:
 //!
-//! - a [`Handle`], cloneable, for any task or thread: [`Handle::command`] writes, [`Handle::read`]
-//!   looks at the node, [`Handle::leave`] and [`Handle::shutdown`] end it;
-//! - the [`Events`], a [`Stream`](futures_core::Stream) of what happens. They are pulled from the
-//!   node's own bounded queue: a consumer that stalls never holds up the node, and is told by
-//!   `Event::Lagged` when it has missed something.
+//! - a cloneable [`Handle`] for any task or thread: [`Handle::command`] writes, [`Handle::read`]
+//!   reads, and [`Handle::leave`] or [`Handle::shutdown`] stops the node;
+//! - [`Events`], a [`Stream`](futures_core::Stream) over the node's bounded event queue. A stalled
+//!   consumer never blocks the node, and receives `Event::Lagged` if it has missed events.
 //!
-//! Every future of this crate may be dropped at any time; nothing is lost by it. The node stops
-//! when it has left, when [`Handle::shutdown`] is called, or when the last [`Handle`] and the
-//! [`Events`] have been dropped.
+//! All futures are cancel-safe. The node stops when it has left, when [`Handle::shutdown`] is
+//! called, or when every [`Handle`] and the [`Events`] have been dropped.
 //!
-//! async-std is discontinued; the crate's README says what that means and what to use instead.
+//! async-std is discontinued. The crate's README explains what to use instead.
 //!
 //! ```
 //! use futures_lite::StreamExt;
@@ -44,7 +42,6 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod handle;
-mod shared;
 mod task;
 
 pub use gossip_core;

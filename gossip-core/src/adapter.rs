@@ -1,14 +1,15 @@
-//! What adapters over UDP sockets share. Each adapter re-exports it, so that all of them look alike to their
-//! users:
+//! Types and helpers shared by the UDP adapters, which re-export the types:
 //!
-//! - [`Config`]: what a node is started with;
-//! - [`SpawnError`]: why it could not be started;
-//! - [`Faults`]: what failed around it since;
-//! - [`Durations`]: how late it was, and how long [`Convergence`] took.
+//! - [`Config`]: the settings for starting a node;
+//! - [`SpawnError`]: the reason why it could not be started;
+//! - [`Faults`]: non-fatal failures of its socket, resolver and store;
+//! - [`Durations`]: histograms of event loop lag and of [`Convergence`] times.
 
 mod advertise;
 mod convergence;
 mod durations;
+#[doc(hidden)]
+pub mod host;
 mod paging;
 
 use alloc::format;
@@ -31,19 +32,19 @@ pub use convergence::Convergence;
 pub use durations::Durations;
 pub use paging::read_page;
 
-/// What an adapter starts a node with. Start from [`Config::new`] and change what differs. The settings of the
-/// protocol itself are in [`Config::node`].
+/// The settings for starting a node with an adapter. Create them with [`Config::new`], then change
+/// fields as needed. The protocol's own settings are in [`Config::node`].
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Config {
-    /// The settings of the protocol. Default [`Config::lan`](crate::Config::lan).
+    /// The protocol settings. Default [`Config::lan`](crate::Config::lan).
     pub node: crate::Config,
-    /// The node's name, which no other node of the cluster has. A node that starts again under the same name
-    /// is the same node.
+    /// The node's name, unique in the cluster. A node that restarts under the same name is the same
+    /// member.
     ///
-    /// Where hosts are named alike in several datacenters, put the datacenter first: `eu/db-1` and `us/db-1` are two nodes.
+    /// If host names repeat across datacenters, add a prefix, as in `eu/db-1` and `us/db-1`.
     pub name: String,
-    /// The local address to receive on. With port 0 the system chooses a free port.
+    /// The local address to bind. With port 0 the system chooses a free port.
     pub bind: SocketAddr,
     /// The address at which peers reach this node, if it differs from the bound one, as behind a
     /// NAT. Port 0 stands for the bound port.
@@ -68,7 +69,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// The defaults, for a node of this name that receives on this address.
+    /// The default settings for a node with this name and bind address.
     #[must_use]
     pub fn new(name: impl Into<String>, bind: SocketAddr) -> Self {
         Self {
@@ -82,29 +83,29 @@ impl Config {
         }
     }
 
-    /// The settings that work but lie outside what is recommended.
+    /// Warnings about settings that are valid but not recommended.
     #[must_use]
     pub fn warnings(&self) -> Vec<ConfigWarning> {
         let mut node = self.node.clone();
-        // Only the number of seeds is judged: any address may stand for one with a name.
+        // Only the number of seeds is checked, so any address can stand in for a name.
         let seeds = node.seeds.len().saturating_add(self.seeds.len());
         node.seeds.resize(seeds, self.bind);
         node.warnings()
     }
 
-    /// All seeds, those in `node.seeds` included.
+    /// All seeds, including those in `node.seeds`.
     ///
     /// # Errors
-    /// [`SeedError`] names the first text that is not a seed.
+    /// [`SeedError`] names the first invalid seed.
     pub fn seeds(&self) -> Result<SeedList, SeedError> {
         SeedList::parse(&self.node.seeds, &self.seeds)
     }
 
-    /// The node, for a socket that is bound to `local`. Its time begins at [`Instant::ORIGIN`]. `random` and
-    /// `wall` are as `seed` and `wall` of [`Node::new`].
+    /// Creates the node for a socket bound to `local`. Its time starts at [`Instant::ORIGIN`].
+    /// `random` and `wall` are the `seed` and `wall` arguments of [`Node::new`].
     ///
     /// # Errors
-    /// [`SpawnError`] if the settings, the name, the address or a seed cannot be used.
+    /// [`SpawnError`] if the settings, the name, the address or a seed is invalid.
     pub fn node(
         &self,
         local: SocketAddr,
@@ -117,7 +118,7 @@ impl Config {
         Ok(node)
     }
 
-    /// The node as [`Config::node`] makes it, with what its store holds: [`Node::restore`].
+    /// Creates the node like [`Config::node`], from its stored records. See [`Node::restore`].
     ///
     /// # Errors
     /// As [`Config::node`], and [`SpawnError::Restore`].
@@ -144,31 +145,31 @@ impl Config {
     }
 }
 
-/// Why an adapter could not start a node.
+/// The reason why an adapter could not start a node.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SpawnError {
-    /// A setting of the protocol cannot work.
+    /// A protocol setting is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The name cannot be used, or nobody can send to the address.
+    /// The name is invalid, or peers cannot send to the address.
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// A seed is malformed.
     #[error(transparent)]
     Seed(#[from] SeedError),
-    /// The node cannot begin with what its store holds.
+    /// The node cannot be restored from its store.
     #[error(transparent)]
     Restore(#[from] RestoreError),
     /// The address cannot be bound.
-    #[error("{}", refusal(address, source))]
+    #[error("{}", bind_message(address, source))]
     Bind {
         /// The address.
         address: SocketAddr,
-        /// What the system says.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The system refuses a resource that every node needs: a thread, a poll, random numbers.
+    /// The operating system could not provide a thread, a poller or random numbers.
     #[error("cannot allocate a system resource for the node: {0}; check the process limits")]
     System(#[source] io::Error),
     /// No address to advertise was found.
@@ -179,7 +180,7 @@ pub enum SpawnError {
     SrvUnsupported(String),
 }
 
-fn refusal(address: &SocketAddr, source: &io::Error) -> String {
+fn bind_message(address: &SocketAddr, source: &io::Error) -> String {
     match source.kind() {
         ErrorKind::AddrInUse => format!(
             "address {address} is in use: stop the program that uses it, or bind another port (0 picks a free one)"
@@ -194,36 +195,35 @@ fn refusal(address: &SocketAddr, source: &io::Error) -> String {
     }
 }
 
-/// Why a wait for agreement ended without agreement.
+/// The reason why a wait for agreement ended without agreement.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NoAgreement {
-    /// Time ran out.
+    /// The timeout elapsed. Holds each live member's value.
     #[error("no agreement yet: {} live members have a different value than this node", .0.differing().count())]
     Yet(Agreement),
-    /// The node refuses to watch the attribute, or has stopped.
+    /// The node cannot watch the attribute, or has stopped.
     #[error(transparent)]
     Refused(#[from] CommandError),
 }
 
-/// What failed around a node. None of it stops the node, and the adapter tries all of it again.
+/// Non-fatal failures of a node's socket, resolver and store. The node keeps running and retries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Faults {
-    /// Datagrams that the system refused to send: there is no route, a port is closed, the datagram is too
-    /// long, …
+    /// Failed sends, for example because there is no route or the datagram is too large.
     pub send: u64,
-    /// Errors that the system returned in place of a datagram, for example because a peer's port is closed.
+    /// Failed receives, for example an ICMP error because a peer's port is closed.
     pub receive: u64,
-    /// The names of seeds whose last look-up failed, each with the reason.
+    /// The seed names whose latest lookup failed, each with the error.
     pub unresolved: Vec<(String, String)>,
-    /// Why what the node keeps over restarts could not be written to its store last, if it could not.
+    /// The error of the store's latest commit, if it failed.
     pub store: Option<String>,
 }
 
-/// What has become of a wait for agreement on an attribute: the value that all live members show, or why the wait is in
-/// vain. `None` while it goes on. [`Node::begin_wait`] makes it cheap.
+/// The result of a wait for agreement on an attribute: the value that all live members have, or an
+/// error if the node is leaving. `None` while they differ. [`Node::begin_wait`] makes this O(1).
 #[must_use]
 pub fn agreed(node: &Node, key: &Key) -> Option<Result<Option<Value>, CommandError>> {
     if matches!(node.standing(), Standing::Leaving | Standing::Left) {
@@ -236,7 +236,7 @@ pub fn agreed(node: &Node, key: &Key) -> Option<Result<Option<Value>, CommandErr
     })
 }
 
-/// A copy of what [`Node::get`] reads, for callers that cannot keep the node waiting.
+/// An owned copy of the value from [`Node::get`], for use after the node is unlocked.
 #[must_use]
 pub fn get(node: &Node, key: &Key) -> Option<Value> {
     Value::new(node.get(key)?.value).ok()
@@ -249,14 +249,13 @@ pub fn holds_value(node: &Node, key: &Key) -> bool {
     node.holds_value(key)
 }
 
-/// A copy of what [`Node::entries`] reads: the keys of the shared map that begin with `prefix`, in order, each
-/// with its value.
+/// An owned copy of [`Node::entries`]: the map entries whose keys start with `prefix`, in order.
 #[must_use]
 pub fn entries(node: &Node, prefix: &str) -> Vec<(Key, Value)> {
     page(node, prefix, "", usize::MAX)
 }
 
-/// A copy of the first `limit` entries that [`Node::entries_after`] reads.
+/// An owned copy of the first `limit` entries of [`Node::entries_after`].
 #[must_use]
 pub fn page(node: &Node, prefix: &str, after: &str, limit: usize) -> Vec<(Key, Value)> {
     let owned = |(key, value)| Some((Key::new(key).ok()?, Value::new(value).ok()?));
@@ -282,9 +281,9 @@ mod tests {
     }
 
     #[test]
-    fn the_error_about_an_address_names_the_remedy() {
+    fn a_bind_error_names_the_remedy() {
         let address = "127.0.0.1:7946".parse().unwrap();
-        let told = |kind: ErrorKind| {
+        let message = |kind: ErrorKind| {
             let source = io::Error::from(kind);
             SpawnError::Bind { address, source }.to_string()
         };
@@ -303,7 +302,7 @@ mod tests {
             ),
             (ErrorKind::Other, "cannot bind 127.0.0.1:7946: other error"),
         ] {
-            assert!(told(kind).starts_with(expected), "{}", told(kind));
+            assert!(message(kind).starts_with(expected), "{}", message(kind));
         }
     }
 
@@ -317,8 +316,8 @@ mod tests {
 
         config.advertise = Some("10.0.0.1:0".parse().unwrap());
         let made = node(&config).unwrap();
-        let told = made.member(made.id()).unwrap().address();
-        assert_eq!(told.to_string(), "10.0.0.1:4000");
+        let advertised = made.member(made.id()).unwrap().address();
+        assert_eq!(advertised.to_string(), "10.0.0.1:4000");
 
         config.seeds = vec!["no where".into()];
         assert!(matches!(node(&config), Err(SpawnError::Seed(_))));
@@ -343,7 +342,11 @@ mod tests {
         }
         assert_eq!((pages, after.as_str()), (vec![2, 2, 1], "b/5"));
         assert_eq!(entries(&node, "b/").len(), 5);
-        assert_eq!(page(&node, "b/", "a", 9).len(), 5, "after a key before all");
-        assert_eq!(page(&node, "b/", "c", 9), [], "after a key behind all");
+        assert_eq!(
+            page(&node, "b/", "a", 9).len(),
+            5,
+            "cursor before the prefix"
+        );
+        assert_eq!(page(&node, "b/", "c", 9), [], "cursor past the prefix");
     }
 }

@@ -1,19 +1,17 @@
-//! A node of a gossip cluster on a thread of its own, over UDP.
+//! A gossip cluster node that runs on its own thread, over UDP.
 //!
-//! The protocol lives in [`gossip_core`], which does no input or output. This crate gives it a
-//! socket, a clock and a thread: one blocking [mio](https://docs.rs/mio) event loop for each node.
-//! [`spawn`] starts it and returns two things:
+//! The protocol is in [`gossip_core`], which does no I/O. This crate adds a socket, a clock and one
+//! [mio](https://docs.rs/mio) event loop per node. [`spawn`] starts a node and returns:
 //!
-//! - a [`Handle`], cloneable, for any thread: [`Handle::command`] writes, [`Handle::read`] looks at
-//!   the node, [`Handle::leave`] and [`Handle::shutdown`] end it;
-//! - the [`Events`], an iterator over what happens. They are pulled from the node's own bounded
-//!   queue: a consumer that stalls never holds up the node, and is told by `Event::Lagged` when it
-//!   has missed something.
+//! - a cloneable [`Handle`] for any thread: [`Handle::command`] writes, [`Handle::read`] reads, and
+//!   [`Handle::leave`] or [`Handle::shutdown`] stops the node;
+//! - [`Events`], an iterator over the node's bounded event queue. A stalled consumer never blocks
+//!   the node, and receives `Event::Lagged` if it has missed events.
 //!
 //! An idle node sleeps until its next deadline. The node stops when it has left, when
-//! [`Handle::shutdown`] is called, or when the last [`Handle`] and the [`Events`] have been dropped.
+//! [`Handle::shutdown`] is called, or when every [`Handle`] and the [`Events`] have been dropped.
 //!
-//! Two nodes find each other:
+//! Two nodes that discover each other:
 //!
 //! ```
 //! use gossip_mio::gossip_core::{Command, Event, Key, Value};
@@ -42,27 +40,19 @@
 //!
 //! # Features
 //!
-//! - `async` brings the module `nonblocking`: the same node for programs that `await`, on tokio, smol,
-//!   async-std or any other runtime.
-//! - `store`: a node keeps its map, its attributes and the addresses of members on disk (`restore`).
-//! - `encryption`: authenticated encryption, as `gossip-core` has it.
-//! - `cli` builds the `gossip` command-line agent. Nothing in it is of use to a library user.
+//! - `async`: the `nonblocking` module, an async API for tokio, smol or any other runtime.
+//! - `store`: persistence of the map, the attributes and peers' addresses (`restore`).
+//! - `encryption`: authenticated encryption with shared keys.
+//! - `serde`: serde support for events, commands, members and metrics.
+//! - `srv`: seeds that are DNS SRV names.
+//! - `cli`: the `gossip` command-line agent. It adds nothing to the library.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod driver;
+mod event_loop;
 mod handle;
 #[cfg(feature = "async")]
 pub mod nonblocking;
-mod resolver;
-mod shared;
-#[cfg_attr(
-    not(feature = "async"),
-    expect(
-        dead_code,
-        reason = "only the nonblocking interface has tasks that wait"
-    )
-)]
-mod tasks;
+mod park;
 
 pub use gossip_core;
 

@@ -25,6 +25,8 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod advertise;
+#[doc(hidden)]
+pub mod host;
 mod interfaces;
 mod lookup;
 mod mapping;

@@ -46,6 +46,7 @@ mod backend;
 mod creation;
 mod database;
 mod file;
+mod host;
 mod writer;
 
 use std::io;

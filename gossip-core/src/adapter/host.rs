@@ -1,0 +1,231 @@
+//! The state and logic that `gossip-mio` and `gossip-async-std` share.
+//!
+//! **Not covered by the compatibility promise.** This module may change in any release, so its
+//! users pin the exact version of this crate.
+//!
+//! [`start`] puts a node behind a lock and returns the three parts that use it:
+//!
+//! - an [`Owner`], on which [`handle_methods`](crate::handle_methods) builds an adapter's `Handle`;
+//! - an [`EventStream`], which an adapter's `Events` wraps;
+//! - a [`Driver`], which the adapter's event loop feeds with the results of its I/O.
+//!
+//! Nothing here opens a socket or starts a thread, and the caller supplies the [`Clock`], the
+//! [`Network`] and the [`Storage`]. Every wait, including the event loop's, registers a [`Waker`].
+
+mod driver;
+mod methods;
+mod state;
+#[cfg(test)]
+mod tests;
+mod waiters;
+mod waits;
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::fmt::Debug;
+use core::net::SocketAddr;
+use core::ops::Deref;
+use core::task::{Context, Poll, Waker};
+use core::time::Duration;
+use std::time::SystemTime;
+
+use super::{Config, Durations, Faults, SpawnError};
+use crate::command::{Command, CommandError, Key};
+use crate::node::Node;
+use crate::time::Instant;
+
+pub use driver::{Driver, Next};
+pub use state::Host;
+pub use waits::{AgreementWait, EventStream};
+
+/// The clocks that a host reads.
+#[derive(Clone, Copy, Debug)]
+pub struct Clock {
+    /// The monotonic clock, normally [`std::time::Instant::now`].
+    pub monotonic: fn() -> std::time::Instant,
+    /// The wall clock, normally [`SystemTime::now`].
+    pub wall: fn() -> SystemTime,
+}
+
+/// Name resolution and address translation. Called with the node locked, so it must never block.
+pub trait Network: Debug + Send {
+    /// Sets the waker to wake when [`poll_seeds`](Self::poll_seeds) has work. Waking it locks the
+    /// node, so the methods of this trait must not do so.
+    fn set_waker(&mut self, waker: Waker);
+    /// Replaces the seeds. They reach the node in the next [`poll_seeds`](Self::poll_seeds).
+    ///
+    /// # Errors
+    /// A seed is invalid, and nothing has changed.
+    fn set_seeds(&mut self, seeds: &[String]) -> Result<(), SpawnError>;
+    /// Applies finished lookups and starts those that are due. Returns when to call it again.
+    fn poll_seeds(&mut self, now: Instant, node: &mut Node, faults: &mut Faults)
+    -> Option<Instant>;
+    /// Translates a destination from the node's form to the socket's.
+    fn outgoing(&self, to: SocketAddr) -> SocketAddr;
+    /// Translates a source from the socket's form to the node's.
+    fn incoming(&self, from: SocketAddr) -> SocketAddr;
+}
+
+/// A node's persistent store. The methods are those of `gossip_store::Store`, which depends on this
+/// crate and therefore cannot be named here.
+pub trait Storage: Debug + Send + Sync {
+    /// Takes the records that were loaded when the store was opened.
+    fn take_records(&mut self) -> Vec<(Vec<u8>, Vec<u8>)>;
+    /// Queues the node's changes if the pace allows it. Otherwise returns the time left.
+    fn follow(&self, node: &mut Node) -> Option<Duration>;
+    /// Queues the node's changes regardless of the pace. Returns the latest batch number.
+    fn catch_up(&self, node: &mut Node) -> u64;
+    /// Blocks until a batch is durable. Returns `None` if `timeout` elapses first.
+    fn wait(&self, batch: u64, timeout: Duration) -> Option<()>;
+    /// Polls whether a batch is durable.
+    fn poll_stored(&self, cx: &Context<'_>, batch: u64) -> Poll<()>;
+    /// The error of the latest commit, if it failed.
+    fn failure(&self) -> Option<String>;
+    /// Commits the queued batches and closes the store. Blocks on the disk, and returns the error
+    /// if batches were lost.
+    fn close(&self) -> Option<String>;
+}
+
+/// Creates the node for a socket bound to `local`, restoring it from `store` if there is one.
+///
+/// # Errors
+/// As [`Config::node`] and [`Config::restore`].
+pub fn start(
+    config: &Config,
+    local: SocketAddr,
+    random: [u8; 32],
+    clock: Clock,
+    network: Box<dyn Network>,
+    mut store: Option<Box<dyn Storage>>,
+) -> Result<(Owner, EventStream, Driver), SpawnError> {
+    // Restoring takes time, and the node's origin must be the moment at which `wall` was read.
+    let (origin, wall) = ((clock.monotonic)(), (clock.wall)().into());
+    let node = match &mut store {
+        Some(store) => config.restore(local, random, wall, store.take_records())?,
+        None => config.node(local, random, wall)?,
+    };
+    let host = Host::new(node, network, store.map(Arc::from), local, clock, origin);
+    let owner = Owner(Arc::new(StopOnDrop(host.clone())));
+    Ok((owner.clone(), EventStream::new(owner), Driver::new(host)))
+}
+
+/// A [`Host`] that keeps the node running. The node stops when the last clone is dropped.
+#[derive(Clone, Debug)]
+pub struct Owner(Arc<StopOnDrop>);
+
+impl Deref for Owner {
+    type Target = Host;
+
+    fn deref(&self) -> &Host {
+        &self.0.0
+    }
+}
+
+#[derive(Debug)]
+struct StopOnDrop(Host);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        self.0.stop();
+    }
+}
+
+/// The operations that never wait. [`handle_methods`](crate::handle_methods) documents them.
+impl Host {
+    /// Applies a command and wakes the event loop.
+    ///
+    /// # Errors
+    /// As [`Node::handle_command`], or [`CommandError::Stopped`].
+    pub fn command(&self, command: Command) -> Result<(), CommandError> {
+        self.lock().command(command)
+    }
+
+    /// Deletes a map key, and returns whether the node held a value for it.
+    ///
+    /// # Errors
+    /// As [`Host::command`].
+    pub fn delete(&self, key: Key) -> Result<bool, CommandError> {
+        let mut state = self.lock();
+        let existed = state.node.holds_value(&key);
+        state.command(Command::Delete { key })?;
+        Ok(existed)
+    }
+
+    /// Calls `view` with the node locked.
+    pub fn read<R>(&self, view: impl FnOnce(&Node) -> R) -> R {
+        let mut state = self.lock();
+        if state.is_running() {
+            // Views such as phi depend on the time, which the node learns only from its inputs.
+            let now = state.now();
+            state.node.handle_timeout(now);
+        }
+        view(&state.node)
+    }
+
+    /// Replaces the seeds. Addresses apply before it returns.
+    ///
+    /// # Errors
+    /// As [`Network::set_seeds`].
+    pub fn set_seeds(&self, seeds: &[String]) -> Result<(), SpawnError> {
+        let mut state = self.lock();
+        state.network.set_seeds(seeds)?;
+        state.poll_seeds();
+        state.request_turn();
+        Ok(())
+    }
+
+    /// The non-fatal failures so far.
+    #[must_use]
+    pub fn faults(&self) -> Faults {
+        self.lock().faults.clone()
+    }
+
+    /// Whether the node accepts commands.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.lock().is_running()
+    }
+
+    /// The time since the event loop's last turn.
+    #[must_use]
+    pub fn last_turn(&self) -> Duration {
+        let state = self.lock();
+        state.now().saturating_since(state.last_turn)
+    }
+
+    /// How late the event loop has been for its deadlines.
+    #[must_use]
+    pub fn lag(&self) -> Durations {
+        self.lock().lag
+    }
+
+    /// How long membership changes have taken to converge.
+    #[must_use]
+    pub fn convergence(&self) -> Durations {
+        self.lock().convergence.times()
+    }
+
+    /// The time since a peer was last found to have the same member table.
+    #[must_use]
+    pub fn unsettled(&self) -> Duration {
+        let state = self.lock();
+        state.convergence.unsettled(state.now())
+    }
+
+    /// Queues all unsaved changes. Returns the store and the batch number to wait for, or `None` if
+    /// there is no open store.
+    #[must_use]
+    pub fn begin_flush(&self) -> Option<(Arc<dyn Storage>, u64)> {
+        let mut state = self.lock();
+        let store = state.store.clone()?;
+        let batch = store.catch_up(&mut state.node);
+        Some((store, batch))
+    }
+
+    /// Asks the event loop to stop, without notifying peers.
+    pub fn stop(&self) {
+        self.lock().stop();
+    }
+}

@@ -1,0 +1,291 @@
+//! The public methods of every adapter's `Handle`, with their documentation.
+
+/// Expands to the methods of a `Handle`. Not covered by the compatibility promise.
+///
+/// Invoke it inside `impl Handle` with `blocking` or `async`, which selects the form of the methods
+/// that wait. The handle provides two private methods, of which `within` is `async` in an `async`
+/// handle:
+///
+/// ```text
+/// fn host(&self) -> &Host;
+/// fn within<T>(&self, timeout: Duration, future: impl Future<Output = T>) -> Option<T>;
+/// ```
+///
+/// `feature = "store"` and the documentation links refer to the invoking crate.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! handle_methods {
+    (blocking) => { $crate::handle_methods!(@methods blocking); };
+    (async) => { $crate::handle_methods!(@methods nonblocking async await); };
+
+    // A blocking wait on the store leaves no waker behind when it times out.
+    (@stored blocking $handle:ident $store:ident $batch:ident $timeout:ident) => {
+        $store.wait($batch, $timeout)
+    };
+    (@stored nonblocking $handle:ident $store:ident $batch:ident $timeout:ident) => {
+        $handle.within($timeout, ::std::future::poll_fn(|cx| $store.poll_stored(cx, $batch))).await
+    };
+
+    // Runs a future that has no timeout.
+    (@complete blocking $handle:ident $future:expr) => {
+        loop {
+            if let Some(output) = $handle.within(::std::time::Duration::MAX, $future) {
+                break output;
+            }
+        }
+    };
+    (@complete nonblocking $handle:ident $future:expr) => { $future.await };
+
+    (@methods $mode:ident $($async:tt $await:tt)?) => {
+        /// Applies a command and wakes the node to send the result. Never waits for the network.
+        ///
+        /// # Errors
+        /// As [`Node::handle_command`](gossip_core::Node::handle_command), or
+        /// [`CommandError::Stopped`](gossip_core::CommandError::Stopped) if the node has stopped.
+        pub fn command(&self, command: $crate::Command) -> Result<(), $crate::CommandError> {
+            self.host().command(command)
+        }
+
+        /// Calls `view` with the node's current state, or with its final state if it has stopped.
+        ///
+        /// The node is locked during the call, so copy what you need and return. Using a handle or
+        /// the events of this node inside `view` deadlocks.
+        pub fn read<R>(&self, view: impl FnOnce(&$crate::Node) -> R) -> R {
+            self.host().read(view)
+        }
+
+        /// Writes a key of the shared map, with last-write-wins and no TTL. For other options, use
+        /// [`Command::Put`](gossip_core::Command::Put).
+        ///
+        /// # Errors
+        /// As [`Handle::command`].
+        pub fn put(
+            &self,
+            key: $crate::Key,
+            value: $crate::Value,
+        ) -> Result<(), $crate::CommandError> {
+            self.command($crate::Command::put(key, value))
+        }
+
+        /// Adds to a counter in the shared map. See [`Command::Add`](gossip_core::Command::Add).
+        ///
+        /// # Errors
+        /// As [`Handle::command`].
+        pub fn add(&self, key: $crate::Key, by: i64) -> Result<(), $crate::CommandError> {
+            self.command($crate::Command::Add { key, by })
+        }
+
+        /// Deletes a key of the shared map, and returns whether this node held a value for it. See
+        /// [`Command::Delete`](gossip_core::Command::Delete).
+        ///
+        /// If it held none, nothing is deleted and the key may still arrive from a peer. A node
+        /// that has just started can lack keys even after
+        /// [`Event::MapSynced`](gossip_core::Event::MapSynced).
+        ///
+        /// # Errors
+        /// As [`Handle::command`].
+        pub fn delete(&self, key: $crate::Key) -> Result<bool, $crate::CommandError> {
+            self.host().delete(key)
+        }
+
+        /// The value of a key in the shared map. See [`Node::get`](gossip_core::Node::get).
+        #[must_use]
+        pub fn get(&self, key: &$crate::Key) -> Option<$crate::Value> {
+            self.read(|node| $crate::adapter::get(node, key))
+        }
+
+        /// Whether a key of the shared map was deleted or has expired, as opposed to never written.
+        /// See [`Node::is_deleted`](gossip_core::Node::is_deleted).
+        #[must_use]
+        pub fn is_deleted(&self, key: &$crate::Key) -> bool {
+            self.read(|node| node.is_deleted(key))
+        }
+
+        /// The value of a counter in the shared map. See [`Node::count`](gossip_core::Node::count).
+        #[must_use]
+        pub fn count(&self, key: &$crate::Key) -> i64 {
+            self.read(|node| node.count(key))
+        }
+
+        /// The entries of the shared map whose keys start with `prefix`, in key order.
+        ///
+        /// The node is locked while they are copied, so use [`Handle::page`] for a large map.
+        #[must_use]
+        pub fn entries(&self, prefix: &str) -> Vec<($crate::Key, $crate::Value)> {
+            self.read(|node| $crate::adapter::entries(node, prefix))
+        }
+
+        /// The first `limit` entries whose keys start with `prefix` and sort after `after`.
+        ///
+        /// Pass `""` for the first page, and the last key of a page for the next one. Concurrent
+        /// writes may or may not be included.
+        #[must_use]
+        pub fn page(
+            &self,
+            prefix: &str,
+            after: &str,
+            limit: usize,
+        ) -> Vec<($crate::Key, $crate::Value)> {
+            $crate::adapter::read_page(
+                |view| self.read(view),
+                (prefix, after),
+                limit,
+                |_, key, reading| {
+                    Some(($crate::Key::new(key).ok()?, $crate::Value::new(reading.value).ok()?))
+                },
+            )
+        }
+
+        /// Limits map events to keys that start with one of `prefixes`. See
+        /// [`Command::WatchMap`](gossip_core::Command::WatchMap).
+        ///
+        /// # Errors
+        /// [`CommandError::TooManyWatched`](gossip_core::CommandError::TooManyWatched), or as
+        /// [`Handle::command`].
+        pub fn watch_map(&self, prefixes: Vec<$crate::Key>) -> Result<(), $crate::CommandError> {
+            self.command($crate::Command::WatchMap { prefixes })
+        }
+
+        /// The address to which the node's socket is bound.
+        #[must_use]
+        pub fn local_addr(&self) -> ::std::net::SocketAddr {
+            self.host().local_addr()
+        }
+
+        /// The non-fatal failures of the socket, name resolution and the store so far.
+        #[must_use]
+        pub fn faults(&self) -> $crate::adapter::Faults {
+            self.host().faults()
+        }
+
+        /// Whether the node is running. [`Handle::read`] still works after it has stopped.
+        #[must_use]
+        pub fn is_running(&self) -> bool {
+            self.host().is_running()
+        }
+
+        /// Whether the node has joined its cluster and received the shared map, or why not. See
+        /// [`Node::readiness`](gossip_core::Node::readiness).
+        ///
+        /// No event reports a change. A node that was shut down keeps its last readiness, so a
+        /// readiness probe should also check [`Handle::is_running`].
+        #[must_use]
+        pub fn readiness(&self) -> $crate::Readiness {
+            self.read($crate::Node::readiness)
+        }
+
+        /// The time since the node's event loop last ran, for liveness checks.
+        ///
+        /// The loop runs at least once per gossip interval, even when idle. After many intervals it
+        /// is hung or starved of CPU time, and the process should be restarted.
+        #[must_use]
+        pub fn last_turn(&self) -> ::std::time::Duration {
+            self.host().last_turn()
+        }
+
+        /// A histogram of how late the event loop has handled its timers since the node started.
+        ///
+        /// Lag comes from an overloaded machine or executor, or from a slow closure passed to
+        /// [`Handle::read`]. At half an interval or more, peers occasionally suspect the node.
+        #[must_use]
+        pub fn lag(&self) -> $crate::adapter::Durations {
+            self.host().lag()
+        }
+
+        /// A histogram of the time from a change in the member table until an exchange found a peer
+        /// with the same table. Changes between two such exchanges count once, from the first.
+        #[must_use]
+        pub fn convergence(&self) -> $crate::adapter::Durations {
+            self.host().convergence()
+        }
+
+        /// The time since an exchange last found a peer with the same member table, or zero while
+        /// the node knows no other live member.
+        ///
+        /// In an idle cluster this is one or two intervals. Beyond ten, the node has diverged from
+        /// its peers: they cannot reach each other, or one side rejects the other's updates.
+        #[must_use]
+        pub fn unsettled(&self) -> ::std::time::Duration {
+            self.host().unsettled()
+        }
+
+        /// Replaces all seeds. Each is the text form of a [`Seed`](gossip_core::Seed).
+        ///
+        /// Addresses apply immediately. Names are resolved in the background and periodically, like
+        /// those in [`Config::seeds`](crate::Config#structfield.seeds). If there are only names,
+        /// the previous seeds stay in use during the first lookup.
+        ///
+        /// # Errors
+        /// [`SpawnError::Seed`](crate::SpawnError::Seed) names the first invalid seed, and the
+        /// seeds are unchanged.
+        pub fn set_seeds(&self, seeds: &[String]) -> Result<(), $crate::adapter::SpawnError> {
+            self.host().set_seeds(seeds)
+        }
+
+        /// Waits until the node's current state is durable on the local disk, so that it survives a
+        /// restart without help from peers.
+        ///
+        /// # Errors
+        /// [`NotStored`](crate::NotStored) if `timeout` elapses or the node has no open store.
+        #[cfg(feature = "store")]
+        pub $($async)? fn flush(
+            &self,
+            timeout: ::std::time::Duration,
+        ) -> Result<(), ::gossip_store::NotStored> {
+            use ::gossip_store::NotStored;
+            let (store, batch) = self.host().begin_flush().ok_or(NotStored::NoStore)?;
+            let stored = $crate::handle_methods!(@stored $mode self store batch timeout);
+            stored.ok_or_else(|| NotStored::Late(store.failure()))
+        }
+
+        /// Waits until all live members have the same value for an attribute, and returns it, or
+        /// `None` if none of them has the attribute.
+        ///
+        /// The value can differ from the one that this node set, if it was changed in the meantime.
+        ///
+        /// # Errors
+        /// [`NoAgreement`](crate::NoAgreement) holds each member's value if `timeout` elapses, or
+        /// the reason why the node cannot wait.
+        pub $($async)? fn wait_agreement(
+            &self,
+            key: &$crate::Key,
+            timeout: ::std::time::Duration,
+        ) -> Result<Option<$crate::Value>, $crate::adapter::NoAgreement> {
+            let wait = self.host().begin_agreement(key)?;
+            let reached = self.within(timeout, wait.reached())$(.$await)?;
+            reached.unwrap_or_else(|| wait.timed_out())
+        }
+
+        /// Leaves the cluster gracefully. The node stops once it has announced its departure. See
+        /// [`Command::Leave`](gossip_core::Command::Leave).
+        ///
+        /// To rejoin, wait for [`Handle::join`] and call [`spawn`] again with the same
+        /// [`Config`](crate::Config). Peers see the same member, but the handle is a new one, so a
+        /// program that shares its handle should keep it behind a lock.
+        ///
+        /// # Errors
+        /// [`CommandError::Stopped`](gossip_core::CommandError::Stopped) if the node has stopped.
+        pub fn leave(&self) -> Result<(), $crate::CommandError> {
+            self.command($crate::Command::Leave)
+        }
+
+        /// Stops the node immediately without notifying its peers, which see a crash.
+        pub fn shutdown(&self) {
+            self.host().stop();
+        }
+
+        /// Waits until the node has stopped, like [`std::thread::JoinHandle::join`]. It does not
+        /// join a cluster and does not stop the node: call [`Handle::leave`] or
+        /// [`Handle::shutdown`] first.
+        ///
+        /// When it returns, the socket and the store are closed.
+        /// [`Faults::store`](crate::Faults::store) shows whether any data could not be stored, and
+        /// is therefore lost.
+        ///
+        /// # Errors
+        /// The I/O error, if the node stopped because its socket failed.
+        pub $($async)? fn join(&self) -> ::std::io::Result<()> {
+            $crate::handle_methods!(@complete $mode self self.host().join())
+        }
+    };
+}

@@ -1,0 +1,206 @@
+//! The node's lock and the state behind it.
+
+use alloc::boxed::Box;
+use alloc::sync::{Arc, Weak};
+use alloc::task::Wake;
+use core::net::SocketAddr;
+use core::ops::{Deref, DerefMut};
+use std::io;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::waiters::{Interest, Released, Waiters};
+use super::{Clock, Network, Storage};
+use crate::adapter::{Convergence, Durations, Faults};
+use crate::command::{Command, CommandError};
+use crate::node::Node;
+use crate::time::Instant;
+
+/// A shared reference to a node. Unlike an [`Owner`](super::Owner), it does not keep it running.
+#[derive(Clone, Debug)]
+pub struct Host {
+    state: Arc<Mutex<State>>,
+    local: SocketAddr,
+}
+
+#[derive(Debug)]
+pub(super) struct State {
+    pub(super) node: Node,
+    pub(super) phase: Phase,
+    pub(super) faults: Faults,
+    pub(super) last_turn: Instant,
+    pub(super) lag: Durations,
+    pub(super) convergence: Convergence,
+    pub(super) network: Box<dyn Network>,
+    /// Taken and closed when the event loop finishes.
+    pub(super) store: Option<Arc<dyn Storage>>,
+    pub(super) waiters: Waiters,
+    /// Whether the event loop has been given work since its current turn began.
+    pub(super) needs_turn: bool,
+    /// Behind the lock, so that the times which reach the node are in order.
+    clock: Clock,
+    origin: std::time::Instant,
+}
+
+#[derive(Debug)]
+pub(super) enum Phase {
+    Running,
+    /// Commands are refused, but the socket and the store may still be open.
+    Stopping,
+    /// The socket and the store are closed. Holds the error that ended the event loop, if any.
+    Ended(Option<Arc<io::Error>>),
+}
+
+impl Host {
+    pub(super) fn new(
+        node: Node,
+        network: Box<dyn Network>,
+        store: Option<Arc<dyn Storage>>,
+        local: SocketAddr,
+        clock: Clock,
+        origin: std::time::Instant,
+    ) -> Self {
+        let state = Arc::new(Mutex::new(State {
+            node,
+            phase: Phase::Running,
+            faults: Faults::default(),
+            last_turn: Instant::ORIGIN,
+            lag: Durations::default(),
+            convergence: Convergence::default(),
+            network,
+            store,
+            waiters: Waiters::default(),
+            needs_turn: false,
+            clock,
+            origin,
+        }));
+        let waker = Arc::new(TurnWaker(Arc::downgrade(&state)));
+        Guard::new(&state).network.set_waker(waker.into());
+        Self { state, local }
+    }
+
+    /// The address to which the node's socket is bound.
+    #[must_use]
+    pub const fn local_addr(&self) -> SocketAddr {
+        self.local
+    }
+
+    pub(super) fn lock(&self) -> Guard<'_> {
+        Guard::new(&self.state)
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_locked(&self) -> bool {
+        matches!(
+            self.state.try_lock(),
+            Err(std::sync::TryLockError::WouldBlock)
+        )
+    }
+}
+
+impl State {
+    pub(super) fn now(&self) -> Instant {
+        Instant::from_origin((self.clock.monotonic)().saturating_duration_since(self.origin))
+    }
+
+    pub(super) const fn is_running(&self) -> bool {
+        matches!(self.phase, Phase::Running)
+    }
+
+    pub(super) const fn has_ended(&self) -> bool {
+        matches!(self.phase, Phase::Ended(_))
+    }
+
+    pub(super) fn command(&mut self, command: Command) -> Result<(), CommandError> {
+        if !self.is_running() {
+            return Err(CommandError::Stopped);
+        }
+        let now = self.now();
+        self.update_wall_clock(now);
+        self.node.handle_command(now, command)?;
+        self.request_turn();
+        Ok(())
+    }
+
+    /// Passes the wall clock to the node. It may have been stepped, and it keeps running during a
+    /// suspend, when the monotonic clock does not.
+    pub(super) fn update_wall_clock(&mut self, now: Instant) {
+        let wall = (self.clock.wall)().into();
+        // Only a node that is leaving refuses this, and it needs no wall clock.
+        let _ = self
+            .node
+            .handle_command(now, Command::SetWallClock { wall });
+    }
+
+    /// Lets the resolver update the node's seeds. Returns its next deadline.
+    pub(super) fn poll_seeds(&mut self) -> Option<Instant> {
+        if !self.is_running() {
+            return None;
+        }
+        let now = self.now();
+        self.network
+            .poll_seeds(now, &mut self.node, &mut self.faults)
+    }
+
+    /// Wakes the event loop. A burst of requests wakes it once.
+    pub(super) fn request_turn(&mut self) {
+        if !core::mem::replace(&mut self.needs_turn, true) {
+            self.waiters.wake(|interest| interest == Interest::Work);
+        }
+    }
+
+    pub(super) fn stop(&mut self) {
+        if self.is_running() {
+            self.phase = Phase::Stopping;
+            self.request_turn();
+            self.waiters.wake(|interest| interest == Interest::Change);
+        }
+    }
+}
+
+/// Requests a turn of the event loop. The reference is weak because the state owns this waker.
+struct TurnWaker(Weak<Mutex<State>>);
+
+impl Wake for TurnWaker {
+    fn wake(self: Arc<Self>) {
+        if let Some(state) = self.0.upgrade() {
+            Guard::new(&state).request_turn();
+        }
+    }
+}
+
+/// The only way to reach the [`State`]. It wakes and drops released wakers after unlocking.
+pub(super) struct Guard<'a> {
+    // Fields are dropped in this order.
+    state: MutexGuard<'a, State>,
+    released: Released,
+}
+
+impl<'a> Guard<'a> {
+    /// Ignores poisoning, so that a panic in a closure passed to `read` affects only its caller.
+    fn new(state: &'a Mutex<State>) -> Self {
+        Self {
+            state: state.lock().unwrap_or_else(PoisonError::into_inner),
+            released: Released::default(),
+        }
+    }
+}
+
+impl Deref for Guard<'_> {
+    type Target = State;
+
+    fn deref(&self) -> &State {
+        &self.state
+    }
+}
+
+impl DerefMut for Guard<'_> {
+    fn deref_mut(&mut self) -> &mut State {
+        &mut self.state
+    }
+}
+
+impl Drop for Guard<'_> {
+    fn drop(&mut self) {
+        self.released = self.state.waiters.take_released();
+    }
+}

@@ -1,0 +1,309 @@
+//! The host on a manual clock, with no socket.
+
+use core::cell::Cell;
+use core::pin::pin;
+use core::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
+use std::io::{self, ErrorKind};
+use std::sync::{LazyLock, Mutex};
+use std::task::Wake;
+use std::{thread_local, vec};
+
+use super::driver::MAX_RECEIVE_ERRORS;
+use super::*;
+use crate::Value;
+
+thread_local! {
+    static ELAPSED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+const CLOCK: Clock = Clock {
+    monotonic: || {
+        static ORIGIN: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
+        *ORIGIN + ELAPSED.get()
+    },
+    wall: || SystemTime::UNIX_EPOCH + Duration::from_secs(1_767_225_600) + ELAPSED.get(),
+};
+
+#[derive(Debug)]
+struct NoNames;
+
+impl Network for NoNames {
+    fn set_waker(&mut self, _: Waker) {}
+    fn set_seeds(&mut self, _: &[String]) -> Result<(), SpawnError> {
+        Ok(())
+    }
+    fn poll_seeds(&mut self, _: Instant, _: &mut Node, _: &mut Faults) -> Option<Instant> {
+        None
+    }
+    fn outgoing(&self, to: SocketAddr) -> SocketAddr {
+        to
+    }
+    fn incoming(&self, from: SocketAddr) -> SocketAddr {
+        from
+    }
+}
+
+/// A store whose commits fail. `on_close` runs while it is being closed.
+#[derive(Debug, Default)]
+struct FullDisk {
+    on_close: Arc<Mutex<Option<Waker>>>,
+}
+
+impl Storage for FullDisk {
+    fn take_records(&mut self) -> Vec<(Vec<u8>, Vec<u8>)> {
+        Vec::new()
+    }
+    fn follow(&self, _: &mut Node) -> Option<Duration> {
+        None
+    }
+    fn catch_up(&self, _: &mut Node) -> u64 {
+        1
+    }
+    fn wait(&self, _: u64, _: Duration) -> Option<()> {
+        None
+    }
+    fn poll_stored(&self, _: &Context<'_>, _: u64) -> Poll<()> {
+        Poll::Pending
+    }
+    fn failure(&self) -> Option<String> {
+        Some("disk full".into())
+    }
+    fn close(&self) -> Option<String> {
+        if let Some(waker) = self.on_close.lock().unwrap().take() {
+            waker.wake();
+        }
+        self.failure()
+    }
+}
+
+/// A node whose seed never answers, so it keeps joining and has no events and no agreement.
+fn joining(store: Option<Box<dyn Storage>>) -> (Owner, EventStream, Driver) {
+    let mut config = Config::new("a", "10.0.0.1:7946".parse().unwrap());
+    config.node.seeds = vec!["10.0.0.2:7946".parse().unwrap()];
+    config.node.interval = Duration::from_secs(60);
+    start(
+        &config,
+        config.bind,
+        [1; 32],
+        CLOCK,
+        Box::new(NoNames),
+        store,
+    )
+    .unwrap()
+}
+
+fn turn(driver: &mut Driver) -> Next {
+    driver.begin_turn();
+    while driver.poll_transmit().is_some() {
+        assert!(driver.handle_sent(Ok(0)).is_ready());
+    }
+    driver.end_turn()
+}
+
+/// A waker that counts its wake-ups, and panics if it is woken or dropped under the lock.
+struct Probe(Host, Arc<AtomicU32>);
+
+impl Wake for Probe {
+    fn wake(self: Arc<Self>) {
+        assert!(!self.0.is_locked(), "woken under the lock");
+        self.1.fetch_add(1, SeqCst);
+    }
+}
+
+impl Drop for Probe {
+    fn drop(&mut self) {
+        assert!(!self.0.is_locked(), "dropped under the lock");
+    }
+}
+
+/// A new waker each time, so that the host holds the last reference to it.
+fn probe(host: &Host, wakeups: &Arc<AtomicU32>) -> Waker {
+    Arc::new(Probe(host.clone(), Arc::clone(wakeups))).into()
+}
+
+fn poll<F: Future>(future: core::pin::Pin<&mut F>, waker: Waker) -> Poll<F::Output> {
+    future.poll(&mut Context::from_waker(&waker))
+}
+
+fn put() -> Command {
+    Command::put(Key::new("key").unwrap(), Value::default())
+}
+
+#[test]
+fn icmp_errors_never_stop_the_node() {
+    let (host, _events, mut driver) = joining(None);
+    let errors: [fn() -> io::Error; 5] = [
+        || io::Error::from_raw_os_error(10052),
+        || ErrorKind::ConnectionReset.into(),
+        || ErrorKind::ConnectionRefused.into(),
+        || ErrorKind::HostUnreachable.into(),
+        || ErrorKind::NetworkUnreachable.into(),
+    ];
+    for error in errors {
+        for _ in 0..2 * MAX_RECEIVE_ERRORS {
+            let result = driver.handle_received(Err(error()), &[]);
+            assert!(result.is_ok(), "{}", error());
+        }
+    }
+    assert_eq!(host.faults().receive, 10 * u64::from(MAX_RECEIVE_ERRORS));
+}
+
+#[test]
+fn only_consecutive_receive_errors_mean_that_the_socket_is_lost() {
+    let (host, _events, mut driver) = joining(None);
+    let mut receive = |result| driver.handle_received(result, &[0]);
+    for recovery in [
+        Ok((1, host.local_addr())),
+        Err(ErrorKind::WouldBlock.into()),
+    ] {
+        for _ in 1..MAX_RECEIVE_ERRORS {
+            assert!(receive(Err(ErrorKind::NotConnected.into())).is_ok());
+        }
+        assert!(receive(recovery).is_ok());
+    }
+    let lost =
+        (1..=MAX_RECEIVE_ERRORS).find(|_| receive(Err(ErrorKind::NotConnected.into())).is_err());
+    assert_eq!(lost, Some(MAX_RECEIVE_ERRORS));
+}
+
+#[test]
+fn a_datagram_is_kept_until_it_is_sent_or_refused() {
+    let (host, _events, mut driver) = joining(None);
+    driver.begin_turn();
+    let first = driver.poll_transmit().unwrap().1.to_vec();
+    assert!(
+        driver
+            .handle_sent(Err(ErrorKind::WouldBlock.into()))
+            .is_pending()
+    );
+    assert!(
+        driver
+            .handle_sent(Err(ErrorKind::Interrupted.into()))
+            .is_ready()
+    );
+    assert_eq!(driver.poll_transmit().unwrap().1, first);
+    assert_eq!(host.faults().send, 0);
+    assert!(
+        driver
+            .handle_sent(Err(ErrorKind::PermissionDenied.into()))
+            .is_ready()
+    );
+    assert_eq!((driver.pending(), host.faults().send), (None, 1));
+}
+
+#[test]
+fn a_burst_of_commands_wakes_the_loop_once_and_none_is_missed() {
+    let (host, _events, mut driver) = joining(None);
+    let wakeups = Arc::default();
+    turn(&mut driver);
+    assert!(driver.poll_work(&probe(&host, &wakeups)).is_pending());
+    for _ in 0..3 {
+        host.command(put()).unwrap();
+    }
+    assert_eq!(wakeups.load(SeqCst), 1);
+
+    // This command arrives after the loop has drained the node's datagrams.
+    driver.begin_turn();
+    host.command(put()).unwrap();
+    driver.end_turn();
+    assert!(driver.poll_work(&probe(&host, &wakeups)).is_ready());
+}
+
+#[test]
+fn cancelled_waits_leave_no_waker_and_no_deadline() {
+    let (host, mut events, mut driver) = joining(None);
+    let (key, wakeups) = (Key::new("schema").unwrap(), Arc::default());
+    let idle = turn(&mut driver);
+    {
+        let wait = host.begin_agreement(&key).unwrap();
+        let mut agreed = pin!(host.timeout(Duration::from_nanos(1), wait.reached()));
+        let mut joined = pin!(host.join());
+        for _ in 0..2 {
+            assert!(poll(agreed.as_mut(), probe(&host, &wakeups)).is_pending());
+            assert!(poll(joined.as_mut(), probe(&host, &wakeups)).is_pending());
+            let waker = probe(&host, &wakeups);
+            assert!(events.poll_next(&Context::from_waker(&waker)).is_pending());
+        }
+        assert_eq!(host.lock().waiters.len(), 4);
+    }
+    drop(events);
+    assert_eq!(host.lock().waiters.len(), 0);
+    assert_eq!((turn(&mut driver), wakeups.load(SeqCst)), (idle, 0));
+}
+
+#[test]
+fn a_stalled_task_is_woken_once_for_its_deadline() {
+    let (host, _events, mut driver) = joining(None);
+    let (timeout, wakeups) = (Duration::from_millis(1), Arc::default());
+    turn(&mut driver);
+    let mut never = pin!(host.timeout(timeout, core::future::pending::<()>()));
+    assert!(poll(never.as_mut(), probe(&host, &wakeups)).is_pending());
+    assert!(driver.poll_work(Waker::noop()).is_ready());
+    assert_eq!(turn(&mut driver), Next::Wait(Some(timeout)));
+    assert_eq!(wakeups.load(SeqCst), 0);
+
+    ELAPSED.set(ELAPSED.get() + timeout);
+    for _ in 0..2 {
+        assert_ne!(turn(&mut driver), Next::Wait(Some(Duration::ZERO)));
+        assert_eq!(wakeups.load(SeqCst), 1);
+    }
+    assert_eq!(poll(never, probe(&host, &wakeups)), Poll::Ready(None));
+}
+
+#[test]
+fn a_flush_that_can_never_succeed_ends_with_the_node() {
+    let (host, _events, driver) = joining(Some(Box::new(FullDisk::default())));
+    let (store, batch) = host.begin_flush().unwrap();
+    let stored = core::future::poll_fn(|cx| store.poll_stored(cx, batch));
+    let mut flush = pin!(host.timeout(Duration::from_secs(1), stored));
+    let wakeups = Arc::default();
+    assert!(poll(flush.as_mut(), probe(&host, &wakeups)).is_pending());
+    driver.finish(Ok(()));
+    assert_eq!(wakeups.load(SeqCst), 1);
+    assert_eq!(poll(flush, probe(&host, &wakeups)), Poll::Ready(None));
+    assert_eq!(host.faults().store.as_deref(), Some("disk full"));
+}
+
+#[test]
+fn no_write_is_accepted_after_the_last_batch() {
+    struct Writer(Host, AtomicU64);
+    impl Wake for Writer {
+        fn wake(self: Arc<Self>) {
+            assert_eq!(self.0.command(put()), Err(CommandError::Stopped));
+            self.1.fetch_add(1, SeqCst);
+        }
+    }
+    let store = FullDisk::default();
+    let on_close = Arc::clone(&store.on_close);
+    let (host, _events, driver) = joining(Some(Box::new(store)));
+    let writer = Arc::new(Writer(Host::clone(&host), AtomicU64::new(0)));
+    *on_close.lock().unwrap() = Some(Arc::clone(&writer).into());
+    driver.finish(Err(ErrorKind::NotConnected.into()));
+    assert_eq!(writer.1.load(SeqCst), 1);
+}
+
+#[test]
+fn a_dropped_event_loop_ends_every_wait() {
+    let (host, mut events, mut driver) = joining(None);
+    let wakeups = Arc::default();
+    let mut joined = pin!(host.join());
+    assert!(poll(joined.as_mut(), probe(&host, &wakeups)).is_pending());
+    turn(&mut driver);
+    assert_eq!(wakeups.load(SeqCst), 0);
+    drop(driver);
+    assert_eq!(wakeups.load(SeqCst), 1);
+    assert!(matches!(
+        poll(joined, probe(&host, &wakeups)),
+        Poll::Ready(Err(_))
+    ));
+    assert_eq!(events.try_next(), Poll::Ready(None));
+}
+
+#[test]
+fn the_node_stops_when_its_last_owner_is_dropped() {
+    let (host, events, mut driver) = joining(None);
+    drop(host);
+    assert!(matches!(turn(&mut driver), Next::Wait(_)));
+    drop(events);
+    assert_eq!(turn(&mut driver), Next::Exit);
+}

@@ -1,0 +1,190 @@
+//! The operations that wait. All of them are cancel-safe and independent of any runtime.
+
+use alloc::sync::Arc;
+use core::future::poll_fn;
+use core::pin::pin;
+use core::task::{Context, Poll, Waker};
+use core::time::Duration;
+use std::io;
+
+use super::Owner;
+use super::state::{Host, Phase, State};
+use super::waiters::{Interest, WaiterId};
+use crate::adapter::{NoAgreement, agreed};
+use crate::command::{CommandError, Key, Value};
+use crate::event::Event;
+
+/// A slot for one waker, which is cleared on drop.
+#[derive(Debug)]
+pub(super) struct Waiter {
+    host: Host,
+    id: WaiterId,
+    interest: Interest,
+}
+
+impl Waiter {
+    pub(super) fn new(host: &Host, interest: Interest) -> Self {
+        let id = host.lock().waiters.new_id();
+        let host = host.clone();
+        Self { host, id, interest }
+    }
+
+    /// Checks a condition and registers the waker under one lock, so that no wake-up is missed.
+    pub(super) fn poll<T>(
+        &self,
+        waker: &Waker,
+        check: impl FnOnce(&mut State) -> Poll<T>,
+    ) -> Poll<T> {
+        // Declared before the guard, so that an unused clone is dropped after unlocking.
+        let waker = waker.clone();
+        let mut state = self.host.lock();
+        let result = check(&mut state);
+        if result.is_pending() {
+            state.waiters.register(self.id, self.interest, waker);
+        }
+        result
+    }
+
+    async fn until<T>(&self, mut check: impl FnMut(&mut State) -> Poll<T>) -> T {
+        poll_fn(|cx| self.poll(cx.waker(), &mut check)).await
+    }
+}
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        self.host.lock().waiters.deregister(self.id);
+    }
+}
+
+/// The consumer of a node's event queue. It keeps the node running.
+#[derive(Debug)]
+pub struct EventStream {
+    waiter: Waiter,
+    owner: Owner,
+}
+
+impl EventStream {
+    pub(super) fn new(owner: Owner) -> Self {
+        let waiter = Waiter::new(&owner, Interest::Event);
+        Self { waiter, owner }
+    }
+
+    /// Polls for the next event. `None` means that the node has ended and the queue is empty.
+    pub fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Option<Event>> {
+        self.waiter.poll(cx.waker(), next_event)
+    }
+
+    /// Like [`EventStream::poll_next`], without registering a waker.
+    pub fn try_next(&mut self) -> Poll<Option<Event>> {
+        next_event(&mut self.owner.lock())
+    }
+}
+
+fn next_event(state: &mut State) -> Poll<Option<Event>> {
+    match state.node.poll_event() {
+        None if !state.has_ended() => Poll::Pending,
+        event => Poll::Ready(event),
+    }
+}
+
+impl Host {
+    /// Waits until the socket and the store are closed.
+    ///
+    /// # Errors
+    /// The error that ended the event loop.
+    pub async fn join(&self) -> io::Result<()> {
+        let outcome = |state: &mut State| match &state.phase {
+            Phase::Running | Phase::Stopping => Poll::Pending,
+            Phase::Ended(None) => Poll::Ready(Ok(())),
+            Phase::Ended(Some(error)) => {
+                Poll::Ready(Err(io::Error::new(error.kind(), Arc::clone(error))))
+            }
+        };
+        Waiter::new(self, Interest::End).until(outcome).await
+    }
+
+    /// Limits a future's duration with the event loop's timer, for callers without a runtime.
+    ///
+    /// Returns `None` if `timeout` elapses first, or if the node ends, which stops the timer.
+    pub async fn timeout<T>(
+        &self,
+        timeout: Duration,
+        future: impl Future<Output = T>,
+    ) -> Option<T> {
+        let deadline = self.lock().now().saturating_add(timeout);
+        let timer = Waiter::new(self, Interest::Deadline(deadline));
+        let (mut future, mut is_armed) = (pin!(future), false);
+        poll_fn(|cx| {
+            // The timer is read first, so that a future which completes as the node ends still wins.
+            let expired = timer.poll(cx.waker(), |state| {
+                if state.has_ended() || state.now() >= deadline {
+                    return Poll::Ready(None);
+                }
+                if !core::mem::replace(&mut is_armed, true) {
+                    // The event loop may be asleep until after the deadline.
+                    state.request_turn();
+                }
+                Poll::Pending
+            });
+            match future.as_mut().poll(cx) {
+                Poll::Ready(output) => Poll::Ready(Some(output)),
+                Poll::Pending => expired,
+            }
+        })
+        .await
+    }
+
+    /// Starts to track agreement on an attribute.
+    ///
+    /// # Errors
+    /// As [`Node::begin_wait`](crate::Node::begin_wait), or [`CommandError::Stopped`].
+    pub fn begin_agreement<'a>(&'a self, key: &'a Key) -> Result<AgreementWait<'a>, CommandError> {
+        let mut state = self.lock();
+        if !state.is_running() {
+            return Err(CommandError::Stopped);
+        }
+        state.node.begin_wait(key)?;
+        Ok(AgreementWait { host: self, key })
+    }
+}
+
+/// A wait for agreement on an attribute. The node tracks the attribute until this is dropped.
+#[derive(Debug)]
+pub struct AgreementWait<'a> {
+    host: &'a Host,
+    key: &'a Key,
+}
+
+impl AgreementWait<'_> {
+    /// Waits until all live members have the same value.
+    ///
+    /// # Errors
+    /// [`NoAgreement::Refused`] if the node leaves or stops.
+    pub async fn reached(&self) -> Result<Option<Value>, NoAgreement> {
+        let check = |state: &mut State| self.check(state).map_or(Poll::Pending, Poll::Ready);
+        Waiter::new(self.host, Interest::Change).until(check).await
+    }
+
+    /// The result of a wait that has timed out.
+    ///
+    /// # Errors
+    /// [`NoAgreement::Yet`], unless the wait has just completed.
+    pub fn timed_out(&self) -> Result<Option<Value>, NoAgreement> {
+        let state = self.host.lock();
+        self.check(&state)
+            .unwrap_or_else(|| Err(NoAgreement::Yet(state.node.agreement(self.key))))
+    }
+
+    fn check(&self, state: &State) -> Option<Result<Option<Value>, NoAgreement>> {
+        if !state.is_running() {
+            return Some(Err(CommandError::Stopped.into()));
+        }
+        Some(agreed(&state.node, self.key)?.map_err(NoAgreement::from))
+    }
+}
+
+impl Drop for AgreementWait<'_> {
+    fn drop(&mut self) {
+        self.host.lock().node.end_wait(self.key);
+    }
+}

@@ -1,0 +1,40 @@
+//! Lets the adapters' shared host use a [`Store`].
+
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use gossip_core::Node;
+use gossip_core::adapter::host::Storage;
+
+use crate::{Record, Store};
+
+#[doc(hidden)]
+impl Storage for Store {
+    fn take_records(&mut self) -> Vec<Record> {
+        self.take_records()
+    }
+
+    fn follow(&self, node: &mut Node) -> Option<Duration> {
+        self.follow(node)
+    }
+
+    fn catch_up(&self, node: &mut Node) -> u64 {
+        self.catch_up(node)
+    }
+
+    fn wait(&self, batch: u64, timeout: Duration) -> Option<()> {
+        self.wait(batch, timeout).ok()
+    }
+
+    fn poll_stored(&self, cx: &Context<'_>, batch: u64) -> Poll<()> {
+        self.poll_stored(cx, batch)
+    }
+
+    fn failure(&self) -> Option<String> {
+        self.failure()
+    }
+
+    fn close(&self) -> Option<String> {
+        self.close()
+    }
+}
