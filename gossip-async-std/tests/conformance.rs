@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_std::future::timeout;
 use async_std::task::block_on;
-use conformance::suite::{self, Adapter, NoEvent, Spec, StartError};
+use conformance::suite::{self, Adapter, NoEvent, PollEvent, SetSeeds, Spec, StartError};
 use futures_lite::StreamExt;
 use gossip_async_std::gossip_core::{Command, CommandError, Event, Node};
 
@@ -25,6 +25,14 @@ impl Adapter for AsyncStd {
         config.node = spec.config;
         let (handle, events) = block_on(gossip_async_std::spawn(config))?;
         Ok((Handle(handle), Events(events)))
+    }
+
+    fn seed_setter(&self) -> Option<SetSeeds<Handle>> {
+        Some(|handle, seeds| Ok(handle.0.set_seeds(seeds)?))
+    }
+
+    fn event_poller(&self) -> Option<PollEvent<Events>> {
+        Some(|events, cx| events.0.poll_next(cx))
     }
 }
 

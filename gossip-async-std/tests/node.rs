@@ -1,7 +1,9 @@
 //! What the conformance suite does not ask: names among the seeds, and futures that are dropped.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
+use std::fmt::Debug;
 use std::future::Future;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::thread;
 use std::time::Duration;
 
@@ -9,7 +11,7 @@ use async_std::future::timeout;
 use async_std::task::block_on;
 use futures_lite::{FutureExt, StreamExt, future};
 use gossip_async_std::gossip_core::{
-    self, Command, CommandError, Event, JoinCause, Key, MAX_WATCHED, Node, NodeId, Value,
+    self, Command, CommandError, Event, JoinCause, Key, MAX_WATCHED, Node, NodeId, Readiness, Value,
 };
 use gossip_async_std::{Config, Events, Handle, NoAgreement, SpawnError, spawn};
 
@@ -232,6 +234,42 @@ fn a_node_tells_how_long_it_takes_until_another_knows_the_same() {
         let (_b, _) = start("b", vec![a.local_addr().to_string()]).await;
         soon(async {
             while a.convergence().count() == 0 {
+                future::yield_now().await;
+            }
+        })
+        .await;
+    });
+}
+
+/// Auto traits follow from private fields, so a change of those can break callers unnoticed.
+#[test]
+fn handles_events_and_futures_can_cross_threads() {
+    fn shareable<T: Send + Sync + Unpin + UnwindSafe + RefUnwindSafe + Debug>(_: &T) {}
+    fn spawnable<T: Send + Sync>(_: T) {}
+    spawnable(spawn(config("a")));
+    let node = block_on(spawn(config("a"))).unwrap();
+    shareable(&node);
+    spawnable(node.0.join());
+    spawnable(
+        node.0
+            .wait_agreement(&Key::new("schema").unwrap(), Duration::MAX),
+    );
+    #[cfg(feature = "store")]
+    spawnable(node.0.flush(Duration::MAX));
+    assert!(format!("{:?}", node.0).starts_with("Handle("));
+}
+
+#[test]
+fn a_node_is_ready_once_it_has_reached_its_cluster() {
+    block_on(async {
+        let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        let (a, _events) = start("a", Vec::new()).await;
+        let (b, mut events) = start("b", vec![silent.local_addr().unwrap().to_string()]).await;
+        assert!(events.any(|event| event == Event::MapSynced).await);
+        assert_eq!(b.readiness(), Readiness::NoSeedAnswered);
+        b.set_seeds(&[a.local_addr().to_string()]).unwrap();
+        soon(async {
+            while b.readiness() != Readiness::Ready {
                 future::yield_now().await;
             }
         })

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use conformance::suite::{self, Adapter, NoEvent, Spec, StartError};
+use conformance::suite::{self, Adapter, NoEvent, SetSeeds, Spec, StartError};
 use gossip_mio::gossip_core::{Command, CommandError, Event, Node};
 
 struct Mio;
@@ -22,6 +22,10 @@ impl Adapter for Mio {
         config.node = spec.config;
         let (handle, events) = gossip_mio::spawn(config)?;
         Ok((Handle(handle), Events(events)))
+    }
+
+    fn seed_setter(&self) -> Option<SetSeeds<Handle>> {
+        Some(|handle, seeds| Ok(handle.0.set_seeds(seeds)?))
     }
 }
 

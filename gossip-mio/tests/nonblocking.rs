@@ -2,7 +2,9 @@
 //! stall, waits with a limit. Nothing here needs a runtime but the executors themselves.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
+use std::fmt::Debug;
 use std::net::UdpSocket;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -152,4 +154,22 @@ async fn a_node_whose_executor_is_blocked_is_not_taken_for_dead() {
 
 fn is_down(event: &Event, wanted: NodeId) -> bool {
     matches!(event, Event::MemberDown { id, .. } if *id == wanted)
+}
+
+/// Auto traits follow from private fields, so a change of those can break callers unnoticed.
+#[test]
+fn handles_events_and_futures_can_cross_threads() {
+    fn shareable<T: Send + Sync + Unpin + UnwindSafe + RefUnwindSafe + Debug>(_: &T) {}
+    fn spawnable<T: Send + Sync>(_: T) {}
+    let config = Config::new("a", "127.0.0.1:0".parse().unwrap());
+    spawnable(spawn(config.clone()));
+    let blocking = gossip_mio::spawn(config).unwrap();
+    shareable(&blocking);
+    let (handle, events) = (Handle::from(blocking.0), Events::from(blocking.1));
+    shareable(&(&handle, events));
+    spawnable(handle.join());
+    spawnable(handle.wait_agreement(&Key::new("schema").unwrap(), LIMIT));
+    #[cfg(feature = "store")]
+    spawnable(handle.flush(LIMIT));
+    assert!(format!("{handle:?}").starts_with("Handle("));
 }

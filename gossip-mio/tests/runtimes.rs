@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use conformance::suite::{self, Adapter, NoEvent, Spec, StartError};
+use conformance::suite::{self, Adapter, NoEvent, PollEvent, SetSeeds, Spec, StartError};
 use futures_lite::{FutureExt, StreamExt};
 use gossip_mio::gossip_core::{Command, CommandError, Event, Node};
 use gossip_mio::nonblocking;
@@ -51,6 +51,14 @@ impl Adapter for Runtime {
         config.node = spec.config;
         let (handle, events) = self.block_on(nonblocking::spawn(config))?;
         Ok((Handle(handle), Events(*self, events)))
+    }
+
+    fn seed_setter(&self) -> Option<SetSeeds<Handle>> {
+        Some(|handle, seeds| Ok(handle.0.set_seeds(seeds)?))
+    }
+
+    fn event_poller(&self) -> Option<PollEvent<Events>> {
+        Some(|events, cx| events.1.poll_next(cx))
     }
 }
 

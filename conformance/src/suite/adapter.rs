@@ -1,5 +1,6 @@
 //! The traits through which the suite drives an adapter.
 
+use core::task::{Context, Poll};
 use core::time::Duration;
 use std::error::Error;
 use std::net::{SocketAddr, UdpSocket};
@@ -22,6 +23,12 @@ pub struct Spec {
 
 /// The adapter's error for a failed start. The suite inspects its message.
 pub type StartError = Box<dyn Error + Send + Sync>;
+
+/// An adapter's way to replace a node's seeds with addresses and host names, given as text.
+pub type SetSeeds<H> = fn(&H, &[String]) -> Result<(), StartError>;
+
+/// An adapter's way to poll for the next event, like `Stream::poll_next`.
+pub type PollEvent<E> = fn(&mut E, &mut Context<'_>) -> Poll<Option<Event>>;
 
 /// An adapter under test. All methods block, so an async adapter blocks on its runtime.
 ///
@@ -51,6 +58,18 @@ pub trait Adapter: Send + Sync + Sized + 'static {
             Ability::FullSocket,
             "a loopback socket's send buffer never fills",
         )]
+    }
+
+    /// The function that replaces seeds, if the adapter resolves host names. Without it, the cases
+    /// about seed names are skipped.
+    fn seed_setter(&self) -> Option<SetSeeds<Self::Handle>> {
+        None
+    }
+
+    /// The function that polls events, if the adapter is asynchronous. Without it, the cases about
+    /// wakers are skipped.
+    fn event_poller(&self) -> Option<PollEvent<Self::Events>> {
+        None
     }
 
     /// Makes a node's socket full or writable. Called only with [`Ability::FullSocket`].

@@ -34,7 +34,9 @@ use std::thread;
 
 use libtest_mimic::{Arguments, Failed, Trial};
 
-pub use adapter::{Ability, Adapter, Events, Handle, NoEvent, Room, Spec, StartError};
+pub use adapter::{
+    Ability, Adapter, Events, Handle, NoEvent, PollEvent, Room, SetSeeds, Spec, StartError,
+};
 pub use cases::cases;
 pub use stage::Failure;
 use stage::{Check, Stage};
@@ -51,6 +53,8 @@ pub struct Case<A> {
     pub name: &'static str,
     /// The abilities that the case requires.
     pub needs: &'static [Ability],
+    /// Returns the reason to skip the case if the adapter lacks an optional method that it calls.
+    unsupported: fn(&A) -> Option<&'static str>,
     company: Company,
     run: fn(&Stage<A>) -> Check,
 }
@@ -109,7 +113,8 @@ impl<A: Adapter> Case<A> {
         let lacking = lacks
             .iter()
             .find(|(ability, _)| self.needs.contains(ability));
-        lacking.map(|(_, reason)| *reason)
+        let lacking = lacking.map(|(_, reason)| *reason);
+        lacking.or_else(|| (self.unsupported)(adapter))
     }
 
     /// Runs it on a thread of its own, because an adapter may fail by never returning.

@@ -1,15 +1,18 @@
 //! The simplest adapter that does everything, over a blocking `std::net::UdpSocket`; and what is
 //! left of it when it does one thing wrong.
 
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::{Duration, Instant as Clock, SystemTime};
 
-use conformance::suite::{self, Ability, Adapter, NoEvent, Room, Spec, StartError};
-use gossip_core::{Command, CommandError, Event, Identity, Instant, Node, Policy};
+use conformance::suite::{
+    self, Ability, Adapter, NoEvent, PollEvent, Room, SetSeeds, Spec, StartError,
+};
+use gossip_core::{Command, CommandError, Event, Identity, Instant, Node, Policy, SeedList};
 
 use crate::defect::Defect;
 use crate::turns;
@@ -36,6 +39,8 @@ pub(crate) struct Shared {
 pub(crate) struct State {
     pub(crate) node: Node,
     pub(crate) phase: Phase,
+    /// The task that waits for an event.
+    task: Option<Waker>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,6 +69,18 @@ impl Shared {
 
     pub(crate) fn tell(&self) {
         self.told.notify_all();
+    }
+
+    /// Wakes the task that waits for an event, if there is something for it.
+    pub(crate) fn wake_task(&self) {
+        let mut state = self.lock();
+        let is_ready = state.node.has_event() || state.phase == Phase::Ended;
+        if let Some(task) = state.task.take_if(|_| is_ready) {
+            if !self.has(Defect::WakesUnderItsLock) {
+                drop(state);
+            }
+            task.wake();
+        }
     }
 
     fn wake(&self) {
@@ -106,6 +123,7 @@ impl Adapter for Blocking {
             state: Mutex::new(State {
                 node,
                 phase: Phase::Running,
+                task: None,
             }),
             told: Condvar::new(),
             origin,
@@ -131,6 +149,7 @@ impl Adapter for Blocking {
                 drop(socket);
                 shared.lock().phase = Phase::Ended;
                 shared.tell();
+                shared.wake_task();
             }
         });
         let events = Events {
@@ -143,6 +162,14 @@ impl Adapter for Blocking {
 
     fn lacks(&self) -> Vec<(Ability, &'static str)> {
         Vec::new()
+    }
+
+    fn seed_setter(&self) -> Option<SetSeeds<Handle>> {
+        Some(Handle::set_seeds)
+    }
+
+    fn event_poller(&self) -> Option<PollEvent<Events>> {
+        Some(Events::poll)
     }
 
     fn set_room(&self, handle: &Handle, room: Room) {
@@ -164,6 +191,24 @@ impl Drop for Owner {
 
 #[derive(Clone)]
 pub(crate) struct Handle(Arc<Owner>);
+
+impl Handle {
+    fn set_seeds(&self, texts: &[String]) -> Result<(), StartError> {
+        let shared = &self.0.0;
+        let apply = |seeds| suite::Handle::command(self, Command::SetSeeds { seeds });
+        if shared.has(Defect::AppliesSomeSeeds) {
+            apply(texts.iter().filter_map(|text| text.parse().ok()).collect())?;
+        }
+        let mut seeds = SeedList::parse(&[], texts)?;
+        // With this defect, the lookup never ends.
+        if !shared.has(Defect::ClearsSeedsWhileResolving) {
+            for name in seeds.names() {
+                seeds.found(&name, name.to_socket_addrs()?, shared.local);
+            }
+        }
+        Ok(apply(seeds.addresses())?)
+    }
+}
 
 impl suite::Handle for Handle {
     fn command(&self, command: Command) -> Result<(), CommandError> {
@@ -229,6 +274,20 @@ pub(crate) struct Events {
 }
 
 impl Events {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Event>> {
+        let shared = &self.owner.0;
+        let mut state = shared.lock();
+        if state.node.has_event() || state.phase == Phase::Ended {
+            return Poll::Ready(state.node.poll_event());
+        }
+        let replaced = state.task.replace(cx.waker().clone());
+        if !shared.has(Defect::DropsWakersUnderItsLock) {
+            drop(state);
+        }
+        drop(replaced);
+        Poll::Pending
+    }
+
     fn take(&mut self, timeout: Duration) -> Result<Event, NoEvent> {
         if let Some(pipe) = &self.piped {
             return pipe.recv_timeout(timeout).map_err(|error| match error {

@@ -69,6 +69,14 @@ pub(crate) enum Defect {
     IgnoresShutdown,
     /// Goes on after it has left.
     StaysAfterLeaving,
+    /// Clears the seeds while it resolves the names that replace them.
+    ClearsSeedsWhileResolving,
+    /// Applies the valid seeds of a list that it rejects.
+    AppliesSomeSeeds,
+    /// Wakes a task while it holds the node's lock.
+    WakesUnderItsLock,
+    /// Drops a replaced waker while it holds the node's lock.
+    DropsWakersUnderItsLock,
     /// Goes on when nobody holds it any more.
     RunsForEver,
 }

@@ -192,6 +192,26 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
         "c's events to end",
     ),
     (
+        Defect::ClearsSeedsWhileResolving,
+        "seeds_stay_until_names_are_resolved",
+        "had no seeds",
+    ),
+    (
+        Defect::AppliesSomeSeeds,
+        "an_invalid_seed_changes_nothing",
+        "changed the seeds",
+    ),
+    (
+        Defect::WakesUnderItsLock,
+        "wakers_may_use_the_node",
+        "woken while",
+    ),
+    (
+        Defect::DropsWakersUnderItsLock,
+        "wakers_may_use_the_node",
+        "dropped while",
+    ),
+    (
         Defect::RunsForEver,
         "a_node_runs_as_long_as_it_is_held",
         "an unreferenced node to stop",

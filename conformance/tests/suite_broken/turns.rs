@@ -79,6 +79,9 @@ pub(crate) fn run(shared: &Shared, socket: &UdpSocket, pipe: Option<&SyncSender<
                 None
             }
         };
+        if locked.is_none() {
+            shared.wake_task();
+        }
         wait(shared, socket, deadline, &parked, busy);
         let received = socket.recv_from(&mut inbox);
         drop(locked);

@@ -5,8 +5,10 @@ mod data;
 mod ends;
 mod map;
 mod meeting;
+mod seeds;
 mod telling;
 mod trouble;
+mod wakers;
 
 use super::stage::{Check, Stage};
 use super::{Ability, Adapter, Case, Company};
@@ -18,6 +20,8 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
     vec![
         case("nodes_find_each_other", meeting::find_each_other),
         case("seeds_may_be_replaced", meeting::replace_seeds),
+        case("seeds_stay_until_names_are_resolved", seeds::names_only).unless(seeds::unsupported),
+        case("an_invalid_seed_changes_nothing", seeds::invalid).unless(seeds::unsupported),
         case(
             "what_cannot_work_is_refused",
             meeting::refuse_what_cannot_work,
@@ -59,6 +63,7 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
         case("commands_come_from_many_threads", data::many_threads),
         case("events_come_in_order", telling::in_order),
         case("an_event_wakes_a_consumer_that_waits", telling::wakes).needs(&[RealTime]),
+        case("wakers_may_use_the_node", wakers::reentrant).unless(wakers::unsupported),
         case("a_stalled_consumer_holds_up_nobody", telling::stalled).needs(&[Backlog]),
         case("a_stalled_consumer_is_told_that_it_lagged", telling::lagged).needs(&[Backlog]),
         case("a_crash_is_told_as_down", ends::crash),
@@ -94,6 +99,7 @@ const fn case<A>(name: &'static str, run: fn(&Stage<A>) -> Check) -> Case<A> {
     Case {
         name,
         needs: &[],
+        unsupported: |_| None,
         company: Company::Welcome,
         run,
     }
@@ -102,6 +108,11 @@ const fn case<A>(name: &'static str, run: fn(&Stage<A>) -> Check) -> Case<A> {
 impl<A> Case<A> {
     const fn needs(mut self, needs: &'static [Ability]) -> Self {
         self.needs = needs;
+        self
+    }
+
+    const fn unless(mut self, unsupported: fn(&A) -> Option<&'static str>) -> Self {
+        self.unsupported = unsupported;
         self
     }
 
