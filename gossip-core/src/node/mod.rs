@@ -1,36 +1,36 @@
-//! The one public machine: [`Node`].
+//! [`Node`], the public state machine.
 //!
-//! A node is a few machines that own their state, and a router. The router decodes what arrives, and hands
-//! it to the machines in a fixed order. A machine returns what the others must hear of, and notes in the
-//! [context](crate::context) what is to be sent, told, or done later. At the end of each input the node
-//! [settles](settle): it derives anew what has become stale, and carries out what was noted.
+//! A node consists of components that own their state, and a router that decodes each input and
+//! passes it to them in a fixed order. A component returns what others need to know, and records
+//! messages, events and timers in the [context](crate::context). At the end of each input the node
+//! [settles](settle): it recomputes stale state and applies the recorded effects.
 //!
-//! Beside the machines, [`Node`] owns their context and what stands between them and the wire: the
-//! validation of addresses, frames and keys, the outbox, and the queue of events.
+//! [`Node`] also owns the context and the layers between the components and the network: address
+//! validation, framing and keys, the outbox and the event queue.
 //!
-//! | file | what it does |
+//! | Module | Responsibility |
 //! |---|---|
-//! | here | the machine; inputs: time |
-//! | [`receive`] | inputs: datagrams |
-//! | [`commands`] | inputs: commands of the application |
-//! | [`exchange`] | hands the items of legs and pushes to the machines; tells them what a delta has changed |
-//! | [`clock`] | the wall clock, and what a wrong one has done |
+//! | this one | construction and timeouts |
+//! | [`receive`] | incoming datagrams |
+//! | [`commands`] | application commands |
+//! | [`exchange`] | routing the items of exchange steps and pushes, and the resulting changes |
+//! | [`clock`] | the wall clock, and recovery from skew |
 //! | [`upkeep`] | the periodic round |
-//! | [`settle`] | what follows from an input |
-//! | [`encode`] | outputs: writes messages as datagrams |
+//! | [`settle`] | the end of each input |
+//! | [`encode`] | encoding messages as datagrams |
 //! | [`challenge`] | address challenges and their echoes |
-//! | `keys` | keys, datagrams that no key opens, replays (feature `encryption`) |
-//! | `queries` | questions of others, and the answers to them (feature `queries`) |
-//! | `storing` | outputs: what to keep over restarts (feature `store`) |
-//! | [`outbox`], [`events`] | outputs: the bounded queues |
+//! | `keys` | keys and replay protection (feature `encryption`) |
+//! | `queries` | incoming queries and their responses (feature `queries`) |
+//! | `storing` | state that survives a restart (feature `store`) |
+//! | [`outbox`], [`events`] | the bounded output queues |
 //! | [`readiness`] | the readiness view |
-//! | [`view`] | what the application may look at |
+//! | [`view`] | the read API |
 //!
 //! # Invariants
 //!
-//! - After each input nothing is left of the notes in the context but deadlines, and verdicts that wait.
-//! - After [`Node::handle_timeout`] the next deadline lies ahead.
-//! - After it has left, a node neither sends nor tells anything new.
+//! - After each input, the only effects left in the context are deadlines and deferred verdicts.
+//! - After [`Node::handle_timeout`], the next deadline is in the future.
+//! - A node that has left queues no further messages or events.
 
 mod challenge;
 mod clock;
@@ -106,20 +106,20 @@ pub use encode::Transmit;
 pub use snapshot::MemberSnapshot;
 pub use view::{Member, Status, Vote};
 
-/// One node of a cluster, as a state machine without I/O.
+/// One node of a cluster, as a sans-IO state machine.
 ///
-/// Its methods are of four kinds:
-/// - **inputs**, `handle_*`: a datagram came, the application wants something, time has passed;
-/// - **outputs**, `poll_*`: datagrams to send, events, the next deadline. After each input, drain
-///   transmits and events, then read the deadline;
-/// - **views**: what the node knows of itself and of others, read-only;
-/// - [`Node::new`].
+/// Besides [`Node::new`], it has three kinds of methods:
+///
+/// - **Inputs**, `handle_*`: a datagram, an application command or a timeout.
+/// - **Outputs**, `poll_*`: datagrams to send, events and the next deadline. After each input,
+///   drain transmits and events, then read the deadline.
+/// - **Views**: read-only access to the state of this node and the cluster.
 ///
 /// No input or output does work that grows with the shared map. Long operations, such as merging a
 /// large delta, run in steps: [`Node::poll_timeout`] asks for each of them.
 ///
 /// No method blocks, reads a clock or panics on any input. Time never runs backwards: an earlier
-/// `now` counts as the latest one seen. The same seed and the same inputs give the same outputs.
+/// `now` counts as the latest one seen. The same seed and inputs produce the same outputs.
 #[derive(Debug)]
 pub struct Node {
     context: Context,
@@ -143,13 +143,13 @@ pub struct Node {
 }
 
 impl Node {
-    /// A node that begins to join at once: its first messages to the seeds are ready to be polled.
+    /// Creates a node and starts joining. Its first messages to the seeds are ready to be polled.
     ///
-    /// `seed` must differ from node to node and from start to start. Take it from the random numbers of
-    /// the operating system. The generation and the stamps of this node follow from `wall`.
+    /// `seed` must be unique for each node and each start; take it from the operating system's
+    /// random number generator. The node's generation and timestamps are derived from `wall`.
     ///
     /// # Errors
-    /// [`ConfigError`] names the first field that cannot work.
+    /// [`ConfigError`] names the first invalid field.
     pub fn new(
         config: Config,
         identity: Identity,
@@ -171,7 +171,8 @@ impl Node {
     ) -> Result<Self, ConfigError> {
         config.check()?;
         let mut rng = ChaCha8Rng::from_seed(seed);
-        // Secrets come from a stream of their own, so that no random number tells of them.
+        // Secrets use a separate stream, so that observable random numbers reveal nothing about
+        // them.
         let mut secrets = ChaCha8Rng::from_seed(seed);
         secrets.set_stream(1);
         let secret = SipHasher13::new_with_keys(secrets.next_u64(), secrets.next_u64());
@@ -231,12 +232,12 @@ impl Node {
         Ok(node)
     }
 
-    /// Takes a datagram that has come in.
+    /// Processes an incoming datagram.
     ///
-    /// This never fails. A datagram of no use is dropped and counted in
-    /// [`Metrics::dropped`](crate::Metrics::dropped). An IPv4 address mapped into IPv6, as a socket of both
-    /// families reports it, counts as the IPv4 address. O(length), and O(members) at worst where tables
-    /// differ.
+    /// This never fails: an unusable datagram is dropped and counted in
+    /// [`Metrics::dropped`](crate::Metrics::dropped). An IPv4-mapped IPv6 address, as reported by a
+    /// dual-stack socket, is treated as the IPv4 address. O(length), or at worst O(members) if
+    /// tables differ.
     pub fn handle_datagram(&mut self, now: Instant, mut from: SocketAddr, datagram: &[u8]) {
         self.advance(now);
         if from.ip().to_canonical().is_ipv4() {
@@ -269,8 +270,8 @@ impl Node {
         self.carry_out();
     }
 
-    /// Does everything that is due. A call that comes early, late or without need does no harm.
-    /// Afterwards [`Node::poll_timeout`] lies after `now`.
+    /// Runs all timers that are due. Early, late and spurious calls are harmless. Afterwards,
+    /// [`Node::poll_timeout`] is later than `now`.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.advance(now);
         for timer in Timer::ALL {
@@ -292,7 +293,7 @@ impl Node {
         );
     }
 
-    /// A deadline has been reached.
+    /// Dispatches an expired timer.
     fn on_timer(&mut self, timer: Timer) {
         let context = &mut self.context;
         match timer {
@@ -325,20 +326,20 @@ impl Node {
         }
     }
 
-    /// Whether pushes bring each change once and nothing beside it: hundreds of logs change, and nothing is lost. If others
-    /// have just died, a single tree may lead by way of them.
+    /// Whether pushes may use one tree and omit summaries (P8g): the cluster is churning, there is
+    /// no loss, and no recent failure that a single tree might pass through.
     fn is_sparing(&self) -> bool {
         self.context.churns()
             && self.failure.measures_no_loss()
             && !self.failure.has_anybody_just_fallen_silent(&self.context)
     }
 
-    /// Pushes what this node has written since the last time, and passes on what waits.
+    /// Pushes this node's new writes and forwards queued updates.
     fn flush(&mut self) {
         let is_sparing = self.is_sparing();
         let votes = self.failure.votes();
         self.push.flush(&mut self.context, votes, is_sparing);
-        // This comes last: it sets the timer again if much is left.
+        // This must come last, because it re-arms the timer if writes remain.
         #[cfg(feature = "map")]
         self.shared_map.flush(&mut self.context, votes);
     }
@@ -353,12 +354,12 @@ impl Node {
         self.on_round();
     }
 
-    /// Takes the next event. `None` means that there is none until the next input.
+    /// Returns the next event, or `None` if there is none until the next input.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop()
     }
 
-    /// Whether an event waits to be polled.
+    /// Whether an event is ready to be polled.
     #[must_use]
     pub fn has_event(&self) -> bool {
         !self.events.is_empty()
@@ -375,10 +376,10 @@ impl Node {
         next
     }
 
-    /// Moves time on, and never back. Notices that this process stood still.
+    /// Advances time monotonically and detects process pauses (F48).
     ///
-    /// If a deadline was missed by a whole interval, the machine slept or was overloaded. Then that time
-    /// was not the neighbours' silence.
+    /// A deadline missed by more than an interval means that the host was suspended or overloaded,
+    /// and that time must not count as the neighbours' silence.
     fn advance(&mut self, now: Instant) {
         let context = &mut self.context;
         context.now = context.now.max(now);
@@ -395,7 +396,7 @@ impl Node {
     }
 }
 
-/// A table without members. Its index has a key of its own, so that nobody can pick ids that collide.
+/// Creates an empty table. Its index has a secret key, so that a peer cannot choose colliding ids.
 fn empty_table(config: &Config, rng: &mut ChaCha8Rng) -> Table {
     let index_key = SipHasher13::new_with_keys(rng.next_u64(), rng.next_u64());
     let bridges = usize::from(config.bridges);

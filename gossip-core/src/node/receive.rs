@@ -1,4 +1,4 @@
-//! Inputs: what other nodes say, handed to the machine that deals with it.
+//! Decodes incoming datagrams and routes them to the components.
 
 use core::net::SocketAddr;
 
@@ -17,7 +17,7 @@ use crate::wire::framing::Opened;
 use crate::wire::message::{Message, Sender};
 
 impl Node {
-    /// A datagram is no frame of this cluster, or no key opens it.
+    /// Counts and reports a datagram that is not a valid frame or cannot be decrypted.
     pub(super) fn on_refused(&mut self, from: SocketAddr, refused: Refused) {
         #[cfg(feature = "encryption")]
         if matches!(refused, Refused::Key | Refused::Plaintext) {
@@ -40,7 +40,7 @@ impl Node {
         });
     }
 
-    /// A frame of this cluster has been opened.
+    /// Handles a valid frame of this cluster.
     pub(super) fn on_frame(&mut self, from: SocketAddr, opened: Opened<'_>) {
         let table = &self.context.table;
         let read = Datagram::read(opened.body, |short| match short {
@@ -71,7 +71,7 @@ impl Node {
         self.take(from, datagram, room, Weight::Full);
     }
 
-    /// Takes what a datagram says.
+    /// Processes a decoded datagram.
     pub(super) fn take(
         &mut self,
         from: SocketAddr,
@@ -89,7 +89,7 @@ impl Node {
         self.settle();
     }
 
-    /// Another node has sent a datagram: it lives.
+    /// Records a datagram as evidence that its sender is alive.
     fn on_life(&mut self, datagram: &Datagram<'_>) {
         let (context, sender) = (&mut self.context, datagram.sender);
         self.failure.on_life(context, sender, sign_of(datagram));
@@ -102,7 +102,7 @@ impl Node {
         }
     }
 
-    /// Another node says something. The datagram may make this node hold as much more as `room` allows.
+    /// Dispatches a message. `room` is the datagram's memory budget (T13).
     fn on_message(
         &mut self,
         from: SocketAddr,
@@ -118,12 +118,12 @@ impl Node {
         let to = weight.receiver(from, sender);
         self.local.on_answer();
         match datagram.message {
-            // It is a sign of life, and no more than that.
+            // A heartbeat is only evidence of liveness.
             Message::Heartbeat { .. } => {}
             Message::Ping { token } => self.on_ping(source, to, token),
             Message::PathProbe { token } => self.context.send(Outgoing::Pong { to, token }),
             Message::Pong { token } => self.on_pong(source, token),
-            // A claim to a name matters only to the node of that name, so only under its own id.
+            // A name claim matters only if it carries this node's own id.
             Message::NameClaim { .. } => {}
             Message::Exchange(head) => self.on_exchange(from, &datagram, head, &mut room),
             Message::Push(head) => self.on_push(from, &datagram, head, &mut room),
@@ -170,7 +170,7 @@ impl Node {
         }
     }
 
-    /// A datagram bears this node's own id: it is this node's own, or comes from another node of its name.
+    /// Handles a datagram with this node's id: its own, or one from another node with its name.
     fn on_own_id(&mut self, from: SocketAddr, datagram: Datagram<'_>) {
         let context = &mut self.context;
         let rival = datagram.sender;
@@ -180,7 +180,7 @@ impl Node {
             sender: rival,
         };
         if datagram.sender.generation == context.generation || from == context.address {
-            // It is this node's own: it has come back, or is late.
+            // This node's own datagram, looped back or delayed.
             return count(&mut context.metrics.dropped.own);
         }
         match datagram.message {
@@ -195,15 +195,16 @@ impl Node {
                 let echoed =
                     (self.trust).echoed_address(context.now, &context.table, source, token);
                 if let Some(from) = echoed.filter(|address| *address != context.address) {
-                    // With keys the first word of a twin is answered by a ping, and its pong is the first that shows it.
+                    // With encryption, a duplicate node's first message is answered by a ping, so
+                    // its pong is the first authentic sign of it.
                     match self.local.contests_with(from) {
                         true => self.local.on_rival_proved(context, from, rival),
                         false => self.local.claim_name(context, from, rival),
                     }
                 }
             }
-            // Only messages longer than the answer are answered, so that nobody can be made to amplify.
-            // A live node sends such messages.
+            // Answer only messages larger than the claim, to prevent amplification. Any live node
+            // sends such messages.
             Message::Exchange(_) | Message::Push(_) => {
                 count(&mut context.metrics.dropped.own);
                 self.local.claim_name(context, from, rival);
@@ -223,22 +224,23 @@ impl Node {
     }
 }
 
-/// What a datagram counts for.
+/// How far a datagram can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Weight {
-    /// Its sender lives.
+    /// It is evidence that its sender is alive.
     Full,
-    /// It may be old, so it is no sign of life. What it says is taken, as of any datagram that is late.
+    /// It may be old, so it is not evidence of liveness. Its contents are processed like those of
+    /// any delayed datagram.
     #[cfg(feature = "encryption")]
     Contents,
-    /// Anybody who has recorded it may repeat it, as often as they like. It is no sign of life. What answers it is none
-    /// either, since whoever gets that may keep it until this node is dead.
+    /// It can be replayed at will, so it is not evidence of liveness. Nor is the response, which an
+    /// attacker could store until this node has died.
     #[cfg(feature = "encryption")]
     Repeatable,
 }
 
 impl Weight {
-    /// Who gets the answer to a datagram of this weight.
+    /// The receiver of the response to such a datagram.
     const fn receiver(self, from: SocketAddr, sender: Sender) -> Receiver {
         match self {
             #[cfg(feature = "encryption")]
@@ -248,10 +250,10 @@ impl Weight {
     }
 }
 
-/// What a datagram says of whether its sender hears this node.
+/// What a datagram proves about whether its sender hears this node (F4a).
 pub(super) const fn sign_of(datagram: &Datagram<'_>) -> Sign {
     match &datagram.message {
-        // A heartbeat is sent only to members that are heard. The others are answers.
+        // Heartbeats go only to members that are heard. The others are responses.
         Message::Heartbeat { .. }
         | Message::Pong { token: 0 }
         | Message::MapChunk
@@ -260,7 +262,7 @@ pub(super) const fn sign_of(datagram: &Datagram<'_>) -> Sign {
         Message::Exchange(_) if datagram.beat().is_some() => Sign::Hearing,
         // A SYN that echoes the token of a ping is the answer to that ping.
         Message::Exchange(_) if datagram.found.echo.is_some() => Sign::Hearing,
-        // The last leg but one also asks for what a push has lacked, and then answers nothing.
+        // The second-to-last step is also used for push repair requests, which are not responses.
         Message::Exchange(head)
             if head.leg > FIRST_LEG && head.leg.saturating_add(1) != LAST_LEG =>
         {
@@ -273,7 +275,7 @@ pub(super) const fn sign_of(datagram: &Datagram<'_>) -> Sign {
         | Message::NameClaim { .. }
         | Message::MapPull
         | Message::MapWant => Sign::Sending,
-        // An application may take a minute for its answer.
+        // An application may take a minute to respond, so this is no recent proof.
         #[cfg(feature = "queries")]
         Message::Ask { .. } | Message::Answer { .. } => Sign::Sending,
     }

@@ -1,7 +1,7 @@
-//! The border of a node: what it does, seen through its inputs, its outputs and its views alone.
+//! Black-box tests of a node, through its inputs, outputs and views.
 //!
-//! Most tests feed one node by hand. The few that need peers play them in lock step, without delay
-//! or loss; everything beyond that is the simulator's business.
+//! Most tests drive one node directly. Those that need peers run them in lockstep, without delay or
+//! loss; the simulator covers everything else.
 
 mod border;
 mod broadcasts;
@@ -52,7 +52,7 @@ fn address(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
 
-/// The generation of a process that started so many seconds after the beginning.
+/// The generation of a process that started `seconds` after the start of the test.
 fn generation_after(seconds: u64) -> Generation {
     let millis = WALL.as_millis() + seconds * 1000;
     Generation::new(Stamp::at(UnixTime::from_millis(millis)))
@@ -98,7 +98,7 @@ fn sent(node: &mut Node, now: Instant) -> Vec<(SocketAddr, Vec<u8>)> {
     core::iter::from_fn(|| next(node, now)).collect()
 }
 
-/// Takes all datagrams that a node sends, and tells where they go.
+/// Drains a node's datagrams and returns their destinations.
 fn receivers(node: &mut Node, now: Instant) -> Vec<SocketAddr> {
     sent(node, now).into_iter().map(|(to, _)| to).collect()
 }
@@ -148,7 +148,7 @@ const fn vote_against(subject: NodeId, generation: Generation) -> PublishedVote 
     }
 }
 
-/// A log of two entries, whole.
+/// A complete delta of a log with two entries.
 fn delta(origin: u64, generation: Generation, entries: &[u8]) -> Delta<'_> {
     Delta {
         origin: NodeId::from_u64(origin),
@@ -187,7 +187,7 @@ fn push_of(delta: Delta<'_>) -> Vec<u8> {
     framed(&body[..len])
 }
 
-/// Hands a node a push with one delta, from a peer that has proved its address.
+/// Delivers a push with one delta from a validated peer.
 fn push(node: &mut Node, now: Instant, delta: Delta<'_>) {
     let from = address(9);
     let token = node.trust.token(now, from);
@@ -204,13 +204,13 @@ fn push(node: &mut Node, now: Instant, delta: Delta<'_>) {
     node.handle_datagram(now, from, &push_of(delta));
 }
 
-/// Plays nodes that reach one another at once, from `from` to `to` milliseconds. Returns the events
-/// of each.
+/// Runs nodes on a network without delay, from `from` to `to` milliseconds. Returns the events of
+/// each.
 fn play(nodes: &mut [Node], from: u64, to: u64) -> Vec<Vec<Event>> {
     play_and_watch(nodes, from, to, |_| ())
 }
 
-/// As [`play`], with a look at every datagram.
+/// Like [`play`], with a callback for every datagram.
 fn play_and_watch(
     nodes: &mut [Node],
     from: u64,

@@ -24,7 +24,7 @@ fn the_first_node_announces_itself_and_the_next_asks_all_its_seeds() {
     assert_eq!(asked, [address(1), address(3)], "all but itself");
 }
 
-/// The names of its seeds are still looked up, so an empty list does not mean that it is the first.
+/// Its seeds are still being resolved, so an empty list does not mean that it is the first node.
 #[test]
 fn a_node_waits_for_seeds_that_are_to_come() {
     let waiting = || node_with("b", 2, |config| config.seeds_to_come = true);
