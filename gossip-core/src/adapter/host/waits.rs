@@ -115,7 +115,7 @@ impl Host {
         let timer = Waiter::new(self, Interest::Deadline(deadline));
         let (mut future, mut is_armed) = (pin!(future), false);
         poll_fn(|cx| {
-            // The timer is read first, so that a future which completes as the node ends still wins.
+            // The future is polled last, so that it wins if it completed before the node ended.
             let expired = timer.poll(cx.waker(), |state| {
                 if state.has_ended() || state.now() >= deadline {
                     return Poll::Ready(None);
