@@ -113,8 +113,8 @@
 //! - `queries` (default): without it, a node rejects [`Command::Query`] with
 //!   [`CommandError::NoQueries`] and answers no queries.
 //! - `store`: persistence through `Node::poll_store` and `Node::restore`.
-//! - `std`: conversions from `std` clock types, and the `adapter` module. Implies `map`, `queries`
-//!   and `store`.
+//! - `std`: conversions from `std` clock types, the `adapter` module and `Node::rejections`.
+//!   Implies `map`, `queries` and `store`.
 //! - `encryption`: XChaCha20-Poly1305 with shared keys (`Config::keys`). Without a key, any host
 //!   that can reach the port can act as a member.
 //! - `serde`: `Serialize` for events, commands, members and metrics, and `Deserialize` for those
@@ -192,6 +192,8 @@ pub use node::{
     Agreement, Broadcast, Heartbeats, Member, MemberSnapshot, Node, Readiness, Shown, Standing,
     Status, Transmit, Vote,
 };
+#[cfg(feature = "std")]
+pub use node::{MAX_REJECTED_SENDERS, RejectReason, Rejection};
 pub use query::{AnswerToken, MAX_QUERIES, QueryId, Targets};
 pub use seed::{Seed, SeedError, SeedList};
 #[cfg(feature = "unstable")]

@@ -21,6 +21,7 @@
 //! | [`challenge`] | address challenges and their echoes |
 //! | `keys` | keys and replay protection (feature `encryption`) |
 //! | `queries` | incoming queries and their responses (feature `queries`) |
+//! | `rejections` | the senders of rejected datagrams (feature `std`) |
 //! | `storing` | state that survives a restart (feature `store`) |
 //! | [`outbox`], [`events`] | the bounded output queues |
 //! | [`readiness`] | the readiness view |
@@ -45,6 +46,8 @@ mod outbox;
 mod queries;
 mod readiness;
 mod receive;
+#[cfg(feature = "std")]
+mod rejections;
 mod settle;
 mod snapshot;
 #[cfg(feature = "store")]
@@ -103,6 +106,8 @@ pub use crate::local::agreement::{Agreement, Shown};
 pub use crate::local::broadcast::Broadcast;
 pub use crate::local::readiness::Readiness;
 pub use encode::Transmit;
+#[cfg(feature = "std")]
+pub use rejections::{MAX_REJECTED_SENDERS, RejectReason, Rejection};
 pub use snapshot::MemberSnapshot;
 pub use view::{Member, Status, Vote};
 
@@ -138,6 +143,8 @@ pub struct Node {
     keys: Keys,
     outbox: Outbox,
     events: Events,
+    #[cfg(feature = "std")]
+    rejections: rejections::Rejections,
     #[cfg(feature = "store")]
     stored: Option<Box<storing::Stored>>,
 }
@@ -204,6 +211,8 @@ impl Node {
             keys: Keys::default(),
             outbox: Outbox::new(usize::from(config.outbox)),
             events: Events::new(usize::from(config.event_queue)),
+            #[cfg(feature = "std")]
+            rejections: rejections::Rejections::default(),
             #[cfg(feature = "store")]
             stored: None,
             context: Context::new(Parts {
@@ -250,20 +259,22 @@ impl Node {
             return;
         }
         if !self.context.config.admit.admits_address(from) {
+            #[cfg(feature = "std")]
+            self.note_excluded_source(from, datagram);
             return count(&mut self.context.metrics.dropped.stranger);
         }
         let max = self.max_datagram();
         #[cfg(not(feature = "encryption"))]
         match self.framing.open(max, datagram) {
             Ok(opened) => self.on_frame(from, opened),
-            Err(refused) => self.on_refused(from, refused),
+            Err(refused) => self.on_refused(from, refused, datagram),
         }
         #[cfg(feature = "encryption")]
         {
             let mut room = core::mem::take(&mut self.keys.plaintext);
             match self.framing.open(max, datagram, &mut room) {
                 Ok(opened) => self.on_frame(from, opened),
-                Err(refused) => self.on_refused(from, refused),
+                Err(refused) => self.on_refused(from, refused, datagram),
             }
             self.keys.plaintext = room;
         }

@@ -18,7 +18,13 @@ use crate::wire::message::{Message, Sender};
 
 impl Node {
     /// Counts and reports a datagram that is not a valid frame or cannot be decrypted.
-    pub(super) fn on_refused(&mut self, from: SocketAddr, refused: Refused) {
+    #[cfg_attr(
+        not(feature = "std"),
+        expect(unused_variables, reason = "senders are not recorded")
+    )]
+    pub(super) fn on_refused(&mut self, from: SocketAddr, refused: Refused, datagram: &[u8]) {
+        #[cfg(feature = "std")]
+        self.note_refused(from, refused, datagram);
         #[cfg(feature = "encryption")]
         if matches!(refused, Refused::Key | Refused::Plaintext) {
             self.tell_mismatch(from);
@@ -56,6 +62,8 @@ impl Node {
             Err(DecodeError::Malformed) => return count(&mut dropped.malformed),
         };
         if !self.context.admits(datagram.sender.id) {
+            #[cfg(feature = "std")]
+            self.note_rejected(super::RejectReason::NameNotAdmitted, from);
             return count(&mut self.context.metrics.dropped.stranger);
         }
         if datagram.sender == self.context.sender() {

@@ -16,6 +16,8 @@ mod limits;
 mod nat;
 mod queries;
 mod readiness;
+#[cfg(feature = "std")]
+mod rejections;
 mod settings;
 #[cfg(feature = "store")]
 mod storing;
