@@ -162,7 +162,7 @@ impl Node {
         Ok(())
     }
 
-    /// Replaces the seeds. A node that knows no other live member contacts them immediately.
+    /// Replaces the seeds, and contacts new ones immediately.
     fn set_seeds(&mut self, seeds: Vec<SocketAddr>) {
         let context = &mut self.context;
         // DNS servers rotate their answers, so ignore the order.
@@ -171,9 +171,16 @@ impl Node {
         if is_known && known.iter().all(|seed| seeds.contains(seed)) {
             return;
         }
-        context.config.seeds = seeds;
+        let before = core::mem::replace(&mut context.config.seeds, seeds);
         if context.table.live_len() <= 1 {
-            context.ask_all_seeds();
+            return context.ask_all_seeds();
+        }
+        // In a large cluster, the rounds alone would take minutes to pick a given seed.
+        let added = context.config.seeds.iter().copied();
+        let added = added.filter(|seed| !before.contains(seed) && !context.table.lives_at(*seed));
+        let added: Vec<_> = added.take(usize::from(context.config.fanout)).collect();
+        for seed in added {
+            context.begin_exchange(seed);
         }
     }
 }

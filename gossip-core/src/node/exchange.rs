@@ -252,6 +252,10 @@ impl Node {
         let context = &mut self.context;
         if !is_admitted(context, delta) {
             count(&mut context.metrics.refused_members);
+            #[cfg(feature = "std")]
+            if context.admits(delta.origin) {
+                self.note_excluded_advertised(addresses_in(delta));
+            }
             return Taken::Done;
         }
         let known = context.known(delta.origin);

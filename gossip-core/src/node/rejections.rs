@@ -123,6 +123,13 @@ impl Node {
         }
     }
 
+    /// Records the first of a member's advertised addresses that is not admitted.
+    pub(super) fn note_excluded_advertised(&mut self, mut all: impl Iterator<Item = SocketAddr>) {
+        if let Some(address) = all.find(|one| !self.context.config.admit.admits_address(*one)) {
+            self.note_rejected(RejectReason::AdvertisedNotAdmitted, address);
+        }
+    }
+
     /// Records a datagram whose frame could not be opened.
     pub(super) fn note_refused(&mut self, from: SocketAddr, refused: Refused, datagram: &[u8]) {
         let reason = match (refused, flags_of(datagram)) {

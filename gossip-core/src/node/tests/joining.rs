@@ -114,3 +114,16 @@ fn a_syn_of_a_member_with_the_same_table_needs_no_answer() {
     };
     assert!(!agrees(restarted, 1, hash));
 }
+
+#[test]
+fn a_member_contacts_up_to_fanout_new_seeds_outside_its_cluster_at_once() {
+    let mut nodes = [node(), node_with_seed("b", 2, 1)];
+    play(&mut nodes, 0, 100);
+    let mut contacted_after = |ports: &[u16]| {
+        sent(&mut nodes[0], at(100));
+        set_seeds(&mut nodes[0], at(100), ports);
+        receivers(&mut nodes[0], at(100))
+    };
+    assert_eq!(contacted_after(&[1, 2, 3]), [address(3)]);
+    assert_eq!(contacted_after(&[3, 4, 5, 6, 7]), [4, 5, 6].map(address));
+}

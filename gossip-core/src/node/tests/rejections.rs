@@ -30,7 +30,8 @@ fn listed(node: &Node) -> Vec<(RejectReason, u16)> {
 #[cfg(feature = "encryption")]
 #[test]
 fn each_mismatch_is_listed_with_its_sender_and_gets_no_response() {
-    let key = |byte| move |config: &mut Config| config.keys = [crate::SecretKey::new([byte; 32])].into();
+    let key =
+        |byte| move |config: &mut Config| config.keys = [crate::SecretKey::new([byte; 32])].into();
     let mut seed = node_with("a", 1, key(1));
     let datagrams = [other_cluster(), syn(key(2)), syn(|_| {}), other_version()];
     for (port, datagram) in (2..).zip(datagrams) {
@@ -66,6 +67,25 @@ fn admission_by_name_and_by_address_are_separate_reasons() {
     ];
     assert_eq!(listed(&seed), expected);
     assert_eq!(receivers(&mut seed, at(1)), []);
+}
+
+#[test]
+fn an_advertised_address_that_is_not_admitted_is_listed() {
+    let mut seed = node_with("a", 1, |config| {
+        config.admit.allow_range("127.0.0.1".parse().unwrap());
+    });
+    let identity = Identity::new("b", "127.0.0.2:7".parse().unwrap()).unwrap();
+    let config = config(|config| config.seeds = [address(1)].into());
+    let mut joiner = Node::new(config, identity, [2; 32], at(0), WALL).unwrap();
+    for _ in 0..4 {
+        for (_, datagram) in sent(&mut joiner, at(0)) {
+            seed.handle_datagram(at(0), address(2), &datagram);
+        }
+        for (_, datagram) in sent(&mut seed, at(0)) {
+            joiner.handle_datagram(at(0), address(1), &datagram);
+        }
+    }
+    assert_eq!(listed(&seed), [(RejectReason::AdvertisedNotAdmitted, 7)]);
 }
 
 #[test]
