@@ -691,8 +691,8 @@ fn an_agent_whose_address_is_gone_for_a_while_is_back_by_itself() {
 fn an_agent_that_cannot_send_says_so() {
     let a = Agent::start("a", &["--seed", "10.255.255.1:7946"]);
     let silent = a.wait_for("seed_silent", |_| true);
-    let reason = silent["reason"].as_str().unwrap();
-    assert!(reason.contains("change --bind"), "{reason}");
+    let remedy = silent["remedy"].as_str().unwrap();
+    assert!(remedy.contains("change --bind"), "{remedy}");
     // Other systems send it, and it is lost.
     if cfg!(target_os = "linux") {
         a.wait_for("send_failed", |_| true);

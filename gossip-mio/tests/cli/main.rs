@@ -15,6 +15,8 @@ mod config;
 #[cfg(unix)]
 mod control;
 #[cfg(unix)]
+mod diagnosis;
+#[cfg(unix)]
 mod handlers;
 #[cfg(unix)]
 mod http;

@@ -11,7 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use gossip_mio::gossip_core::{AnswerToken, Command, Event, JoinCause, Key, Node, NodeId, Value};
+use gossip_mio::gossip_core::{AnswerToken, Command, Event, Key, Node, NodeId, Value};
 use gossip_mio::{Config, Events, Faults, Handle, NoEvent, restore, spawn};
 #[cfg(unix)]
 use signal_hook::{
@@ -28,6 +28,7 @@ use crate::control::{
     server::{Listener, Server},
     socket,
 };
+use crate::diagnosis::{Diagnosis, log::Log};
 use crate::keys::KeyFile;
 use crate::peers::Peers;
 #[cfg(unix)]
@@ -38,7 +39,7 @@ use crate::report::{Format, Line, Names, Report, complain};
 #[cfg(unix)]
 use crate::service;
 use crate::settings::{Flags, Settings};
-use crate::{Failure, help, lines, seeds, store};
+use crate::{Failure, help, lines, store};
 
 /// Run a node and log its events
 ///
@@ -156,7 +157,8 @@ fn live(
         names: Names::default(),
         conflicts: Conflicts::default(),
         unsent: None,
-        refused: None,
+        diagnosis: Arc::new(Diagnosis::new(handle.clone(), &config)),
+        diagnosis_log: Log::default(),
         report: Arc::new(Mutex::new(Report::new(settings.format()))),
         #[cfg(unix)]
         journal: Arc::new(Journal::new()),
@@ -249,8 +251,8 @@ struct Agent {
     conflicts: Conflicts,
     /// When a send failure was last noticed.
     unsent: Option<Instant>,
-    /// The last logged reason for refused datagrams.
-    refused: Option<&'static str>,
+    diagnosis: Arc<Diagnosis>,
+    diagnosis_log: Log,
     report: Arc<Mutex<Report>>,
     /// Recent events, for the API's event streams.
     #[cfg(unix)]
@@ -264,7 +266,8 @@ impl Agent {
     #[cfg(unix)]
     fn answer(&self, listeners: Vec<Listener>, config: Config) -> Result<Server, Failure> {
         let (peers, journal) = (Arc::clone(&self.peers), Arc::clone(&self.journal));
-        control::Control::new(self.handle.clone(), peers, journal, config)
+        let diagnosis = Arc::clone(&self.diagnosis);
+        control::Control::new(self.handle.clone(), peers, journal, diagnosis, config)
             .reloading(Arc::clone(&self.reload))
             .serve(listeners)
             .map_err(|e| Failure::Runtime(format!("cannot start a thread: {e}")))
@@ -405,14 +408,9 @@ impl Agent {
             }
         }
         *before = now;
-        // Log each new reason for refused datagrams once. It helps on a node that cannot join, and
-        // on the seeds that such a node contacts.
-        let refused = self.handle.read(|node| seeds::refused(&node.metrics()));
-        if refused != self.refused {
-            self.refused = refused;
-            if let Some(reason) = refused {
-                self.print(&Line::refused(reason));
-            }
+        self.diagnosis.tick();
+        for line in self.diagnosis_log.poll(Instant::now(), &self.diagnosis) {
+            self.print(&line);
         }
     }
 
@@ -436,13 +434,6 @@ impl Agent {
         if let Event::MemberUp { id, name, .. } | Event::MemberRemoved { id, name } = event {
             self.names.remember(*id, name.as_str());
         }
-        let is_alone = matches!(
-            event,
-            Event::Joined {
-                cause: JoinCause::NoAnswer,
-                ..
-            }
-        );
         // The event with the name may have been dropped, but the node still knows it.
         if self.names.are_too_many() {
             self.handle.read(|node| self.names.learn(node));
@@ -454,12 +445,6 @@ impl Agent {
             line = line.qualified_by(self.handle.read(Node::readiness));
         }
         self.print(&line);
-        if is_alone {
-            let local = self.handle.local_addr();
-            for silent in self.handle.read(|node| seeds::silent(node, local)) {
-                self.print(&Line::silent(&silent));
-            }
-        }
     }
 
     /// Answers a query with this node's attribute of that name. Without one, an empty answer

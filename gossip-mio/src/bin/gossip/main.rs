@@ -8,6 +8,7 @@ mod config;
 #[cfg(unix)]
 mod control;
 mod demo;
+mod diagnosis;
 mod dissect;
 mod durable;
 mod generate;
@@ -28,6 +29,7 @@ mod reload;
 mod report;
 mod roster;
 mod schema;
+#[cfg(unix)]
 mod seeds;
 #[cfg(unix)]
 mod service;

@@ -131,12 +131,13 @@ pub(crate) fn attribute_glob(text: &str) -> Result<(Key, String), Box<dyn Error 
 #[cfg(unix)]
 pub(crate) fn event(text: &str) -> Result<String, String> {
     // The events that the agent emits in addition to the node's.
-    const OWN: [&str; 8] = [
+    const OWN: [&str; 9] = [
         "started",
         "ready",
         "seed_unresolved",
         "seed_silent",
         "datagrams_refused",
+        "address_unreachable",
         "send_failed",
         "store_failed",
         "store_recovered",

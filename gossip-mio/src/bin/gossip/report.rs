@@ -15,10 +15,10 @@ use gossip_mio::gossip_core::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 
+use crate::diagnosis::UNRESOLVED_REMEDY;
 use crate::map::{changing, colliding, dropping};
 use crate::parse;
 use crate::printable::{escaped, readable};
-use crate::seeds::Silent;
 
 /// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -246,7 +246,10 @@ impl Line {
         Self::new("seed_unresolved", "no seed", Tone::Doubt)
             .with("seed", seed)
             .with("reason", reason)
-            .saying(format!("{seed}: {reason}; retrying"))
+            .with("remedy", UNRESOLVED_REMEDY)
+            .saying(format!(
+                "{seed} does not resolve: {reason}; retrying. Next step: {UNRESOLVED_REMEDY}"
+            ))
     }
 
     /// The OS refused to send a datagram.
@@ -276,25 +279,6 @@ impl Line {
             "{count} more keys: list them with gossip events --kind map_conflict --since 1m"
         );
         Self::new("map_conflict", "conflict", Tone::Doubt).saying(says)
-    }
-
-    /// A seed that does not answer, with the reason where it is known.
-    pub(crate) fn silent(silent: &Silent) -> Self {
-        let seed = silent.seed.to_string();
-        let line = Self::new("seed_silent", "no seed", Tone::Doubt)
-            .with("seed", seed.as_str())
-            .with("reason", silent.reason);
-        line.saying(match silent.reason {
-            Some(reason) => format!("{seed} does not answer: {reason}"),
-            None => format!("{seed} does not answer; retrying"),
-        })
-    }
-
-    /// The node has refused incoming datagrams.
-    pub(crate) fn refused(reason: &str) -> Self {
-        Self::new("datagrams_refused", "refused", Tone::Doubt)
-            .with("reason", reason)
-            .saying(reason)
     }
 
     /// An event of the node.

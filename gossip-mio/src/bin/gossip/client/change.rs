@@ -1,4 +1,4 @@
-//! `gossip set`, `unset`, `broadcast`, `join`, `reload`, `forget` and `leave`.
+//! `gossip set`, `unset`, `broadcast`, `reload`, `forget` and `leave`.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -44,17 +44,6 @@ pub(crate) struct Broadcast {
     /// The topic and the payload
     #[arg(value_name = "TOPIC=TEXT", value_parser = parse::attribute)]
     pair: (Key, Bytes),
-
-    #[command(flatten)]
-    reach: Reach,
-}
-
-/// Add seeds to a running agent
-#[derive(Args, Debug)]
-pub(crate) struct Join {
-    /// The seeds to add
-    #[arg(required = true, value_name = "HOST:PORT")]
-    seeds: Vec<String>,
 
     #[command(flatten)]
     reach: Reach,
@@ -121,20 +110,6 @@ impl Broadcast {
         let (name, payload) = self.pair;
         self.reach
             .command(&gossip_core::Command::Broadcast { name, payload })
-    }
-}
-
-impl Join {
-    pub(super) fn run(self) -> Result<(), Failure> {
-        let answer = self
-            .reach
-            .link()?
-            .post("/v1/seeds", &json!({ "seeds": self.seeds }))?;
-        let mut report = self.reach.report();
-        Ok(match self.reach.is_json() {
-            true => report.text(&answer.to_string()),
-            false => report.text(&format!("seeds: {}", text(&answer, "seeds"))),
-        }?)
     }
 }
 

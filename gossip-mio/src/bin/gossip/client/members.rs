@@ -249,7 +249,12 @@ pub(super) fn summary(member: &Value) -> Vec<(&'static str, String, Tone)> {
     line("name", text(member, "name"), plain);
     let tone = tone_of(&status);
     line("status", format!("{status}{}", lasting(member)), tone);
-    for field in ["address", "datacenter", "id", "generation"] {
+    line("address", text(member, "address"), plain);
+    if let Some(source) = part(member, "source_address").as_str() {
+        let says = "differs from the advertised address, as with NAT or several interfaces";
+        line("sends from", format!("{source} ({says})"), plain);
+    }
+    for field in ["datacenter", "id", "generation"] {
         line(field, text(member, field), plain);
     }
     if let Some(phi) = part(member, "phi").as_f64() {

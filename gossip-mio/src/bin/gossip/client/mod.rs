@@ -9,6 +9,7 @@ mod debug;
 mod doctor;
 mod events;
 mod hold;
+mod join;
 mod keys;
 mod link;
 mod map;
@@ -67,7 +68,7 @@ pub(crate) enum Ask {
     Keys(keys::Keys),
     Broadcast(change::Broadcast),
     Query(query::Query),
-    Join(change::Join),
+    Join(join::Join),
     Reload(change::Reload),
     Leave(change::Leave),
     Forget(change::Forget),

@@ -84,7 +84,10 @@ fn silent(status: &Value) -> Vec<String> {
             reason if reason.is_empty() => format!(
                 "seed {seed} does not answer: check that its agent is running with the same --cluster and keys, and that UDP is allowed both ways"
             ),
-            reason => format!("seed {seed} cannot answer: {reason}"),
+            reason => match text(one, "remedy") {
+                remedy if remedy.is_empty() => format!("seed {seed} does not answer: {reason}"),
+                remedy => format!("seed {seed} does not answer: {reason}. Next step: {remedy}"),
+            },
         }
     };
     let refused = Some(text(status, "refused")).filter(|refused| !refused.is_empty());

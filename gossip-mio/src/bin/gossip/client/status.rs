@@ -1,6 +1,8 @@
 //! `gossip status`.
 
 use clap::Args;
+use gossip_mio::gossip_core::Readiness;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::Reach;
@@ -49,6 +51,10 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
         format!("{}, {standing}, uptime {}", field("name"), span(uptime)),
         tone_of(&standing),
     );
+    let readiness = Readiness::deserialize(part(status, "readiness")).ok();
+    if let Some(readiness) = readiness.filter(|one| !one.is_ready()) {
+        line("not ready", readiness.to_string(), Tone::Bad);
+    }
     line("address", field("address"), Tone::Plain);
     for name in ["http", "cluster", "datacenter"] {
         if !field(name).is_empty() {
@@ -117,23 +123,8 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
         level => level,
     };
     line("encryption", encryption, Tone::Plain);
-    let unknown =
-        "its agent is stopped, uses another --cluster or other keys, or is behind a firewall";
-    for (name, says, otherwise) in [
-        ("unresolved_seeds", "does not resolve", "check its name"),
-        ("silent_seeds", "does not answer", unknown),
-    ] {
-        for one in items(part(status, name)) {
-            let reason = match text(one, "reason") {
-                reason if reason.is_empty() => otherwise.to_owned(),
-                reason => reason,
-            };
-            line(
-                "seed",
-                format!("{} {says}: {reason}", text(one, "seed")),
-                Tone::Doubt,
-            );
-        }
+    for (label, says) in join_problems(status) {
+        line(label, says, Tone::Doubt);
     }
     if part(status, "send_errors").as_u64() > Some(0) {
         let count = field("send_errors");
@@ -162,6 +153,43 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
     let warnings = items(part(status, "warnings")).iter().map(said);
     for warning in refused.into_iter().chain(warnings) {
         line("warning", warning, Tone::Doubt);
+    }
+    lines
+}
+
+/// The reasons why the agent cannot join, each followed by its next step.
+fn join_problems(status: &Value) -> Vec<(&'static str, String)> {
+    let mut problems = Vec::new();
+    for (field, says) in [
+        ("unresolved_seeds", "does not resolve"),
+        ("silent_seeds", "does not answer"),
+    ] {
+        for one in items(part(status, field)) {
+            let says = match text(one, "reason") {
+                // A 0.2.0 agent gives no reason if it cannot be sure.
+                reason if reason.is_empty() => says.to_owned(),
+                reason => format!("{says}: {reason}"),
+            };
+            problems.push((
+                "seed",
+                format!("{} {says}", text(one, "seed")),
+                text(one, "remedy"),
+            ));
+        }
+    }
+    if let Some(one) = status
+        .get("address_unreachable")
+        .filter(|one| !one.is_null())
+    {
+        problems.push(("no inbound", text(one, "reason"), text(one, "remedy")));
+    }
+    let mut lines = Vec::new();
+    let mut problems = problems.into_iter().peekable();
+    while let Some((label, says, remedy)) = problems.next() {
+        lines.push((label, says));
+        if !remedy.is_empty() && problems.peek().is_none_or(|(.., next)| *next != remedy) {
+            lines.push(("next step", remedy));
+        }
     }
     lines
 }

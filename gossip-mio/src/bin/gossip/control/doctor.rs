@@ -1,6 +1,6 @@
 //! The checks of `gossip doctor`, which compare a cluster with production recommendations.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -12,8 +12,9 @@ use serde_json::{Value, json};
 
 use super::router::Refusal;
 use super::{Control, timed};
+use crate::diagnosis::UNRESOLVED_REMEDY;
+use crate::diagnosis::rejected::{self, Rejected};
 use crate::peers::{AT_ONCE, Question, Reply, millis};
-use crate::seeds;
 
 /// How long the members may take to converge.
 const SETTLED: Duration = Duration::from_secs(10);
@@ -94,12 +95,20 @@ impl Control {
             map_capacity(&metrics, settings.max_map),
             talking(&metrics, self.started.elapsed()),
             self.encrypting()?,
-            refusing(&metrics),
         ]);
+        findings.extend(self.handle.read(|node| unreachable_members(node, &replies)));
+        findings.extend(refusing(&self.diagnosis.rejected()));
+        findings.extend(self.diagnosis.silent_seeds().iter().map(|silent| {
+            let value = format!("{} does not answer: {}", silent.seed, silent.cause.reason());
+            Finding::new("seed", false, value).advised("answers", silent.cause.remedy())
+        }));
+        findings.extend(self.diagnosis.unreachable().map(|one| {
+            Finding::new("address", false, one.reason()).advised("reachable", one.remedy())
+        }));
         let unresolved = self.handle.faults().unresolved;
         findings.extend(unresolved.iter().map(|(seed, reason)| {
             Finding::new("seed", false, format!("{seed} does not resolve, {reason}"))
-                .advised("resolves", "correct the name or its DNS record")
+                .advised("resolves", UNRESOLVED_REMEDY)
         }));
         Ok(findings.iter().map(Finding::form).collect())
     }
@@ -400,15 +409,47 @@ fn talking(metrics: &Metrics, uptime: Duration) -> Finding {
     )
 }
 
-fn refusing(metrics: &Metrics) -> Finding {
-    let refused = seeds::refused(metrics);
-    let (value, remedy) = refused
-        .and_then(|sentence| sentence.split_once(": "))
-        .unwrap_or((
-            refused.unwrap_or("nothing"),
-            "find out where they come from",
-        ));
-    Finding::new("refused", refused.is_none(), value).advised("nothing", remedy)
+/// Members that send from one address and do not answer at the one that they advertise.
+fn unreachable_members(node: &Node, replies: &[Reply]) -> Option<Finding> {
+    let answered: HashSet<_> = replies.iter().map(|reply| reply.from).collect();
+    let live = node
+        .members()
+        .filter(|one| matches!(one.status(), Status::Up | Status::Suspect));
+    let silent = live.filter(|one| !answered.contains(&one.id()));
+    let described = silent.filter_map(|one| {
+        let (name, advertised, source) =
+            (one.name(), one.address(), node.source_address(one.id())?);
+        Some(format!(
+            "{name} at {advertised} (sends from unverified {source})"
+        ))
+    });
+    let described: Vec<_> = described.collect();
+    let described: Vec<_> = described.iter().map(String::as_str).collect();
+    let value = format!(
+        "no answer at the advertised address of {}",
+        names(&described)
+    );
+    (!described.is_empty()).then(|| {
+        Finding::new("address", false, value).advised(
+            "reachable",
+            "correct --advertise on that node, or forward UDP from its advertised address",
+        )
+    })
+}
+
+/// One finding for each reason.
+fn refusing(rejected: &[Rejected]) -> Vec<Finding> {
+    if rejected.is_empty() {
+        return vec![Finding::new("refused", true, "nothing").advised("nothing", "")];
+    }
+    let finding = |one: &Rejected| {
+        let latest = one.senders.iter().map(|sender| sender.age).min();
+        let count: u64 = one.senders.iter().map(|sender| sender.datagrams).sum();
+        let age = latest.unwrap_or_default().as_secs();
+        let value = format!("{}; {count} rejected, the last {age} s ago", one.summary());
+        Finding::new("refused", false, value).advised("nothing", rejected::remedy(one.reason))
+    };
+    rejected.iter().map(finding).collect()
 }
 
 #[cfg(test)]

@@ -198,7 +198,6 @@ mod tests {
 
     use super::*;
     use crate::report::{Names, Tone};
-    use crate::seeds;
 
     fn journal(events: usize) -> Journal {
         let journal = Journal::default();
@@ -254,14 +253,8 @@ mod tests {
         let schema = jsonschema::validator_for(&schema).unwrap();
         let events = listing.lines().filter_map(|l| serde_json::from_str(l).ok());
         let events = events.map(|event: Event| Line::of(&event, &Names::default()));
-        let silent = seeds::Silent {
-            seed: "10.0.0.1:7946".parse().unwrap(),
-            reason: None,
-        };
         let own = [
-            Line::silent(&silent),
             Line::unresolved("db:7946", "no such host"),
-            Line::refused("they are of another cluster"),
             Line::ready(),
             Line::unsent(),
             Line::store_failed("the disk is full"),

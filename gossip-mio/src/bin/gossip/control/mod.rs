@@ -32,6 +32,7 @@ use gossip_mio::{Config, Handle};
 use journal::Journal;
 use serde_json::{Value, json};
 
+use crate::diagnosis::Diagnosis;
 use crate::peers::Peers;
 use crate::reload::Reload;
 use crate::report::wall;
@@ -42,6 +43,7 @@ pub(crate) struct Control {
     handle: Handle,
     peers: Arc<Peers>,
     journal: Arc<Journal>,
+    diagnosis: Arc<Diagnosis>,
     config: Config,
     encrypts: bool,
     started: Instant,
@@ -62,6 +64,7 @@ impl Control {
         handle: Handle,
         peers: Arc<Peers>,
         journal: Arc<Journal>,
+        diagnosis: Arc<Diagnosis>,
         mut config: Config,
     ) -> Self {
         let encrypts = !config.node.keys.is_empty();
@@ -71,6 +74,7 @@ impl Control {
             handle,
             peers,
             journal,
+            diagnosis,
             config,
             encrypts,
             started: Instant::now(),

@@ -13,7 +13,8 @@ use serde_json::{Map, Value, json};
 
 use super::http::Request;
 use super::journal::Wanted;
-use super::{Control, metrics, timed};
+use super::{Control, joined, metrics, timed};
+use crate::diagnosis::Outcome;
 use crate::map;
 
 /// The commands that are passed to the node as they are.
@@ -262,22 +263,49 @@ impl Control {
         let named = form.get("seeds").and_then(Value::as_array);
         let named =
             named.ok_or_else(|| wrong("seeds is missing: send {\"seeds\": [\"HOST:PORT\"]}"))?;
-        let mut seeds = self.handle.read(|node| node.seeds().to_vec());
+        let mut added: Vec<SocketAddr> = Vec::new();
         for seed in named {
             let seed = seed.as_str().unwrap_or_default();
             let found = gossip_net::resolve(seed);
             let found =
                 found.map_err(|e| wrong(format!("cannot resolve {seed}, {e}: use HOST:PORT")))?;
-            let found: Vec<SocketAddr> = found
-                .into_iter()
-                .filter(|one| !seeds.contains(one))
-                .collect();
-            seeds.extend(found);
+            extend_distinct(&mut added, found);
         }
+        let mut seeds = self.handle.read(|node| node.seeds().to_vec());
+        let peers = self
+            .handle
+            .read(|node| node.metrics().live.saturating_sub(1));
+        extend_distinct(&mut seeds, added.iter().copied());
         self.handle.command(Command::SetSeeds {
             seeds: seeds.clone(),
         })?;
-        Ok(timed(json!({ "seeds": seeds })))
+        let outcomes: Vec<_> = added.into_iter().map(|seed| self.outcome(seed)).collect();
+        Ok(timed(
+            json!({ "seeds": seeds, "peers": peers, "outcomes": outcomes }),
+        ))
+    }
+
+    fn outcome(&self, seed: SocketAddr) -> Value {
+        match self.diagnosis.outcome(seed) {
+            Outcome::Own => json!({ "seed": seed, "outcome": "own" }),
+            Outcome::Joined(name) => json!({ "seed": seed, "outcome": "joined", "member": name }),
+            Outcome::Silent(silent) => {
+                let outcome = if silent.is_pending {
+                    "pending"
+                } else {
+                    "silent"
+                };
+                joined(silent.fields().into(), json!({ "outcome": outcome }))
+            }
+        }
+    }
+}
+
+fn extend_distinct(seeds: &mut Vec<SocketAddr>, more: impl IntoIterator<Item = SocketAddr>) {
+    for seed in more {
+        if !seeds.contains(&seed) {
+            seeds.push(seed);
+        }
     }
 }
 
@@ -327,6 +355,7 @@ mod tests {
     use gossip_mio::{Config, spawn};
 
     use super::*;
+    use crate::diagnosis::Diagnosis;
     use crate::peers::Peers;
     use crate::report::{Line, Tone};
 
@@ -334,7 +363,8 @@ mod tests {
         let config = Config::new("a", "127.0.0.1:0".parse().unwrap());
         let (handle, _) = spawn(config.clone()).unwrap();
         let peers = Peers::new(handle.clone(), None, None);
-        Control::new(handle, Arc::new(peers), Arc::default(), config)
+        let diagnosis = Arc::new(Diagnosis::new(handle.clone(), &config));
+        Control::new(handle, Arc::new(peers), Arc::default(), diagnosis, config)
     }
 
     /// The status and body of the response.

@@ -64,7 +64,7 @@ pub(crate) const ROUTES: &[Route] = &[
     post("/v1/set_many", &["changes"], "Change several attributes atomically"),
     post("/v1/broadcast", &["topic", "payload"], "Send a message to all members"),
     post("/v1/query", &["topic", "[payload]", "[targets]", "[timeout_s]"], "Query members and stream the answers").returning("event"),
-    post("/v1/seeds", &["seeds"], "Add seeds"),
+    post("/v1/seeds", &["seeds"], "Add seeds; repeat the request to follow their outcome").returning("seeds"),
     post("/v1/leave", &["[forget]"], "Leave the cluster and stop the agent"),
     post("/v1/forget", &["id"], "Remove a down or departed member from all agents"),
     post("/v1/expel", &["name"], "Make a member leave, then remove it"),

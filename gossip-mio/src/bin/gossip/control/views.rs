@@ -12,8 +12,9 @@ use serde_json::{Map, Value, json};
 use super::http::Request;
 use super::router::{Refusal, id_of};
 use super::{Control, joined, timed};
+use crate::diagnosis::{Silent, UNRESOLVED_REMEDY};
+use crate::map;
 use crate::roster::{Entry, Roster};
-use crate::{map, seeds};
 
 /// The number of members copied per acquisition of the node's lock.
 const PAGE: usize = 256;
@@ -76,15 +77,8 @@ impl Control {
     /// A summary of this node and its cluster.
     pub(crate) fn status(&self) -> Value {
         let settings = &self.config.node;
-        let local = self.handle.local_addr();
         let (own, census) = self.handle.read(|node| {
             let metrics = node.metrics();
-            // Silent seeds and refused datagrams matter only while the node knows no other member.
-            let (silent, refused) = match node.members().nth(1) {
-                None => (seeds::silent(node, local), seeds::refused(&metrics)),
-                Some(_) => (Vec::new(), None),
-            };
-            let silent = silent.iter().map(|one| without(&one.seed, one.reason));
             let own = json!({
                 "name": self.config.name,
                 "id": node.id(),
@@ -99,8 +93,6 @@ impl Control {
                 "map_bytes": metrics.map_bytes,
                 "seeds": node.seeds(),
                 "clock_ahead_ms": metrics.clock_ahead_ms,
-                "silent_seeds": silent.collect::<Vec<_>>(),
-                "refused": refused,
             });
             (own, Census::of(node))
         });
@@ -108,10 +100,9 @@ impl Control {
             json!({ "id": id, "name": name, "status": status, "since_ms": self.changed(*id) })
         });
         let faults = self.handle.faults();
-        let unresolved = faults
-            .unresolved
-            .iter()
-            .map(|(seed, reason)| without(seed, Some(reason)));
+        let unresolved = faults.unresolved.iter().map(
+            |(seed, reason)| json!({ "seed": seed, "reason": reason, "remedy": UNRESOLVED_REMEDY }),
+        );
         let mut config = self.config.clone();
         if let Some(reload) = &self.reload {
             config.seeds = reload.seeds();
@@ -137,7 +128,27 @@ impl Control {
             "store_failure": faults.store,
             "warnings": warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
         });
-        timed(joined(own, rest))
+        timed(joined(joined(own, self.join_problems()), rest))
+    }
+
+    /// The fields of the status that explain a failed join.
+    fn join_problems(&self) -> Value {
+        let silent = self.diagnosis.silent_seeds();
+        // Rejected datagrams cannot explain a failed join once the node has peers.
+        let rejected = self.diagnosis.is_alone().then(|| self.diagnosis.rejected());
+        let refused: Vec<_> = rejected
+            .iter()
+            .flatten()
+            .map(|one| one.sentence())
+            .collect();
+        let unreachable = self.diagnosis.unreachable();
+        let unreachable =
+            unreachable.map(|one| json!({ "reason": one.reason(), "remedy": one.remedy() }));
+        json!({
+            "silent_seeds": silent.iter().map(Silent::fields).collect::<Vec<_>>(),
+            "refused": (!refused.is_empty()).then(|| refused.join("; ")),
+            "address_unreachable": unreachable,
+        })
     }
 
     /// The members of the previous run that have not been seen since this agent started.
@@ -184,6 +195,7 @@ impl Control {
             let voters = node.votes(id).map(|vote| named(node, vote.observer));
             let observers = node.observers(id).into_iter().map(|id| named(node, id));
             let more = json!({
+                "source_address": node.source_address(id),
                 "observers": observers.collect::<Vec<_>>(),
                 "voters": voters.collect::<Vec<_>>(),
                 "writes": keys.filter_map(write).collect::<Map<_, _>>(),
@@ -319,9 +331,4 @@ impl Written {
 fn named(node: &Node, id: NodeId) -> Value {
     let name = node.member(id).map(|member| member.name());
     json!({ "id": id, "name": name })
-}
-
-/// An unusable seed, with the reason.
-fn without(seed: &impl ToString, reason: Option<&str>) -> Value {
-    json!({ "seed": seed.to_string(), "reason": reason })
 }

@@ -150,7 +150,8 @@ fn samples() -> Vec<Value> {
     let (handle, _) = gossip_mio::spawn(config.clone()).unwrap();
     let peers = Arc::new(Peers::new(handle.clone(), None, None));
     let reload = Arc::new(Reload::new(flags, settings, handle.clone(), None, None));
-    let control = Control::new(handle, peers, Arc::default(), config).reloading(reload);
+    let diagnosis = Arc::new(crate::diagnosis::Diagnosis::new(handle.clone(), &config));
+    let control = Control::new(handle, peers, Arc::default(), diagnosis, config).reloading(reload);
     match control.answer(&Request::new("GET", "/v1/metrics", Vec::new())) {
         Answer::Value(Value::Array(samples)) => samples,
         other => panic!("not a list of metrics: {other:?}"),

@@ -1,0 +1,117 @@
+//! Detects that peers cannot reach this node's advertised address.
+//!
+//! Peers answer a ping at its source address, but send heartbeats to the advertised one. If
+//! neighbours keep answering while none of their heartbeats arrives, that address does not work.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use gossip_mio::gossip_core::{Node, NodeId, Standing, Status};
+
+/// Intervals without any heartbeat after which packet loss is an unlikely explanation.
+const MISSED_INTERVALS: u32 = 8;
+
+/// A neighbour that answers pings is silent for fewer intervals than this.
+const ANSWERING_INTERVALS: u32 = 3;
+
+/// The most that the time between two samples counts for. A longer gap is a pause of this process.
+const MAX_STEP: Duration = Duration::from_secs(2);
+
+/// The latest heartbeat counter of each neighbour.
+type Counters = Vec<(NodeId, Option<u64>)>;
+
+/// The heartbeat counters, or `None` if no neighbour answers.
+pub(super) fn sample(node: &Node, interval: Duration) -> Option<Counters> {
+    let neighbours = node.observers(node.id());
+    let neighbours = neighbours.iter().filter_map(|id| node.member(*id));
+    let neighbours = neighbours.filter(|one| one.status() == Status::Up);
+    let mut heartbeats = neighbours.clone().filter_map(|one| one.heartbeats());
+    let answers = heartbeats.any(|one| one.silence < interval * ANSWERING_INTERVALS);
+    (answers && node.standing() == Standing::Up)
+        .then(|| neighbours.map(|one| (one.id(), one.heartbeat())).collect())
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Inbound {
+    last: Option<(Instant, Counters)>,
+    unchanged_for: Duration,
+}
+
+impl Inbound {
+    pub(super) fn update(&mut self, now: Instant, sample: Option<Counters>) {
+        self.unchanged_for = match (&self.last, &sample) {
+            (Some((at, before)), Some(counters)) if before == counters => {
+                self.unchanged_for + now.duration_since(*at).min(MAX_STEP)
+            }
+            _ => Duration::ZERO,
+        };
+        self.last = sample.map(|counters| (now, counters));
+    }
+
+    pub(super) fn is_blocked(&self, interval: Duration) -> bool {
+        self.unchanged_for > MAX_STEP.max(interval * MISSED_INTERVALS)
+    }
+}
+
+/// An advertised address at which no heartbeats arrive.
+#[derive(Debug)]
+pub(crate) struct Unreachable {
+    pub(crate) advertised: SocketAddr,
+    pub(super) local: SocketAddr,
+}
+
+impl Unreachable {
+    pub(crate) fn reason(&self) -> String {
+        format!(
+            "peers answer this node but their heartbeats do not arrive, so they probably cannot \
+             reach its advertised address {}, or do not admit it",
+            self.advertised
+        )
+    }
+
+    pub(crate) fn remedy(&self) -> String {
+        let check = match self.advertised == self.local {
+            true => "allow incoming UDP, or behind NAT set --advertise to a forwarded port".into(),
+            false => format!(
+                "correct --advertise, or forward UDP from there to {}",
+                self.local
+            ),
+        };
+        format!("{check}; gossip doctor on a peer shows the source address that it sees")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_mio::gossip_core::Name;
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// Whether the address counts as blocked after samples at these seconds.
+    fn is_blocked(seconds: impl Iterator<Item = u32>, counter: fn(u32) -> Option<u64>) -> bool {
+        let (mut inbound, start) = (Inbound::default(), Instant::now());
+        let id = NodeId::of(&Name::new("a").unwrap());
+        for second in seconds {
+            inbound.update(start + SECOND * second, Some(vec![(id, counter(second))]));
+        }
+        inbound.is_blocked(SECOND)
+    }
+
+    #[test]
+    fn only_a_lasting_lack_of_heartbeats_counts() {
+        assert!(is_blocked(0..10, |_| None));
+        assert!(is_blocked(0..20, |second| Some(second.min(5).into())));
+        assert!(!is_blocked(0..5, |_| None), "too early");
+        assert!(
+            !is_blocked(0..60, |second| Some((second / 6).into())),
+            "loss"
+        );
+        assert!(!is_blocked([0, 600].into_iter(), |_| Some(1)), "a pause");
+        assert!(
+            !is_blocked(0..21, |second| (second == 20).then_some(1)),
+            "fixed"
+        );
+    }
+}
