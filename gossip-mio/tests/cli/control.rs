@@ -695,7 +695,18 @@ fn an_agent_that_cannot_send_says_so() {
     assert!(remedy.contains("change --bind"), "{remedy}");
     // Other systems send it, and it is lost.
     if cfg!(target_os = "linux") {
-        a.wait_for("send_failed", |_| true);
+        done(
+            &a,
+            &[
+                "events",
+                "--kind",
+                "send_failed",
+                "--since",
+                "1h",
+                "--count",
+                "1",
+            ],
+        );
         let status = done(&a, &["status"]);
         assert!(
             status.contains("the operating system refused to send"),
