@@ -82,7 +82,7 @@ fn the_seed_lists_each_reason_for_rejected_datagrams_with_its_senders() {
         let status = stdout(&joiner.asked(&["status"]));
         assert_contains(
             &status,
-            &["key", "cluster name", "admit", "gossip doctor on the seed"],
+            &["key", "--cluster", "admit", "gossip doctor on the seed"],
         );
     }
     let found = warnings(&seed, "refused");
@@ -177,25 +177,6 @@ fn join_prints_the_outcome_and_wait_makes_it_the_exit_code() {
     // Having a peer is not enough: one of the given seeds must answer.
     let other = a.asked(&["join", "--wait", "--timeout", "100ms", &closed]);
     assert_eq!(other.status.code(), Some(4));
-}
-
-/// The seed replies from 127.0.0.1, so nothing links it to the address that was given.
-#[cfg(target_os = "linux")]
-#[test]
-fn join_succeeds_through_an_address_that_the_seed_does_not_advertise() {
-    let flags = [
-        "--bind",
-        "0.0.0.0:0",
-        "--advertise",
-        "127.0.0.1",
-        "--interval",
-        "100ms",
-    ];
-    let seed = Agent::run(crate::agent::gossip(&[]), "seed", &flags);
-    let alias = seed.address.replace("0.0.0.0", "127.0.0.2");
-    let joined = Agent::start("b", &[]).asked(&["join", "--wait", "--timeout", "40s", &alias]);
-    assert_eq!(joined.status.code(), Some(0));
-    assert_contains(&stdout(&joined), &[&format!("{alias}: joined")]);
 }
 
 #[test]

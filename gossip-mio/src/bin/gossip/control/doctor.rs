@@ -420,15 +420,12 @@ fn unreachable_members(node: &Node, replies: &[Reply]) -> Option<Finding> {
         let (name, advertised, source) =
             (one.name(), one.address(), node.source_address(one.id())?);
         Some(format!(
-            "{name} at {advertised} (sends from unverified {source})"
+            "{name} sends from {source} but does not answer at its advertised {advertised}"
         ))
     });
     let described: Vec<_> = described.collect();
     let described: Vec<_> = described.iter().map(String::as_str).collect();
-    let value = format!(
-        "no answer at the advertised address of {}",
-        names(&described)
-    );
+    let value = format!("{}; source addresses are unverified", names(&described));
     (!described.is_empty()).then(|| {
         Finding::new("address", false, value).advised(
             "reachable",

@@ -77,9 +77,7 @@ impl Cause {
 
     pub(crate) fn reason(&self) -> String {
         match self {
-            Self::AddressFamily => {
-                "one of the seed and this node's bind address is IPv4, the other IPv6".into()
-            }
+            Self::AddressFamily => "this node is bound to the other IP version".into(),
             Self::BoundToLoopback => {
                 "this node is bound to a loopback address and cannot reach other hosts".into()
             }
@@ -101,7 +99,7 @@ impl Cause {
     pub(crate) fn remedy(&self) -> &'static str {
         match self {
             Self::AddressFamily => {
-                "use --bind [::]:PORT for both families, or another seed address"
+                "use --bind [::]:PORT for both IPv4 and IPv6, or another seed address"
             }
             Self::BoundToLoopback => "change --bind to 0.0.0.0:PORT or an address of this host",
             Self::Excluded => "add the seed's address to --admit",
@@ -130,29 +128,36 @@ impl Hints {
     fn ranking(&self) -> String {
         let key = match self.encrypts {
             true => "the seed has another key or none",
-            false => "the seed requires a key (this node has none)",
+            false => "the seed requires a --key-file",
         };
         let cluster = match self.cluster.as_str() {
-            "" => "the seed has a cluster name (this node has none)".to_owned(),
-            name => format!("the seed's cluster name is not '{name}'"),
+            "" => "the seed has a --cluster name".to_owned(),
+            name => format!("the seed's --cluster name is not '{name}'"),
         };
         // A setting that was given is more likely to be wrong than one that was left out.
         let [first, second] = match self.encrypts || self.cluster.is_empty() {
             true => [key, &cluster],
             false => [&cluster, key],
         };
-        let mismatches = format!("{first}, {second}, or it does not admit this node");
-        let ranking = match self.is_open {
-            true => format!("its port is open, so probably {mismatches}"),
-            false => format!(
-                "cause unknown; most likely first, a firewall drops UDP, the address or port is \
-                 wrong, {mismatches}"
+        let (finding, mut causes) = match self.is_open {
+            true => ("its port is open", vec![]),
+            false => (
+                "the network reports no error",
+                vec!["a firewall drops UDP", "the address or port is wrong"],
             ),
         };
-        match self.has_peers {
-            true => format!("{ranking}; it may also be a second address of a current member"),
-            false => ranking,
+        causes.extend([first, second, "the seed does not admit this node"]);
+        if self.has_peers {
+            causes.push("it is a second address of a current member");
         }
+        let numbered = (1..)
+            .zip(causes)
+            .map(|(rank, cause)| format!("({rank}) {cause}"));
+        let numbered: Vec<_> = numbered.collect();
+        format!(
+            "{finding}. Possible causes, most likely first: {}",
+            numbered.join(", ")
+        )
     }
 }
 
@@ -181,12 +186,12 @@ mod tests {
     fn an_unexplained_silence_ranks_the_causes_by_the_local_settings() {
         for (cluster, encrypts, is_open, expected) in [
             ("prod", true, true, &["another key", "'prod'", "admit"][..]),
-            ("prod", false, true, &["'prod'", "requires a key", "admit"]),
+            ("prod", false, true, &["'prod'", "--key-file", "admit"]),
             (
                 "",
                 false,
                 false,
-                &["firewall", "port", "requires a key", "cluster name"],
+                &["firewall", "port", "--key-file", "--cluster"],
             ),
         ] {
             let hints = Hints {

@@ -35,6 +35,9 @@ impl Log {
         let grace = diagnosis.interval * GRACE_INTERVALS;
         let mut lines = self.on_silent(now, grace, &diagnosis.silent_seeds());
         let rejected = diagnosis.rejected();
+        self.rejected.retain(|reason, (at, _)| {
+            now < *at + MIN_GAP || rejected.iter().any(|one| one.reason == *reason)
+        });
         lines.extend(rejected.iter().filter_map(|one| self.on_rejected(now, one)));
         lines.extend(self.on_unreachable(now, diagnosis.unreachable()));
         lines
