@@ -201,3 +201,22 @@ fn an_unreachable_advertised_address_is_reported_on_both_nodes() {
     let sends_from = format!("sends from  {}", b.address);
     assert_contains(&stdout(&seed.asked(&["member", "b"])), &[&sends_from]);
 }
+
+/// The seed replies from 127.0.0.1, so nothing links it to the address that was given.
+#[cfg(target_os = "linux")]
+#[test]
+fn join_succeeds_through_an_address_that_the_seed_does_not_advertise() {
+    let flags = [
+        "--bind",
+        "0.0.0.0:0",
+        "--advertise",
+        "127.0.0.1",
+        "--interval",
+        "100ms",
+    ];
+    let seed = Agent::run(crate::agent::gossip(&[]), "seed", &flags);
+    let alias = seed.address.replace("0.0.0.0", "127.0.0.2");
+    let joined = Agent::start("b", &[]).asked(&["join", "--wait", "--timeout", "40s", &alias]);
+    assert_eq!(joined.status.code(), Some(0));
+    assert_contains(&stdout(&joined), &[&format!("{alias}: joined")]);
+}

@@ -191,7 +191,7 @@ mod tests {
                 "",
                 false,
                 false,
-                &["firewall", "port", "--key-file", "--cluster"],
+                &["firewall", "port is wrong", "--key-file", "--cluster"],
             ),
         ] {
             let hints = Hints {

@@ -155,8 +155,11 @@ impl Diagnosis {
 
     fn evidence(&self, node: &Node, local: SocketAddr, seed: SocketAddr) -> Evidence {
         let mut fallback = None;
-        let is_at_seed =
-            |one: &Member<'_>| one.address() == seed || node.source_address(one.id()) == Some(seed);
+        // The node's addresses have no IPv6 scope id.
+        let unscoped = SocketAddr::new(seed.ip(), seed.port());
+        let is_at_seed = |one: &Member<'_>| {
+            one.address() == unscoped || node.source_address(one.id()) == Some(unscoped)
+        };
         for member in node.members().filter(is_at_seed) {
             match member.status() {
                 _ if member.id() == node.id() => return Evidence::Settled(Outcome::Own),
@@ -165,7 +168,7 @@ impl Diagnosis {
                 _ => return Evidence::Settled(Outcome::Joined(member.name())),
             }
         }
-        let rejected = node.rejections().filter(|one| one.address == seed);
+        let rejected = node.rejections().filter(|one| one.address == unscoped);
         let rejected = rejected.filter(|one| one.age < self.interval * REJECTION_INTERVALS);
         let rejected = rejected.min_by_key(|one| one.age);
         let cause = Cause::of_addresses(local, seed)
