@@ -59,6 +59,7 @@
 
 mod cluster;
 mod loopback;
+mod namespace;
 mod options;
 
 use core::time::Duration;
@@ -67,6 +68,7 @@ use gossip_core::{Key, Value};
 
 pub use cluster::{Cluster, Told, host, hosts};
 pub use loopback::{Heard, LIAR, LIAR_ADDRESS, Loopback, WALL, address, echo, liar, stamp};
+pub use namespace::in_namespace;
 pub use options::Options;
 
 /// A millisecond.

@@ -6,6 +6,8 @@
     reason = "a test may panic"
 )]
 
+#[cfg(target_os = "linux")]
+mod addresses;
 mod agent;
 #[cfg(unix)]
 mod browser;
