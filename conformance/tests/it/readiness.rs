@@ -1,6 +1,7 @@
 //! When the nodes of a cluster report that they are ready.
 
 use conformance::sim::Durability;
+use conformance::sim::network::{Effect, Scope};
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND};
 use gossip_core::{Config, Event, Readiness};
 
@@ -81,6 +82,32 @@ fn a_node_that_is_older_than_its_cluster_is_ready_only_with_the_whole_map() {
     write_keys(&mut cluster, 1000);
     cluster.mend();
     assert_eq!(keys_when_ready(&mut cluster, 3), 1000);
+}
+
+/// The waiting nodes have equal, empty maps, which must not count as being in sync.
+#[test]
+fn nodes_that_wait_for_one_seed_do_not_confirm_each_other() {
+    for seed in 1..=4 {
+        let options = Cluster::of(3).spare(5).seeds([0]).seed(seed);
+        let mut cluster = options.disks(Durability::Synced).form();
+        write_keys(&mut cluster, 1000);
+        (0..3).for_each(|number| cluster.crash(number));
+        (3..8).for_each(|number| cluster.start(number));
+        cluster.pass(10 * SECOND);
+        if seed % 2 == 0 {
+            cluster.disturb(Scope::Everywhere, Effect::Loss(0.3));
+        }
+        cluster.start(0);
+        let begun = cluster.world.now();
+        while !(3..8).all(|number| is_ready(number)(&cluster)) {
+            cluster.pass(5 * MILLI);
+            assert!(cluster.world.now() < begun + MINUTE, "seed {seed}");
+            for number in (3..8).filter(|number| is_ready(*number)(&cluster)) {
+                let keys = cluster.node(number).metrics().map_keys;
+                assert_eq!(keys, 1000, "seed {seed}, node {number}");
+            }
+        }
+    }
 }
 
 #[test]

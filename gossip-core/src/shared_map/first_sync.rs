@@ -23,6 +23,10 @@ use crate::time::UnixTime;
 /// answered. The older members may be built without a map.
 const MOST_ROUNDS: u8 = 30;
 
+/// The rounds without a delta in transit after which an equal digest confirms a late sync. Until
+/// then the peer may be another late node that is waiting for the same map.
+const QUIET_ROUNDS: u8 = 5;
+
 /// The age of a member that is not up: younger than any other.
 const NOT_UP: UnixTime = UnixTime::from_millis(u64::MAX);
 
@@ -59,7 +63,7 @@ impl FirstSync {
     /// a younger one may not have the map yet. The oldest member has to rely on any member that is
     /// up.
     pub(super) fn on_equal_summary(&mut self, context: &Context, peer: NodeId) {
-        if matches!(self, Self::Unconfirmed(_)) {
+        if matches!(self, Self::Unconfirmed(QUIET_ROUNDS..)) {
             let (own, other) = (age(&context.table, context.own), age(&context.table, peer));
             if other < own || (other.0 != NOT_UP && is_oldest(context)) {
                 *self = Self::Done;
@@ -76,6 +80,13 @@ impl FirstSync {
     /// Restarts the timeout, because a member has answered with a map that does not fit.
     pub(super) const fn extend(&mut self) {
         if let Self::Asking(rounds, _) | Self::Unconfirmed(rounds) = self {
+            *rounds = 0;
+        }
+    }
+
+    /// Restarts the count of idle rounds, because a delta is in transit.
+    pub(super) const fn on_transfer(&mut self) {
+        if let Self::Unconfirmed(rounds) = self {
             *rounds = 0;
         }
     }
@@ -213,9 +224,16 @@ mod tests {
 
     #[test]
     fn only_an_older_member_with_the_same_map_confirms_a_sync_that_ended_alone() {
-        let (mut context, map, mut first_sync) = synced_alone();
+        let (mut context, mut map, mut first_sync) = synced_alone();
         let (older, younger) = (context.learn(1), context.learn(u16::MAX));
         assert!(older < context.own && context.own < younger);
+        first_sync.next(&mut context, &mut map);
+        first_sync.on_transfer();
+        for _ in 0..QUIET_ROUNDS {
+            first_sync.on_equal_summary(&context, older);
+            assert_eq!(first_sync.progress(&map), MapSync::Unconfirmed);
+            first_sync.next(&mut context, &mut map);
+        }
         first_sync.on_equal_summary(&context, younger);
         assert_eq!(first_sync.progress(&map), MapSync::Unconfirmed);
         first_sync.on_equal_summary(&context, older);

@@ -156,10 +156,9 @@ impl SharedMap {
         if self.overflow_peers() > 0 {
             self.first_sync.extend();
         }
-        if !self.receiving.is_busy()
-            && !self.map.is_busy()
-            && let Some(member) = self.first_sync.next(context, &mut self.map)
-        {
+        if self.receiving.is_busy() || self.map.is_busy() {
+            self.first_sync.on_transfer();
+        } else if let Some(member) = self.first_sync.next(context, &mut self.map) {
             self.ask_for_delta(context, member);
         }
         self.tell_synced(context);
