@@ -348,6 +348,9 @@ pub enum Event {
     /// This node has joined and received its first full copy of the shared map from a synced peer.
     /// The oldest member counts as synced with its own copy.
     /// [`Node::is_map_synced`](crate::Node::is_map_synced) returns the same status at any time.
+    ///
+    /// A node whose seeds do not answer emits this too; see
+    /// [`Node::readiness`](crate::Node::readiness).
     MapSynced,
     /// Map events were dropped because the application did not poll them in time. Read the map to
     /// catch up.
