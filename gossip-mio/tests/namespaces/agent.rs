@@ -1,0 +1,117 @@
+//! An agent on a host, and the client commands that inspect it.
+
+use std::process::{Child, Command, Output, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use crate::network::Host;
+
+const GOSSIP: &str = env!("CARGO_BIN_EXE_gossip");
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// The number of keys that `write_map` writes. Together they need several datagrams.
+const KEYS: usize = 20;
+
+/// Polls until a condition holds.
+#[track_caller]
+pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + LIMIT;
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out: {what}");
+        thread::sleep(Duration::from_millis(100));
+    }
+}
+
+/// A running agent. It logs to the test's output, and dropping it is a crash.
+pub(crate) struct Agent {
+    name: String,
+    child: Child,
+}
+
+impl Agent {
+    /// Starts an agent with whitespace-separated flags.
+    pub(crate) fn start(host: &Host, name: &str, flags: &str) -> Self {
+        let mut command = host.command(GOSSIP);
+        command.args(["agent", "--interval=200ms", "--json"]);
+        command.args(flags.split_whitespace());
+        command.env("GOSSIP_NAME", name);
+        command.env("GOSSIP_SOCKET", format!("/run/{name}.sock"));
+        let mut agent = Self {
+            name: name.to_owned(),
+            child: command.stdin(Stdio::null()).spawn().unwrap(),
+        };
+        until("the agent starts", || {
+            assert_eq!(agent.child.try_wait().unwrap(), None, "{name} has exited");
+            agent.succeeds("check --live")
+        });
+        agent
+    }
+
+    fn client(&self, arguments: &str) -> Output {
+        let mut command = Command::new(GOSSIP);
+        command.args(arguments.split_whitespace());
+        command.env("GOSSIP_SOCKET", format!("/run/{}.sock", self.name));
+        command.output().unwrap()
+    }
+
+    pub(crate) fn succeeds(&self, arguments: &str) -> bool {
+        self.client(arguments).status.success()
+    }
+
+    #[track_caller]
+    pub(crate) fn json(&self, arguments: &str) -> Value {
+        let output = self.client(&format!("{arguments} --json"));
+        assert!(output.status.success(), "{arguments}: {output:?}");
+        serde_json::from_slice(&output.stdout).unwrap()
+    }
+
+    #[track_caller]
+    pub(crate) fn await_ready(&self) {
+        until(&format!("{} is ready", self.name), || {
+            self.succeeds("check")
+        });
+    }
+
+    #[track_caller]
+    pub(crate) fn await_status(&self, member: &str, status: &str) {
+        until(&format!("{} sees {member} {status}", self.name), || {
+            let members = self.json("members");
+            let mut members = members.as_array().unwrap().iter();
+            members.any(|one| one["name"] == member && one["status"] == status)
+        });
+    }
+
+    /// Waits until the agent has run so many more rounds.
+    pub(crate) fn await_rounds(&self, rounds: u64) {
+        let own = format!("member {}", self.name);
+        let count = || self.json(&own)["heartbeat"].as_u64().unwrap();
+        let target = count() + rounds;
+        until("rounds pass", || count() >= target);
+    }
+
+    /// Fills the map, and waits until the writes are too old to be pushed to a newcomer.
+    pub(crate) fn write_map(&self) {
+        for key in 0..KEYS {
+            assert!(self.succeeds(&format!("put key{key}={}", "x".repeat(200))));
+        }
+        self.await_rounds(10);
+    }
+
+    /// Checks that the agent has the whole map as soon as it is ready.
+    #[track_caller]
+    pub(crate) fn assert_catches_up(&self) {
+        self.await_ready();
+        let keys = self.json("ls").as_array().unwrap().len();
+        assert_eq!(keys, KEYS, "{} is ready without the map", self.name);
+    }
+}
+
+impl Drop for Agent {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}

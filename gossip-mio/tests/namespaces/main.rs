@@ -1,0 +1,96 @@
+//! Real agents in Linux network namespaces: NAT, several interfaces, IPv6 and the Kubernetes
+//! manifest.
+//!
+//! `cargo test -p gossip-mio --all-features --test namespaces`
+//!
+//! Each test runs this executable again as the first process of new user, mount, network and PID
+//! namespaces. When it exits, the kernel removes every agent, link and mount that it created. A
+//! test is listed as ignored if the system cannot create its network.
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test may panic"
+)]
+
+mod agent;
+mod containers;
+mod network;
+mod topologies;
+
+use std::env;
+use std::process::{Command, ExitCode};
+
+use libtest_mimic::{Arguments, Failed, Trial};
+
+/// Names the test that a sandboxed process runs.
+const SELECTED: &str = "NAMESPACE_TEST";
+
+/// Shell commands that succeed in a sandbox if the system has a feature.
+const ROUTING: &str = "mount -t tmpfs tmpfs /run && ip netns add probe \
+    && ip link add eth0 type veth peer name eth0 netns probe \
+    && nsenter --net=/run/netns/probe sh -c 'echo 1 > /proc/sys/net/ipv4/ip_forward'";
+const NAT: &str = "nft 'add table ip nat; \
+    add chain ip nat out { type nat hook postrouting priority 100; }; add rule ip nat out masquerade'";
+const IPV6: &str = "ip address add fd00::1/64 dev lo";
+const HOSTS: &str = "mount --bind /dev/null /etc/hosts";
+
+/// The name of a test, the features that it needs besides `ROUTING`, and its body.
+type Test = (&'static str, &'static str, fn());
+
+const TESTS: [Test; 9] = [
+    ("nat_with_another_published_port", NAT, topologies::nat),
+    ("nat_with_keys", NAT, topologies::nat_with_keys),
+    ("two_interfaces", "true", topologies::two_interfaces),
+    (
+        "first_seed_under_another_address",
+        "true",
+        topologies::first_seed_alias,
+    ),
+    ("dual_stack", IPV6, topologies::dual_stack),
+    ("ipv6_only", IPV6, topologies::ipv6_only),
+    ("compose_network", HOSTS, containers::compose),
+    ("kubernetes_cold_start", HOSTS, containers::cold_start),
+    ("kubernetes_first_pod_restart", HOSTS, containers::restart),
+];
+
+fn main() -> ExitCode {
+    if let Ok(selected) = env::var(SELECTED) {
+        let (_, _, body) = TESTS.iter().find(|(name, ..)| *name == selected).unwrap();
+        network::prepare_sandbox();
+        body();
+        return ExitCode::SUCCESS;
+    }
+    let trials = TESTS.map(|(name, needs, _)| {
+        Trial::test(name, move || run(name)).with_ignored_flag(!is_available(needs))
+    });
+    libtest_mimic::run(&Arguments::from_args(), trials.into()).exit_code()
+}
+
+fn sandbox() -> Command {
+    let mut command = Command::new("unshare");
+    command.args(["--map-root-user", "--mount", "--net"]);
+    command.args(["--pid", "--fork", "--kill-child"]);
+    // `ip` and `nft` are often outside an ordinary user's path.
+    let path = env::var("PATH").unwrap_or_default();
+    command.env("PATH", format!("{path}:/usr/sbin:/sbin"));
+    command
+}
+
+fn is_available(needs: &str) -> bool {
+    let script = format!("{ROUTING} && {needs}");
+    let output = sandbox().args(["sh", "-c", &script]).output();
+    output.is_ok_and(|output| output.status.success())
+}
+
+fn run(name: &str) -> Result<(), Failed> {
+    let mut command = sandbox();
+    let output = command
+        .arg(env::current_exe()?)
+        .env(SELECTED, name)
+        .output()?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let [logs, errors] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
+    Err(format!("{logs}{errors}").into())
+}

@@ -1,0 +1,90 @@
+//! Hosts and links inside the sandbox.
+
+use std::fs;
+use std::process::Command;
+
+/// Gives the sandbox a private `/run` for its namespaces, sockets and files.
+pub(crate) fn prepare_sandbox() {
+    assert_eq!(std::process::id(), 1, "a test must run in its sandbox");
+    shell(Command::new("sh"), "mount -t tmpfs tmpfs /run");
+}
+
+fn shell(mut sh: Command, script: &str) {
+    let status = sh.args(["-ec", script]).status().unwrap();
+    assert!(status.success(), "failed: {script}");
+}
+
+/// Name resolution for all hosts, through a private `/etc/hosts`.
+pub(crate) struct Names;
+
+impl Names {
+    const FILE: &str = "/run/hosts";
+
+    pub(crate) fn new() -> Self {
+        fs::write(Self::FILE, "").unwrap();
+        let mount = format!("mount --bind {} /etc/hosts", Self::FILE);
+        shell(Command::new("sh"), &mount);
+        Self
+    }
+
+    /// Replaces all records, each an address and a name.
+    #[expect(
+        clippy::unused_self,
+        reason = "the value proves that the file is mounted"
+    )]
+    pub(crate) fn publish(&self, records: &[(&str, &str)]) {
+        let lines = records.iter().map(|(ip, name)| format!("{ip} {name}\n"));
+        fs::write(Self::FILE, lines.collect::<Vec<_>>().concat()).unwrap();
+    }
+}
+
+/// A network namespace.
+pub(crate) struct Host(String);
+
+impl Host {
+    pub(crate) fn new(name: &str) -> Self {
+        shell(Command::new("sh"), &format!("ip netns add {name}"));
+        let host = Self(name.to_owned());
+        host.run("ip link set lo up");
+        // A new namespace may inherit strict reverse path filtering, which drops asymmetric routes.
+        host.sysctl("ipv4/conf/all/rp_filter", 0);
+        host.sysctl("ipv4/conf/default/rp_filter", 0);
+        host
+    }
+
+    pub(crate) fn router(name: &str) -> Self {
+        let router = Self::new(name);
+        router.sysctl("ipv4/ip_forward", 1);
+        router
+    }
+
+    pub(crate) fn command(&self, program: &str) -> Command {
+        let mut command = Command::new("nsenter");
+        command.args([&format!("--net=/run/netns/{}", self.0), program]);
+        command
+    }
+
+    pub(crate) fn run(&self, script: &str) {
+        shell(self.command("sh"), script);
+    }
+
+    pub(crate) fn sysctl(&self, name: &str, value: u8) {
+        self.run(&format!("echo {value} > /proc/sys/net/{name}"));
+    }
+
+    /// Connects two hosts by a link that has the same name at both ends.
+    pub(crate) fn connect(&self, link: &str, own: &[&str], other: &Self, theirs: &[&str]) {
+        let peer = &other.0;
+        self.run(&format!(
+            "ip link add {link} type veth peer name {link} netns {peer}"
+        ));
+        for (host, addresses) in [(self, own), (other, theirs)] {
+            for address in addresses {
+                // An IPv6 address cannot be bound until duplicate address detection ends.
+                let flags = if address.contains(':') { "nodad" } else { "" };
+                host.run(&format!("ip address add {address} dev {link} {flags}"));
+            }
+            host.run(&format!("ip link set {link} up"));
+        }
+    }
+}
