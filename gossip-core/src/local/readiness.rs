@@ -179,7 +179,11 @@ impl Local {
             && from.ip().is_loopback()
             && seed.port() == from.port()
             && !context.config.seeds.contains(&from);
-        if is_same(seed, from) || is_other_loopback {
+        // The source may be a third address, such as the primary address of the interface. That
+        // identifies the seed only if no other one is contacted.
+        let mut seeds = context.config.seeds.iter();
+        let is_only_seed = seeds.all(|other| *other == seed || *other == context.address);
+        if is_same(seed, from) || is_other_loopback || is_only_seed {
             self.readiness.alias = Some(seed);
         }
     }

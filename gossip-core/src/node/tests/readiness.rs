@@ -74,10 +74,12 @@ fn a_node_recognises_itself_as_the_first_seed_under_another_address() {
     for (seeds, from, expected) in [
         ([own, other], own, Readiness::Ready),
         ([other, own], own, Readiness::NoSeedAnswered),
+        ([own, own], "192.0.2.3:2", Readiness::Ready),
+        ([other, own], "192.0.2.3:2", Readiness::NoSeedAnswered),
         (["127.0.1.1:2", other], "127.0.0.1:2", Readiness::Ready),
         (
-            ["127.0.1.1:2", "127.0.0.1:2"],
-            "127.0.0.1:2",
+            ["127.0.1.1:2", "127.0.0.3:2"],
+            "127.0.0.3:2",
             Readiness::NoSeedAnswered,
         ),
     ] {
