@@ -87,12 +87,17 @@ pub(crate) fn two_interfaces() {
 /// The first seed is an address of the node that it does not advertise.
 pub(crate) fn first_seed_alias() {
     let (peers, host) = (Host::new("peers"), Host::new("host"));
-    let own = ["10.0.0.2/24", "10.0.0.3/24"];
+    let own = ["10.0.0.2/24", "10.0.0.3/24", "10.0.1.2/24"];
     host.connect("eth0", &own, &peers, &["10.0.0.1/24"]);
     fs::write("/run/keys", "5a".repeat(32)).unwrap();
-    for seed in ["10.0.0.3:7946", "127.0.1.1:7946"] {
+    // A datagram to the secondary address 10.0.0.3 comes from the primary one.
+    for seeds in [
+        "10.0.0.3",
+        "10.0.1.2 --seed 10.0.0.1",
+        "127.0.1.1 --seed 10.0.0.1",
+    ] {
         for keys in ["", "--key-file /run/keys"] {
-            let flags = format!("--bind 0.0.0.0:7946 --advertise 10.0.0.2 --seed {seed} {keys}");
+            let flags = format!("--bind 0.0.0.0:7946 --advertise 10.0.0.2 --seed {seeds} {keys}");
             Agent::start(&host, "a", &flags).await_ready();
         }
     }
