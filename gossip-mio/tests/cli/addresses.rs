@@ -166,21 +166,25 @@ fn the_ipv6_wildcard_is_dual_stack_whatever_the_system_default() {
 
 #[test]
 fn link_local_addresses_work() {
-    // The decoy comes first, so that it gets the datagrams that have no scope.
+    // The decoy comes first and has the seed's address, so it gets datagrams without a scope.
     let setup = "
         for link in decoy eth; do
           ip link add ${link}0 type veth peer name ${link}1
           for end in 0 1; do ip link set $link$end addrgenmode none up; done
         done
-        ip address add fe80::9/64 dev decoy0 nodad
+        ip address add fe80::1/64 dev decoy0 nodad
         ip address add fe80::1/64 dev eth0 nodad
         ip address add fe80::2/64 dev eth1 nodad";
     in_namespace("addresses::link_local_addresses_work", setup, || {
         for (first, second) in [
             ("[fe80::1%eth0]:7946", "[fe80::2]:0 --seed fe80::1"),
             (
+                "[fe80::1%eth0]:7946",
+                "[::]:0 --advertise fe80::2 --seed fe80::1",
+            ),
+            (
                 "[::]:7946 --advertise eth0",
-                "[::]:0 --advertise fe80::2 --seed fe80::1%eth1",
+                "[fe80::2]:0 --seed fe80::1%eth1",
             ),
         ] {
             let a = start("a", &format!("--bind {first}"));
