@@ -209,6 +209,36 @@ fn a_query_from_a_new_source_address_is_answered_without_a_retransmission() {
     }
 }
 
+/// Between two per-peer NATs without conntrack, each reply comes from a new port. That must not
+/// keep them challenging each other.
+#[test]
+fn address_validation_adds_no_traffic_to_an_idle_cluster() {
+    let idle_datagrams = |shape| {
+        let options = (0..8).fold(Cluster::of(8), |options, n| options.shape(n, shape));
+        let mut cluster = options.form();
+        for writer in cluster.numbers() {
+            cluster.put(writer, &writer.to_string(), "value");
+        }
+        cluster.pass(20 * SECOND);
+        let before = cluster.traffic();
+        cluster.pass(30 * SECOND);
+        cluster.traffic().since(before).datagrams_out
+    };
+    let plain = idle_datagrams(Shape::DIRECT);
+    let nats = [Nat::STABLE, Nat::PER_PEER, Nat::PER_PEER.rebinding(REBINDS)];
+    for shape in nats
+        .map(Shape::nat)
+        .into_iter()
+        .chain([Shape::multi_homed(4)])
+    {
+        let shaped = idle_datagrams(shape);
+        assert!(
+            shaped <= plain + plain / 10,
+            "{shape}: {shaped}, not {plain}"
+        );
+    }
+}
+
 #[test]
 fn everything_works_on_multi_homed_hosts() {
     for interfaces in [2, 4] {

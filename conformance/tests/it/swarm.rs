@@ -99,6 +99,12 @@ const TRIALS: [(&str, &[u64]); 4] = [
     ),
 ];
 
+/// Regression seeds of `Trial::draw`.
+const NETWORKS: [(&str, &[u64]); 2] = [
+    ("queries are answered while a NAT rebinds quickly", &[213]),
+    ("two per-peer NATs cause no storm of challenges", &[568]),
+];
+
 fn seeds(groups: &[(&str, &'static [u64])]) -> Vec<u64> {
     groups
         .iter()
@@ -133,7 +139,7 @@ fn random_clusters_under_random_faults_come_to_rest_and_agree() {
 /// Replay one with `simulate swarm --seeds 1 --seed N`.
 #[test]
 fn invariants_hold_with_extreme_settings_full_maps_and_wrong_clocks() {
-    assert_all_pass((1..=SEEDS / 2).map(Trial::draw));
+    assert_all_pass((1..=SEEDS / 2).chain(seeds(&NETWORKS)).map(Trial::draw));
     assert_all_pass(seeds(&TRIALS).into_iter().map(Trial::draw_on_plain_network));
 }
 
