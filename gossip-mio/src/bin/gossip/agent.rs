@@ -347,7 +347,7 @@ impl Agent {
             match events.next_timeout(FAULTS) {
                 Ok(event) => {
                     self.tell(&event);
-                    may_be_ready |= matches!(event, Event::MapSynced | Event::Lagged { .. });
+                    may_be_ready |= matches!(event, Event::MapSynced | Event::Lagged);
                     if let Event::IdentityConflict { address } = event {
                         conflict = Some(address);
                     }
