@@ -55,7 +55,8 @@ pub struct Resolver {
     local: SocketAddr,
     addresses: AddressMap,
     lookup: fn(&str) -> Answer,
-    answers: (Sender<(String, Answer)>, Receiver<(String, Answer)>),
+    sender: Sender<(String, Answer)>,
+    answers: Receiver<(String, Answer)>,
     waker: Waker,
 }
 
@@ -121,6 +122,7 @@ impl Resolver {
         addresses: AddressMap,
     ) -> Result<Self, SpawnError> {
         let seeds = config.seeds()?;
+        let (sender, answers) = mpsc::channel();
         let mut resolver = Self {
             seeds: SeedList::default(),
             published: None,
@@ -134,7 +136,8 @@ impl Resolver {
             local,
             addresses,
             lookup: lookup::resolve,
-            answers: mpsc::channel(),
+            sender,
+            answers,
             waker: Waker::noop().clone(),
         };
         resolver.replace(seeds.clone());
@@ -177,7 +180,7 @@ impl Resolver {
     /// Call it in every turn of the event loop, before the node's `poll_transmit`. It is O(1),
     /// except for one scan of the member table per second.
     pub fn poll(&mut self, now: Instant, node: &mut Node, faults: &mut Faults) -> Option<Instant> {
-        while let Ok((name, answer)) = self.answers.1.try_recv() {
+        while let Ok((name, answer)) = self.answers.try_recv() {
             self.on_answer(now, &name, answer);
         }
         if now >= self.next_scan && !self.schedules.is_empty() {
@@ -242,12 +245,12 @@ impl Resolver {
     }
 
     fn spawn(&self, name: String) -> io::Result<()> {
-        let (lookup, answers, waker) = (self.lookup, self.answers.0.clone(), self.waker.clone());
+        let (lookup, sender, waker) = (self.lookup, self.sender.clone(), self.waker.clone());
         let run = move || {
             // Without an answer, the name would never be resolved again.
             let answer = catch_unwind(AssertUnwindSafe(|| lookup(&name)))
                 .unwrap_or_else(|_| Err(io::Error::other("the lookup panicked")));
-            if answers.send((name, answer)).is_ok() {
+            if sender.send((name, answer)).is_ok() {
                 waker.wake();
             }
         };
