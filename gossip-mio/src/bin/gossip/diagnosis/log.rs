@@ -145,7 +145,11 @@ mod tests {
         let logged = (0..100).filter(|second| {
             let silent = Silent {
                 seed: address(2),
-                cause: [Cause::PortClosed, Cause::NoRoute][*second as usize % 2].clone(),
+                cause: if second % 2 == 0 {
+                    Cause::PortClosed
+                } else {
+                    Cause::NoRoute
+                },
                 is_pending: false,
             };
             let lines = log.on_silent(start + SECOND * *second, 2 * SECOND, &[silent]);
