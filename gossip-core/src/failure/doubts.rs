@@ -68,7 +68,7 @@ impl Evidence<'_> {
     }
 
     /// Whether a bridge of the local datacenter votes against a member.
-    fn is_silent_to_own_bridges(&self, id: NodeId) -> bool {
+    pub(super) fn is_silent_to_own_bridges(&self, id: NodeId) -> bool {
         let datacenters = self.table.datacenters();
         let bridges = datacenters.bridges_of(self.table.datacenter_of(self.own));
         self.valid_votes(id)

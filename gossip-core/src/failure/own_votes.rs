@@ -192,7 +192,16 @@ impl Failure {
         context.stale.verdicts |= log_change == LogChange::Replaced || !withdrawn.is_empty();
         if log_change == LogChange::Continued {
             let revivable = withdrawn.into_iter().filter(|id| !is_overdue(context, *id));
-            self.revivable.extend(revivable);
+            for id in revivable {
+                // A node that cannot probe the member has inferred its silence from the votes of
+                // its bridges. If that inference outlasted them, it would keep the member down.
+                if !context.table.reaches(context.own, id)
+                    && !self.evidence(context).is_silent_to_own_bridges(id)
+                {
+                    self.probes.refuted(id);
+                }
+                self.revivable.push(id);
+            }
         }
         for vote in decode_votes(new) {
             if vote.subject == context.own {
