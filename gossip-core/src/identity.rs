@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn peers_are_told_the_bound_address_unless_another_is_advertised() {
+    fn the_bound_address_is_advertised_by_default() {
         let told = |bound: &str, advertise: Option<&str>| {
             let advertise = advertise.map(|text| text.parse().unwrap());
             Identity::bound("a", bound.parse().unwrap(), advertise)

@@ -68,10 +68,10 @@ use crate::node::{Member, Node, Status};
 pub use agreed::AgreedRing;
 
 /// The number of probes per key.
-const PROBES: usize = 21;
+const PROBES_PER_KEY: usize = 21;
 
 /// The number of points per unit of a member's weight.
-const PLACES: u64 = 24;
+const POINTS_PER_WEIGHT: u64 = 24;
 
 /// A member that may own keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,7 +117,7 @@ pub struct Ring {
     /// Sorted by id.
     owners: Vec<Owner>,
     /// The owners' points, sorted by position.
-    places: Vec<Place>,
+    places: Vec<RingPoint>,
     /// For each equal arc of the circle, the index of the first point in or after it.
     parts: Vec<u32>,
     datacenters: usize,
@@ -134,7 +134,7 @@ struct Owner {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct RingPoint {
     at: u32,
     owner: u32,
 }
@@ -166,10 +166,10 @@ impl Ring {
                 zone: number(&zones, zone_of(site)),
             })
             .collect();
-        let mut places: Vec<Place> = (0_u32..)
+        let mut places: Vec<RingPoint> = (0_u32..)
             .zip(&sites)
             .flat_map(|(owner, site)| {
-                let place = move |n| Place {
+                let place = move |n| RingPoint {
                     at: place_of(site.id, n),
                     owner,
                 };
@@ -226,7 +226,7 @@ impl Ring {
             let is_new = |part: fn(&Owner) -> usize, owner: &Owner| {
                 chosen.iter().all(|chosen| part(chosen) != part(owner))
             };
-            let is_welcome = |owner: &Owner| {
+            let is_eligible = |owner: &Owner| {
                 if datacenters < self.datacenters {
                     is_new(|owner| owner.datacenter, owner)
                 } else if zones < self.zones {
@@ -235,14 +235,14 @@ impl Ring {
                     chosen.iter().all(|chosen| chosen.id != owner.id)
                 }
             };
-            let next = match passed.iter().position(is_welcome) {
+            let next = match passed.iter().position(is_eligible) {
                 Some(at) => Some(passed.remove(at)),
                 None => ranking.by_ref().find(|owner| {
-                    let is_welcome = is_welcome(owner);
-                    if !is_welcome && chosen.iter().all(|chosen| chosen.id != owner.id) {
+                    let is_eligible = is_eligible(owner);
+                    if !is_eligible && chosen.iter().all(|chosen| chosen.id != owner.id) {
                         passed.push(*owner);
                     }
-                    is_welcome
+                    is_eligible
                 }),
             };
             let Some(next) = next else {
@@ -316,7 +316,7 @@ fn distinct<'a>(names: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(&'a str
 
 /// The number of points of a site.
 fn places_of(site: &Site) -> u64 {
-    u64::from(site.weight).saturating_mul(PLACES)
+    u64::from(site.weight).saturating_mul(POINTS_PER_WEIGHT)
 }
 
 /// The position of one of a member's points.
@@ -355,7 +355,7 @@ fn digest(sites: &[Site]) -> u64 {
 
 /// For each equal arc of the circle, the index of the first point in or after it. An arc has one or
 /// two points on average.
-fn parts(places: &[Place]) -> Vec<u32> {
+fn parts(places: &[RingPoint]) -> Vec<u32> {
     let shift = shift_of(places.len());
     let mut parts = Vec::new();
     for (at, place) in (0_u32..).zip(places) {
@@ -387,18 +387,18 @@ struct Ranking<'a> {
     ring: &'a Ring,
     /// For each cursor, the distance to its next point in the upper half and the point's owner in
     /// the lower half. One comparison finds the nearest and breaks ties by id.
-    next: [u64; WAYS],
-    ways: [Way; WAYS],
+    next: [u64; RING_CURSORS],
+    ways: [RingCursor; RING_CURSORS],
 }
 
-const WAYS: usize = PROBES * 2;
+const RING_CURSORS: usize = PROBES_PER_KEY * 2;
 
 /// The distance of an exhausted cursor.
-const OVER: u64 = u64::MAX;
+const EXHAUSTED: u64 = u64::MAX;
 
 /// A cursor that moves along the circle from one probe.
 #[derive(Clone, Copy, Debug, Default)]
-struct Way {
+struct RingCursor {
     from: u32,
     /// The index of the next point, and the number of points left, including that one.
     next: u32,
@@ -422,7 +422,7 @@ impl Direction {
     }
 
     /// Encodes a point as an entry of [`Ranking::next`].
-    fn measure(self, from: u32, place: Place) -> u64 {
+    fn measure(self, from: u32, place: RingPoint) -> u64 {
         let length = match self {
             Self::Up => place.at.wrapping_sub(from),
             Self::Down => from.wrapping_sub(place.at),
@@ -435,8 +435,8 @@ impl<'a> Ranking<'a> {
     fn new(ring: &'a Ring, key: &[u8]) -> Self {
         let mut ranking = Self {
             ring,
-            next: [OVER; WAYS],
-            ways: [Way::default(); WAYS],
+            next: [EXHAUSTED; RING_CURSORS],
+            ways: [RingCursor::default(); RING_CURSORS],
         };
         let places = ring.places.as_slice();
         if places.is_empty() {
@@ -458,13 +458,13 @@ impl<'a> Ranking<'a> {
             let below = ring.below(above);
             let measure = |direction: Direction, at| {
                 let place = places.get(position(at));
-                place.map_or(OVER, |place| direction.measure(from, *place))
+                place.map_or(EXHAUSTED, |place| direction.measure(from, *place))
             };
             *next = [
                 measure(Direction::Up, above),
                 measure(Direction::Down, below),
             ];
-            let way = |next| Way { from, next, left };
+            let way = |next| RingCursor { from, next, left };
             *ways = [way(above), way(below)];
             from = from.wrapping_add(step | 1);
         }
@@ -478,7 +478,7 @@ impl Iterator for Ranking<'_> {
     fn next(&mut self) -> Option<Owner> {
         let (number, nearest) =
             (self.next.iter_mut().enumerate()).min_by_key(|(_, next)| **next)?;
-        if *nearest == OVER {
+        if *nearest == EXHAUSTED {
             return None;
         }
         let way = self.ways.get_mut(number)?;
@@ -496,7 +496,7 @@ impl Iterator for Ranking<'_> {
         let next = self.ring.places.get(position(way.next));
         *nearest = next
             .filter(|_| way.left > 0)
-            .map_or(OVER, |place| direction.measure(way.from, *place));
+            .map_or(EXHAUSTED, |place| direction.measure(way.from, *place));
         self.ring.owners.get(position(owner)).copied()
     }
 }
@@ -550,7 +550,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_placed_alike_for_ever() {
+    fn placement_is_stable_across_versions() {
         let ring = Ring::new(["a", "b", "c", "d", "e"].map(named));
         let name = |id: NodeId| {
             let names = ["a", "b", "c", "d", "e"];
@@ -573,11 +573,11 @@ mod tests {
 
     /// With 20,000 members, a few dozen pairs of points collide.
     #[test]
-    fn members_that_share_a_place_are_told_apart_by_their_ids() {
+    fn colliding_points_are_ordered_by_id() {
         let sites = numbered(20_000);
         let places = sites
             .iter()
-            .flat_map(|site| (0..PLACES).map(move |n| (place_of(site.id, n), site)));
+            .flat_map(|site| (0..POINTS_PER_WEIGHT).map(move |n| (place_of(site.id, n), site)));
         let mut places: Vec<_> = places.collect();
         places.sort_unstable_by_key(|(place, site)| (*place, site.id));
         let mut pairs = places.windows(2).filter(|pair| pair[0].0 == pair[1].0);
@@ -603,7 +603,7 @@ mod tests {
         }
 
         #[test]
-        fn owners_stand_apart_as_far_as_they_can(places in prop::collection::vec((0_u8..3, 0_u8..3), 1..30), n in 1_usize..6) {
+        fn owners_are_spread_over_failure_domains(places in prop::collection::vec((0_u8..3, 0_u8..3), 1..30), n in 1_usize..6) {
             let mut sites = numbered(places.len());
             for (site, (datacenter, zone)) in sites.iter_mut().zip(&places) {
                 (site.datacenter, site.zone) = (datacenter.to_string(), zone.to_string());
@@ -646,7 +646,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_owns_as_its_weight_says() {
+    fn ownership_is_proportional_to_weight() {
         let mut sites = numbered(40);
         for site in &mut sites[..20] {
             site.weight = 3;

@@ -51,7 +51,7 @@ use crate::time::{Instant, UnixTime};
 /// ```
 #[must_use]
 pub fn oldest<'a>(members: impl IntoIterator<Item = Member<'a>>) -> Option<Member<'a>> {
-    let up = members.into_iter().filter(is_reached);
+    let up = members.into_iter().filter(is_up_or_suspect);
     up.min_by_key(age)
 }
 
@@ -123,7 +123,7 @@ impl Split {
         for member in node.members() {
             match member.status() {
                 Status::Down => down.add(&member),
-                _ if is_reached(&member) => reached.add(&member),
+                _ if is_up_or_suspect(&member) => reached.add(&member),
                 _ => {}
             }
         }
@@ -148,7 +148,7 @@ impl Split {
 }
 
 /// Whether a member is up in this node's view, even if suspected.
-fn is_reached(member: &Member<'_>) -> bool {
+fn is_up_or_suspect(member: &Member<'_>) -> bool {
     matches!(member.status(), Status::Up | Status::Suspect)
 }
 
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_sides_one_goes_on() {
+    fn exactly_one_side_survives() {
         let splits: [(&[u64], &[u64]); 5] = [
             (&[1, 2, 3], &[4, 5]),
             (&[1], &[2, 3]),

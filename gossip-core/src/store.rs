@@ -44,7 +44,7 @@ pub(crate) const FORMAT: u8 = 1;
 #[derive(Clone, Debug, Default)]
 pub struct StoreBatch {
     /// Segments let a batch grow, or be joined with another, without moving its changes.
-    segments: Vec<Segment>,
+    segments: Vec<BatchSegment>,
     len: usize,
     /// The number of changes after the last `settle`.
     settled: usize,
@@ -52,24 +52,24 @@ pub struct StoreBatch {
 
 /// Consecutive changes of a batch.
 #[derive(Clone, Debug, Default)]
-struct Segment {
+struct BatchSegment {
     changes: Vec<Change>,
     /// The concatenated new values. An allocation per value would dominate the cost of a batch.
     values: Vec<u8>,
 }
 
 /// A segment is full when it has this many changes, or this many bytes of values.
-const SEGMENT_CHANGES: usize = 4096;
-const SEGMENT_BYTES: usize = 256 * 1024;
+const MAX_SEGMENT_CHANGES: usize = 4096;
+const MAX_SEGMENT_BYTES: usize = 256 * 1024;
 
-impl Segment {
+impl BatchSegment {
     fn iter(&self) -> impl Iterator<Item = (&KeyBytes, Option<&[u8]>)> {
         let value = |at: &Range<usize>| self.values.get(at.clone()).unwrap_or_default();
         (self.changes.iter()).map(move |(key, at)| (key, at.as_ref().map(value)))
     }
 
     const fn is_full(&self) -> bool {
-        self.changes.len() >= SEGMENT_CHANGES || self.values.len() >= SEGMENT_BYTES
+        self.changes.len() >= MAX_SEGMENT_CHANGES || self.values.len() >= MAX_SEGMENT_BYTES
     }
 }
 
@@ -88,13 +88,13 @@ type Change = (KeyBytes, Option<Range<usize>>);
 type KeyBytes = heapless::Vec<u8, 25>;
 
 /// The number of changes by which a batch may grow, beyond doubling, before it is compacted.
-const SLACK: usize = 65_536;
+const BATCH_SLACK_CHANGES: usize = 65_536;
 
 impl StoreBatch {
     /// The changes in order: each is a key of at most 25 bytes with its new value, or `None` for a
     /// removal. If a key occurs twice, the later change wins.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&[u8], Option<&[u8]>)> {
-        let changes = self.segments.iter().flat_map(Segment::iter);
+        let changes = self.segments.iter().flat_map(BatchSegment::iter);
         let mut changes = changes.map(|(key, value)| (key.as_slice(), value));
         (0..self.len).map(move |_| changes.next().unwrap_or_default())
     }
@@ -144,7 +144,11 @@ impl StoreBatch {
     /// again.
     #[must_use]
     pub const fn should_settle(&self) -> bool {
-        self.len > self.settled.saturating_mul(2).saturating_add(SLACK)
+        self.len
+            > self
+                .settled
+                .saturating_mul(2)
+                .saturating_add(BATCH_SLACK_CHANGES)
     }
 
     /// Compacts the batch: keeps only the last change of each key, and sorts by key. O(n log n).
@@ -155,7 +159,11 @@ impl StoreBatch {
     /// Compacts the batch, and also drops removals of keys that are absent from the store.
     pub(crate) fn settle_without(&mut self, is_absent: impl Fn(&[u8]) -> bool) {
         let unsettled = take(self);
-        let mut changes: Vec<_> = unsettled.segments.iter().flat_map(Segment::iter).collect();
+        let mut changes: Vec<_> = unsettled
+            .segments
+            .iter()
+            .flat_map(BatchSegment::iter)
+            .collect();
         changes.sort_by_key(|(key, _)| *key);
         for of_key in changes.chunk_by(|(one, _), (other, _)| one == other) {
             match of_key.last() {
@@ -184,10 +192,10 @@ impl StoreBatch {
     }
 
     fn push(&mut self, key: KeyBytes, value: Option<&[u8]>) {
-        if self.segments.last().is_none_or(Segment::is_full) {
-            self.segments.push(Segment::default());
+        if self.segments.last().is_none_or(BatchSegment::is_full) {
+            self.segments.push(BatchSegment::default());
         }
-        let Some(Segment { changes, values }) = self.segments.last_mut() else {
+        let Some(BatchSegment { changes, values }) = self.segments.last_mut() else {
             return;
         };
         let at = value.map(|value| {
@@ -329,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_batches_the_later_counts() {
+    fn the_later_batch_wins() {
         let mut batch = StoreBatch::default();
         batch.put(RecordKey::Stamp, &[1]);
         batch.remove(RecordKey::Pruned);

@@ -11,7 +11,7 @@ pub(crate) enum Part {
 use Part::{Number, Text};
 
 /// Prints a line, or discards it if no host is attached.
-pub(crate) fn say(line: &[Part]) {
+pub(crate) fn print_line(line: &[Part]) {
     let Ok(mut host) = hio::hstdout() else { return };
     for part in line {
         let mut digits = [0; 10];

@@ -14,7 +14,7 @@ use core::net::{Ipv4Addr, SocketAddr};
 use core::time::Duration;
 
 use console::Part::Text;
-use console::{number, say};
+use console::{number, print_line};
 use cortex_m_rt::entry;
 use cortex_m_semihosting::debug;
 use embedded_alloc::LlffHeap as Heap;
@@ -38,7 +38,7 @@ fn main() -> ! {
         embedded_alloc::init!(HEAP, HEAP_SIZE);
     }
     let mut nodes: [Box<Node>; 3] = [1, 2, 3].map(|number| Box::new(node(number)));
-    say(&[
+    print_line(&[
         Text("heap: "),
         number(HEAP.used()),
         Text(" bytes for three new nodes"),
@@ -62,14 +62,14 @@ fn main() -> ! {
             met = Some(links.now());
         }
     }
-    say(&[
+    print_line(&[
         Text("heap: "),
         number(most),
         Text(" bytes of "),
         number(HEAP_SIZE),
         Text(" at most in ten minutes"),
     ]);
-    say(&[
+    print_line(&[
         number(links.sent),
         Text(" datagrams, "),
         number(links.lost),
@@ -77,10 +77,10 @@ fn main() -> ! {
     ]);
     if let Some(met) = met.filter(|_| have_converged(&nodes, &key)) {
         let millis = number(met.as_nanos() / 1_000_000);
-        say(&[Text("converged after "), millis, Text(" ms")]);
+        print_line(&[Text("converged after "), millis, Text(" ms")]);
         debug::exit(debug::EXIT_SUCCESS);
     } else {
-        say(&[Text("not converged")]);
+        print_line(&[Text("not converged")]);
         debug::exit(debug::EXIT_FAILURE);
     }
     loop {
@@ -92,7 +92,7 @@ fn main() -> ! {
 /// of flash for messages and 3 KB for locations.
 #[panic_handler]
 fn panic(_: &core::panic::PanicInfo<'_>) -> ! {
-    say(&[Text("panicked")]);
+    print_line(&[Text("panicked")]);
     debug::exit(debug::EXIT_FAILURE);
     loop {
         cortex_m::asm::wfi();

@@ -10,9 +10,9 @@ use core::str::FromStr;
 
 use crate::identity::{Name, NodeId};
 
-/// The bits of an IPv6 address. `MAPPED` is the prefix length of IPv4-mapped addresses.
-const BITS: u8 = 128;
-const MAPPED: u8 = 96;
+/// The bits of an IPv6 address. `IPV4_MAPPED_PREFIX_BITS` is the prefix length of IPv4-mapped addresses.
+const IPV6_BITS: u8 = 128;
+const IPV4_MAPPED_PREFIX_BITS: u8 = 96;
 
 /// An allowlist of node names and address ranges. See [`Config::admit`](super::Config::admit).
 ///
@@ -87,7 +87,7 @@ impl Admission {
     }
 
     /// Whether all addresses are admitted.
-    pub(crate) const fn is_everywhere(&self) -> bool {
+    pub(crate) const fn admits_all_addresses(&self) -> bool {
         self.ranges.is_empty()
     }
 
@@ -116,12 +116,16 @@ impl AddressRange {
     /// # Errors
     /// [`AddressRangeError`] if `prefix` is longer than the address, or `first` has host bits set.
     pub fn new(first: IpAddr, prefix: u8) -> Result<Self, AddressRangeError> {
-        let skipped = if first.is_ipv4() { MAPPED } else { 0 };
+        let skipped = if first.is_ipv4() {
+            IPV4_MAPPED_PREFIX_BITS
+        } else {
+            0
+        };
         let prefix = prefix
             .checked_add(skipped)
-            .filter(|prefix| *prefix <= BITS)
+            .filter(|prefix| *prefix <= IPV6_BITS)
             .ok_or(AddressRangeError::Prefix {
-                most: BITS.saturating_sub(skipped),
+                most: IPV6_BITS.saturating_sub(skipped),
             })?;
         let first = bits(first);
         let range = Self { first, prefix };
@@ -166,7 +170,7 @@ impl FromStr for AddressRange {
             None => (text, None),
         };
         let first: IpAddr = first.parse().map_err(|_| refused())?;
-        let all = if first.is_ipv4() { 32 } else { BITS };
+        let all = if first.is_ipv4() { 32 } else { IPV6_BITS };
         let prefix = prefix.map_or(Ok(all), str::parse).map_err(|_| refused())?;
         Self::new(first, prefix)
     }
@@ -175,7 +179,10 @@ impl FromStr for AddressRange {
 impl fmt::Display for AddressRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let first = Ipv6Addr::from_bits(self.first);
-        match (first.to_ipv4_mapped(), self.prefix.checked_sub(MAPPED)) {
+        match (
+            first.to_ipv4_mapped(),
+            self.prefix.checked_sub(IPV4_MAPPED_PREFIX_BITS),
+        ) {
             (Some(first), Some(prefix)) => write!(f, "{first}/{prefix}"),
             _ => write!(f, "{first}/{}", self.prefix),
         }
@@ -237,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_range_is_refused_with_the_remedy() {
+    fn invalid_range_error_suggests_a_fix() {
         let refused = |text: &str| text.parse::<AddressRange>().unwrap_err().to_string();
         for text in [
             "",

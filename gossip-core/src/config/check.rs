@@ -257,7 +257,7 @@ fn whole(
     allowed: &'static str,
 ) -> Result<(), ConfigError> {
     let [value, low, high] = [value.into(), low, high].map(Setting::Whole);
-    refuse_beyond(field, value, low, high, allowed)
+    check_range(field, value, low, high, allowed)
 }
 
 fn decimal(
@@ -268,7 +268,7 @@ fn decimal(
     allowed: &'static str,
 ) -> Result<(), ConfigError> {
     let [value, low, high] = [value, low, high].map(Setting::Decimal);
-    refuse_beyond(field, value, low, high, allowed)
+    check_range(field, value, low, high, allowed)
 }
 
 fn time(
@@ -279,11 +279,11 @@ fn time(
     allowed: &'static str,
 ) -> Result<(), ConfigError> {
     let [value, low, high] = [value, low, high].map(Setting::Seconds);
-    refuse_beyond(field, value, low, high, allowed)
+    check_range(field, value, low, high, allowed)
 }
 
 /// Rejects a value outside `low..=high`, including NaN.
-fn refuse_beyond(
+fn check_range(
     field: &'static str,
     value: Setting,
     low: Setting,

@@ -84,7 +84,7 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn what_all_members_need_the_same_changes_the_digest_and_nothing_else_does() {
+    fn digest_covers_exactly_the_shared_settings() {
         let digest = |change: fn(&mut Config)| {
             let mut config = Config::lan();
             change(&mut config);

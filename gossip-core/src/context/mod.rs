@@ -38,14 +38,14 @@ use crate::config::{Config, Dissemination};
 use crate::event::{ClockDeviation, Event};
 use crate::hlc::Clock;
 use crate::identity::{Generation, Name, NodeId};
-use crate::membership::{Condition, Record, Table};
+use crate::membership::{MemberState, Record, Table};
 use crate::metrics::Metrics;
 use crate::rng::jitter;
 use crate::state::attribute::Declared;
 use crate::state::log::Log;
 use crate::time::{Instant, UnixTime};
-use crate::wire::frame::MOST_FRAME;
-use crate::wire::message::{DELTA_HEAD, Sender};
+use crate::wire::frame::MAX_FRAME_OVERHEAD_BYTES;
+use crate::wire::message::{MAX_DELTA_HEADER_BYTES, Sender};
 #[cfg(feature = "queries")]
 pub(crate) use outgoing::QueryOutgoing;
 pub(crate) use outgoing::{Answer, News, Outgoing, Planned, Receiver};
@@ -59,19 +59,20 @@ use skew::SkewReports;
 pub(crate) use timers::{Timer, Timers};
 
 /// The maximum bytes of a single-entry datagram besides the entry's key and value.
-const OVERHEAD: usize = MOST_FRAME + HEAD + DELTA_HEAD + 40;
+const ENTRY_OVERHEAD_BYTES: usize =
+    MAX_FRAME_OVERHEAD_BYTES + MAX_MESSAGE_HEADER_BYTES + MAX_DELTA_HEADER_BYTES + 40;
 
 /// The maximum bytes of the sender and the message header.
-pub(crate) const HEAD: usize = 16 + 40;
+pub(crate) const MAX_MESSAGE_HEADER_BYTES: usize = 16 + 40;
 
 /// Local writes within this time share datagrams.
-const BATCH: Duration = Duration::from_millis(2);
+const WRITE_BATCH_DELAY: Duration = Duration::from_millis(2);
 
 /// The message capacity kept between inputs: more than a round or a heartbeat needs.
-const KEPT_MESSAGES: usize = 24;
+const RETAINED_MESSAGE_CAPACITY: usize = 24;
 
 /// The event capacity kept between inputs. An idle node emits none.
-const KEPT_EVENTS: usize = 4;
+const RETAINED_EVENT_CAPACITY: usize = 4;
 
 /// The state and effects that all components share. See the [module](self).
 // A node is evicted from the caches between inputs, and each extra page that it reads costs as much
@@ -221,7 +222,7 @@ impl Context {
 
     /// Queues a reciprocal ping (F4a). Its odd token asks only for a `Pong`, so that two nodes
     /// cannot ping each other endlessly.
-    pub(crate) fn ping_in_turn(&mut self, to: NodeId) {
+    pub(crate) fn ping_reciprocally(&mut self, to: NodeId) {
         let token = self.rng.next_u32() | 1;
         self.send(Outgoing::Ping { to, token });
     }
@@ -302,7 +303,7 @@ impl Context {
     }
 
     /// Emits `SuspicionCleared`.
-    pub(crate) fn tell_cleared(&mut self, id: NodeId) {
+    pub(crate) fn emit_cleared(&mut self, id: NodeId) {
         let name = self.name_of(id);
         self.tell(Event::SuspicionCleared { id, name });
     }
@@ -315,11 +316,11 @@ impl Context {
     /// Counts and reports a member's stamp that was rejected as too far ahead.
     pub(crate) fn refuse_skew(&mut self, id: NodeId, address: Option<SocketAddr>, ahead: Duration) {
         count(&mut self.metrics.refused_skew);
-        self.tell_skew(id, address, ClockDeviation::Ahead(ahead));
+        self.emit_skew(id, address, ClockDeviation::Ahead(ahead));
     }
 
     /// Emits [`Event::ClockSkew`], rate-limited per member.
-    fn tell_skew(&mut self, id: NodeId, address: Option<SocketAddr>, by: ClockDeviation) {
+    fn emit_skew(&mut self, id: NodeId, address: Option<SocketAddr>, by: ClockDeviation) {
         let quiet = self.intervals(60);
         if self.skew.take_due(self.now, id, quiet) {
             let known = self.table.get(id).and_then(Record::address);
@@ -333,7 +334,7 @@ impl Context {
     pub(crate) fn note_peer_clock(&mut self, peer: NodeId, wall: UnixTime) {
         // A member that is not live cannot replace a skewed sample, so drop it.
         let condition = |id| self.table.condition(id);
-        let is_gone = |id| condition(id).is_some_and(|condition| condition != Condition::Live);
+        let is_gone = |id| condition(id).is_some_and(|condition| condition != MemberState::Live);
         if !self.table.are_all_live() {
             self.peer_clocks.forget(is_gone);
         }
@@ -346,7 +347,7 @@ impl Context {
                 true => ClockDeviation::Ahead(by),
                 false => ClockDeviation::Behind(by),
             };
-            self.tell_skew(peer, None, by);
+            self.emit_skew(peer, None, by);
         }
     }
 
@@ -426,7 +427,7 @@ impl Context {
     fn peers_met(&self) -> usize {
         let datacenters = self.table.datacenters();
         let bridges = datacenters.bridges().live();
-        let home = self.table.live_at_home(self.own).saturating_sub(1);
+        let home = self.table.live_in_datacenter(self.own).saturating_sub(1);
         let abroad = if datacenters.len() > 1 && self.table.is_bridge(self.own) {
             let own = datacenters.bridges_of(self.table.datacenter_of(self.own));
             bridges.len().saturating_sub(own.len())
@@ -437,24 +438,24 @@ impl Context {
     }
 
     /// Emits [`Event::TableFull`] for a rejected live member, rate-limited.
-    pub(crate) fn tell_full(&mut self, id: NodeId, name: Name) {
-        if self.is_quiet_over(self.told_full) {
+    pub(crate) fn emit_table_full(&mut self, id: NodeId, name: Name) {
+        if self.may_emit_again(self.told_full) {
             self.told_full = Some(self.now);
             self.tell(Event::TableFull { id, name });
         }
     }
 
     /// Emits [`Event::Refused`] for a member that has no capacity for this node, rate-limited.
-    pub(crate) fn tell_refused(&mut self, id: NodeId, address: SocketAddr) {
-        if self.is_quiet_over(self.told_refused) {
+    pub(crate) fn emit_refused(&mut self, id: NodeId, address: SocketAddr) {
+        if self.may_emit_again(self.told_refused) {
             self.told_refused = Some(self.now);
             self.tell(Event::Refused { id, address });
         }
     }
 
     /// Emits [`Event::VersionMismatch`] for a node with another protocol version, rate-limited.
-    pub(crate) fn tell_version(&mut self, address: SocketAddr, version: u8) {
-        if self.is_quiet_over(self.told_version) {
+    pub(crate) fn emit_version_mismatch(&mut self, address: SocketAddr, version: u8) {
+        if self.may_emit_again(self.told_version) {
             self.told_version = Some(self.now);
             self.tell(Event::VersionMismatch { address, version });
         }
@@ -462,7 +463,7 @@ impl Context {
 
     /// Whether an event last emitted at `told` may be emitted again. The limit is once per 60
     /// intervals.
-    fn is_quiet_over(&self, told: Option<Instant>) -> bool {
+    fn may_emit_again(&self, told: Option<Instant>) -> bool {
         told.is_none_or(|at| self.now.saturating_since(at) >= self.intervals(60))
     }
 
@@ -480,8 +481,8 @@ impl Context {
     /// allocate.
     pub(crate) fn release_lists(&mut self) {
         debug_assert!(self.messages.is_empty() && self.events.is_empty());
-        self.messages.shrink_to(KEPT_MESSAGES);
-        self.events.shrink_to(KEPT_EVENTS);
+        self.messages.shrink_to(RETAINED_MESSAGE_CAPACITY);
+        self.events.shrink_to(RETAINED_EVENT_CAPACITY);
     }
 
     /// Releases spare capacity, except for `messages` messages.
@@ -510,9 +511,9 @@ impl Context {
         own.map(|own| &own.log)
     }
 
-    /// Schedules a push of this node's writes within `BATCH`.
+    /// Schedules a push of this node's writes within `WRITE_BATCH_DELAY`.
     pub(crate) fn flush_soon(&mut self) {
-        let at = self.now.saturating_add(BATCH);
+        let at = self.now.saturating_add(WRITE_BATCH_DELAY);
         self.timers.advance(Timer::Flush, at);
     }
 
@@ -573,7 +574,7 @@ impl Context {
     /// Whether a member has come up again within the last interval.
     pub(crate) fn has_just_come_up(&self, member: &Record) -> bool {
         member.flaps > 0
-            && member.condition == Condition::Live
+            && member.condition == MemberState::Live
             && self.now.saturating_since(member.since) < self.config.interval
     }
 
@@ -625,14 +626,14 @@ impl Context {
 
     /// The maximum combined size of an entry's key and value, so that it fits in a datagram.
     pub(crate) fn entry_limit(&self) -> usize {
-        debug_assert!(self.max_datagram() > OVERHEAD);
-        self.max_datagram().saturating_sub(OVERHEAD)
+        debug_assert!(self.max_datagram() > ENTRY_OVERHEAD_BYTES);
+        self.max_datagram().saturating_sub(ENTRY_OVERHEAD_BYTES)
     }
 
     /// The maximum combined size of entries that share a regular datagram.
     pub(crate) fn entries_limit(&self) -> usize {
-        debug_assert!(self.fill() > OVERHEAD);
-        self.fill().saturating_sub(OVERHEAD)
+        debug_assert!(self.fill() > ENTRY_OVERHEAD_BYTES);
+        self.fill().saturating_sub(ENTRY_OVERHEAD_BYTES)
     }
 
     /// Runs path MTU discovery, once per interval. `enough` is the number of unanswered pings that

@@ -159,7 +159,7 @@ pub(crate) enum Receiver {
 
 impl Receiver {
     /// Whether messages to this receiver count as evidence that this node is alive.
-    pub(crate) const fn is_shown_life(self) -> bool {
+    pub(crate) const fn proves_liveness(self) -> bool {
         #[cfg(feature = "encryption")]
         if matches!(self, Self::Repeater(..)) {
             return false;

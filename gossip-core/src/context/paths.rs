@@ -13,7 +13,7 @@
 //!
 //! - One path is searched at a time, with one large probe per interval. An idle node probes only to
 //!   check whether a low path MTU has risen.
-//! - No limit is below [`LEAST`]. A cluster works over any path that carries that size.
+//! - No limit is below [`MIN_PATH_BYTES`]. A cluster works over any path that carries that size.
 //! - Nothing is concluded if the small probes go unanswered too, since the peer is then gone. A
 //!   size fails only after enough large probes to rule out chance at the current loss rate.
 
@@ -29,38 +29,38 @@ use crate::config::Config;
 use crate::time::Instant;
 
 /// The smallest result of a search, in bytes, which is the minimum of `max_datagram`.
-const LEAST: usize = 512;
+const MIN_PATH_BYTES: usize = 512;
 
 /// The sizes tried below the largest datagram sent: the default [`Config::safe_datagram`], then
 /// steps of about a fifth.
-const STEPS: [usize; 5] = [1200, 1000, 800, 650, LEAST];
+const PATH_PROBE_SIZES: [usize; 5] = [1200, 1000, 800, 650, MIN_PATH_BYTES];
 
 /// The number of responses to small probes that shows that the peer is present.
-const HEARD: u32 = 3;
+const MIN_SMALL_PROBE_RESPONSES: u32 = 3;
 
 /// The minimum number of intervals between a search without a new result and the next one.
-const SPACING: u32 = 10;
+const PATH_SEARCH_SPACING_INTERVALS: u32 = 10;
 
 /// A path is searched only after it carried large datagrams in this many intervals, each within
-/// [`AGAIN`] of the previous one.
-const INTERVALS: u8 = 3;
+/// [`MAX_PATH_GAP_INTERVALS`] of the previous one.
+const MIN_PATH_ACTIVE_INTERVALS: u8 = 3;
 
 /// The minimum span of that traffic, in intervals. The transfers after a join or a healed partition
 /// have finished by then.
-const LASTING: u32 = 10;
+const MIN_PATH_SPAN_INTERVALS: u32 = 10;
 
 /// The gap, in intervals, after which counting restarts. In a cluster of 1000 nodes, two members
 /// exchange about once in 160 intervals.
-const AGAIN: u32 = 300;
+const MAX_PATH_GAP_INTERVALS: u32 = 300;
 
-/// Intervals before a path is searched again. `SURE_IF_NARROW` applies if its MTU is low, since an
+/// Intervals before a path is searched again. `LOW_MTU_RECHECK_INTERVALS` applies if its MTU is low, since an
 /// entry may be waiting for it to rise.
-const SURE: u32 = 300;
-const SURE_IF_NARROW: u32 = 60;
+const PATH_RECHECK_INTERVALS: u32 = 300;
+const LOW_MTU_RECHECK_INTERVALS: u32 = 60;
 
-/// The maximum number of candidates for a search. `NARROW` bounds the paths with a known low MTU.
-const SUSPECTS: usize = 32;
-const NARROW: usize = 4096;
+/// The maximum number of candidates for a search. `MAX_LOW_MTU_PATHS` bounds the paths with a known low MTU.
+const MAX_PATH_CANDIDATES: usize = 32;
+const MAX_LOW_MTU_PATHS: usize = 4096;
 
 /// The datagram size limits for an address, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ pub(crate) struct Paths {
     limits: Vec<(SocketAddr, usize)>,
     /// The paths that recently carried large datagrams, or any datagram if their MTU is low.
     suspects: Vec<Suspect>,
-    /// Whether any suspect has ever reached [`INTERVALS`]. Until then, rounds skip the list.
+    /// Whether any suspect has ever reached [`MIN_PATH_ACTIVE_INTERVALS`]. Until then, rounds skip the list.
     has_frequent: bool,
     search: Option<Search>,
     /// When the next search may begin.
@@ -188,18 +188,18 @@ impl Paths {
         to: SocketAddr,
         len: usize,
     ) {
-        if len <= LEAST && self.limit(to).is_none() {
+        if len <= MIN_PATH_BYTES && self.limit(to).is_none() {
             return;
         }
         let mut suspect = self.take_suspect(now, to);
         suspect.longest = suspect.longest.max(len);
         let since = now.saturating_since(suspect.counted);
-        if suspect.intervals == 0 || since > interval.saturating_mul(AGAIN) {
+        if suspect.intervals == 0 || since > interval.saturating_mul(MAX_PATH_GAP_INTERVALS) {
             (suspect.since, suspect.intervals, suspect.counted) = (now, 1, now);
         } else if since >= interval {
             (suspect.intervals, suspect.counted) = (suspect.intervals.saturating_add(1), now);
         }
-        self.has_frequent |= suspect.intervals >= INTERVALS;
+        self.has_frequent |= suspect.intervals >= MIN_PATH_ACTIVE_INTERVALS;
         self.suspects.push(suspect);
     }
 
@@ -211,7 +211,7 @@ impl Paths {
         }
         let quiet = self.suspects.iter().enumerate();
         let quiet = quiet.min_by_key(|(_, suspect)| suspect.counted);
-        if let Some((at, _)) = quiet.filter(|_| self.suspects.len() >= SUSPECTS) {
+        if let Some((at, _)) = quiet.filter(|_| self.suspects.len() >= MAX_PATH_CANDIDATES) {
             self.suspects.swap_remove(at);
         }
         Suspect::new(now, to)
@@ -239,11 +239,12 @@ impl Paths {
         let mut found = None;
         if let Some(mut search) = self.search.take() {
             match search.step(enough) {
-                Step::GoOn => self.search = Some(search),
-                Step::Over => {
+                SearchStep::GoOn => self.search = Some(search),
+                SearchStep::Over => {
                     found = self.conclude(now, &search);
                     if found.is_none() {
-                        self.next = now.saturating_add(interval.saturating_mul(SPACING));
+                        self.next = now
+                            .saturating_add(interval.saturating_mul(PATH_SEARCH_SPACING_INTERVALS));
                     }
                 }
             }
@@ -264,22 +265,22 @@ impl Paths {
     ) -> Option<Search> {
         let is_due = |suspect: &&Suspect| {
             let sure = if self.limit(suspect.to).is_some() {
-                SURE_IF_NARROW
+                LOW_MTU_RECHECK_INTERVALS
             } else {
-                SURE
+                PATH_RECHECK_INTERVALS
             };
             let is_in_doubt = suspect.searched.is_none_or(|(at, upto)| {
                 let since = now.saturating_since(at);
                 since >= interval.saturating_mul(sure) || suspect.longest > upto
             });
             let lasts = now.saturating_since(suspect.since);
-            let is_lasting = lasts >= interval.saturating_mul(LASTING);
+            let is_lasting = lasts >= interval.saturating_mul(MIN_PATH_SPAN_INTERVALS);
             is_lasting && is_in_doubt
         };
         let frequent = self
             .suspects
             .iter()
-            .filter(|suspect| suspect.intervals >= INTERVALS);
+            .filter(|suspect| suspect.intervals >= MIN_PATH_ACTIVE_INTERVALS);
         let due = frequent.filter(is_due);
         let suspect = due.max_by_key(|suspect| suspect.intervals)?;
         let limit = self.limit(suspect.to);
@@ -317,7 +318,7 @@ impl Paths {
             ..Suspect::new(now, address)
         });
         self.set_limit(address, limit);
-        if self.limits.len() > NARROW {
+        if self.limits.len() > MAX_LOW_MTU_PATHS {
             self.limits.remove(0);
         }
         (search.limit != limit).then_some(Found { address, limit })
@@ -347,7 +348,7 @@ struct Search {
 
 /// Whether a search continues after a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum SearchStep {
     GoOn,
     Over,
 }
@@ -387,32 +388,32 @@ impl Search {
     }
 
     /// Evaluates the last turn.
-    fn step(&mut self, enough: Option<u32>) -> Step {
+    fn step(&mut self, enough: Option<u32>) -> SearchStep {
         if self.arrived.is_some() {
-            return Step::Over;
+            return SearchStep::Over;
         }
         let failed_before = self.limit.is_some_and(|limit| self.length > limit);
         if !failed_before {
             let Some(enough) = enough else {
-                return Step::Over;
+                return SearchStep::Over;
             };
             if self.tried < enough {
-                return Step::GoOn;
+                return SearchStep::GoOn;
             }
-            if self.heard < HEARD {
-                return Step::Over;
+            if self.heard < MIN_SMALL_PROBE_RESPONSES {
+                return SearchStep::Over;
             }
         }
         (self.tried, self.heard) = (0, 0);
-        match STEPS.iter().find(|step| **step < self.length) {
+        match PATH_PROBE_SIZES.iter().find(|step| **step < self.length) {
             Some(next) => {
                 self.length = *next;
-                Step::GoOn
+                SearchStep::GoOn
             }
             None => {
                 // This is already the minimum size.
-                self.arrived = Some(LEAST);
-                Step::Over
+                self.arrived = Some(MIN_PATH_BYTES);
+                SearchStep::Over
             }
         }
     }
@@ -466,7 +467,7 @@ mod tests {
     #[test]
     fn the_least_length_is_the_least_that_may_be_configured() {
         let mut config = Config::lan();
-        config.max_datagram = u16::try_from(LEAST).unwrap();
+        config.max_datagram = u16::try_from(MIN_PATH_BYTES).unwrap();
         assert!(config.check().is_ok());
         config.max_datagram -= 1;
         assert!(config.check().is_err());
@@ -497,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_tried_holds_before_anything_is_found() {
+    fn probed_size_applies_during_search() {
         let mut paths = Paths::default();
         play(&mut paths, 0..16, 1200, 600, 5, || true);
         assert_eq!(paths.lengths(address(1), USUAL).most, 1000);
@@ -545,7 +546,7 @@ mod tests {
         for n in 0..1000 {
             paths.note_sent(at(n), INTERVAL, to(n), 1200);
         }
-        assert_eq!(paths.suspects.len(), SUSPECTS);
+        assert_eq!(paths.suspects.len(), MAX_PATH_CANDIDATES);
         let has = |n| paths.suspects.iter().any(|suspect| suspect.to == to(n));
         assert!(has(999) && !has(1));
     }
@@ -553,16 +554,16 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
-        /// For any loss and path MTU, no limit is below `LEAST`, and none stays above the MTU.
+        /// For any loss and path MTU, no limit is below `MIN_PATH_BYTES`, and none stays above the MTU.
         #[test]
         fn lengths_stay_within_their_bounds(
-            carries in LEAST..1400, len in LEAST + 1..1400, lost in 0_u32..4, seed in any::<u64>(),
+            carries in MIN_PATH_BYTES..1400, len in MIN_PATH_BYTES + 1..1400, lost in 0_u32..4, seed in any::<u64>(),
         ) {
             let mut paths = Paths::default();
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
             play(&mut paths, 0..1000, len, carries, 9 + 4 * lost, || rng.next_u32() % 10 >= lost);
             let lengths = paths.lengths(address(1), USUAL);
-            prop_assert!(lengths.fill >= LEAST && lengths.most <= USUAL.most);
+            prop_assert!(lengths.fill >= MIN_PATH_BYTES && lengths.most <= USUAL.most);
             prop_assert!(len <= carries || lengths.most <= carries, "{lengths:?}");
             prop_assert_eq!(paths.narrow(), usize::from(lengths != USUAL));
         }

@@ -5,9 +5,9 @@
 //! clocks cannot move. Only [`PeerClocks::range`] uses the extremes.
 //!
 //! A sample is as old as its datagram, so offsets are too small by the network delay. Deviations
-//! below [`DELAYS`] are therefore ignored.
+//! below [`MAX_NETWORK_DELAY`] are therefore ignored.
 //!
-//! Invariant: at most [`KEPT`] offsets are stored, one per peer.
+//! Invariant: at most [`MAX_CLOCK_SAMPLES`] offsets are stored, one per peer.
 
 use core::time::Duration;
 
@@ -16,13 +16,13 @@ use crate::identity::NodeId;
 use crate::time::{Instant, UnixTime, part};
 
 /// The maximum number of samples. It takes five skewed clocks out of nine to move the median.
-const KEPT: usize = 9;
+const MAX_CLOCK_SAMPLES: usize = 9;
 
 /// How long a sample is kept. A monotonic clock drifts by less than a second in that time.
-const LASTS: Duration = Duration::from_secs(600);
+const CLOCK_SAMPLE_TTL: Duration = Duration::from_secs(600);
 
 /// The maximum expected delay of a datagram.
-const DELAYS: Duration = Duration::from_secs(2);
+const MAX_NETWORK_DELAY: Duration = Duration::from_secs(2);
 
 /// A sample of a peer's clock.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +44,7 @@ impl Offset {
 /// The clocks of a few peers. See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct PeerClocks {
-    offsets: heapless::Vec<Offset, KEPT>,
+    offsets: heapless::Vec<Offset, MAX_CLOCK_SAMPLES>,
     /// The local clock before its last step.
     before: Option<Offset>,
     /// Whether a deviation of the local clock has been reported.
@@ -61,7 +61,7 @@ pub(super) enum OwnClock {
 }
 
 /// Inserts into a sorted list with spare capacity. `core`'s sort would take 4 kB of flash.
-fn insert(sorted: &mut heapless::Vec<i64, KEPT>, number: i64) {
+fn insert(sorted: &mut heapless::Vec<i64, MAX_CLOCK_SAMPLES>, number: i64) {
     let at = sorted.partition_point(|other| *other < number);
     let is_kept = sorted.insert(at, number).is_ok();
     debug_assert!(is_kept, "there is room");
@@ -70,8 +70,9 @@ fn insert(sorted: &mut heapless::Vec<i64, KEPT>, number: i64) {
 impl PeerClocks {
     /// Records a sample of a peer's clock.
     pub(super) fn note(&mut self, now: Instant, peer: NodeId, wall: UnixTime) {
-        self.offsets
-            .retain(|known| known.peer != peer && now.saturating_since(known.at) < LASTS);
+        self.offsets.retain(|known| {
+            known.peer != peer && now.saturating_since(known.at) < CLOCK_SAMPLE_TTL
+        });
         if self.offsets.is_full() {
             // The oldest sample is first.
             self.offsets.remove(0);
@@ -90,7 +91,7 @@ impl PeerClocks {
         wall: UnixTime,
     ) {
         let by = before.as_millis().abs_diff(wall.as_millis());
-        if Duration::from_millis(by) > DELAYS {
+        if Duration::from_millis(by) > MAX_NETWORK_DELAY {
             self.before = Some(Offset::of(own, now, before));
         }
     }
@@ -101,13 +102,13 @@ impl PeerClocks {
     }
 
     /// Returns how far `time` is ahead of the median of the peers' clocks, in milliseconds. Any of
-    /// the `peers` without a sample count as agreeing with `time`, up to [`KEPT`] in all.
+    /// the `peers` without a sample count as agreeing with `time`, up to [`MAX_CLOCK_SAMPLES`] in all.
     pub(super) fn ahead(&self, now: Instant, time: UnixTime, peers: usize) -> i64 {
         let mut ahead = heapless::Vec::new();
         for by in each_ahead(&self.offsets, now, time) {
             insert(&mut ahead, by);
         }
-        while ahead.len() < peers.min(KEPT) {
+        while ahead.len() < peers.min(MAX_CLOCK_SAMPLES) {
             insert(&mut ahead, 0);
         }
         let last = ahead.len().saturating_sub(1);
@@ -129,7 +130,7 @@ impl PeerClocks {
         let known = each_ahead(&self.offsets, now, time);
         let near = |ahead: &i64| Duration::from_millis(ahead.unsigned_abs()) <= max_skew;
         let agree = known.clone().filter(near).count();
-        agree.saturating_mul(2) > known.count().max(peers.min(KEPT))
+        agree.saturating_mul(2) > known.count().max(peers.min(MAX_CLOCK_SAMPLES))
     }
 
     /// Whether the clock of any peer is known.
@@ -166,7 +167,7 @@ impl PeerClocks {
         let ahead = self.ahead(now, wall, peers);
         let by = Duration::from_millis(ahead.unsigned_abs());
         let limit = part(max_skew, if self.is_told { 4 } else { 2 });
-        let deviates = by > limit.max(DELAYS);
+        let deviates = by > limit.max(MAX_NETWORK_DELAY);
         if deviates == self.is_told {
             return None;
         }
@@ -186,7 +187,7 @@ fn each_ahead(
     time: UnixTime,
 ) -> impl Iterator<Item = i64> + Clone + '_ {
     let own = millis(time).saturating_sub(monotonic(now));
-    let is_young = move |known: &&Offset| now.saturating_since(known.at) < LASTS;
+    let is_young = move |known: &&Offset| now.saturating_since(known.at) < CLOCK_SAMPLE_TTL;
     let young = clocks.iter().filter(is_young);
     young.map(move |known| own.saturating_sub(known.millis))
 }
@@ -194,8 +195,9 @@ fn each_ahead(
 /// Whether peers reject a stamp that is `ahead` of their clocks by this many milliseconds.
 #[cfg(feature = "map")]
 pub(super) fn is_refused(ahead: i64, max_skew: Duration) -> bool {
-    u64::try_from(ahead)
-        .is_ok_and(|ahead| Duration::from_millis(ahead) > max_skew.saturating_add(DELAYS))
+    u64::try_from(ahead).is_ok_and(|ahead| {
+        Duration::from_millis(ahead) > max_skew.saturating_add(MAX_NETWORK_DELAY)
+    })
 }
 
 fn millis(time: UnixTime) -> i64 {
@@ -239,7 +241,7 @@ mod tests {
             [-9000, 0].map(wall),
             "a clock that is hardly moved is not set"
         );
-        let later = Instant::ORIGIN.saturating_add(LASTS);
+        let later = Instant::ORIGIN.saturating_add(CLOCK_SAMPLE_TTL);
         assert_eq!(range(&clocks, later), [-9000; 2].map(wall));
         clocks.note(Instant::ORIGIN, NodeId::from_u64(2), wall(-8000));
         let known = range(&clocks, Instant::ORIGIN);
@@ -319,9 +321,9 @@ mod tests {
 
     #[test]
     fn a_clock_is_remembered_for_a_while_one_of_each_peer_and_nine_at_most() {
-        let later = Instant::ORIGIN.saturating_add(LASTS);
+        let later = Instant::ORIGIN.saturating_add(CLOCK_SAMPLE_TTL);
         let mut clocks = clocks(&[0; 20]);
-        assert_eq!(clocks.offsets.len(), KEPT);
+        assert_eq!(clocks.offsets.len(), MAX_CLOCK_SAMPLES);
         clocks.note(Instant::ORIGIN, NodeId::from_u64(20), wall(7));
         let of = |peer| move |known: &&Offset| known.peer == NodeId::from_u64(peer);
         assert_eq!(clocks.offsets.iter().filter(of(20)).count(), 1);

@@ -7,18 +7,18 @@ use crate::time::Instant;
 
 /// The maximum number of members reported per quiet period. Forged ids could otherwise fill the
 /// event queue.
-const REPORTED: usize = 32;
+const MAX_SKEW_REPORTS: usize = 32;
 
 /// The members whose clocks were reported recently, and when.
 ///
 /// Invariant: each appears once.
 #[derive(Debug, Default)]
-pub(super) struct SkewReports(heapless::Vec<(NodeId, Instant), REPORTED>);
+pub(super) struct SkewReports(heapless::Vec<(NodeId, Instant), MAX_SKEW_REPORTS>);
 
 impl SkewReports {
     /// Returns whether to report a member's clock now, and records the report if so.
     ///
-    /// Within `quiet`, each member is reported once, and at most [`REPORTED`] members are.
+    /// Within `quiet`, each member is reported once, and at most [`MAX_SKEW_REPORTS`] members are.
     pub(super) fn take_due(&mut self, now: Instant, id: NodeId, quiet: Duration) -> bool {
         self.0.retain(|(_, at)| now.saturating_since(*at) < quiet);
         if self.0.iter().any(|(of, _)| *of == id) {
@@ -55,6 +55,6 @@ mod tests {
         let told = (0..1000)
             .filter(|n| reports.take_due(Instant::ORIGIN, NodeId::from_u64(*n), quiet))
             .count();
-        assert_eq!(told, REPORTED);
+        assert_eq!(told, MAX_SKEW_REPORTS);
     }
 }

@@ -47,11 +47,11 @@ pub(crate) enum Timer {
     Flush,
 }
 
-const COUNT: usize = 18;
+const TIMER_COUNT: usize = 18;
 
 impl Timer {
     /// All timers, in the order in which those due at the same time run.
-    pub(crate) const ALL: [Self; COUNT] = [
+    pub(crate) const ALL: [Self; TIMER_COUNT] = [
         Self::Heartbeat,
         Self::Observation,
         Self::Verdicts,
@@ -75,7 +75,7 @@ impl Timer {
 
 /// The pending deadlines, unordered. An idle node has three, which share a cache line.
 #[derive(Debug, Default)]
-pub(crate) struct Timers(heapless::Vec<(Timer, Instant), COUNT>);
+pub(crate) struct Timers(heapless::Vec<(Timer, Instant), TIMER_COUNT>);
 
 impl Timers {
     fn get(&self, timer: Timer) -> Option<Instant> {

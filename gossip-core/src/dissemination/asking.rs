@@ -10,31 +10,31 @@ use core::time::Duration;
 use crate::context::Context;
 use crate::identity::NodeId;
 use crate::membership::peers::sample;
-use crate::membership::{Condition, Record};
+use crate::membership::{MemberState, Record};
 use crate::time::{Instant, part};
 
 /// How long data must be missing before it is requested, to allow for reordering.
 pub(crate) const GRACE: Duration = Duration::from_millis(15);
 
-/// The initial RTT estimate. `SHORTEST_TRIP` is the lower bound.
-const FIRST_TRIP: Duration = Duration::from_millis(20);
-const SHORTEST_TRIP: Duration = Duration::from_millis(5);
+/// The initial RTT estimate. `MIN_REPAIR_RTT` is the lower bound.
+const INITIAL_REPAIR_RTT: Duration = Duration::from_millis(20);
+const MIN_REPAIR_RTT: Duration = Duration::from_millis(5);
 
 /// The retry delay doubles after this many attempts.
 pub(crate) const TRIES: u32 = 8;
 
 /// The maximum retry delay, in intervals.
-const LONGEST: u32 = 4;
+const MAX_REPAIR_BACKOFF_INTERVALS: u32 = 4;
 
 /// The maximum number of requests sent at once.
 pub(crate) const MESSAGES: usize = 8;
 
 /// Intervals for which pushes carry summaries after data was missed.
-const TELLING: u32 = 3;
+const PIGGYBACK_INTERVALS: u32 = 3;
 
 /// How many of the newest changes a push advertises, and how many older ones in rotation.
-pub(crate) const TOLD_LATEST: usize = 2;
-pub(crate) const TOLD_IN_TURN: usize = 2;
+pub(crate) const ADVERTISED_NEWEST: usize = 2;
+pub(crate) const ADVERTISED_ROTATING: usize = 2;
 
 /// The timing of repair requests. See the [module](self).
 #[derive(Debug)]
@@ -42,7 +42,7 @@ pub(crate) struct Asking {
     /// The receiver and time of the last request.
     last: Option<(NodeId, Instant)>,
     /// The smoothed RTT.
-    trip: Duration,
+    rtt: Duration,
     /// Until when pushes carry summaries.
     telling: Instant,
 }
@@ -51,7 +51,7 @@ impl Default for Asking {
     fn default() -> Self {
         Self {
             last: None,
-            trip: FIRST_TRIP,
+            rtt: INITIAL_REPAIR_RTT,
             telling: Instant::ORIGIN,
         }
     }
@@ -66,7 +66,7 @@ impl Asking {
 
     /// Records that this node or a peer is missing data.
     pub(crate) fn note_missed(&mut self, context: &Context) {
-        self.telling = context.in_intervals(TELLING);
+        self.telling = context.in_intervals(PIGGYBACK_INTERVALS);
     }
 
     /// Whether data was missed recently.
@@ -80,32 +80,32 @@ impl Asking {
         let Some((_, at)) = self.last.take_if(|(to, _)| *to == from) else {
             return;
         };
-        let trip = context.now.saturating_since(at);
-        if trip < context.config.interval {
-            let smooth = part(self.trip.saturating_mul(7).saturating_add(trip), 8);
-            self.trip = smooth.max(SHORTEST_TRIP);
+        let rtt = context.now.saturating_since(at);
+        if rtt < context.config.interval {
+            let smooth = part(self.rtt.saturating_mul(7).saturating_add(rtt), 8);
+            self.rtt = smooth.max(MIN_REPAIR_RTT);
         }
     }
 
     /// The timeout for a response.
     #[cfg(feature = "map")]
     pub(crate) fn patience(&self) -> Duration {
-        self.trip.saturating_mul(3)
+        self.rtt.saturating_mul(3)
     }
 
     /// Returns when to retry after `tries` attempts. Requests sent together are retried together.
     pub(crate) fn next(&self, context: &Context, tries: u32) -> Instant {
         let doublings = tries.div_euclid(TRIES);
-        let pause = self.trip.saturating_mul(2);
+        let pause = self.rtt.saturating_mul(2);
         let pause = pause.saturating_mul(1_u32.checked_shl(doublings).unwrap_or(u32::MAX));
-        let pause = pause.min(context.intervals(LONGEST));
+        let pause = pause.min(context.intervals(MAX_REPAIR_BACKOFF_INTERVALS));
         context.now.saturating_add(pause)
     }
 }
 
 /// The earliest time of the next requests, so that a burst of losses is repaired together.
 pub(crate) fn earliest(now: Instant) -> Instant {
-    now.saturating_add(SHORTEST_TRIP)
+    now.saturating_add(MIN_REPAIR_RTT)
 }
 
 /// Selects a random other live member of the local datacenter.
@@ -129,7 +129,8 @@ pub(crate) fn whom(
         _ if tries.is_multiple_of(3) => Some(writer),
         _ => None,
     };
-    let lives = |record: &&Record| record.condition == Condition::Live && record.id != context.own;
+    let lives =
+        |record: &&Record| record.condition == MemberState::Live && record.id != context.own;
     let is_reachable = |id: &NodeId| {
         let record = context.table.get(*id).filter(lives);
         record.and_then(Record::address).is_some()
@@ -153,14 +154,14 @@ mod tests {
         asking.note_asked(&context, MEMBER);
         context.now = at(5);
         asking.on_answer(&context, OTHER);
-        assert_eq!(asking.trip, FIRST_TRIP, "it was not asked");
+        assert_eq!(asking.rtt, INITIAL_REPAIR_RTT, "it was not asked");
         asking.on_answer(&context, MEMBER);
-        assert!(asking.trip < FIRST_TRIP);
-        let quick = asking.trip;
+        assert!(asking.rtt < INITIAL_REPAIR_RTT);
+        let quick = asking.rtt;
         asking.note_asked(&context, MEMBER);
         context.now = context.in_intervals(1);
         asking.on_answer(&context, MEMBER);
-        assert_eq!(asking.trip, quick, "that is no answer");
+        assert_eq!(asking.rtt, quick, "that is no answer");
     }
 
     #[test]
@@ -172,13 +173,16 @@ mod tests {
             next.saturating_since(context.now)
         };
         for (tries, trips) in [(0, 2), (7, 2), (8, 4), (23, 8), (24, 16)] {
-            assert_eq!(pause(tries), FIRST_TRIP * trips, "{tries}");
+            assert_eq!(pause(tries), INITIAL_REPAIR_RTT * trips, "{tries}");
         }
-        assert_eq!(pause(u32::MAX), context.intervals(LONGEST));
+        assert_eq!(
+            pause(u32::MAX),
+            context.intervals(MAX_REPAIR_BACKOFF_INTERVALS)
+        );
     }
 
     #[test]
-    fn who_showed_it_is_asked_first_and_each_third_time_the_writer() {
+    fn repair_asks_the_sender_first_and_the_writer_every_third_time() {
         let mut context = context(|_| ());
         let (by, writer, other) = (context.learn(2), context.learn(3), context.learn(4));
         let asked = |tries| whom(&context, tries, by, writer, Some(other));

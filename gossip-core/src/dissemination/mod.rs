@@ -31,16 +31,16 @@ use crate::membership::segment;
 use crate::membership::segment::{Delegation, Division, Segment, Tree, divide};
 use crate::wire::message::{Delta, PushHead};
 use relay::Relay;
-use repair::Repair;
+use repair::PushRepair;
 
 /// The number of queued updates for one segment that triggers forwarding: a few datagrams' worth.
-const ENOUGH: usize = 64;
+const MAX_COALESCED_UPDATES: usize = 64;
 
 /// The maximum number of peers that send a new node's first push, usually one per tree (P8f).
-const ACQUAINTANCES: usize = 2;
+const MAX_ANNOUNCERS: usize = 2;
 
 /// The maximum number of pushed deltas that wait for a gap to be repaired.
-const MOST_EARLY: usize = 64;
+const MAX_EARLY_DELTAS: usize = 64;
 
 /// The eager push component. See the [module](self).
 #[derive(Debug, Default)]
@@ -49,7 +49,7 @@ pub(crate) struct Push {
     /// Pushed deltas that could not be applied on arrival, oldest first.
     early: Vec<Early>,
     /// The repair of missed pushes.
-    pub(crate) repair: Repair,
+    pub(crate) repair: PushRepair,
     /// The version up to which this node's log has been pushed.
     pushed: u64,
     /// The last peers that answered this node while it was joining. They know it, and other nodes
@@ -101,14 +101,14 @@ impl Push {
 
     /// Pushes this node's writes since the last flush, and all queued updates.
     ///
-    /// A joining node defers its writes until it is up (P8e). If `is_sparing`, they use one tree,
+    /// A joining node defers its writes until it is up (P8e). If `uses_single_tree`, they use one tree,
     /// and anti-entropy repairs any misses (P8g).
-    pub(crate) fn flush(&mut self, context: &mut Context, votes: &Votes, is_sparing: bool) {
+    pub(crate) fn flush(&mut self, context: &mut Context, votes: &Votes, uses_single_tree: bool) {
         let (_, frontier) = context.known(context.own);
         if !context.joins() {
             let after = core::mem::replace(&mut self.pushed, frontier);
             if context.is_eager() && after < frontier {
-                let trees = if is_sparing {
+                let trees = if uses_single_tree {
                     1
                 } else {
                     context.config.push_trees
@@ -133,7 +133,7 @@ impl Push {
         if !context.joins() || self.acquaintances.contains(&id) {
             return;
         }
-        if self.acquaintances.len() >= ACQUAINTANCES {
+        if self.acquaintances.len() >= MAX_ANNOUNCERS {
             self.acquaintances.remove(0);
         }
         self.acquaintances.push(id);
@@ -195,13 +195,13 @@ impl Push {
                 send(context, head.tree, delegation, &[(*origin, *after)]);
             }
         }
-        let members = context.table.home(context.own).live();
-        let served = head.segment.is_empty_but_for(context.own, members);
+        let live = context.table.home(context.own).live();
+        let served = head.segment.is_empty_but_for(context.own, live);
         if served || !context.is_eager() {
             return;
         }
         self.early.extend(early);
-        let excess = self.early.len().saturating_sub(MOST_EARLY);
+        let excess = self.early.len().saturating_sub(MAX_EARLY_DELTAS);
         self.early.drain(..excess);
         if !news.is_empty() {
             self.serve(context, votes, head.tree, head.segment, &news);
@@ -228,7 +228,7 @@ impl Push {
         news: &[(NodeId, u64)],
     ) {
         let news = news.iter().copied();
-        let is_enough = self.relay.add(context.now, tree, segment, news) >= ENOUGH;
+        let is_enough = self.relay.add(context.now, tree, segment, news) >= MAX_COALESCED_UPDATES;
         match self.relay.due().filter(|due| *due > context.now) {
             Some(due) if !is_enough => context.timers.advance(Timer::Flush, due),
             _ => self.pass_on(context, votes),
@@ -322,9 +322,9 @@ pub(crate) fn hand_on(
 /// if there is an alternative (P9).
 pub(crate) fn split(context: &Context, votes: &Votes, tree: u8, segment: Segment) -> Division {
     let fanout = usize::from(context.config.push_fanout);
-    let members = context.table.home(context.own).live();
+    let live = context.table.home(context.own).live();
     divide(
-        members,
+        live,
         context.own,
         segment,
         fanout,
@@ -349,19 +349,19 @@ fn tree_of(context: &Context, number: u8) -> Tree {
 /// The segment that this node serves in a tree, whichever node starts the push.
 #[cfg(feature = "map")]
 pub(crate) fn served(context: &Context, tree: u8) -> Option<Segment> {
-    let members = context.table.home(context.own).live();
+    let live = context.table.home(context.own).live();
     let fanout = usize::from(context.config.push_fanout);
-    segment::served(members, context.own, fanout, tree_of(context, tree))
+    segment::served(live, context.own, fanout, tree_of(context, tree))
 }
 
 /// The member to which this node advertises its latest updates. It changes every interval, and each
 /// member hears from exactly one other as far as tables and clocks agree.
 #[cfg(feature = "map")]
 pub(crate) fn listener(context: &Context) -> Option<NodeId> {
-    let members = context.table.home(context.own).live();
-    let others = members.len().checked_sub(1).filter(|others| *others > 0)?;
-    let own = members.partition_point(|id| *id < context.own);
+    let live = context.table.home(context.own).live();
+    let others = live.len().checked_sub(1).filter(|others| *others > 0)?;
+    let own = live.partition_point(|id| *id < context.own);
     let at = own.saturating_add(tree_of(context, 0).distance(others));
-    let wrapped = at.checked_sub(members.len()).unwrap_or(at);
-    members.get(wrapped).copied()
+    let wrapped = at.checked_sub(live.len()).unwrap_or(at);
+    live.get(wrapped).copied()
 }

@@ -11,15 +11,15 @@ use crate::membership::segment::Segment;
 use crate::time::Instant;
 
 /// The coalescing delay: shorter than a hop, but longer than the gap between datagrams in a burst.
-const HOLD: Duration = Duration::from_millis(5);
+const COALESCE_DELAY: Duration = Duration::from_millis(5);
 
 /// The idle time after which the next update is forwarded immediately.
-const QUIET: Duration = Duration::from_millis(50);
+const COALESCE_IDLE_TIME: Duration = Duration::from_millis(50);
 
 /// The queue of updates to forward. See the [module](self).
 #[derive(Debug)]
 pub(crate) struct Relay<N> {
-    waiting: Vec<Batch<N>>,
+    waiting: Vec<RelayBatch<N>>,
     /// When the queued updates are due.
     due: Option<Instant>,
     /// When updates were last forwarded.
@@ -28,7 +28,7 @@ pub(crate) struct Relay<N> {
 
 /// The updates for one segment of a tree.
 #[derive(Debug)]
-pub(crate) struct Batch<N> {
+pub(crate) struct RelayBatch<N> {
     pub(crate) tree: u8,
     pub(crate) segment: Segment,
     pub(crate) news: Vec<N>,
@@ -53,17 +53,22 @@ impl<N> Relay<N> {
         segment: Segment,
         news: impl IntoIterator<Item = N>,
     ) -> usize {
-        let is_frequent = (self.last).is_some_and(|last| now.saturating_since(last) < QUIET);
-        let hold = if is_frequent { HOLD } else { Duration::ZERO };
+        let is_frequent =
+            (self.last).is_some_and(|last| now.saturating_since(last) < COALESCE_IDLE_TIME);
+        let hold = if is_frequent {
+            COALESCE_DELAY
+        } else {
+            Duration::ZERO
+        };
         self.due.get_or_insert(now.saturating_add(hold));
-        let is_same = |batch: &&mut Batch<N>| (batch.tree, batch.segment) == (tree, segment);
+        let is_same = |batch: &&mut RelayBatch<N>| (batch.tree, batch.segment) == (tree, segment);
         if let Some(batch) = self.waiting.iter_mut().find(is_same) {
             batch.news.extend(news);
             return batch.news.len();
         }
         let news = Vec::from_iter(news);
         let number = news.len();
-        self.waiting.push(Batch {
+        self.waiting.push(RelayBatch {
             tree,
             segment,
             news,
@@ -78,7 +83,7 @@ impl<N> Relay<N> {
 
     /// Takes the batch of the widest segment, since its parts may merge with narrower batches.
     /// `None` once the queue is empty.
-    pub(crate) fn take(&mut self, now: Instant) -> Option<Batch<N>> {
+    pub(crate) fn take(&mut self, now: Instant) -> Option<RelayBatch<N>> {
         let widths = self.waiting.iter().map(|batch| batch.segment.width());
         let Some((widest, _)) = widths.enumerate().max_by_key(|(_, width)| *width) else {
             if self.due.take().is_some() {

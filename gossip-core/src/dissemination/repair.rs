@@ -5,25 +5,25 @@ use alloc::vec::Vec;
 use smallvec::SmallVec;
 
 use super::asking::{
-    Asking, GRACE, MESSAGES, TOLD_IN_TURN, TOLD_LATEST, any_other, earliest, whom,
+    ADVERTISED_NEWEST, ADVERTISED_ROTATING, Asking, GRACE, MESSAGES, any_other, earliest, whom,
 };
 use crate::context::{Answer, Context, Outgoing, Planned, Timer};
 use crate::identity::{Generation, NodeId};
-use crate::sync::leg::{BUDGET, LAST_LEG};
+use crate::sync::leg::{LAST_EXCHANGE_STEP, MAX_STEP_DATAGRAMS};
 use crate::time::Instant;
 
 /// The number of attempts after which a gap is left to regular rounds.
-const MOST_TRIES: u32 = 24;
+const MAX_LOG_REPAIR_ATTEMPTS: u32 = 24;
 
 /// The maximum number of logs under repair at once.
-const MOST_MISSING: usize = 64;
+const MAX_MISSING_LOGS: usize = 64;
 
 /// Intervals for which a change is advertised in pushes.
-const FRESH: u32 = 4;
+const PUSH_SUMMARY_INTERVALS: u32 = 4;
 
 /// The logs under repair.
 #[derive(Debug, Default)]
-pub(crate) struct Repair {
+pub(crate) struct PushRepair {
     missing: Vec<Missing>,
     pub(crate) asking: Asking,
     /// The position in the rotation of advertised changes.
@@ -42,7 +42,7 @@ struct Missing {
     next: Instant,
 }
 
-impl Repair {
+impl PushRepair {
     /// Records a peer's generation and frontier of a log, and schedules a request if this node is
     /// behind.
     pub(crate) fn note(
@@ -59,7 +59,7 @@ impl Repair {
             missing.known = missing.known.max(known);
             return;
         }
-        if self.missing.len() >= MOST_MISSING {
+        if self.missing.len() >= MAX_MISSING_LOGS {
             return;
         }
         let next = context.now.saturating_add(GRACE);
@@ -79,12 +79,12 @@ impl Repair {
         if !self.asking.has_missed(context.now) {
             return told;
         }
-        let fresh = || context.changed_within(FRESH);
-        told.extend(fresh().take(TOLD_LATEST));
-        let others = fresh().count().saturating_sub(TOLD_LATEST);
-        for _ in 0..TOLD_IN_TURN.min(others) {
+        let fresh = || context.changed_within(PUSH_SUMMARY_INTERVALS);
+        told.extend(fresh().take(ADVERTISED_NEWEST));
+        let others = fresh().count().saturating_sub(ADVERTISED_NEWEST);
+        for _ in 0..ADVERTISED_ROTATING.min(others) {
             self.turn = self.turn.saturating_add(1).checked_rem(others).unwrap_or(0);
-            told.extend(fresh().nth(TOLD_LATEST.saturating_add(self.turn)));
+            told.extend(fresh().nth(ADVERTISED_NEWEST.saturating_add(self.turn)));
         }
         told
     }
@@ -92,8 +92,9 @@ impl Repair {
     /// Sends the requests that are due.
     pub(crate) fn on_due(&mut self, context: &mut Context) {
         let now = context.now;
-        self.missing
-            .retain(|log| log.tries < MOST_TRIES && context.known(log.origin) < log.known);
+        self.missing.retain(|log| {
+            log.tries < MAX_LOG_REPAIR_ATTEMPTS && context.known(log.origin) < log.known
+        });
         let other = any_other(context);
         let mut requests: Vec<(NodeId, Vec<Planned>)> = Vec::new();
         for log in self.missing.iter_mut().filter(|log| log.next <= now) {
@@ -111,7 +112,12 @@ impl Repair {
         }
         for (to, plan) in requests {
             self.asking.note_asked(context, to);
-            let request = Answer::unasked(to, LAST_LEG.saturating_sub(1), plan, BUDGET);
+            let request = Answer::unasked(
+                to,
+                LAST_EXCHANGE_STEP.saturating_sub(1),
+                plan,
+                MAX_STEP_DATAGRAMS,
+            );
             context.send(Outgoing::Answer(request));
         }
         let next = self.missing.iter().map(|log| log.next).min();
@@ -142,7 +148,7 @@ mod tests {
     fn what_is_missing_is_asked_for_once_others_had_time_to_bring_it() {
         let mut context = context(|_| ());
         let (by, origin, other) = (context.learn(2), context.learn(3), context.learn(4));
-        let mut repair = Repair::default();
+        let mut repair = PushRepair::default();
         repair.note(&mut context, origin, (generation(), 2), by);
         let own = context.own;
         repair.note(&mut context, own, (generation(), 9), by);
@@ -165,12 +171,12 @@ mod tests {
     fn what_nobody_can_give_is_asked_for_a_bounded_number_of_times() {
         let mut context = context(|_| ());
         let by = context.learn(2);
-        let mut repair = Repair::default();
+        let mut repair = PushRepair::default();
         for member in 10..200 {
             let origin = context.learn(member);
             repair.note(&mut context, origin, (generation(), u64::MAX), by);
         }
-        assert_eq!(repair.missing.len(), MOST_MISSING);
+        assert_eq!(repair.missing.len(), MAX_MISSING_LOGS);
         let mut messages = 0;
         while let Some(next) = context.timers.next() {
             context.now = next;
@@ -192,13 +198,13 @@ mod tests {
             let id = context.learn(member);
             context.recent_changes.note(id, context.now);
         }
-        let mut repair = Repair::default();
+        let mut repair = PushRepair::default();
         assert!(repair.tell(&context).is_empty());
         repair.asking.note_missed(&context);
         let mut told: Vec<NodeId> = Vec::new();
         for _ in 0..4 {
             let now = repair.tell(&context);
-            assert_eq!(now.len(), TOLD_LATEST + TOLD_IN_TURN);
+            assert_eq!(now.len(), ADVERTISED_NEWEST + ADVERTISED_ROTATING);
             told.extend(now);
         }
         told.sort_unstable();

@@ -122,7 +122,7 @@ fn what_came_too_early_is_passed_on_once_the_rest_is_known() {
         arrived.serve_later(HEAD, &early);
         push.on_push(&mut context, &votes, HEAD, arrived);
     }
-    assert_eq!(push.early.len(), MOST_EARLY);
+    assert_eq!(push.early.len(), MAX_EARLY_DELTAS);
 }
 
 /// The number of trees with a queued push.
@@ -139,7 +139,7 @@ fn trees(context: &mut Context) -> usize {
 
 #[test]
 fn a_node_that_joins_pushes_its_log_once_and_down_one_tree_where_it_spares_datagrams() {
-    for (is_sparing, up) in [(false, 2), (true, 1)] {
+    for (uses_single_tree, up) in [(false, 2), (true, 1)] {
         let mut context = context(|_| {});
         for member in 2..10 {
             context.learn(member);
@@ -147,7 +147,7 @@ fn a_node_that_joins_pushes_its_log_once_and_down_one_tree_where_it_spares_datag
         let (mut push, votes) = (Push::default(), Votes::default());
         let declared = [Declared::Joining, Declared::Up].map(|declared| {
             context.write(STATUS, Some(declared.encode()));
-            push.flush(&mut context, &votes, is_sparing);
+            push.flush(&mut context, &votes, uses_single_tree);
             trees(&mut context)
         });
         assert_eq!(declared, [0, up]);

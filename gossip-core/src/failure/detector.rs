@@ -68,7 +68,7 @@ use super::window::{Moments, micros};
 use crate::config::PhiModel;
 
 /// Below this sample count, pseudo-samples make up the difference.
-const FEWEST_SAMPLES: u8 = 8;
+const MIN_PHI_SAMPLES: u8 = 8;
 
 /// The parameters shared by all links of a node: the model, the prior and the thresholds.
 #[derive(Clone, Debug)]
@@ -86,25 +86,25 @@ pub(super) struct Detector {
 }
 
 /// The upper bound on silence beyond the acceptable pause is this number of intervals plus
-/// [`GRANTED_DEVIATIONS`] standard deviations, whatever the model predicts (F12).
+/// [`MAX_SILENCE_DEVIATIONS`] standard deviations, whatever the model predicts (F12).
 ///
 /// With few samples, or an outage in the window, the model would allow seconds to minutes. The ping
 /// burst that follows a suspicion distinguishes jitter and loss from failure in half a second.
 ///
 /// `Observation::crosses` extends this bound for loss and flap damping.
-const GRANTED_INTERVALS: f64 = 2.5;
-/// See [`GRANTED_INTERVALS`].
-const GRANTED_DEVIATIONS: f64 = 5.0;
+const MAX_SILENCE_INTERVALS: f64 = 2.5;
+/// See [`MAX_SILENCE_INTERVALS`].
+const MAX_SILENCE_DEVIATIONS: f64 = 5.0;
 
 /// Standard deviations beyond the mean at which a heartbeat is overdue. One regular heartbeat in
 /// 30,000 is that late.
 const OVERDUE_DEVIATIONS: f64 = 4.0;
 
 /// A run of lost heartbeats is tolerated unless its probability is below this.
-const RARE_RUN: f64 = 0.01;
+const LOSS_RUN_PROBABILITY: f64 = 0.01;
 /// The maximum tolerated run of lost heartbeats. A link that loses more than two in three is
 /// effectively dead.
-const LONGEST_RUN: f64 = 12.0;
+const MAX_LOST_HEARTBEATS: f64 = 12.0;
 
 /// The pseudo-samples that stand in for missing samples, in microseconds.
 #[derive(Clone, Copy, Debug)]
@@ -115,7 +115,7 @@ struct Prior {
 
 /// Estimated inter-arrival statistics of a link, in seconds, with the prior and the minimum
 /// deviation applied.
-struct Belief {
+struct ArrivalEstimate {
     n: u32,
     mean: f64,
     s: f64,
@@ -156,7 +156,7 @@ impl Detector {
             PhiModel::StudentT => Duration::ZERO,
             PhiModel::Normal | PhiModel::Exponential => interval / 2,
         };
-        let most = window.max(FEWEST_SAMPLES);
+        let most = window.max(MIN_PHI_SAMPLES);
         Self {
             model,
             prior: Prior {
@@ -166,81 +166,81 @@ impl Detector {
             floor: min_deviation * interval.as_secs_f64(),
             pause: acceptable_pause * interval.as_secs_f64(),
             interval: interval.as_secs_f64(),
-            suspect: Quantiles::new(model, FEWEST_SAMPLES, most, suspect),
-            convict: Quantiles::new(model, FEWEST_SAMPLES, most, convict),
+            suspect: Quantiles::new(model, MIN_PHI_SAMPLES, most, suspect),
+            convict: Quantiles::new(model, MIN_PHI_SAMPLES, most, convict),
         }
     }
 
     /// Returns the estimated mean and standard deviation of the inter-arrival time.
-    pub(super) fn regularity(&self, window: &Window) -> (Duration, Duration) {
-        let Belief { mean, s, .. } = self.belief(window);
+    pub(super) fn mean_and_deviation(&self, window: &Window) -> (Duration, Duration) {
+        let ArrivalEstimate { mean, s, .. } = self.estimate(window);
         (duration(mean), duration(s))
     }
 
     /// Returns phi after a silence of `elapsed`.
     pub(super) fn phi(&self, window: &Window, elapsed: Duration) -> f64 {
-        let Belief { n, mean, s } = self.belief(window);
+        let ArrivalEstimate { n, mean, s } = self.estimate(window);
         phi(self.model, n, mean, s, elapsed.as_secs_f64() - self.pause)
     }
 
     /// Returns the thresholds for the samples in `window`.
     pub(super) fn thresholds(&self, window: &Window) -> Thresholds {
-        let belief = self.belief(window);
-        let suspect = self.deadline(&belief, &self.suspect);
-        let convict = self.deadline(&belief, &self.convict);
+        let estimate = self.estimate(window);
+        let suspect = self.deadline(&estimate, &self.suspect);
+        let convict = self.deadline(&estimate, &self.convict);
         // Quantiles have a small numerical error, which shows when the thresholds are almost equal.
         debug_assert!(
             suspect <= convict.saturating_add(Duration::from_micros(1)),
             "convicted before suspect"
         );
         Thresholds {
-            overdue: duration(belief.mean + OVERDUE_DEVIATIONS * belief.s).min(suspect),
+            overdue: duration(estimate.mean + OVERDUE_DEVIATIONS * estimate.s).min(suspect),
             suspect,
             convict,
         }
     }
 
     /// Returns the silence tolerated beyond the acceptable pause at the loss rate `lost` (F11): the
-    /// length of a run of lost heartbeats with probability `RARE_RUN`. Loss and jitter together add
-    /// at most [`LONGEST_RUN`] intervals.
-    pub(super) fn forgiven(&self, window: &Window, lost: f64) -> Duration {
+    /// length of a run of lost heartbeats with probability `LOSS_RUN_PROBABILITY`. Loss and jitter together add
+    /// at most [`MAX_LOST_HEARTBEATS`] intervals.
+    pub(super) fn loss_tolerance(&self, window: &Window, lost: f64) -> Duration {
         debug_assert!((0.0..=1.0).contains(&lost), "not a share: {lost}");
         if lost <= 0.0 {
             return Duration::ZERO;
         }
-        let in_a_row = libm::log(RARE_RUN) / libm::log(lost.min(1.0));
-        let silence = in_a_row.clamp(0.0, LONGEST_RUN) * self.interval;
-        let left = LONGEST_RUN * self.interval - self.for_jitter(&self.belief(window));
-        let forgiven = (silence - self.pause).min(left).max(0.0);
-        Duration::try_from_secs_f64(forgiven).unwrap_or(Duration::ZERO)
+        let in_a_row = libm::log(LOSS_RUN_PROBABILITY) / libm::log(lost.min(1.0));
+        let silence = in_a_row.clamp(0.0, MAX_LOST_HEARTBEATS) * self.interval;
+        let left = MAX_LOST_HEARTBEATS * self.interval - self.for_jitter(&self.estimate(window));
+        let loss_tolerance = (silence - self.pause).min(left).max(0.0);
+        Duration::try_from_secs_f64(loss_tolerance).unwrap_or(Duration::ZERO)
     }
 
-    fn deadline(&self, belief: &Belief, quantiles: &Quantiles) -> Duration {
-        let Belief { n, mean, s } = *belief;
+    fn deadline(&self, estimate: &ArrivalEstimate, quantiles: &Quantiles) -> Duration {
+        let ArrivalEstimate { n, mean, s } = *estimate;
         let quantile = quantiles.get(n);
         let regular = match self.model {
             PhiModel::StudentT | PhiModel::Normal => mean + quantile * s,
             PhiModel::Exponential => quantile * mean,
         };
-        duration(self.pause + regular.min(self.granted(belief)))
+        duration(self.pause + regular.min(self.max_silence(estimate)))
     }
 
     /// The upper bound on silence beyond the acceptable pause, in seconds.
-    fn granted(&self, belief: &Belief) -> f64 {
-        GRANTED_INTERVALS * self.interval + self.for_jitter(belief)
+    fn max_silence(&self, estimate: &ArrivalEstimate) -> f64 {
+        MAX_SILENCE_INTERVALS * self.interval + self.for_jitter(estimate)
     }
 
     /// The contribution of jitter to that bound, in seconds.
-    fn for_jitter(&self, belief: &Belief) -> f64 {
-        (GRANTED_DEVIATIONS * belief.s).min(LONGEST_RUN * self.interval)
+    fn for_jitter(&self, estimate: &ArrivalEstimate) -> f64 {
+        (MAX_SILENCE_DEVIATIONS * estimate.s).min(MAX_LOST_HEARTBEATS * self.interval)
     }
 
-    fn belief(&self, window: &Window) -> Belief {
+    fn estimate(&self, window: &Window) -> ArrivalEstimate {
         let mut moments: Moments = window.moments();
-        let missing = u32::from(FEWEST_SAMPLES).saturating_sub(moments.count());
+        let missing = u32::from(MIN_PHI_SAMPLES).saturating_sub(moments.count());
         moments.add_many(missing, self.prior.mean, self.prior.deviation);
-        debug_assert!(moments.count() >= u32::from(FEWEST_SAMPLES));
-        Belief {
+        debug_assert!(moments.count() >= u32::from(MIN_PHI_SAMPLES));
+        ArrivalEstimate {
             n: moments.count(),
             mean: moments.mean(),
             s: moments.deviation().max(self.floor),

@@ -5,7 +5,7 @@
 
 use alloc::vec::Vec;
 
-use super::probes::SAMPLE;
+use super::probes::PROBE_SAMPLE_MEMBERS;
 use super::verdict::Evidence;
 use crate::identity::NodeId;
 use crate::membership::datacenter::DatacenterId;
@@ -18,7 +18,7 @@ impl Evidence<'_> {
     /// votes.
     pub(super) fn members_that_lost_observers(&self) -> Vec<NodeId> {
         let lost = self
-            .just_fallen()
+            .recently_down()
             .iter()
             .copied()
             .chain(self.found_silent());
@@ -43,8 +43,8 @@ impl Evidence<'_> {
             debug_assert!(live.is_sorted(), "members of a ring are sorted");
             let (before, after) = live.split_at(live.partition_point(|id| *id < self.own));
             let around = after.iter().chain(before).copied();
-            if self.silent_in(datacenter) < SAMPLE {
-                to_probe.extend(around.take(SAMPLE));
+            if self.silent_in(datacenter) < PROBE_SAMPLE_MEMBERS {
+                to_probe.extend(around.take(PROBE_SAMPLE_MEMBERS));
             } else if self.hears_any(live) {
                 to_probe.extend(around);
             }
@@ -57,10 +57,12 @@ impl Evidence<'_> {
     ///
     /// If one member in ten were reachable, a sample would miss them all once in 800 times. A node
     /// that does not cross datacenters relies on its bridges' votes.
-    pub(super) fn members_out_of_reach(&self) -> Vec<NodeId> {
+    pub(super) fn unreachable_members(&self) -> Vec<NodeId> {
         let crosses = self.table.may_cross(self.own);
         let out_of_reach = self.behind_silent_bridges().filter(|(datacenter, ring)| {
-            !crosses || self.silent_in(*datacenter) >= SAMPLE && !self.hears_any(ring.live())
+            !crosses
+                || self.silent_in(*datacenter) >= PROBE_SAMPLE_MEMBERS
+                    && !self.hears_any(ring.live())
         });
         out_of_reach
             .flat_map(|(_, ring)| ring.live().iter().copied())

@@ -1,23 +1,23 @@
 //! Heartbeats, other evidence of liveness, and the suspicion that follows from their absence.
 
-use super::loss::{Loss, answer_to_probe};
-use super::observation::{Beat, Due, Observation, Relief, position};
+use super::loss::{Loss, probe_timeout};
+use super::observation::{Beat, Due, LivenessChange, Observation, position};
 use super::verdicts::damping;
 use super::{Failure, MAX_OBSERVED, Sign};
 use crate::context::{Context, Outgoing, Receiver, Timer, count};
 use crate::event::{Event, SuspicionReason};
 use crate::identity::{Generation, NodeId};
-use crate::membership::observers::{fallen_nearby, neighbours};
+use crate::membership::observers::{down_nearby, neighbours};
 use crate::membership::ring::Neighbours;
-use crate::membership::{Condition, Contact, Record, Table, Told};
+use crate::membership::{Contact, MemberState, Record, Table, Told};
 use crate::wire::message::{Hint, Sender};
 
 /// Intervals for which a former neighbour still gets heartbeats, so that ring changes do not cause
 /// suspicion (F3).
-const FORMER_INTERVALS: u32 = 5;
+const FORMER_NEIGHBOUR_INTERVALS: u32 = 5;
 
 /// The maximum number of former neighbours that still get heartbeats.
-const MAX_FORMER: usize = 32;
+const MAX_FORMER_NEIGHBOURS: usize = 32;
 
 /// Intervals for which any message is evidence of liveness after its sender last proved that it
 /// hears this node (F4a). At 50 % loss, all heartbeats and responses are lost for that long once in
@@ -35,13 +35,13 @@ impl Failure {
     /// a reciprocal ping, except that a ping only gets its `Pong`, which the member confirms. One
     /// datagram never triggers two. For all other members, any message counts for
     /// `HEARING_INTERVALS` after the last such proof.
-    pub(crate) fn on_life(&mut self, context: &mut Context, sender: Sender, sign: Sign) {
+    pub(crate) fn on_liveness(&mut self, context: &mut Context, sender: Sender, sign: Sign) {
         self.note_heard(context);
-        if sign != Sign::Hearing && self.is_to_answer_first(context, sender) {
+        if sign != Sign::Hearing && self.must_prove_hearing(context, sender) {
             match sign {
                 Sign::Answer => context.confirm(sender.id),
-                Sign::Sending => return context.ping_in_turn(sender.id),
-                Sign::Hearing | Sign::PingInTurn | Sign::Question => return,
+                Sign::Sending => return context.ping_reciprocally(sender.id),
+                Sign::Hearing | Sign::ReciprocalPing | Sign::Question => return,
             }
         }
         let hears = matches!(sign, Sign::Hearing | Sign::Answer);
@@ -49,7 +49,7 @@ impl Failure {
         let observed = observation.filter(|observed| observed.generation == sender.generation);
         if let Some(observation) = observed {
             let is_first = observation.heard().is_none();
-            if sign == Sign::PingInTurn {
+            if sign == Sign::ReciprocalPing {
                 observation.gets_no_heartbeats();
             }
             let relief = if hears {
@@ -57,7 +57,7 @@ impl Failure {
             } else {
                 observation.sends(context.now, context.intervals_ago(HEARING_INTERVALS))
             };
-            self.on_relief(context, sender.id, relief);
+            self.on_liveness_change(context, sender.id, relief);
             // Fast path for neighbours: skip the table lookup unless a member is down, probed or
             // unreported. The first contact must be recorded, because it proves that the member
             // exists (N12a).
@@ -77,13 +77,13 @@ impl Failure {
         debug_assert!(record.heard() <= Some(context.now), "time went back");
         // `Contact::Hears` holds for an interval, whatever else the member sends.
         if hears {
-            record.note_contact(context.now, Contact::Hears);
+            record.record_contact(context.now, Contact::Hears);
         } else if record.contact != Contact::Hears || record.heard() <= Some(lately) {
-            record.note_contact(context.now, Contact::Sends);
+            record.record_contact(context.now, Contact::Sends);
         }
         // This node now hears the member, so it stays down only if a majority is still against it.
-        let down = record.condition == Condition::Down;
-        let answer = answer_to_probe(context.config.interval);
+        let down = record.condition == MemberState::Down;
+        let answer = probe_timeout(context.config.interval);
         if let Some(lost) = self.probes.unanswered(sender.id, answer) {
             self.answers.note(lost);
         }
@@ -95,7 +95,7 @@ impl Failure {
 
     /// Whether this generation of a member must prove that it hears this node before its other
     /// messages count: it is down, silent, or being probed without being observed.
-    fn is_to_answer_first(&self, context: &Context, sender: Sender) -> bool {
+    fn must_prove_hearing(&self, context: &Context, sender: Sender) -> bool {
         let is_calm = self.probes.is_empty() && !self.is_anybody_silent();
         if context.table.down_len() == 0 && is_calm {
             return false;
@@ -107,7 +107,7 @@ impl Failure {
         let record = context.table.get(sender.id);
         record.is_some_and(|record| {
             record.log.generation() == sender.generation
-                && (record.condition == Condition::Down || is_asked())
+                && (record.condition == MemberState::Down || is_asked())
         })
     }
 
@@ -153,17 +153,17 @@ impl Failure {
         context.stale.deadlines = true;
         match observation.heartbeat(context.now, counter, &self.detector) {
             Beat::Counted(expected) => self.loss.heartbeat(expected),
-            Beat::Leapt => count(&mut context.metrics.heartbeats_leapt),
+            Beat::Jumped => count(&mut context.metrics.heartbeats_leapt),
             Beat::Repeated => {}
         }
     }
 
     /// Applies the state change that a message from an observed member caused.
-    fn on_relief(&mut self, context: &mut Context, id: NodeId, relief: Relief) {
+    fn on_liveness_change(&mut self, context: &mut Context, id: NodeId, relief: LivenessChange) {
         match relief {
-            Relief::None => {}
-            Relief::Cleared => self.end_suspicion(context, id),
-            Relief::Revived => {
+            LivenessChange::None => {}
+            LivenessChange::Cleared => self.end_suspicion(context, id),
+            LivenessChange::Revived => {
                 self.end_suspicion(context, id);
                 self.revivable.push(id);
                 context.stale.all_of_liveness();
@@ -177,7 +177,7 @@ impl Failure {
             .observation_mut(id)
             .is_some_and(Observation::end_suspicion)
         {
-            context.tell_cleared(id);
+            context.emit_cleared(id);
         }
     }
 
@@ -212,14 +212,14 @@ impl Failure {
         for observation in &self.observations {
             let id = observation.id;
             if observation.is_silent() && context.table.is_live(id) {
-                context.ping_in_turn(id);
+                context.ping_reciprocally(id);
             }
         }
     }
 
     /// Selects the local neighbour for an idle node's next exchange, in rotation (E18b). An overdue
     /// neighbour comes first, since it may have restarted and know no members.
-    pub(crate) fn neighbour_to_meet(&self, context: &Context) -> Option<NodeId> {
+    pub(crate) fn idle_exchange_peer(&self, context: &Context) -> Option<NodeId> {
         let table = &context.table;
         let is_here = |id: &NodeId| {
             table.datacenters().len() <= 1 || table.share_datacenter(*id, context.own)
@@ -276,7 +276,7 @@ impl Failure {
             Due::Nothing => {}
             Due::Ping => context.ping(id),
             Due::Suspected => {
-                self.tell_suspected(context, id);
+                self.emit_suspected(context, id);
                 context.ping(id);
             }
             Due::Silent => {
@@ -289,9 +289,9 @@ impl Failure {
     }
 
     /// Emits `MemberSuspected` if the member was reported as up.
-    fn tell_suspected(&mut self, context: &mut Context, id: NodeId) {
+    fn emit_suspected(&mut self, context: &mut Context, id: NodeId) {
         let is_told_up = |record: &Record| {
-            record.condition == Condition::Live && record.told == Told::Up && !record.returns
+            record.condition == MemberState::Live && record.told == Told::Up && !record.returns
         };
         if !context.table.get(id).is_some_and(is_told_up) {
             return;
@@ -366,9 +366,9 @@ impl Failure {
     }
 
     /// Keeps sending heartbeats to former neighbours for a while, at most to the latest
-    /// `MAX_FORMER`.
+    /// `MAX_FORMER_NEIGHBOURS`.
     fn refresh_former_neighbours(&mut self, context: &Context, new: &Neighbours) {
-        let until = context.in_intervals(FORMER_INTERVALS);
+        let until = context.in_intervals(FORMER_NEIGHBOUR_INTERVALS);
         let all_former = &mut self.former_neighbours;
         for old in &self.neighbours {
             let is_known = all_former.iter().any(|(former, _)| former == old);
@@ -376,15 +376,15 @@ impl Failure {
                 all_former.push((*old, until));
             }
         }
-        let beyond = all_former.len().saturating_sub(MAX_FORMER);
+        let beyond = all_former.len().saturating_sub(MAX_FORMER_NEIGHBOURS);
         all_former.drain(..beyond);
         all_former.retain(|(former, _)| context.table.is_live(*former) && !new.contains(former));
-        debug_assert!(all_former.len() <= MAX_FORMER);
+        debug_assert!(all_former.len() <= MAX_FORMER_NEIGHBOURS);
     }
 
     fn refresh_observations(&mut self, context: &mut Context, new: &Neighbours) {
         let k = usize::from(context.config.neighbours);
-        let fallen = fallen_nearby(&context.table, context.own, k);
+        let fallen = down_nearby(&context.table, context.own, k);
         self.observations.retain_mut(|observation| {
             let id = observation.id;
             // A forgotten member may be learned again under an earlier generation.
@@ -394,14 +394,14 @@ impl Failure {
             // A down member stays observed: others may still need this node's vote, and this node
             // may be the first to hear it again. A vote stands until its subject is heard.
             let is_open = match context.table.condition(id) {
-                Some(Condition::Down) => true,
-                Some(Condition::Live) => observation.is_silent(),
+                Some(MemberState::Down) => true,
+                Some(MemberState::Live) => observation.is_silent(),
                 _ => false,
             };
             let stays = is_open || new.contains(&id);
             let is_live = context.table.is_live(id);
             if !stays && observation.end_suspicion() && is_live {
-                context.tell_cleared(id);
+                context.emit_cleared(id);
             }
             stays
         });
@@ -454,7 +454,7 @@ impl Failure {
         }
         self.probes.restarted(id);
         if let Some(record) = context.table.get_mut(id) {
-            record.unsteady = 0;
+            record.recent_flaps = 0;
         }
         context.stale.all_of_liveness();
     }
@@ -475,7 +475,7 @@ mod tests {
     use crate::state::log::Log;
 
     #[test]
-    fn a_heartbeat_is_that_of_the_life_at_which_it_hints() {
+    fn hint_resolves_to_matching_generation() {
         let mut context = context(|_| ());
         context.learn(1);
         // This id has the same prefix as the first, but the member started slightly later.

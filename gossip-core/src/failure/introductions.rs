@@ -14,9 +14,9 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::own_votes::LATE_INTERVALS;
+use super::own_votes::LATE_VOTE_INTERVALS;
 use super::verdict::Evidence;
-use super::verdicts::DRAWS_PER_INTERVAL;
+use super::verdicts::MAX_EVALUATIONS_PER_INTERVAL;
 use super::{Failure, SETTLING_INTERVALS};
 use crate::context::Context;
 use crate::event::{Event, UpCause};
@@ -26,23 +26,23 @@ use crate::state::entry::Entry;
 use crate::time::{Instant, UnixTime, millis, part};
 
 /// Intervals to wait for synchronisation before probing the member directly.
-const LEARNING_INTERVALS: u32 = 3;
+const SYNC_WAIT_INTERVALS: u32 = 3;
 
 /// Intervals after which a doubted member is reported anyway, if it has neither responded nor gone
 /// down. A verdict takes twelve, and several times that under partial connectivity.
 const DOUBT_INTERVALS: u32 = 12 * 4;
 
-/// Event queue slots reserved per member. A batch reports at most `event_queue / EVENTS_EACH`
+/// Event queue slots reserved per member. A batch reports at most `event_queue / EVENT_SLOTS_PER_MEMBER`
 /// members.
-const EVENTS_EACH: u16 = 16;
+const EVENT_SLOTS_PER_MEMBER: u16 = 16;
 
 /// State for the members that have yet to be reported as up.
 #[derive(Debug, Default)]
-pub(super) struct Introductions {
+pub(super) struct UpReports {
     /// Whether any member may be unreported.
     are_due: bool,
     /// Whether the last batch was truncated so that the application can drain its events.
-    are_cut: bool,
+    is_truncated: bool,
     /// The earliest time of the next scan.
     next: Instant,
     /// When this node last synchronised with a member.
@@ -59,7 +59,7 @@ pub(super) struct Introductions {
     trusted_from: Instant,
 }
 
-impl Introductions {
+impl UpReports {
     /// Whether any member may be unreported.
     pub(super) const fn are_due(&self) -> bool {
         self.are_due
@@ -68,7 +68,7 @@ impl Introductions {
 
 /// What to do with an unreported member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum ReportAction {
     Introduce,
     Wait,
     Ask,
@@ -94,7 +94,7 @@ impl Failure {
     /// Records that a message has arrived from any sender.
     pub(super) fn note_heard(&mut self, context: &Context) {
         let introductions = &mut self.introductions;
-        if introductions.heard_at < Some(context.intervals_ago(LEARNING_INTERVALS)) {
+        if introductions.heard_at < Some(context.intervals_ago(SYNC_WAIT_INTERVALS)) {
             introductions.hears_since = context.now;
         }
         introductions.heard_at = Some(context.now);
@@ -115,15 +115,19 @@ impl Failure {
 
     /// Handles a process pause of `gap`. Queued datagrams do not prove current liveness, and probed
     /// members could not respond during the pause.
-    pub(super) fn distrust_what_waited(&mut self, context: &mut Context, gap: Duration) {
+    pub(super) fn discount_pause(&mut self, context: &mut Context, gap: Duration) {
         self.introductions.trusted_from = context.in_intervals(1);
-        for record in context.table.iter_mut().filter(|record| record.is_untold()) {
+        for record in context
+            .table
+            .iter_mut()
+            .filter(|record| record.is_unreported())
+        {
             record.since = record.since.saturating_add(gap).min(context.now);
         }
     }
 
     /// Records that a member has restarted from the generation `before`.
-    pub(crate) fn note_return(&mut self, context: &Context, id: NodeId, before: Generation) {
+    pub(crate) fn record_restart(&mut self, context: &Context, id: NodeId, before: Generation) {
         let is_told_up = |id| {
             let record = context.table.get(id);
             record.filter(|record: &&Record| record.told == Told::Up)
@@ -136,7 +140,7 @@ impl Failure {
     }
 
     /// Returns the generation under which a member was last reported as up.
-    pub(crate) fn told_generation(&self, record: &Record) -> Generation {
+    pub(crate) fn reported_generation(&self, record: &Record) -> Generation {
         let mut returning = self.introductions.returning.iter();
         let told = returning.find(|(id, _)| *id == record.id);
         told.map_or(record.log.generation(), |(_, generation)| *generation)
@@ -145,16 +149,16 @@ impl Failure {
     /// Returns when the next batch is due, if the last one was truncated.
     pub(crate) fn next_introductions(&self) -> Option<Instant> {
         let introductions = &self.introductions;
-        introductions.are_cut.then_some(introductions.next)
+        introductions.is_truncated.then_some(introductions.next)
     }
 
     /// Schedules a scan if the member is unreported.
-    pub(crate) fn note_untold(&mut self, context: &Context, id: NodeId) {
-        self.introductions.are_due |= context.table.get(id).is_some_and(Record::is_untold);
+    pub(crate) fn record_unreported(&mut self, context: &Context, id: NodeId) {
+        self.introductions.are_due |= context.table.get(id).is_some_and(Record::is_unreported);
     }
 
     /// Returns the members to report as up now, considering only `one` if it is given.
-    pub(crate) fn introducible(
+    pub(crate) fn ready_to_report(
         &mut self,
         context: &mut Context,
         one: Option<NodeId>,
@@ -170,9 +174,9 @@ impl Failure {
         let may_speak = self.has_silence_reports() || context.table.down_len() > 0;
         let (mut waits, mut is_cut) = (false, false);
         // A member may have many attributes, and a batch must fit in the event queue.
-        let most = usize::from(context.config.event_queue / EVENTS_EACH).max(1);
+        let most = usize::from(context.config.event_queue / EVENT_SLOTS_PER_MEMBER).max(1);
         let mut look = |record: &Record| {
-            if !record.is_untold() || record.id == context.own {
+            if !record.is_unreported() || record.id == context.own {
                 return;
             }
             if ready.len() >= most {
@@ -181,20 +185,20 @@ impl Failure {
             }
             let is_unvouched = || may_lack_votes(context, &evidence, record);
             let doubts =
-                || may_speak && (evidence.speaks_against(record, settled) || is_unvouched());
+                || may_speak && (evidence.has_evidence_against(record, settled) || is_unvouched());
             match self.next_step(context, &evidence, record, doubts) {
-                Step::Introduce => ready.push(record.id),
-                Step::Wait => waits = true,
-                Step::Ask => asked.extend(evidence.asked_about(record)),
+                ReportAction::Introduce => ready.push(record.id),
+                ReportAction::Wait => waits = true,
+                ReportAction::Ask => asked.extend(evidence.asked_about(record)),
             }
         };
         match one {
             Some(id) => context.table.get(id).into_iter().for_each(look),
             None => {
                 context.table.iter().for_each(&mut look);
-                self.introductions.are_cut = is_cut;
+                self.introductions.is_truncated = is_cut;
                 self.introductions.are_due = is_cut || waits || !asked.is_empty();
-                let pause = part(context.config.interval, DRAWS_PER_INTERVAL);
+                let pause = part(context.config.interval, MAX_EVALUATIONS_PER_INTERVAL);
                 self.introductions.next = now.saturating_add(pause);
             }
         }
@@ -203,12 +207,12 @@ impl Failure {
             let can_answer = context.table.reaches(context.own, id);
             if let Some(record) = context.table.get_mut(id)
                 && can_answer
-                && record.is_untold()
+                && record.is_unreported()
             {
                 context.stale.neighbours |= !record.is_doubted;
                 record.is_doubted = true;
             }
-            self.ask_in_doubt(context, id);
+            self.probe_in_doubt(context, id);
         }
         ready
     }
@@ -218,35 +222,35 @@ impl Failure {
         context: &Context,
         evidence: &Evidence<'_>,
         record: &Record,
-        speaks_against: impl FnOnce() -> bool,
-    ) -> Step {
+        has_evidence_against: impl FnOnce() -> bool,
+    ) -> ReportAction {
         let is_heard =
             evidence.has_heard(record) && record.heard() >= Some(self.introductions.trusted_from);
         if is_heard {
-            return Step::Introduce;
+            return ReportAction::Introduce;
         }
         let waited = context.now.saturating_since(record.since);
-        if record.is_doubted || speaks_against() {
+        if record.is_doubted || has_evidence_against() {
             return match waited < context.intervals(DOUBT_INTERVALS) {
-                true => Step::Ask,
-                false => Step::Introduce,
+                true => ReportAction::Ask,
+                false => ReportAction::Introduce,
             };
         }
         let has_learned = self.introductions.learned_at >= Some(record.since);
         // Votes about the member take time to arrive, and only while this node hears others.
         let known_since = record.since.max(self.introductions.trusted_from);
         let listens_since = known_since.max(self.introductions.hears_since);
-        let learns_until = listens_since.saturating_add(context.intervals(LEARNING_INTERVALS));
+        let learns_until = listens_since.saturating_add(context.intervals(SYNC_WAIT_INTERVALS));
         let is_late = self.introductions.heard_at >= Some(learns_until);
         // Only local members vote against local members. If all have died, there are no votes.
         let is_alone = self.is_alone(context)
             && record.datacenter_id == context.table.datacenter_of(context.own);
         if is_fresh(context, record) || !is_alone && has_learned {
-            Step::Introduce
+            ReportAction::Introduce
         } else if is_late {
-            Step::Ask
+            ReportAction::Ask
         } else {
-            Step::Wait
+            ReportAction::Wait
         }
     }
 
@@ -310,7 +314,7 @@ fn settled_start(context: &Context) -> UnixTime {
 /// the local clock is behind, since the entry's age is then unknown.
 fn is_fresh(context: &Context, record: &Record) -> bool {
     let began = record.log.generation();
-    let lately = context.intervals(LATE_INTERVALS);
+    let lately = context.intervals(LATE_VOTE_INTERVALS);
     let is_ahead = began.stamp().time() > context.clock.wall(context.now).saturating_add(lately);
     let lately = millis(lately);
     let latest = record.log.entries().last();
@@ -325,7 +329,7 @@ mod tests {
     use crate::state::attribute::PublishedVote;
 
     #[test]
-    fn where_votes_are_too_few_a_member_is_asked_even_once_its_observers_vouch() {
+    fn member_is_probed_when_vote_lists_are_saturated() {
         let mut context = context(|_| ());
         let mut failure = Failure::new(&context.config);
         context.now = context.in_intervals(100);
@@ -345,7 +349,7 @@ mod tests {
                 failure.evidence(context),
                 context.table.get(member).unwrap(),
             );
-            let is_unvouched = evidence.speaks_against(record, settled_start(context));
+            let is_unvouched = evidence.has_evidence_against(record, settled_start(context));
             (is_unvouched, may_lack_votes(context, &evidence, record))
         };
         assert!(doubts(&context).0, "its observers are new");

@@ -5,28 +5,28 @@ use core::time::Duration;
 use crate::time::part;
 
 /// The maximum probability that all pings to a silent member were lost by chance.
-const CHANCE: f64 = 1e-5;
+const MAX_FALSE_SILENCE_PROBABILITY: f64 = 1e-5;
 /// The minimum number of unanswered pings that establishes silence.
-pub(super) const FEWEST_PINGS: u32 = 5;
+pub(super) const MIN_PROBE_PINGS: u32 = 5;
 /// The number of unanswered pings that establishes silence at 50 % loss.
-pub(super) const PINGS_AT_HALF: u32 = 41;
+pub(super) const PINGS_AT_HALF_LOSS: u32 = 41;
 /// The maximum number of pings considered. Above 75 % loss, silence is not evidence.
-const MOST_PINGS: u32 = 200;
+const MAX_PROBE_PINGS: u32 = 200;
 
 /// The response timeout for the last ping of a burst to a suspect.
 ///
-/// It adds directly to the detection latency. It can be shorter than [`ANSWER_TO_PROBE`] because a
+/// It adds directly to the detection latency. It can be shorter than [`MIN_PROBE_TIMEOUT`] because a
 /// suspect has also missed heartbeats and an earlier ping, and because no vote against a live
 /// member precedes `phi_convict`.
-pub(super) const ANSWER_TO_BURST: Duration = Duration::from_millis(100);
+pub(super) const BURST_TIMEOUT: Duration = Duration::from_millis(100);
 /// The minimum response timeout for the last ping of a probe, which must exceed the RTT. See
-/// [`ANSWER_TO_BURST`].
-pub(super) const ANSWER_TO_PROBE: Duration = Duration::from_millis(200);
+/// [`BURST_TIMEOUT`].
+pub(super) const MIN_PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Returns the probe timeout: a fifth of an interval, since slow networks use long intervals, and
-/// at least [`ANSWER_TO_PROBE`].
-pub(super) fn answer_to_probe(interval: Duration) -> Duration {
-    part(interval, 5).max(ANSWER_TO_PROBE)
+/// at least [`MIN_PROBE_TIMEOUT`].
+pub(super) fn probe_timeout(interval: Duration) -> Duration {
+    part(interval, 5).max(MIN_PROBE_TIMEOUT)
 }
 
 /// Packet loss measured from heartbeat counters.
@@ -43,14 +43,14 @@ pub(crate) struct Loss {
 
 impl Loss {
     /// Both counts are halved when `expected` exceeds this.
-    const MEMORY: u64 = 64;
+    const LOSS_WINDOW_HEARTBEATS: u64 = 64;
 
     /// Records that one of `expected` heartbeats arrived. `expected` is at least one.
     pub(crate) fn heartbeat(&mut self, expected: u64) {
         debug_assert!(expected > 0, "a heartbeat that arrives was expected");
         self.expected = self.expected.saturating_add(expected);
         self.received = self.received.saturating_add(1);
-        if self.expected > Self::MEMORY {
+        if self.expected > Self::LOSS_WINDOW_HEARTBEATS {
             self.expected = self.expected.div_euclid(2);
             self.received = self.received.div_euclid(2).max(1);
         }
@@ -80,7 +80,7 @@ impl Loss {
         }
     }
 
-    /// Returns the number of pings, at least `FEWEST_PINGS`, that are unlikely to all go unanswered
+    /// Returns the number of pings, at least `MIN_PROBE_PINGS`, that are unlikely to all go unanswered
     /// by chance. `None` if the loss is too high for any number.
     ///
     /// Loss is estimated by Laplace's rule of succession, so a new node without samples assumes 50
@@ -91,19 +91,19 @@ impl Loss {
             received: self.received.saturating_add(1),
         };
         let arrives = 1.0 - as_if.share();
-        enough_pings(1.0 - arrives * arrives)
+        required_pings(1.0 - arrives * arrives)
     }
 }
 
 /// Returns the number of pings that rules out chance if each goes unanswered with probability
 /// `unanswered`.
-fn enough_pings(unanswered: f64) -> Option<u32> {
+fn required_pings(unanswered: f64) -> Option<u32> {
     let mut chance = 1.0;
     let is_enough = |n: &u32| {
         chance *= unanswered;
-        *n >= FEWEST_PINGS && chance <= CHANCE
+        *n >= MIN_PROBE_PINGS && chance <= MAX_FALSE_SILENCE_PROBABILITY
     };
-    (1..=MOST_PINGS).find(is_enough)
+    (1..=MAX_PROBE_PINGS).find(is_enough)
 }
 
 /// Recent ping loss, measured on probed members that eventually responded (F32).
@@ -111,12 +111,12 @@ fn enough_pings(unanswered: f64) -> Option<u32> {
 /// Heartbeats reveal sudden loss late, since those of silent neighbours are excluded. Probes reveal
 /// it immediately: if members have really failed, the survivors answer their first ping.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Answers {
+pub(super) struct ProbeLoss {
     lost: u32,
     answered: u32,
 }
 
-impl Answers {
+impl ProbeLoss {
     /// Records a response that followed `lost` unanswered pings.
     pub(super) const fn note(&mut self, lost: u32) {
         self.lost = self.lost.saturating_add(lost);
@@ -124,7 +124,7 @@ impl Answers {
     }
 
     /// Halves the counts. Called once per round.
-    pub(super) const fn fade(&mut self) {
+    pub(super) const fn decay(&mut self) {
         self.lost = self.lost.div_euclid(2);
         self.answered = self.answered.div_euclid(2);
     }
@@ -132,7 +132,7 @@ impl Answers {
     /// Like [`Loss::pings`]. Assumes no loss until a member has responded.
     pub(super) fn pings(self) -> Option<u32> {
         let lost = f64::from(self.lost);
-        enough_pings(lost / (lost + f64::from(self.answered) + 1.0))
+        required_pings(lost / (lost + f64::from(self.answered) + 1.0))
     }
 }
 
@@ -159,12 +159,12 @@ mod tests {
 
     #[test]
     fn late_answers_ask_for_more_pings_and_are_forgotten_in_a_few_rounds() {
-        let mut answers = Answers::default();
+        let mut answers = ProbeLoss::default();
         (0..10).for_each(|_| answers.note(0));
         assert_eq!(answers.pings(), Some(5));
         (0..20).for_each(|_| answers.note(30));
         assert_eq!(answers.pings(), None);
-        (0..10).for_each(|_| answers.fade());
+        (0..10).for_each(|_| answers.decay());
         assert_eq!(answers.pings(), Some(5));
     }
 
@@ -175,7 +175,7 @@ mod tests {
             (0..heartbeats).for_each(|_| loss.heartbeat(1));
             loss.pings()
         };
-        assert_eq!(after(0), Some(PINGS_AT_HALF));
+        assert_eq!(after(0), Some(PINGS_AT_HALF_LOSS));
         assert_eq!(after(1), Some(20));
         assert_eq!(after(8), Some(7));
         assert_eq!(after(30), Some(5));

@@ -42,8 +42,8 @@ use crate::identity::NodeId;
 use crate::state::attribute::MAX_VOTES;
 use crate::time::Instant;
 use detector::Detector;
-use introductions::Introductions;
-use loss::{Answers, Loss};
+use introductions::UpReports;
+use loss::{Loss, ProbeLoss};
 pub use observation::Heartbeats;
 use observation::{Observation, find, position, silent};
 use probes::Probes;
@@ -75,7 +75,7 @@ pub(crate) struct Failure {
     /// The heartbeat counter.
     beats: u64,
     loss: Loss,
-    answers: Answers,
+    answers: ProbeLoss,
     votes: Votes,
     probes: Probes,
     /// The deadline for publishing a vote list that is delayed for batching (F18a).
@@ -87,7 +87,7 @@ pub(crate) struct Failure {
     next_verdicts: Instant,
     /// Whether all other members are down.
     isolated: bool,
-    introductions: Introductions,
+    introductions: UpReports,
 }
 
 /// What a message proves about whether its sender hears this node (F4a).
@@ -98,7 +98,7 @@ pub(crate) enum Sign {
     /// A response to a ping. The sender hears this node, but may not know that it is heard.
     Answer,
     /// A reciprocal ping, triggered by a message from this node.
-    PingInTurn,
+    ReciprocalPing,
     /// An ordinary ping, which gets a response.
     Question,
     /// Any other message. It proves only that the sender can send.
@@ -123,14 +123,14 @@ impl Failure {
             observations: Vec::new(),
             beats: 0,
             loss: Loss::default(),
-            answers: Answers::default(),
+            answers: ProbeLoss::default(),
             votes: Votes::default(),
             probes: Probes::default(),
             waits_until: None,
             revivable: SmallVec::new(),
             next_verdicts: Instant::ORIGIN,
             isolated: false,
-            introductions: Introductions::default(),
+            introductions: UpReports::default(),
         }
     }
 
@@ -145,8 +145,8 @@ impl Failure {
     }
 
     /// Returns when the next delayed vote takes effect, skipping those that already have.
-    pub(crate) fn pass_counting_votes(&mut self, now: Instant) -> Option<Instant> {
-        self.votes.pass_counting(now)
+    pub(crate) fn next_effective_vote(&mut self, now: Instant) -> Option<Instant> {
+        self.votes.next_effective(now)
     }
 
     /// Returns the observation of a member, if there is one.
@@ -208,17 +208,17 @@ impl Failure {
     /// Handles a process pause of `gap`, which must not count as silence of the neighbours (F48).
     pub(crate) fn on_pause(&mut self, context: &mut Context, gap: Duration) {
         context.stale.deadlines = true;
-        self.distrust_what_waited(context, gap);
+        self.discount_pause(context, gap);
         for observation in &mut self.observations {
             let interval = context.config.interval;
             observation.skip_sample(context.now, interval);
             // The silence of a down member keeps running, since it cannot be marked down too early.
             // A node that pauses repeatedly would otherwise never vote against it.
             if !context.table.is_down(observation.id) {
-                observation.begin_silence_anew(context.now, gap, interval);
+                observation.restart_silence(context.now, gap, interval);
             }
             if !observation.is_silent() && observation.end_suspicion() {
-                context.tell_cleared(observation.id);
+                context.emit_cleared(observation.id);
             }
         }
     }

@@ -18,13 +18,13 @@
 //!
 //! - A member is always suspected and pinged before it is found silent.
 //! - The thresholds always correspond to the current window.
-//! - Flap damping doubles the timeouts at most [`MAX_DOUBLINGS`] times.
+//! - Flap damping doubles the timeouts at most [`MAX_FLAP_DOUBLINGS`] times.
 
 use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::detector::{Detector, Thresholds, Window};
-use super::loss::{ANSWER_TO_BURST, Loss};
+use super::loss::{BURST_TIMEOUT, Loss};
 use crate::context::Receiver;
 use crate::identity::{Generation, NodeId};
 use crate::membership::{Record, Table};
@@ -37,12 +37,12 @@ use crate::wire::message::Sender;
 const BURST_TIME: Duration = Duration::from_millis(400);
 /// The maximum counter increase that is interpreted as loss (F10). Beyond it counting restarts, or
 /// one forged counter would make all later heartbeats look like duplicates.
-const MAX_STEP: u64 = 64;
+const MAX_COUNTER_STEP: u64 = 64;
 /// The maximum reordering of heartbeats, which are sent an interval apart.
-const MAX_OVERTAKING: u64 = 4;
+const MAX_REORDERED_HEARTBEATS: u64 = 4;
 /// The maximum number of times that flaps double a member's timeouts (F43). The first flap has no
 /// effect, because a partition makes every member flap.
-const MAX_DOUBLINGS: u32 = 2;
+const MAX_FLAP_DOUBLINGS: u32 = 2;
 
 /// Heartbeat statistics of an observed member, and the timeouts that follow from them.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -93,7 +93,7 @@ pub(crate) struct Observation {
     /// The loss of the member's heartbeats.
     loss: Loss,
     /// The additional silence tolerated because of that loss.
-    forgiven: Duration,
+    loss_tolerance: Duration,
     /// Heartbeats before this time are not samples: they were queued during a process pause.
     samples_from: Instant,
     /// When the observation of this generation began.
@@ -145,12 +145,12 @@ pub(super) enum Beat {
     Counted(u64),
     /// The counter jumped: an outage has ended, or one of the two counters was forged. Counting
     /// restarts, and the heartbeat contributes to neither loss nor timing.
-    Leapt,
+    Jumped,
 }
 
 /// The state change caused by evidence of liveness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Relief {
+pub(super) enum LivenessChange {
     /// The member was neither suspect nor silent.
     None,
     /// The member was suspect.
@@ -210,7 +210,7 @@ impl Observation {
             thresholds: detector.thresholds(&window),
             window,
             loss: Loss::default(),
-            forgiven: Duration::ZERO,
+            loss_tolerance: Duration::ZERO,
             counter: None,
             last_beat: None,
             samples_from: now,
@@ -244,15 +244,17 @@ impl Observation {
         debug_assert!(self.silent_from >= now, "a heartbeat is a sign of life");
         let expected = match self.counter {
             None => 1,
-            Some(last) if counter <= last && last.saturating_sub(counter) < MAX_OVERTAKING => {
+            Some(last)
+                if counter <= last && last.saturating_sub(counter) < MAX_REORDERED_HEARTBEATS =>
+            {
                 return Beat::Repeated;
             }
             Some(last) => counter.saturating_sub(last),
         };
         self.counter = Some(counter);
         let last_beat = self.last_beat.replace(now);
-        if !(1..=MAX_STEP).contains(&expected) {
-            return Beat::Leapt;
+        if !(1..=MAX_COUNTER_STEP).contains(&expected) {
+            return Beat::Jumped;
         }
         self.loss.heartbeat(expected);
         if let Some(last_beat) = last_beat.filter(|_| now >= self.samples_from) {
@@ -264,39 +266,39 @@ impl Observation {
                 .push(interval.unwrap_or_default().min(self.thresholds.suspect));
             self.thresholds = detector.thresholds(&self.window);
         }
-        self.forgiven = detector.forgiven(&self.window, self.loss.share());
+        self.loss_tolerance = detector.loss_tolerance(&self.window, self.loss.share());
         Beat::Counted(expected)
     }
 
     /// Records a message that proves that the member hears this node.
-    pub(super) fn shows_hearing(&mut self, now: Instant) -> Relief {
+    pub(super) fn shows_hearing(&mut self, now: Instant) -> LivenessChange {
         self.last_hearing = self.last_hearing.max(now);
         self.sign_of_life(now)
     }
 
     /// Records any other message. It is evidence of liveness only if the member has proved since
     /// `since` that it hears this node.
-    pub(super) fn sends(&mut self, now: Instant, since: Instant) -> Relief {
+    pub(super) fn sends(&mut self, now: Instant, since: Instant) -> LivenessChange {
         debug_assert!(!self.is_silent(), "only hearing ends a silence");
         if self.last_hearing < since {
-            return Relief::None;
+            return LivenessChange::None;
         }
         self.sign_of_life(now)
     }
 
-    fn sign_of_life(&mut self, now: Instant) -> Relief {
+    fn sign_of_life(&mut self, now: Instant) -> LivenessChange {
         self.silent_from = self.silent_from.max(now);
         self.heard = Some(self.silent_from);
         match core::mem::replace(&mut self.state, State::Alive) {
-            State::Alive | State::Overdue => Relief::None,
-            State::Suspect { .. } => Relief::Cleared,
+            State::Alive | State::Overdue => LivenessChange::None,
+            State::Suspect { .. } => LivenessChange::Cleared,
             State::Silent { .. } => {
                 // The silence was an outage: it is not a sample, and the missing heartbeats are not
                 // packet loss. Counting half a minute of them as lost would raise the loss
                 // tolerance by many intervals.
                 self.last_beat = None;
                 self.counter = None;
-                Relief::Revived
+                LivenessChange::Revived
             }
         }
     }
@@ -311,7 +313,7 @@ impl Observation {
     ///
     /// Messages sent during the pause may still be queued. In any case, the next heartbeat is due
     /// within an interval.
-    pub(super) fn begin_silence_anew(&mut self, now: Instant, gap: Duration, interval: Duration) {
+    pub(super) fn restart_silence(&mut self, now: Instant, gap: Duration, interval: Duration) {
         let grace = self
             .thresholds
             .suspect
@@ -331,7 +333,7 @@ impl Observation {
     /// vouch for it until it votes (F15). Does nothing if heartbeats arrive on time. The ping for
     /// an overdue heartbeat counts as the first of the burst.
     pub(super) fn hasten(&mut self, now: Instant) {
-        let answered = now.saturating_add(ANSWER_TO_BURST);
+        let answered = now.saturating_add(BURST_TIMEOUT);
         let (pinged, next) = match self.state {
             State::Alive if self.heard.is_none() => (0, now),
             State::Overdue => (1, now),
@@ -359,7 +361,7 @@ impl Observation {
         self.window.clear();
         self.thresholds = detector.thresholds(&self.window);
         self.loss = Loss::default();
-        self.forgiven = Duration::ZERO;
+        self.loss_tolerance = Duration::ZERO;
         self.counter = None;
         self.last_beat = None;
         self.observed_from = now;
@@ -422,21 +424,23 @@ impl Observation {
     /// The phi of the current silence.
     pub(super) fn phi(&self, detector: &Detector, now: Instant) -> f64 {
         let silence = now.saturating_since(self.silent_from);
-        detector.phi(&self.window, silence.saturating_sub(self.forgiven))
+        detector.phi(&self.window, silence.saturating_sub(self.loss_tolerance))
     }
 
     /// Counts the member's overdue heartbeats, given one per `interval`. Returns zero if they were
     /// probably never sent:
     ///
     /// - while the member is silent;
-    /// - once [`MAX_STEP`] would be missing. The member still answers pings, so it no longer
+    /// - once [`MAX_COUNTER_STEP`] would be missing. The member still answers pings, so it no longer
     ///   considers this node a neighbour. Under partial connectivity, rings can differ permanently.
     pub(super) fn missing(&self, now: Instant, interval: Duration) -> u64 {
         let last_beat = self.last_beat.filter(|_| !self.is_silent());
         let silence = last_beat.map_or(Duration::ZERO, |beat| now.saturating_since(beat));
         let overdue = silence.saturating_sub(part(interval, 4));
         let missing = nanos(overdue).checked_div(nanos(interval));
-        missing.filter(|missing| *missing < MAX_STEP).unwrap_or(0)
+        missing
+            .filter(|missing| *missing < MAX_COUNTER_STEP)
+            .unwrap_or(0)
     }
 
     /// When [`Observation::take_step`] is next due.
@@ -473,7 +477,7 @@ impl Observation {
                 if pinged < pings {
                     let pinged = pinged.saturating_add(1);
                     let is_last = pinged == pings;
-                    let wait = if is_last { ANSWER_TO_BURST } else { spacing };
+                    let wait = if is_last { BURST_TIMEOUT } else { spacing };
                     let from = if is_down && !is_last { next } else { now };
                     self.state = State::Suspect {
                         pinged,
@@ -498,7 +502,7 @@ impl Observation {
 
     /// Returns the member's heartbeat statistics and current silence.
     pub(super) fn heartbeats(&self, detector: &Detector, now: Instant) -> Heartbeats {
-        let (mean, deviation) = detector.regularity(&self.window);
+        let (mean, deviation) = detector.mean_and_deviation(&self.window);
         let after = |threshold| self.crosses(threshold).saturating_since(self.silent_from);
         Heartbeats {
             mean,
@@ -519,12 +523,14 @@ impl Observation {
     /// When the current silence reaches a threshold, including loss tolerance and flap damping.
     ///
     /// The detector bounds only the threshold. The loss tolerance is added to it, and damping
-    /// doubles the sum up to [`MAX_DOUBLINGS`] times.
+    /// doubles the sum up to [`MAX_FLAP_DOUBLINGS`] times.
     fn crosses(&self, threshold: Duration) -> Instant {
         let is_damped = self.silent_from < self.damping.until;
         let doublings = if is_damped { self.damping.doublings } else { 0 };
-        let patience = 1_u32.checked_shl(doublings.min(MAX_DOUBLINGS)).unwrap_or(1);
-        let silence = threshold.saturating_add(self.forgiven);
+        let patience = 1_u32
+            .checked_shl(doublings.min(MAX_FLAP_DOUBLINGS))
+            .unwrap_or(1);
+        let silence = threshold.saturating_add(self.loss_tolerance);
         self.silent_from
             .saturating_add(silence.saturating_mul(patience))
     }

@@ -16,7 +16,7 @@ use super::observation::silent;
 use super::{Failure, SETTLING_INTERVALS, STEADY_INTERVALS};
 use crate::context::{Context, Timer};
 use crate::identity::NodeId;
-use crate::membership::{Condition, Record, Told};
+use crate::membership::{MemberState, Record, Told};
 use crate::state::attribute::{MAX_VOTES, PublishedVote, VOTES, decode_votes, encode_votes};
 use crate::time::{Instant, UnixTime, millis, part};
 
@@ -24,12 +24,12 @@ use crate::time::{Instant, UnixTime, millis, part};
 const WITHDRAWALS_PER_INTERVAL: u32 = 5;
 
 /// The age in intervals beyond which an arriving vote is late (F20).
-pub(super) const LATE_INTERVALS: u32 = 2;
+pub(super) const LATE_VOTE_INTERVALS: u32 = 2;
 
 /// The maximum encoded size of a vote in its author's first year, against a member that was
 /// mistakenly removed at most seven times: id 8, generation 8, frontier 5, age 5, plus one byte. If
 /// longer votes do not fit, the list is truncated.
-pub(super) const MAX_ENCODED_VOTE: usize = 27;
+pub(super) const MAX_VOTE_BYTES: usize = 27;
 
 /// How an author's log has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ impl Failure {
         let silent = silent(&self.observations).filter_map(|id| context.table.get(id));
         let stand = silent.clone().filter(|record| standing(record).is_some());
         let taken = list.len().saturating_add(stand.count());
-        let mut room = most_votes(context).saturating_sub(taken);
+        let mut room = max_votes(context).saturating_sub(taken);
         for record in silent {
             if let Some(vote) = standing(record) {
                 list.push(*vote);
@@ -96,8 +96,9 @@ impl Failure {
             }
             None => context.table.get(vote.subject).is_some_and(|record| {
                 let generation = record.log.generation();
-                let is_down = record.condition == Condition::Down && generation == vote.generation;
-                let is_removed = record.condition == Condition::Removed && lately(record.since);
+                let is_down =
+                    record.condition == MemberState::Down && generation == vote.generation;
+                let is_removed = record.condition == MemberState::Removed && lately(record.since);
                 is_removed
                     || (is_down || generation > vote.generation) && lately(self.neighbours_since)
             }),
@@ -113,7 +114,7 @@ impl Failure {
     /// node.
     pub(crate) fn kept_for(&self, context: &Context, down: &Record) -> Duration {
         let own = &self.votes.own;
-        let places = most_votes(context).saturating_mul(3);
+        let places = max_votes(context).saturating_mul(3);
         let is_crowded = own.len().saturating_mul(4) >= places;
         let takes_a_place = is_crowded
             && own
@@ -136,7 +137,7 @@ impl Failure {
         self.waits_until = None;
         context.timers.set(Timer::OwnVotes, None);
         if list != self.votes.own {
-            let value = encode_votes(list.iter(), room_for_votes(context));
+            let value = encode_votes(list.iter(), vote_list_budget(context));
             self.votes.own = list;
             context.write(VOTES, Some(&value));
         }
@@ -151,7 +152,7 @@ impl Failure {
     ///   their observers one by one.
     fn waits_for_more(&mut self, context: &mut Context, list: &List) -> bool {
         let stands = |vote: &PublishedVote| self.votes.own.contains(vote);
-        let waits = |vote| stands(vote) || has_long_fallen(context, vote);
+        let waits = |vote| stands(vote) || is_long_down(context, vote);
         if list.is_empty() || !list.iter().all(waits) {
             return false;
         }
@@ -182,7 +183,7 @@ impl Failure {
         if old == new {
             return against_own;
         }
-        let (now, most) = (context.now, most_votes(context));
+        let (now, most) = (context.now, max_votes(context));
         let counts_from = counts_from(context, author);
         let (old, votes) = (decode_votes(old), decode_votes(new));
         let withdrawn = self
@@ -217,7 +218,7 @@ impl Failure {
         let record = context.table.get(author);
         let published = record.and_then(|record| record.log.get(VOTES));
         let published = decode_votes(published.unwrap_or_default());
-        let (now, most) = (context.now, most_votes(context));
+        let (now, most) = (context.now, max_votes(context));
         let none = core::iter::empty();
         self.votes
             .replace(now, author, most, published, none, |_| now);
@@ -236,9 +237,9 @@ fn vote_against(context: &Context, subject: &Record) -> PublishedVote {
 
 /// Whether a vote's subject has been down so long that the vote matters only to nodes that learn of
 /// the subject later.
-fn has_long_fallen(context: &Context, vote: &PublishedVote) -> bool {
+fn is_long_down(context: &Context, vote: &PublishedVote) -> bool {
     context.table.get(vote.subject).is_some_and(|record| {
-        record.condition == Condition::Down
+        record.condition == MemberState::Down
             && context.now.saturating_since(record.since) >= context.config.interval
     })
 }
@@ -254,7 +255,7 @@ fn counts_from(context: &Context, author: NodeId) -> impl Fn(&PublishedVote) -> 
     });
     let (now, second_thought) = (context.now, context.in_intervals(1));
     let wall = context.clock.wall(now).as_millis();
-    let late = millis(context.intervals(LATE_INTERVALS));
+    let late = millis(context.intervals(LATE_VOTE_INTERVALS));
     move |vote| {
         let voted_at = generation_start.as_millis().saturating_add(vote.age);
         let subject = context.table.get(vote.subject);
@@ -276,14 +277,14 @@ fn is_overdue(context: &Context, id: NodeId) -> bool {
 }
 
 /// The byte budget of this node's vote list, which is one entry and must fit in a datagram.
-fn room_for_votes(context: &Context) -> usize {
+fn vote_list_budget(context: &Context) -> usize {
     context.entries_limit().saturating_sub(VOTES.len())
 }
 
 /// The maximum number of votes that this node can publish at once.
-fn most_votes(context: &Context) -> usize {
-    room_for_votes(context)
-        .div_euclid(MAX_ENCODED_VOTE)
+fn max_votes(context: &Context) -> usize {
+    vote_list_budget(context)
+        .div_euclid(MAX_VOTE_BYTES)
         .min(MAX_VOTES)
 }
 
@@ -304,7 +305,7 @@ mod tests {
     use crate::context::testing::{at, context};
 
     #[test]
-    fn votes_against_members_that_fell_long_ago_go_in_one_list() {
+    fn votes_against_long_down_members_are_batched() {
         let mut context = context(|_| ());
         let mut failure = Failure::new(&context.config);
         let ids = [1, 2, 3, 4].map(|member| context.learn(member));
@@ -313,7 +314,7 @@ mod tests {
         let before = lists(&context);
         let fallen = context.now;
         for id in &ids[..3] {
-            context.table.set_condition(*id, fallen, Condition::Down);
+            context.table.set_state(*id, fallen, MemberState::Down);
         }
         failure.publish(&mut context, List::from_slice(&votes[..1]));
         assert_eq!(lists(&context), before + 1, "others may need it still");
@@ -332,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_that_are_withdrawn_one_after_the_other_go_in_one_list() {
+    fn successive_withdrawals_are_batched() {
         let mut context = context(|_| ());
         let mut failure = Failure::new(&context.config);
         let mut vote = |member| {
@@ -362,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn whom_this_node_votes_against_is_in_doubt_before_others_vote() {
+    fn own_vote_counts_before_others_vote() {
         let mut context = context(|_| ());
         let mut failure = Failure::new(&context.config);
         let [dead, other] = [1, 2].map(|member| context.learn(member));

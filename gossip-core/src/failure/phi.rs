@@ -22,21 +22,21 @@ use core::f64::consts::{FRAC_1_SQRT_2, LN_2, LN_10, LOG10_E, PI};
 
 use alloc::boxed::Box;
 
-use super::window::MOST_SAMPLES;
+use super::window::MAX_WINDOW_SAMPLES;
 use crate::config::PhiModel;
 
 /// The lower bound on a mean or deviation, in seconds: the resolution of `Duration`.
-const SHORTEST: f64 = 1e-9;
+const MIN_PHI_SECONDS: f64 = 1e-9;
 
 /// The upper bound on any time, in seconds, so that its square cannot overflow.
-const LONGEST: f64 = 1e100;
+const MAX_PHI_SECONDS: f64 = 1e100;
 
 /// The cap on the sample count. No window is this long, and the continued fraction converges slowly
 /// beyond it.
-const ENOUGH_SAMPLES: u32 = 1024;
+const MAX_MODEL_SAMPLES: u32 = 1024;
 
 /// The cap on a threshold, so that the square of its quantile fits in an `f64`.
-const HIGHEST_THRESHOLD: f64 = 64.0;
+const MAX_PHI_THRESHOLD: f64 = 64.0;
 
 /// Returns `-log10 P(next heartbeat later than elapsed)`, given the mean and the sample standard
 /// deviation `s` of `n` intervals. All times are in seconds.
@@ -44,13 +44,13 @@ const HIGHEST_THRESHOLD: f64 = 64.0;
 /// Phi is never negative, infinite or NaN, and increases with `elapsed`. A NaN argument is replaced
 /// by the value that raises the least suspicion.
 pub(super) fn phi(model: PhiModel, n: u32, mean: f64, s: f64, elapsed: f64) -> f64 {
-    let elapsed = usable(elapsed, -LONGEST);
-    let mean = usable(mean, LONGEST);
-    let s = usable(s, LONGEST).max(SHORTEST);
+    let elapsed = usable(elapsed, -MAX_PHI_SECONDS);
+    let mean = usable(mean, MAX_PHI_SECONDS);
+    let s = usable(s, MAX_PHI_SECONDS).max(MIN_PHI_SECONDS);
     let phi = match model {
         PhiModel::StudentT => student_t(n, (elapsed - mean) / (s * widening(n))),
         PhiModel::Normal => normal((elapsed - mean) / s),
-        PhiModel::Exponential => exponential(elapsed / mean.max(SHORTEST)),
+        PhiModel::Exponential => exponential(elapsed / mean.max(MIN_PHI_SECONDS)),
     };
     debug_assert!(phi.is_finite() && phi >= 0.0, "phi is {phi}");
     phi
@@ -86,7 +86,7 @@ impl Quantiles {
     pub(super) fn new(model: PhiModel, fewest: u8, most: u8, phi: f64) -> Self {
         debug_assert!(fewest <= most, "an empty table");
         debug_assert!(
-            usize::from(most) <= MOST_SAMPLES,
+            usize::from(most) <= MAX_WINDOW_SAMPLES,
             "more than a window holds"
         );
         Self {
@@ -116,7 +116,7 @@ fn widening(n: u32) -> f64 {
 }
 
 fn student_t(n: u32, t: f64) -> f64 {
-    let freedom = n.clamp(2, ENOUGH_SAMPLES).saturating_sub(1);
+    let freedom = n.clamp(2, MAX_MODEL_SAMPLES).saturating_sub(1);
     from_tail(t, ln_tail_student_t(freedom, t.abs()))
 }
 
@@ -199,7 +199,7 @@ fn beta_of_a_half(freedom: u32) -> f64 {
 /// two convergents.
 fn beta_fraction(a: f64, b: f64, x: f64) -> f64 {
     /// About four times as many as the slowest case needs (1024 samples near the mean).
-    const MOST_PAIRS: u16 = 200;
+    const MAX_FRACTION_PAIRS: u16 = 200;
     let (mut sum, mut term, mut denominator) = (1.0, 1.0, 1.0);
     let mut step = |d: f64| {
         denominator = 1.0 / (1.0 + d * denominator);
@@ -208,7 +208,7 @@ fn beta_fraction(a: f64, b: f64, x: f64) -> f64 {
         (sum, term)
     };
     step(-(a + b) * x / (a + 1.0));
-    for m in 1..MOST_PAIRS {
+    for m in 1..MAX_FRACTION_PAIRS {
         let m = f64::from(m);
         let even = m * (b - m) * x / ((a + 2.0 * m - 1.0) * (a + 2.0 * m));
         let odd = -(a + m) * (a + b + m) * x / ((a + 2.0 * m) * (a + 2.0 * m + 1.0));
@@ -229,8 +229,8 @@ fn crossing(phi: &dyn Fn(f64) -> f64, target: f64) -> f64 {
     /// The tolerance in phi. The relative error of the result is at most 2.3 times this, in the
     /// flattest case of two samples.
     const PRECISION: f64 = 1e-11;
-    const MOST_STEPS: u8 = 100;
-    let target = usable(target, 0.0).clamp(0.0, HIGHEST_THRESHOLD);
+    const MAX_ROOT_STEPS: u8 = 100;
+    let target = usable(target, 0.0).clamp(0.0, MAX_PHI_THRESHOLD);
     let miss = |t: f64| phi(t) - target;
 
     let (mut low, mut high) = (0.0, 1.0);
@@ -243,7 +243,7 @@ fn crossing(phi: &dyn Fn(f64) -> f64, target: f64) -> f64 {
         high *= 2.0;
         above = miss(high);
     }
-    for _ in 0..MOST_STEPS {
+    for _ in 0..MAX_ROOT_STEPS {
         let t = high - above * (high - low) / (above - below);
         let here = miss(t);
         if here.abs() <= PRECISION {
@@ -265,7 +265,7 @@ fn usable(value: f64, unknown: f64) -> f64 {
     if value.is_nan() {
         unknown
     } else {
-        value.clamp(-LONGEST, LONGEST)
+        value.clamp(-MAX_PHI_SECONDS, MAX_PHI_SECONDS)
     }
 }
 

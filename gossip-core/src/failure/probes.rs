@@ -10,7 +10,7 @@
 //! silence is local evidence and is never published.
 //!
 //! At 25 members per second, probing half of a large cluster would delay the verdicts too long.
-//! Once a [sample](SAMPLE) of members has failed a full probe, the silence of the others is
+//! Once a [sample](PROBE_SAMPLE_MEMBERS) of members has failed a full probe, the silence of the others is
 //! therefore *inferred* (F34):
 //!
 //! - Without loss, one unanswered ping counts as silence.
@@ -24,25 +24,25 @@ use core::time::Duration;
 
 use heapless::Vec;
 
-use super::loss::{FEWEST_PINGS, PINGS_AT_HALF};
+use super::loss::{MIN_PROBE_PINGS, PINGS_AT_HALF_LOSS};
 use crate::identity::NodeId;
 use crate::time::{Instant, nanos};
 
 /// The time between two pings to the same member.
-const SPACING: Duration = Duration::from_millis(80);
+const PROBE_PING_SPACING: Duration = Duration::from_millis(80);
 /// The time between two probe turns. A turn sends as many pings as one full probe takes, so 25
 /// members are probed per second regardless of loss.
-pub(super) const TURN: Duration = Duration::from_millis(40);
+pub(super) const PROBE_TURN_PERIOD: Duration = Duration::from_millis(40);
 /// The maximum number of pings per turn: a full probe at 33 % loss. This amounts to 500 pings or 16
 /// kB per second.
-const MOST_PER_TURN: usize = 20;
+const MAX_PINGS_PER_TURN: usize = 20;
 
 /// The number of members of a datacenter that must fail a full probe before the silence of the
 /// others is inferred.
 ///
 /// At 25 members per second, this takes no longer than a single verdict. If one member in ten were
 /// reachable, a sample would miss them all once in 800 times.
-pub(super) const SAMPLE: usize = 64;
+pub(super) const PROBE_SAMPLE_MEMBERS: usize = 64;
 /// The ping count that marks an inferred silence. A higher loss estimate never reopens it.
 const INFERRED: u32 = u32::MAX;
 
@@ -102,7 +102,7 @@ pub(super) struct Probes(alloc::vec::Vec<(NodeId, Probe)>);
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Turn {
     /// The members to ping now.
-    pub(super) ping: Vec<NodeId, MOST_PER_TURN>,
+    pub(super) ping: Vec<NodeId, MAX_PINGS_PER_TURN>,
     /// Whether a member was found silent.
     pub(super) found_silent: bool,
 }
@@ -169,7 +169,7 @@ impl Probes {
         let Probe::Asked { pings, .. } = *self.get(id)? else {
             return None;
         };
-        let under_way = u32::try_from(nanos(answer).div_ceil(nanos(SPACING))).ok()?;
+        let under_way = u32::try_from(nanos(answer).div_ceil(nanos(PROBE_PING_SPACING))).ok()?;
         (pings > 0).then_some(pings.saturating_sub(under_way))
     }
 
@@ -192,7 +192,7 @@ impl Probes {
 
     /// Cancels a probe in progress because other evidence has marked the member up or down. A
     /// silent member stays silent.
-    pub(super) fn stop_asking(&mut self, id: NodeId) {
+    pub(super) fn cancel_probe(&mut self, id: NodeId) {
         if self.get(id).is_some_and(Probe::is_asked) {
             self.remove(id);
         }
@@ -286,7 +286,10 @@ impl Probes {
             return Turn::default();
         };
         let is_here = |id: &NodeId| inference(*id) != Inference::Elsewhere;
-        let last_of_sample = self.asked_in_vain().filter(is_here).nth(SAMPLE - 1);
+        let last_of_sample = self
+            .failed_full_probe()
+            .filter(is_here)
+            .nth(PROBE_SAMPLE_MEMBERS - 1);
         let is_sampled = last_of_sample.is_some();
         Turn {
             found_silent: self.conclude(now, enough, answer, is_sampled, &inference),
@@ -304,7 +307,7 @@ impl Probes {
         inference: impl Fn(NodeId) -> Inference,
     ) -> bool {
         // Sampling does not replace the pings that compensate for loss.
-        let for_loss = enough.saturating_sub(FEWEST_PINGS);
+        let for_loss = enough.saturating_sub(MIN_PROBE_PINGS);
         let mut found_silent = false;
         for (id, probe) in &mut self.0 {
             let Probe::Asked { pings, last } = *probe else {
@@ -338,15 +341,19 @@ impl Probes {
         answer: Duration,
         is_sampled: bool,
         inference: impl Fn(NodeId) -> Inference,
-    ) -> Vec<NodeId, MOST_PER_TURN> {
+    ) -> Vec<NodeId, MAX_PINGS_PER_TURN> {
         let most = pings_per_turn(enough);
-        let mut first: Vec<((bool, bool, u64), NodeId), MOST_PER_TURN> = Vec::new();
+        let mut first: Vec<((bool, bool, u64), NodeId), MAX_PINGS_PER_TURN> = Vec::new();
         for (id, probe) in &self.0 {
             let Probe::Asked { pings, last } = probe else {
                 continue;
             };
             let awaits_all = *pings >= enough || is_sampled;
-            let pause = if awaits_all { answer } else { SPACING };
+            let pause = if awaits_all {
+                answer
+            } else {
+                PROBE_PING_SPACING
+            };
             if !has_waited(now, *pings, *last, pause) {
                 continue;
             }
@@ -364,7 +371,7 @@ impl Probes {
                 debug_assert!(inserted.is_ok(), "there is room for one more");
             }
         }
-        let chosen: Vec<NodeId, MOST_PER_TURN> = first.iter().map(|(_, id)| *id).collect();
+        let chosen: Vec<NodeId, MAX_PINGS_PER_TURN> = first.iter().map(|(_, id)| *id).collect();
         for id in &chosen {
             if let Some(&Probe::Asked { pings, .. }) = self.get(*id) {
                 debug_assert!(pings != INFERRED, "a conclusion was due");
@@ -376,7 +383,7 @@ impl Probes {
     }
 
     /// The members that failed a full probe.
-    fn asked_in_vain(&self) -> impl Iterator<Item = NodeId> + '_ {
+    fn failed_full_probe(&self) -> impl Iterator<Item = NodeId> + '_ {
         let in_vain = |probe: &Probe| probe.is_silent() && !probe.is_inferred();
         let probes = self.0.iter().filter(move |(_, probe)| in_vain(probe));
         probes.map(|(id, _)| *id)
@@ -388,12 +395,12 @@ impl Probes {
 /// At 50 % loss or more, a node uses the slowest rate. It may be the degraded one and underestimate
 /// its loss, so any completed probe could produce a false silence.
 fn pings_per_turn(enough: u32) -> usize {
-    let pings = if enough < PINGS_AT_HALF {
+    let pings = if enough < PINGS_AT_HALF_LOSS {
         enough
     } else {
-        FEWEST_PINGS
+        MIN_PROBE_PINGS
     };
-    usize::try_from(pings).map_or(MOST_PER_TURN, |pings| pings.min(MOST_PER_TURN))
+    usize::try_from(pings).map_or(MAX_PINGS_PER_TURN, |pings| pings.min(MAX_PINGS_PER_TURN))
 }
 
 /// Whether `pause` has elapsed since the last ping. True before the first.

@@ -5,8 +5,8 @@ mod removals;
 
 use std::vec::Vec;
 
-use super::loss::FEWEST_PINGS;
-use super::own_votes::{LogChange, MAX_ENCODED_VOTE};
+use super::loss::MIN_PROBE_PINGS;
+use super::own_votes::{LogChange, MAX_VOTE_BYTES};
 use super::probes::Inference;
 use super::*;
 use crate::context::testing::{OWN, WALL, at, context, generation};
@@ -14,7 +14,7 @@ use crate::context::{Outgoing, Timer};
 use crate::event::{DownReason, Event, UpCause};
 use crate::hlc::Stamp;
 use crate::identity::Generation;
-use crate::membership::Condition;
+use crate::membership::MemberState;
 use crate::state::attribute::PublishedVote;
 use crate::state::attribute::{VOTES, decode_votes, encode_votes};
 use crate::wire::message::Sender;
@@ -145,7 +145,7 @@ fn a_member_that_falls_silent_while_the_list_of_votes_is_full_waits() {
 }
 
 #[test]
-fn a_vote_takes_the_room_that_is_kept_for_it() {
+fn encoded_vote_fits_its_budget() {
     let vote = PublishedVote {
         subject: NodeId::from_u64(u64::MAX),
         generation: Generation::new(Stamp::at(WALL)),
@@ -153,7 +153,7 @@ fn a_vote_takes_the_room_that_is_kept_for_it() {
         age: (1 << 35) - 1,
     };
     let encoded = encode_votes([vote].iter(), usize::MAX);
-    assert_eq!(encoded.len(), MAX_ENCODED_VOTE);
+    assert_eq!(encoded.len(), MAX_VOTE_BYTES);
 }
 
 /// A voter that was removed or has restarted has not withdrawn its vote.
@@ -164,7 +164,7 @@ fn a_withdrawn_vote_may_revive_its_subject_but_the_removal_of_the_voter_does_not
         context.learn(5);
         let vote = vote_against(&context, 5);
         hear_votes(&mut failure, &mut context, 7, &[vote], LogChange::Continued);
-        context.table.set_condition(id(5), at(1), Condition::Down);
+        context.table.set_state(id(5), at(1), MemberState::Down);
         hear_votes(&mut failure, &mut context, 7, &[], log_change);
         let is_revivable = failure.revivable.contains(&id(5));
         assert_eq!(is_revivable, log_change == LogChange::Continued);
@@ -178,7 +178,7 @@ fn a_withdrawn_vote_does_not_revive_a_subject_that_is_due_for_removal() {
     context.learn(5);
     let vote = vote_against(&context, 5);
     hear_votes(&mut failure, &mut context, 7, &[vote], LogChange::Continued);
-    context.table.set_condition(id(5), at(1), Condition::Down);
+    context.table.set_state(id(5), at(1), MemberState::Down);
     context.now = at(1).saturating_add(context.config.remove_after);
     hear_votes(&mut failure, &mut context, 7, &[], LogChange::Continued);
     assert!(failure.revivable.is_empty());
@@ -189,7 +189,7 @@ fn a_withdrawn_vote_does_not_revive_a_subject_that_is_due_for_removal() {
 fn a_member_that_is_down_without_votes_is_probed() {
     let (mut failure, mut context) = machine(|_| {});
     let down = context.learn(7);
-    context.table.set_condition(down, at(1), Condition::Down);
+    context.table.set_state(down, at(1), MemberState::Down);
     let probes = |failure: &mut Failure, context: &mut Context| {
         failure.probes.heard(down);
         failure.sweep(context);
@@ -215,7 +215,7 @@ fn an_observed_member_that_answers_is_probed_no_further() {
     assert!(failure.observation(id).is_some());
     failure.probes.ask(id, at(2));
     assert!(failure.probes.is_asking());
-    failure.on_life(&mut context, sender(7), Sign::Hearing);
+    failure.on_liveness(&mut context, sender(7), Sign::Hearing);
     assert!(!failure.probes.is_asking());
 }
 
@@ -229,7 +229,7 @@ fn a_neighbour_that_was_heard_once_is_known_to_exist() {
         failure.refresh_neighbours(&mut context);
         let heard = |context: &Context| context.table.get(id).unwrap().heard();
         assert_eq!(heard(&context), None);
-        failure.on_life(&mut context, sender(7), sign);
+        failure.on_liveness(&mut context, sender(7), sign);
         assert_eq!(heard(&context), Some(context.now), "{sign:?}");
     }
 }
@@ -257,7 +257,7 @@ fn what_is_inferred_of_a_member_follows_from_its_votes_and_those_against_it() {
     assert_eq!(hint(13_000, id(9)), Inference::None, "an unknown member");
     context
         .table
-        .set_condition(accused, at(13_000), Condition::Down);
+        .set_state(accused, at(13_000), MemberState::Down);
     let hint = verdicts::inference(&context, &failure.votes, accused);
     assert_eq!(
         hint,
@@ -273,7 +273,7 @@ fn a_vote_against_a_member_that_is_down_waits_for_the_next_round() {
     let (mut failure, mut context) = machine(|_| {});
     let subject = context.learn(8);
     let mut draws_verdicts = |author, condition| {
-        context.table.set_condition(subject, at(1), condition);
+        context.table.set_state(subject, at(1), condition);
         context.stale.verdicts = false;
         let vote = vote_against(&context, 8);
         hear_votes(
@@ -285,8 +285,8 @@ fn a_vote_against_a_member_that_is_down_waits_for_the_next_round() {
         );
         context.stale.verdicts
     };
-    assert!(!draws_verdicts(20, Condition::Down));
-    assert!(draws_verdicts(21, Condition::Live));
+    assert!(!draws_verdicts(20, MemberState::Down));
+    assert!(draws_verdicts(21, MemberState::Live));
 }
 
 #[test]
@@ -323,7 +323,7 @@ fn a_silent_neighbour_is_pinged_suspected_and_voted_against() {
     failure.publish_votes(&mut context);
     assert_eq!(published(&context), []);
     observe_until(&mut failure, &mut context, at(10_000));
-    assert!(pinged(&mut context).len() > usize::try_from(FEWEST_PINGS).unwrap());
+    assert!(pinged(&mut context).len() > usize::try_from(MIN_PROBE_PINGS).unwrap());
     assert!(matches!(
         events(&mut context)[..],
         [Event::MemberSuspected { id, votes: 0, .. }] if id == neighbour
@@ -331,7 +331,7 @@ fn a_silent_neighbour_is_pinged_suspected_and_voted_against() {
     assert!(context.stale.own_votes && context.stale.verdicts);
     failure.publish_votes(&mut context);
     assert_eq!(published(&context), [neighbour]);
-    failure.on_life(&mut context, sender(7), Sign::Hearing);
+    failure.on_liveness(&mut context, sender(7), Sign::Hearing);
     failure.publish_votes(&mut context);
     assert_eq!(published(&context), [], "the vote is withdrawn");
 }
@@ -343,8 +343,8 @@ fn of_two_nodes_each_decides_alone_about_the_other() {
     failure.refresh_neighbours(&mut context);
     observe_until(&mut failure, &mut context, at(10_000));
     events(&mut context);
-    assert_eq!(failure.draw_verdicts(&mut context), None);
-    assert_eq!(context.table.condition(other), Some(Condition::Down));
+    assert_eq!(failure.evaluate_verdicts(&mut context), None);
+    assert_eq!(context.table.condition(other), Some(MemberState::Down));
     let [Event::MemberDown { votes, reason, .. }, Event::Isolated] = events(&mut context)[..]
     else {
         panic!("a verdict, and nobody is left")
@@ -352,11 +352,11 @@ fn of_two_nodes_each_decides_alone_about_the_other() {
     assert_eq!((votes, reason), (1, DownReason::Silence));
 
     context.now = at(11_000);
-    failure.on_life(&mut context, sender(7), Sign::Hearing);
-    failure.draw_verdicts(&mut context);
-    assert_eq!(context.table.condition(other), Some(Condition::Live));
+    failure.on_liveness(&mut context, sender(7), Sign::Hearing);
+    failure.evaluate_verdicts(&mut context);
+    assert_eq!(context.table.condition(other), Some(MemberState::Live));
     assert_eq!(events(&mut context), [Event::Rejoined]);
-    assert_eq!(failure.introducible(&mut context, None), [other]);
+    assert_eq!(failure.ready_to_report(&mut context, None), [other]);
     failure.introduce(&mut context, other);
     let [Event::MemberUp { cause, .. }] = events(&mut context)[..] else {
         panic!("the member is back")
@@ -365,13 +365,13 @@ fn of_two_nodes_each_decides_alone_about_the_other() {
 }
 
 #[test]
-fn verdicts_that_were_just_drawn_are_put_off() {
+fn verdict_evaluation_is_rate_limited() {
     let (mut failure, mut context) = machine(|_| {});
-    assert_eq!(failure.draw_verdicts(&mut context), None);
+    assert_eq!(failure.evaluate_verdicts(&mut context), None);
     let next = at(20);
-    assert_eq!(failure.draw_verdicts(&mut context), Some(next));
+    assert_eq!(failure.evaluate_verdicts(&mut context), Some(next));
     context.now = next;
-    assert_eq!(failure.draw_verdicts(&mut context), None);
+    assert_eq!(failure.evaluate_verdicts(&mut context), None);
 }
 
 #[test]
@@ -409,7 +409,7 @@ fn a_former_neighbour_gets_heartbeats_for_five_intervals() {
 }
 
 #[test]
-fn a_suspicion_that_nobody_clears_ends_with_a_word_too() {
+fn uncleared_suspicion_still_ends_with_an_event() {
     let cleared = |context: &mut Context| -> Vec<NodeId> {
         let told = events(context).into_iter();
         let cleared = told.filter_map(|event| match event {
@@ -452,25 +452,25 @@ fn a_suspicion_that_nobody_clears_ends_with_a_word_too() {
 }
 
 /// Members 2 and 3 take member 1 down. Returns their vote.
-fn take_down(failure: &mut Failure, context: &mut Context) -> PublishedVote {
+fn mark_down(failure: &mut Failure, context: &mut Context) -> PublishedVote {
     let vote = vote_against(context, 1);
     for voter in [2, 3] {
         hear_votes(failure, context, voter, &[vote], LogChange::Continued);
     }
-    failure.draw_verdicts(context);
+    failure.evaluate_verdicts(context);
     vote
 }
 
 /// Once the voters have restarted, no other node would show a new member that this one is down.
 #[test]
-fn who_stands_still_again_and_again_comes_to_vote_against_a_member_that_is_down() {
+fn repeatedly_paused_node_still_votes_against_down_member() {
     let (mut failure, mut context) = machine(|_| {});
     for number in 1..=4 {
         context.learn(number);
     }
     failure.refresh_neighbours(&mut context);
-    take_down(&mut failure, &mut context);
-    assert_eq!(context.table.condition(id(1)), Some(Condition::Down));
+    mark_down(&mut failure, &mut context);
+    assert_eq!(context.table.condition(id(1)), Some(MemberState::Down));
     for _ in 0..10 {
         context.now = context.in_intervals(3);
         let gap = context.intervals(3);
@@ -487,19 +487,19 @@ fn a_majority_of_votes_takes_a_member_down_and_a_restart_of_a_voter_does_not_bri
     for number in 1..=4 {
         context.learn(number);
     }
-    let vote = take_down(&mut failure, &mut context);
+    let vote = mark_down(&mut failure, &mut context);
     let [Event::MemberDown { votes, reason, .. }] = events(&mut context)[..] else {
         panic!("one verdict")
     };
     assert_eq!((votes, reason), (2, DownReason::Votes));
     for (log_change, condition) in [
-        (LogChange::Replaced, Condition::Down),
-        (LogChange::Continued, Condition::Live),
+        (LogChange::Replaced, MemberState::Down),
+        (LogChange::Continued, MemberState::Live),
     ] {
         context.now = context.in_intervals(1);
         hear_votes(&mut failure, &mut context, 2, &[vote], LogChange::Continued);
         hear_votes(&mut failure, &mut context, 2, &[], log_change);
-        failure.draw_verdicts(&mut context);
+        failure.evaluate_verdicts(&mut context);
         assert_eq!(context.table.condition(id(1)), Some(condition));
     }
 }
@@ -521,7 +521,7 @@ fn a_member_is_asked_as_soon_as_half_of_its_observers_go_down() {
         );
     }
     context.now = context.in_intervals(5);
-    failure.draw_verdicts(&mut context);
+    failure.evaluate_verdicts(&mut context);
     assert_eq!(context.table.down_len(), 4);
     failure.on_probe_due(&mut context);
     assert_eq!(pinged(&mut context), [id(115), id(120)]);
@@ -529,7 +529,7 @@ fn a_member_is_asked_as_soon_as_half_of_its_observers_go_down() {
 
 /// Otherwise no member would appear to be a safer relay for the failure than the dead one.
 #[test]
-fn what_a_dead_author_has_voted_in_vain_keeps_nobody_from_relaying() {
+fn void_votes_of_down_author_do_not_exclude_relays() {
     let (mut failure, mut context) = machine(|_| ());
     let votes = [2, 3].map(|number| {
         context.learn(number);
@@ -543,6 +543,6 @@ fn what_a_dead_author_has_voted_in_vain_keeps_nobody_from_relaying() {
     };
     assert_eq!(doubted(&context), [true, true], "its author lives");
     let now = context.now;
-    context.table.set_condition(id(9), now, Condition::Down);
+    context.table.set_state(id(9), now, MemberState::Down);
     assert_eq!(doubted(&context), [false, true]);
 }

@@ -27,9 +27,9 @@ use super::observation::{Observation, find, silent};
 use super::probes::Probes;
 use super::votes::{HeldVote, Votes};
 use crate::identity::NodeId;
-use crate::membership::observers::{fallen_since, observers};
+use crate::membership::observers::{down_since, observers};
 use crate::membership::ring::{Liveness, Neighbours};
-use crate::membership::{Condition, Record, Table};
+use crate::membership::{MemberState, Record, Table};
 use crate::time::{Instant, UnixTime};
 
 /// The inputs of a verdict.
@@ -48,7 +48,7 @@ pub(super) struct Evidence<'a> {
     pub(super) settled_before: Instant,
     /// The members that went down after `settled_before`, sorted by id. Computed lazily and cached,
     /// because each verdict needs them many times.
-    pub(super) just_fallen: OnceCell<Vec<NodeId>>,
+    pub(super) recently_down: OnceCell<Vec<NodeId>>,
     /// A member counts as heard if it was heard directly after this moment.
     pub(super) heard_after: Instant,
 }
@@ -262,12 +262,12 @@ impl Evidence<'_> {
 
     /// The observers of a member.
     pub(super) fn observers(&self, id: NodeId) -> Neighbours {
-        observers(self.table, id, self.neighbours, self.just_fallen())
+        observers(self.table, id, self.neighbours, self.recently_down())
     }
 
-    pub(super) fn just_fallen(&self) -> &[NodeId] {
-        let fallen = || fallen_since(self.table, self.settled_before);
-        self.just_fallen.get_or_init(fallen)
+    pub(super) fn recently_down(&self) -> &[NodeId] {
+        let fallen = || down_since(self.table, self.settled_before);
+        self.recently_down.get_or_init(fallen)
     }
 
     /// The valid votes against a member. Empty if the member is unknown.
@@ -336,7 +336,7 @@ impl Evidence<'_> {
         for vote in held.iter().filter(is_of_other) {
             if self.table.datacenter_of(vote.observer) != record.datacenter_id {
                 tally.from_elsewhere = tally.from_elsewhere.saturating_add(1);
-            } else if record.condition == Condition::Live {
+            } else if record.condition == MemberState::Live {
                 tally.from_afar = tally.from_afar.saturating_add(1);
             }
         }
@@ -363,11 +363,11 @@ impl Evidence<'_> {
     /// is probably dead itself.
     fn is_new_among_dead(&self, observer: NodeId) -> bool {
         let is_new = |record: &Record| {
-            record.condition == Condition::Live
-                && record.unsteady == 0
+            record.condition == MemberState::Live
+                && record.recent_flaps == 0
                 && record.since > self.settled_before
         };
-        !self.votes.overtaxed().is_empty()
+        !self.votes.saturated().is_empty()
             && self.table.get(observer).is_some_and(|record| {
                 (record.is_doubted || is_new(record)) && self.lacks_votes_around(observer)
             })
@@ -376,7 +376,7 @@ impl Evidence<'_> {
     /// Whether more members have died in this member's datacenter than a survivor can vote against.
     pub(super) fn lacks_votes_around(&self, id: NodeId) -> bool {
         let lives_there = |other: &NodeId| self.table.home(id).contains(Liveness::Live, *other);
-        self.votes.overtaxed().iter().any(lives_there)
+        self.votes.saturated().iter().any(lives_there)
     }
 
     /// Returns how many bridge votes decide on a remote member that this node cannot probe: two,
@@ -392,7 +392,7 @@ impl Evidence<'_> {
     /// it is down and no longer contested.
     fn is_out(&self, observer: NodeId, is_contested: bool) -> bool {
         self.finds_silent(observer)
-            || !is_contested && self.just_fallen().binary_search(&observer).is_ok()
+            || !is_contested && self.recently_down().binary_search(&observer).is_ok()
     }
 
     fn observation(&self, id: NodeId) -> Option<&Observation> {
@@ -406,7 +406,7 @@ impl Evidence<'_> {
     /// - no observer is left to vouch for it; or
     /// - it is in another datacenter with a down member or a vote against a bridge, and this node
     ///   hears no bridge there that started before `settled`. Newer ones have not had time to vote.
-    pub(super) fn speaks_against(&self, member: &Record, settled: UnixTime) -> bool {
+    pub(super) fn has_evidence_against(&self, member: &Record, settled: UnixTime) -> bool {
         let is_contested = self.finds_silent(member.id) || self.is_voted_against(member.id);
         if is_contested || self.tally_alone(member.id).vouching == 0 {
             return true;
@@ -438,7 +438,7 @@ impl Evidence<'_> {
         let can_ask = self.table.reaches(self.own, id);
         let mut votes = self.votes.against(id).iter();
         votes.any(|vote| {
-            vote.is_against_life_of(&record.log) && (can_ask || !vote.is_refuted(&record.log))
+            vote.is_against_generation_of(&record.log) && (can_ask || !vote.is_refuted(&record.log))
         })
     }
 

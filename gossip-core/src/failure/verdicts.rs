@@ -3,9 +3,9 @@
 use alloc::vec::Vec;
 use core::cell::OnceCell;
 
-use super::loss::answer_to_probe;
+use super::loss::probe_timeout;
 use super::observation::{Damping, Observation};
-use super::probes::{Inference, TURN};
+use super::probes::{Inference, PROBE_TURN_PERIOD};
 use super::verdict::{Evidence, Verdict};
 use super::votes::Votes;
 use super::{Failure, SETTLING_INTERVALS, STEADY_INTERVALS};
@@ -13,7 +13,7 @@ use crate::context::{Context, Timer, count};
 use crate::event::{DownReason, Event};
 use crate::identity::NodeId;
 use crate::membership::ring::Neighbours;
-use crate::membership::{Condition, Contact, Record, Told};
+use crate::membership::{Contact, MemberState, Record, Told};
 use crate::rng::below;
 use crate::state::attribute::{VOTES, decode_votes};
 use crate::time::{Instant, millis, part};
@@ -26,11 +26,11 @@ const REFUTATION_INTERVALS: u32 = 2;
 
 /// The maximum number of evaluations per interval (F26). When half of a cluster fails, votes arrive
 /// by the hundred.
-pub(super) const DRAWS_PER_INTERVAL: u32 = 50;
-/// The number of contested members up to which `DRAWS_PER_INTERVAL` applies. Beyond it the rate
+pub(super) const MAX_EVALUATIONS_PER_INTERVAL: u32 = 50;
+/// The number of contested members up to which `MAX_EVALUATIONS_PER_INTERVAL` applies. Beyond it the rate
 /// drops proportionally, to ten per interval at 500, so that a mass failure does not saturate a
 /// core.
-const CONTESTED_PER_DRAW: usize = 100;
+const CONTESTED_PER_EVALUATION: usize = 100;
 
 impl Failure {
     /// Probes members that were not heard recently and whose failure might not be reported to this
@@ -52,7 +52,7 @@ impl Failure {
         }
         let evidence = self.evidence(context);
         in_doubt.extend(evidence.members_to_probe_behind_silent_bridges());
-        let out_of_reach = evidence.members_out_of_reach();
+        let out_of_reach = evidence.unreachable_members();
         in_doubt.extend(evidence.unvoted_elsewhere());
         in_doubt.extend(evidence.members_that_lost_observers());
         // The verdict may have been a mistake, made while this node knew few members (F28). Probe
@@ -60,7 +60,7 @@ impl Failure {
         let unvoted: Vec<NodeId> = evidence.unvoted_here().collect();
         in_doubt.extend(unvoted.get(below(&mut context.rng, unvoted.len())));
         for id in in_doubt {
-            self.ask_in_doubt(context, id);
+            self.probe_in_doubt(context, id);
         }
         for id in out_of_reach {
             self.probes.infer_silence(id, context.now);
@@ -86,7 +86,7 @@ impl Failure {
 
     /// Returns the number of unanswered pings that establishes silence, by the greater of heartbeat
     /// loss and probe loss.
-    fn enough_pings(&self, context: &Context) -> Option<u32> {
+    fn required_pings(&self, context: &Context) -> Option<u32> {
         let by_heartbeats = self.loss_now(context).pings()?;
         Some(by_heartbeats.max(self.answers.pings()?))
     }
@@ -98,7 +98,7 @@ impl Failure {
             observation.is_none_or(|o| o.generation > vote.generation)
         });
         let lasting = context.intervals(SETTLING_INTERVALS);
-        let enough = self.enough_pings(context);
+        let enough = self.required_pings(context);
         let is_gone = |id| !context.table.is_living(id);
         let has_vote = |id| {
             self.votes
@@ -108,7 +108,7 @@ impl Failure {
             context.ping(id);
         }
         self.probes.reopen_doubtful(enough);
-        self.answers.fade();
+        self.answers.decay();
         if self.probes.is_asking() {
             probe_at_once(context);
         }
@@ -116,13 +116,13 @@ impl Failure {
 
     /// Probes a member unless it has recently proved that it hears this node. For an observed
     /// member, its observation decides.
-    pub(crate) fn ask_in_doubt(&mut self, context: &mut Context, id: NodeId) {
-        self.ask_unless_heard(context, id, HEARD_INTERVALS);
+    pub(crate) fn probe_in_doubt(&mut self, context: &mut Context, id: NodeId) {
+        self.probe_unless_heard(context, id, HEARD_INTERVALS);
     }
 
     /// Probes a member unless it is observed and heard, or has proved within `intervals` that it
     /// hears this node.
-    fn ask_unless_heard(&mut self, context: &mut Context, id: NodeId, intervals: u32) {
+    fn probe_unless_heard(&mut self, context: &mut Context, id: NodeId, intervals: u32) {
         let lately = Some(context.intervals_ago(intervals));
         let has_shown =
             |record: &Record| record.contact == Contact::Hears && record.heard() > lately;
@@ -139,8 +139,8 @@ impl Failure {
 
     /// Sends the next pings to members in doubt.
     pub(crate) fn on_probe_due(&mut self, context: &mut Context) {
-        let enough = self.enough_pings(context);
-        let answer = answer_to_probe(context.config.interval);
+        let enough = self.required_pings(context);
+        let answer = probe_timeout(context.config.interval);
         let infer = |id| inference(context, &self.votes, id);
         let turn = self
             .probes
@@ -150,7 +150,7 @@ impl Failure {
         }
         context.stale.verdicts |= turn.found_silent;
         if self.probes.is_asking() {
-            let next = context.now.saturating_add(TURN);
+            let next = context.now.saturating_add(PROBE_TURN_PERIOD);
             context.timers.set(Timer::Probe, Some(next));
         }
     }
@@ -182,13 +182,13 @@ impl Failure {
             neighbours: usize::from(context.config.neighbours),
             now: context.now,
             settled_before: context.intervals_ago(SETTLING_INTERVALS),
-            just_fallen: OnceCell::new(),
+            recently_down: OnceCell::new(),
             heard_after: context.intervals_ago(HEARD_INTERVALS),
         }
     }
 
     /// Re-evaluates the verdicts. If rate-limited, returns the time until which that is deferred.
-    pub(crate) fn draw_verdicts(&mut self, context: &mut Context) -> Option<Instant> {
+    pub(crate) fn evaluate_verdicts(&mut self, context: &mut Context) -> Option<Instant> {
         if context.now < self.next_verdicts {
             return Some(self.next_verdicts);
         }
@@ -198,8 +198,8 @@ impl Failure {
             "verdicts are sorted and about distinct members"
         );
         self.act_on(context, &verdicts);
-        let draws = verdicts.len().div_ceil(CONTESTED_PER_DRAW).max(1);
-        let pause = part(context.config.interval, DRAWS_PER_INTERVAL);
+        let draws = verdicts.len().div_ceil(CONTESTED_PER_EVALUATION).max(1);
+        let pause = part(context.config.interval, MAX_EVALUATIONS_PER_INTERVAL);
         let pause = pause.saturating_mul(u32::try_from(draws).unwrap_or(u32::MAX));
         self.next_verdicts = context.now.saturating_add(pause);
         None
@@ -212,10 +212,10 @@ impl Failure {
         for (id, verdict) in verdicts {
             match verdict {
                 Verdict::Down if has_just_come_up(context, *id) => {}
-                Verdict::Down => has_fallen |= self.take_down(context, *id),
+                Verdict::Down => has_fallen |= self.mark_down(context, *id),
                 // This node's evidence may be all that keeps the member up, so refresh it before it
                 // expires.
-                Verdict::Doubtful => self.ask_unless_heard(context, *id, 1),
+                Verdict::Doubtful => self.probe_unless_heard(context, *id, 1),
                 Verdict::Cleared => {}
             }
         }
@@ -223,7 +223,7 @@ impl Failure {
         // would take seconds.
         if has_fallen {
             for id in self.evidence(context).members_that_lost_observers() {
-                self.ask_in_doubt(context, id);
+                self.probe_in_doubt(context, id);
             }
         }
         // A member stays down until there is new evidence from it or a voter withdraws its vote.
@@ -246,35 +246,33 @@ impl Failure {
     }
 
     /// Marks a member down. Returns false if it was not live.
-    fn take_down(&mut self, context: &mut Context, id: NodeId) -> bool {
+    fn mark_down(&mut self, context: &mut Context, id: NodeId) -> bool {
         debug_assert_ne!(id, context.own, "a node never takes itself down");
         let steady = context.intervals(STEADY_INTERVALS);
         let Some(record) = context.table.get_mut(id) else {
             debug_assert!(false, "a verdict about a member that is unknown");
             return false;
         };
-        if record.condition != Condition::Live {
+        if record.condition != MemberState::Live {
             return false;
         }
         if context.now.saturating_since(record.since) > steady {
-            record.unsteady = 0;
+            record.recent_flaps = 0;
         }
-        context
-            .table
-            .set_condition(id, context.now, Condition::Down);
+        context.table.set_state(id, context.now, MemberState::Down);
         count(&mut context.metrics.verdicts);
-        self.probes.stop_asking(id);
+        self.probes.cancel_probe(id);
         context.stale.neighbours = true;
         if let Some(observation) = self.observation_mut(id) {
             observation.end_suspicion();
             observation.hasten(context.now);
         }
-        self.tell_down(context, id);
+        self.emit_down(context, id);
         true
     }
 
     /// Emits `MemberDown` if the member was reported as up.
-    fn tell_down(&self, context: &mut Context, id: NodeId) {
+    fn emit_down(&self, context: &mut Context, id: NodeId) {
         let record = context.table.get_mut(id);
         let Some(record) = record.filter(|record| record.told == Told::Up) else {
             return;
@@ -287,7 +285,7 @@ impl Failure {
         let event = Event::MemberDown {
             id,
             name: record.display_name(),
-            generation: self.told_generation(record),
+            generation: self.reported_generation(record),
             phi: self.phi(context.now, id),
             votes: self.count_votes(context, id),
             reason: match has_votes {
@@ -305,23 +303,21 @@ impl Failure {
         }
         let is_deserted = context.table.home(id).live().is_empty();
         let are_many_down = context.table.down_len() >= context.table.live_len();
-        context
-            .table
-            .set_condition(id, context.now, Condition::Live);
+        context.table.set_state(id, context.now, MemberState::Live);
         context.stale.neighbours = true;
         // When many members are probed for recovery, spend the pings on those with no other
         // evidence.
-        self.probes.stop_asking(id);
+        self.probes.cancel_probe(id);
         if let Some(record) = context.table.get_mut(id) {
             record.flaps = record.flaps.saturating_add(1);
-            record.unsteady = record.unsteady.saturating_add(1);
+            record.recent_flaps = record.recent_flaps.saturating_add(1);
         }
         let damping = damping(context, id);
         if let Some(observation) = self.observation_mut(id) {
             observation.damp(damping);
         }
         count(&mut context.metrics.flaps);
-        self.note_untold(context, id);
+        self.record_unreported(context, id);
         // A node that had marked so many members down, or a whole datacenter, was probably
         // partitioned and has now reconnected (F45, D11).
         if are_many_down || is_deserted {
@@ -348,7 +344,7 @@ impl Failure {
     /// Whether a down member is due for removal: it has been down long enough, and its failure is
     /// certain enough.
     pub(crate) fn is_removable(&self, context: &Context, down: &Record) -> bool {
-        debug_assert_eq!(down.condition, Condition::Down);
+        debug_assert_eq!(down.condition, MemberState::Down);
         context.now.saturating_since(down.since) >= self.kept_for(context, down)
             && self.evidence(context).may_be_removed(down.id)
     }
@@ -356,14 +352,14 @@ impl Failure {
     /// Whether this node accepts another node's removal of a member (N11). For a live member it
     /// does so only if it finds the member silent or does not communicate with it, and then marks
     /// it down. Otherwise it probes the member.
-    pub(crate) fn believes_removal(&mut self, context: &mut Context, id: NodeId) -> bool {
+    pub(crate) fn accepts_removal(&mut self, context: &mut Context, id: NodeId) -> bool {
         if !context.table.is_live(id) {
             return true;
         }
         if !context.table.reaches(context.own, id) || self.evidence(context).finds_silent(id) {
-            return self.take_down(context, id);
+            return self.mark_down(context, id);
         }
-        self.ask_in_doubt(context, id);
+        self.probe_in_doubt(context, id);
         false
     }
 }
@@ -389,7 +385,7 @@ pub(super) fn inference(context: &Context, votes: &Votes, id: NodeId) -> Inferen
         return Inference::Elsewhere;
     }
     let long_ago = context.intervals_ago(REFUTATION_INTERVALS);
-    if record.condition == Condition::Down || has_just_voted(context, record) {
+    if record.condition == MemberState::Down || has_just_voted(context, record) {
         Inference::Independent
     } else if votes.has_valid_against(Some(record), long_ago) {
         Inference::Unrefuted
@@ -421,7 +417,7 @@ pub(super) fn damping(context: &Context, id: NodeId) -> Damping {
         .table
         .get(id)
         .map_or(Damping::default(), |record| Damping {
-            doublings: u32::from(record.unsteady.saturating_sub(1)),
+            doublings: u32::from(record.recent_flaps.saturating_sub(1)),
             until: record
                 .since
                 .saturating_add(context.intervals(STEADY_INTERVALS)),

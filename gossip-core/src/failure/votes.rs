@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 
 use crate::growth::make_room;
 use crate::identity::{Generation, NodeId};
-use crate::membership::ring::MOST_FALLEN;
+use crate::membership::ring::MAX_NEARBY_DOWN;
 use crate::membership::{Record, Table};
 use crate::state::attribute::{HELD_VOTE_BYTES, MAX_VOTES, PublishedVote};
 use crate::state::log::Log;
@@ -49,7 +49,7 @@ impl HeldVote {
     // Called from several places. Inlining would exceed the firmware's size budget.
     #[inline(never)]
     pub(crate) fn is_valid(&self, subject: &Log, now: Instant) -> bool {
-        self.is_against_life_of(subject)
+        self.is_against_generation_of(subject)
             && self.frontier >= subject.frontier()
             && self.counts_from <= now
     }
@@ -57,11 +57,11 @@ impl HeldVote {
     /// Whether the subject has written beyond the vote's frontier in the same generation. The
     /// author still does not hear it, or it would have withdrawn the vote.
     pub(crate) fn is_refuted(&self, subject: &Log) -> bool {
-        self.is_against_life_of(subject) && self.frontier < subject.frontier()
+        self.is_against_generation_of(subject) && self.frontier < subject.frontier()
     }
 
     /// Whether the vote is against the generation of the subject's log.
-    pub(super) fn is_against_life_of(&self, subject: &Log) -> bool {
+    pub(super) fn is_against_generation_of(&self, subject: &Log) -> bool {
         self.generation == subject.generation()
     }
 
@@ -86,8 +86,8 @@ pub(crate) struct Votes {
     held: Vec<HeldVote>,
     /// The authors whose vote lists are full, sorted by id.
     full: Vec<NodeId>,
-    /// The authors whose lists are full or hold at least `MOST_FALLEN` votes, sorted by id.
-    overtaxed: Vec<NodeId>,
+    /// The authors whose lists are full or hold at least `MAX_NEARBY_DOWN` votes, sorted by id.
+    saturated: Vec<NodeId>,
     /// A lower bound on when the next delayed vote takes effect.
     next: Option<Instant>,
 }
@@ -97,7 +97,7 @@ impl Votes {
     /// are ignored, since they are never withdrawn.
     pub(crate) fn has_any_against(&self, table: &Table, id: NodeId) -> bool {
         let counts = |vote: &HeldVote| {
-            let is_void = |log| !vote.is_against_life_of(log) || vote.is_refuted(log);
+            let is_void = |log| !vote.is_against_generation_of(log) || vote.is_refuted(log);
             table.is_live(vote.observer)
                 || table.get(id).is_some_and(|record| !is_void(&record.log))
         };
@@ -122,8 +122,8 @@ impl Votes {
         debug_assert!(new.len() <= MAX_VOTES, "longer lists are cut off");
         list_if(new.len() >= most, &mut self.full, observer);
         list_if(
-            new.len() >= most.min(MOST_FALLEN),
-            &mut self.overtaxed,
+            new.len() >= most.min(MAX_NEARBY_DOWN),
+            &mut self.saturated,
             observer,
         );
         let mut withdrawn = SmallVec::new();
@@ -208,8 +208,8 @@ impl Votes {
     }
 
     /// The members that may have marked more members down than they vote against.
-    pub(super) fn overtaxed(&self) -> &[NodeId] {
-        &self.overtaxed
+    pub(super) fn saturated(&self) -> &[NodeId] {
+        &self.saturated
     }
 
     /// Whether a member's vote list is full, so that the absence of a vote means nothing.
@@ -244,7 +244,7 @@ impl Votes {
     ///
     /// O(1) unless a vote has just taken effect, because one half of a large cluster can hold
     /// thousands of votes against the other.
-    pub(crate) fn pass_counting(&mut self, now: Instant) -> Option<Instant> {
+    pub(crate) fn next_effective(&mut self, now: Instant) -> Option<Instant> {
         if self.next.is_some_and(|next| next <= now) {
             self.next = self
                 .held
@@ -389,8 +389,8 @@ mod tests {
         );
         publish(&mut votes, &[a], &[a, vote(2, 1)]);
         assert!(votes.against(id(1))[0].is_valid(&log(1, 3), five));
-        assert_eq!(votes.pass_counting(Instant::ORIGIN), Some(five));
-        assert_eq!(votes.pass_counting(NOW), None);
+        assert_eq!(votes.next_effective(Instant::ORIGIN), Some(five));
+        assert_eq!(votes.next_effective(NOW), None);
     }
 
     #[test]
@@ -408,8 +408,8 @@ mod tests {
             counts_from,
         );
         publish(&mut votes, &[], &[vote(4, 1)]);
-        assert_eq!(votes.pass_counting(NOW), Some(at(1)));
-        assert_eq!(votes.pass_counting(at(1)), Some(at(2)));
+        assert_eq!(votes.next_effective(NOW), Some(at(1)));
+        assert_eq!(votes.next_effective(at(1)), Some(at(2)));
         votes.replace(
             NOW,
             id(9),
@@ -419,9 +419,9 @@ mod tests {
             counts_from,
         );
         votes.check(at(2));
-        assert_eq!(votes.pass_counting(at(2)), Some(at(3)));
-        assert_eq!(votes.pass_counting(at(3)), Some(at(5)));
-        assert_eq!(votes.pass_counting(at(5)), None);
+        assert_eq!(votes.next_effective(at(2)), Some(at(3)));
+        assert_eq!(votes.next_effective(at(3)), Some(at(5)));
+        assert_eq!(votes.next_effective(at(5)), None);
     }
 
     #[test]

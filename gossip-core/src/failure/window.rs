@@ -5,7 +5,7 @@ use core::time::Duration;
 use heapless::Deque;
 
 /// The maximum capacity of a window.
-pub(super) const MOST_SAMPLES: usize = 64;
+pub(super) const MAX_WINDOW_SAMPLES: usize = 64;
 
 /// The latest inter-arrival times of one member.
 ///
@@ -17,16 +17,16 @@ pub(super) const MOST_SAMPLES: usize = 64;
 pub(super) struct Window {
     moments: Moments,
     capacity: usize,
-    samples: Deque<u32, MOST_SAMPLES>,
+    samples: Deque<u32, MAX_WINDOW_SAMPLES>,
 }
 
 impl Window {
-    /// Creates an empty window. `capacity` is clamped to between one and [`MOST_SAMPLES`].
+    /// Creates an empty window. `capacity` is clamped to between one and [`MAX_WINDOW_SAMPLES`].
     pub(super) fn new(capacity: u8) -> Self {
         Self {
             samples: Deque::new(),
             moments: Moments::default(),
-            capacity: usize::from(capacity).clamp(1, MOST_SAMPLES),
+            capacity: usize::from(capacity).clamp(1, MAX_WINDOW_SAMPLES),
         }
     }
 
@@ -85,7 +85,7 @@ impl Window {
 
 /// Count, sum and sum of squares of some intervals in microseconds.
 ///
-/// The sums of [`MOST_SAMPLES`] intervals of 32 bits need 38 and 70 bits, so nothing overflows.
+/// The sums of [`MAX_WINDOW_SAMPLES`] intervals of 32 bits need 38 and 70 bits, so nothing overflows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Moments {
     count: u32,
@@ -221,7 +221,7 @@ mod tests {
         for _ in 0..200 {
             window.push(Duration::MAX);
         }
-        assert_eq!(window.len(), MOST_SAMPLES);
+        assert_eq!(window.len(), MAX_WINDOW_SAMPLES);
         assert_eq!(window.mean(), 4_294.967_295);
         assert_eq!(window.deviation(), 0.0);
         assert_eq!(filled(0, [1, 2]).len(), 1);

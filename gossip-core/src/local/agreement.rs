@@ -19,7 +19,7 @@ use crate::command::{CommandError, Key, MAX_WATCHED, Value};
 use crate::context::Context;
 use crate::event::Event;
 use crate::identity::NodeId;
-use crate::membership::{Condition, Record, Table};
+use crate::membership::{MemberState, Record, Table};
 use crate::state::attribute::Declared;
 
 /// The values of one attribute among the live members, excluding those that are still joining.
@@ -282,13 +282,13 @@ impl Watches {
 pub(crate) fn agreement(context: &Context, standing: Standing, key: &Key) -> Agreement {
     let key = key.as_str().as_bytes();
     let ours = context.own_log().and_then(|own| own.get(key));
-    let mut members: BTreeMap<Option<&[u8]>, Vec<NodeId>> = BTreeMap::new();
+    let mut by_value: BTreeMap<Option<&[u8]>, Vec<NodeId>> = BTreeMap::new();
     for record in counting(&context.table, context.own) {
         let value = record.log.get(key);
-        members.entry(value).or_default().push(record.id);
+        by_value.entry(value).or_default().push(record.id);
     }
-    let first = members.remove_entry(&ours);
-    let shown = first.into_iter().chain(members);
+    let first = by_value.remove_entry(&ours);
+    let shown = first.into_iter().chain(by_value);
     let shown = shown.map(|(value, members)| Shown {
         // Every value in a log has a valid size.
         value: value.and_then(|value| Value::new(value).ok()),
@@ -307,7 +307,7 @@ fn counting(table: &Table, own: NodeId) -> impl Iterator<Item = &Record> {
 
 /// Whether a member's values count: it is live and, unless it is this node, no longer joining.
 fn counts(record: &Record, own: NodeId) -> bool {
-    record.condition == Condition::Live
+    record.condition == MemberState::Live
         && (record.id == own || record.declared() != Declared::Joining)
 }
 

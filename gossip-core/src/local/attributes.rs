@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use crate::command::{CommandError, Key, Value};
 use crate::context::Context;
 use crate::event::Event;
-use crate::state::attribute::{LEAST_DEAD, MEMBERSHIP_SETTINGS};
+use crate::state::attribute::{LOG_TOMBSTONE_DIVISOR, MEMBERSHIP_SETTINGS};
 use crate::state::log::Log;
 
 /// Writes or deletes several attributes atomically.
@@ -105,7 +105,7 @@ fn collect_early(context: &mut Context) {
     let Some(own) = context.own_log() else {
         return;
     };
-    let least = limit.div_euclid(LEAST_DEAD);
+    let least = limit.div_euclid(LOG_TOMBSTONE_DIVISOR);
     let (over, dead) = (own.size().checked_sub(limit), own.dead_size());
     if let Some(over) = over.filter(|_| dead > least) {
         // Collect an eighth more than necessary, so that collection happens in batches.

@@ -13,13 +13,13 @@ use crate::context::Context;
 use crate::event::Event;
 use crate::identity::{Generation, NodeId};
 use crate::local::attributes;
-use crate::membership::{Condition, Record};
+use crate::membership::{MemberState, Record};
 use crate::state::broadcast::{self, Body, BroadcastNumber};
 use crate::state::log::Log;
 use crate::time::{Instant, UnixTime};
 
 /// The maximum number of writers whose delivery position is remembered ahead of their logs (B3).
-const OUTLIVED: usize = 32;
+const MAX_DELIVERY_POSITIONS: usize = 32;
 
 /// This node's unexpired broadcasts, and its delivery positions for other writers.
 #[derive(Debug, Default)]
@@ -42,7 +42,7 @@ pub(crate) struct Broadcasts {
 
 /// What decides whether the broadcasts in a log have expired.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Judge {
+enum ExpiryAuthority {
     Writer,
     Clocks,
     /// The clocks decide up to this broadcast, and the writer for later ones.
@@ -148,7 +148,7 @@ impl Broadcasts {
                 || shown.incarnation_start == told.incarnation_start && shown.number < told.number
         };
         if told != nothing && is_behind(broadcast::latest(member.log.entries())) {
-            if self.outlived.len() >= OUTLIVED {
+            if self.outlived.len() >= MAX_DELIVERY_POSITIONS {
                 self.outlived.remove(0);
             }
             self.outlived.push((member.id, told));
@@ -179,25 +179,25 @@ impl Broadcasts {
         let told = self.told(record, old);
         // A live writer expires its own broadcasts, so clocks do not matter. A newly learned member
         // may have died long ago.
-        let ends_them = record.condition == Condition::Live && old.frontier() > 0;
+        let ends_them = record.condition == MemberState::Live && old.frontier() > 0;
         match self.undecided.iter().position(|(id, _)| *id == from) {
             Some(at) => {
                 let (_, delivered) = self.undecided.swap_remove(at);
                 let judge = match ends_them {
-                    true => Judge::WriterAfter(told),
-                    false => Judge::Clocks,
+                    true => ExpiryAuthority::WriterAfter(told),
+                    false => ExpiryAuthority::Clocks,
                 };
                 self.deliver(context, from, delivered, judge);
             }
-            None if ends_them => self.deliver(context, from, told, Judge::Writer),
-            None => self.deliver(context, from, told, Judge::Clocks),
+            None if ends_them => self.deliver(context, from, told, ExpiryAuthority::Writer),
+            None => self.deliver(context, from, told, ExpiryAuthority::Clocks),
         }
     }
 
     /// Reconsiders the broadcasts that only the local clock has found expired.
     pub(crate) fn review_undecided(&mut self, context: &mut Context) {
         for (from, told) in core::mem::take(&mut self.undecided) {
-            self.deliver(context, from, told, Judge::Clocks);
+            self.deliver(context, from, told, ExpiryAuthority::Clocks);
         }
     }
 
@@ -207,7 +207,7 @@ impl Broadcasts {
         context: &mut Context,
         from: NodeId,
         told: BroadcastNumber,
-        judge: Judge,
+        judge: ExpiryAuthority,
     ) {
         let Some(record) = context.table.get(from) else {
             return;
@@ -222,9 +222,9 @@ impl Broadcasts {
             };
             let known = is_up_to(told);
             let clocks_decide = match judge {
-                Judge::Writer => false,
-                Judge::Clocks => true,
-                Judge::WriterAfter(last) => is_up_to(last),
+                ExpiryAuthority::Writer => false,
+                ExpiryAuthority::Clocks => true,
+                ExpiryAuthority::WriterAfter(last) => is_up_to(last),
             };
             let expired = clocks_decide && seems_old(context, &body, earliest);
             has_skipped |= expired && !known;

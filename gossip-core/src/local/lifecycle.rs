@@ -6,20 +6,20 @@ use super::{Local, Standing};
 use crate::context::{Context, Timer, count};
 use crate::event::{Event, JoinCause};
 use crate::identity::Generation;
-use crate::membership::Condition;
+use crate::membership::MemberState;
 use crate::state::attribute::{Declared, PublishedVote, STATUS, encode_up};
 use crate::state::log::Log;
 use crate::time::{Instant, part};
 
 /// Intervals without new information after which a joining node declares itself up anyway, since it
 /// may be the first (N3).
-const JOINING_ROUNDS: u32 = 3;
+const JOIN_IDLE_INTERVALS: u32 = 3;
 
 /// Intervals after which a joining node declares itself up even if new information still arrives.
-const MOST_JOINING_ROUNDS: u32 = 30;
+const MAX_JOIN_INTERVALS: u32 = 30;
 
 /// How many times `Left` is pushed. Three is reliable enough at 30 % loss.
-const FAREWELLS: u8 = 3;
+const LEAVE_PUSHES: u8 = 3;
 
 /// The state of a join.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub(super) struct Joining {
     /// The position in the rotation of seeds.
     turn: usize,
     /// Whether the node is up but has not emitted `Joined` yet.
-    is_to_be_told: bool,
+    is_joined_pending: bool,
 }
 
 impl Default for Joining {
@@ -44,14 +44,14 @@ impl Default for Joining {
             latest: Instant::ORIGIN,
             asks_again: false,
             turn: 0,
-            is_to_be_told: false,
+            is_joined_pending: false,
         }
     }
 }
 
 /// The action after a step of leaving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Farewell {
+pub(crate) enum LeaveStep {
     /// Push the departure.
     Push,
     /// The departure has been pushed often enough. The node sends nothing more.
@@ -67,9 +67,9 @@ impl Local {
             self.joining.cause = JoinCause::NoSeeds;
             self.announce(context);
         } else {
-            let at = context.in_intervals(JOINING_ROUNDS);
+            let at = context.in_intervals(JOIN_IDLE_INTERVALS);
             context.timers.set(Timer::Announce, Some(at));
-            self.joining.latest = context.in_intervals(MOST_JOINING_ROUNDS);
+            self.joining.latest = context.in_intervals(MAX_JOIN_INTERVALS);
         }
     }
 
@@ -83,7 +83,7 @@ impl Local {
     /// Extends the join timeout because a response delivered new information.
     pub(crate) fn on_news(&self, context: &mut Context) {
         if self.standing == Standing::Joining && !self.joining.asks_again {
-            let at = context.in_intervals(JOINING_ROUNDS);
+            let at = context.in_intervals(JOIN_IDLE_INTERVALS);
             let at = at.min(self.joining.latest).max(context.now);
             context.timers.set(Timer::Announce, Some(at));
         }
@@ -143,7 +143,7 @@ impl Local {
             return context.timers.set(Timer::Announce, Some(at));
         }
         self.standing = Standing::Up;
-        self.joining.is_to_be_told = true;
+        self.joining.is_joined_pending = true;
         self.up_since = context.common_time();
         context.timers.set(Timer::Announce, None);
         self.declare(context);
@@ -151,9 +151,9 @@ impl Local {
 
     /// Emits `Joined` if it is pending, and returns whether it did. Call it after the verdicts are
     /// evaluated and the members that are up have been reported.
-    pub(crate) fn tell_joined(&mut self, context: &mut Context) -> bool {
+    pub(crate) fn emit_joined(&mut self, context: &mut Context) -> bool {
         let tells =
-            self.standing == Standing::Up && core::mem::take(&mut self.joining.is_to_be_told);
+            self.standing == Standing::Up && core::mem::take(&mut self.joining.is_joined_pending);
         if tells {
             debug_assert!(context.table.live_len() >= 1, "a node counts itself");
             let members = context.table.live_len().saturating_sub(1);
@@ -165,7 +165,7 @@ impl Local {
 
     /// Whether the node is up and has emitted [`Event::Joined`].
     pub(super) fn has_joined(&self) -> bool {
-        self.standing == Standing::Up && !self.joining.is_to_be_told
+        self.standing == Standing::Up && !self.joining.is_joined_pending
     }
 
     /// Starts leaving. The caller pushes the latest entry.
@@ -174,29 +174,29 @@ impl Local {
         self.standing = Standing::Leaving;
         context.timers.set(Timer::Announce, None);
         self.declare(context);
-        schedule_farewell(context);
+        schedule_leave_step(context);
     }
 
     /// Takes the next step of leaving: declares `Left`, repeats it, and then stops (N5).
     ///
     /// The caller pushes the departure in every mode. Rounds alone would be too slow, and the node
     /// cannot repair a loss once it has stopped.
-    pub(crate) fn on_leave_due(&mut self, context: &mut Context) -> Farewell {
+    pub(crate) fn on_leave_due(&mut self, context: &mut Context) -> LeaveStep {
         debug_assert_eq!(self.standing, Standing::Leaving);
-        debug_assert!(self.farewells <= FAREWELLS);
-        if self.farewells == FAREWELLS {
+        debug_assert!(self.farewells <= LEAVE_PUSHES);
+        if self.farewells == LEAVE_PUSHES {
             self.fall_silent(context);
             context.tell(Event::LeaveCompleted);
-            return Farewell::Silent;
+            return LeaveStep::Silent;
         }
         if self.farewells == 0 {
             context.write(STATUS, Some(Declared::Left.encode()));
             let (own, now) = (context.own, context.now);
-            context.table.set_condition(own, now, Condition::Left);
+            context.table.set_state(own, now, MemberState::Left);
         }
         self.farewells = self.farewells.saturating_add(1);
-        schedule_farewell(context);
-        Farewell::Push
+        schedule_leave_step(context);
+        LeaveStep::Push
     }
 
     /// Stops the node permanently.
@@ -227,7 +227,9 @@ impl Local {
     /// Refutes this node's removal by writing an entry above its member tombstone (N11).
     pub(super) fn refute_removal(&self, context: &mut Context) {
         count(&mut context.metrics.refutations);
-        context.table.change_log(context.own, Log::pass_burial);
+        context
+            .table
+            .change_log(context.own, Log::skip_tombstone_version);
         self.declare(context);
     }
 
@@ -248,7 +250,7 @@ pub(super) fn awaits_members(context: &Context) -> bool {
 
 /// Schedules the next step of leaving, late enough for the update to cross the cluster while this
 /// node still responds.
-fn schedule_farewell(context: &mut Context) {
+fn schedule_leave_step(context: &mut Context) {
     let step: Duration = part(context.config.interval, 4);
     let at = context.now.saturating_add(step);
     context.timers.set(Timer::Leave, Some(at));

@@ -38,7 +38,7 @@ use crate::time::UnixTime;
 use agreement::Watches;
 use broadcast::Broadcasts;
 use lifecycle::Joining;
-pub(crate) use lifecycle::{Farewell, raise_generation, request_new_generation};
+pub(crate) use lifecycle::{LeaveStep, raise_generation, request_new_generation};
 pub(crate) use name_conflict::NameClaim;
 use name_conflict::NameConflict;
 

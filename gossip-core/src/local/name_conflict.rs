@@ -7,7 +7,7 @@
 //!   generation](super::request_new_generation) immediately.
 //! - With another address, this node sends a `NameClaim` there, with its incarnation start. The
 //!   younger node repeats its own claim once and stops. It does not declare `Left`, which peers
-//!   would attribute to the older node. Without a response within [`PATIENCE`] intervals, the log
+//!   would attribute to the older node. Without a response within [`NAME_CLAIM_TIMEOUT_INTERVALS`] intervals, the log
 //!   belongs to an earlier process at an old address, and this node raises its generation.
 //!
 //! A claim alone never stops a node, because it may be forged or replayed. The younger node first
@@ -19,13 +19,13 @@ use super::{Local, request_new_generation};
 use crate::context::{Context, Outgoing, Receiver, Timer};
 use crate::event::Event;
 use crate::identity::{Generation, is_reachable};
-use crate::state::attribute::{encode_address, told_address};
+use crate::state::attribute::{encode_address, last_address};
 use crate::state::entry::Entries;
-use crate::state::log::{Log, say_buried};
+use crate::state::log::{Log, has_member_tombstone};
 use crate::wire::message::{Delta, Sender};
 
 /// The timeout of a name claim, in intervals.
-const PATIENCE: u32 = 2;
+const NAME_CLAIM_TIMEOUT_INTERVALS: u32 = 2;
 
 /// An open conflict with another node of this name.
 #[derive(Clone, Copy, Debug)]
@@ -54,10 +54,10 @@ impl Local {
     pub(crate) fn on_own_delta(&mut self, context: &mut Context, delta: &Delta<'_>) {
         debug_assert_eq!(delta.origin, context.own);
         let says_more = (delta.generation, delta.frontier) > context.known(context.own);
-        let address = told_address(delta.entries);
+        let address = last_address(delta.entries);
         let elsewhere = |address: &SocketAddr| *address != context.address;
         match address.filter(is_reachable).filter(elsewhere) {
-            None if buries_own_log(context, delta) => self.refute_removal(context),
+            None if is_own_tombstone(context, delta) => self.refute_removal(context),
             None if says_more => request_new_generation(context, delta.generation),
             None => {}
             // Only one conflict is open at a time, because a datagram can contain many addresses.
@@ -97,7 +97,7 @@ impl Local {
             self.conflict = None;
             let to = Receiver::Peer(address, rival);
             context.send(Outgoing::NameClaim { to });
-            let at = context.in_intervals(PATIENCE);
+            let at = context.in_intervals(NAME_CLAIM_TIMEOUT_INTERVALS);
             context.timers.set(Timer::NameConflict, Some(at));
         }
         self.conflict.get_or_insert(NameConflict {
@@ -167,9 +167,9 @@ impl Local {
 
 /// Whether a delta is the member tombstone that follows this node's log. A tombstone at any other
 /// version, or at the last possible one, requires a new generation instead.
-fn buries_own_log(context: &Context, delta: &Delta<'_>) -> bool {
+fn is_own_tombstone(context: &Context, delta: &Delta<'_>) -> bool {
     let is_next = |log: &Log| log.burial() == delta.frontier && delta.frontier < u64::MAX;
-    say_buried(Entries::new(delta.entries))
+    has_member_tombstone(Entries::new(delta.entries))
         && delta.generation == context.generation
         && context.own_log().is_some_and(is_next)
 }

@@ -76,7 +76,7 @@ fn a_node_without_seeds_is_up_at_once_and_announces_itself_once() {
     assert_eq!(local.standing(), Standing::Up);
     let (_, events) = noted(&mut context);
     assert_eq!(events, []);
-    local.tell_joined(&mut context);
+    local.emit_joined(&mut context);
     let joined = Event::Joined {
         members: 0,
         cause: JoinCause::NoSeeds,
@@ -84,7 +84,7 @@ fn a_node_without_seeds_is_up_at_once_and_announces_itself_once() {
     assert_eq!(noted(&mut context).1, [joined]);
     local.announce(&mut context);
     local.on_announce_due(&mut context);
-    local.tell_joined(&mut context);
+    local.emit_joined(&mut context);
     assert_eq!(noted(&mut context).1, []);
     assert!(!context.timers.take_due(Timer::Announce, at(1_000_000)));
 }
@@ -144,7 +144,7 @@ fn joined_after(happens: impl FnOnce(&mut Local, &mut Context)) -> JoinCause {
     local.begin_joining(&mut context);
     happens(&mut local, &mut context);
     local.announce(&mut context);
-    local.tell_joined(&mut context);
+    local.emit_joined(&mut context);
     match noted(&mut context).1[..] {
         [Event::Joined { cause, .. }] => cause,
         ref other => panic!("{other:?}"),
@@ -182,7 +182,7 @@ fn a_node_repeats_its_departure_and_then_clears_all_timers() {
     let pushes = core::iter::from_fn(|| {
         context.now = context.timers.next()?;
         let farewell = local.on_leave_due(&mut context);
-        (farewell == Farewell::Push).then_some(local.standing())
+        (farewell == LeaveStep::Push).then_some(local.standing())
     });
     assert_eq!(pushes.collect::<Vec<_>>(), [Standing::Leaving; 3]);
     assert!(local.has_left());
@@ -223,7 +223,7 @@ fn a_vote_is_refuted_only_while_it_stands() {
 }
 
 #[test]
-fn a_node_that_others_have_removed_writes_on_behind_that() {
+fn removed_node_writes_above_its_tombstone() {
     let (mut local, mut context) = up();
     let generation = context.generation;
     let mut removed = context.own_log().unwrap().clone();
@@ -478,7 +478,7 @@ fn agreement_is_told_when_it_is_reached_and_when_it_is_lost() {
     let now = context.now;
     context
         .table
-        .set_condition(members[1], now, crate::membership::Condition::Down);
+        .set_state(members[1], now, crate::membership::MemberState::Down);
     let told = review(&mut context);
     assert!(matches!(told[..], [Event::AgreementReached { .. }]));
     local.watches.unwatch(&mut context, &key);

@@ -13,10 +13,10 @@ use super::region::{Region, SPLIT_BITS};
 use crate::identity::NodeId;
 
 /// Log2 of the average number of members per bucket just after a split.
-const CROWDED_BITS: u8 = 3;
+const BUCKET_LOAD_BITS: u8 = 3;
 
 /// Log2 of the maximum number of buckets, 32,768.
-const MOST_BITS: u8 = 15;
+const MAX_BUCKET_BITS: u8 = 15;
 
 /// The sum of the hash contributions in each bucket. A small table has no buckets, since summing
 /// its members is just as fast.
@@ -39,8 +39,8 @@ impl Buckets {
     /// are empty.
     pub(crate) fn grow(&mut self, members: usize) -> bool {
         let next = self.bits.saturating_add(SPLIT_BITS);
-        let crowded = 1_usize.checked_shl(u32::from(next.saturating_add(CROWDED_BITS)));
-        if next > MOST_BITS || crowded.is_none_or(|crowded| members < crowded) {
+        let crowded = 1_usize.checked_shl(u32::from(next.saturating_add(BUCKET_LOAD_BITS)));
+        if next > MAX_BUCKET_BITS || crowded.is_none_or(|crowded| members < crowded) {
             return false;
         }
         self.bits = next;

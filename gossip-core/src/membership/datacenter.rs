@@ -40,7 +40,7 @@ pub(crate) struct DatacenterId(pub(crate) u32);
 
 impl DatacenterId {
     /// The datacenter of all members that publish none.
-    pub(crate) const UNSAID: Self = Self(0);
+    pub(crate) const UNNAMED: Self = Self(0);
 }
 
 /// One datacenter.
@@ -77,12 +77,12 @@ pub(crate) struct Datacenters {
 }
 
 /// The ring of a datacenter without members.
-static NOBODY: Ring = Ring::new();
+static EMPTY_RING: Ring = Ring::new();
 
 impl Datacenters {
     /// Creates an empty set. `quota` is the target number of bridges per datacenter.
     pub(crate) const fn new(quota: usize) -> Self {
-        debug_assert!(quota <= MOST_BRIDGES);
+        debug_assert!(quota <= MAX_BRIDGES_PER_DATACENTER);
         Self {
             all: Vec::new(),
             bridges: Ring::new(),
@@ -120,7 +120,7 @@ impl Datacenters {
     /// The members of a datacenter.
     pub(crate) fn ring(&self, datacenter: DatacenterId) -> &Ring {
         self.get(datacenter)
-            .map_or(&NOBODY, |datacenter| &datacenter.ring)
+            .map_or(&EMPTY_RING, |datacenter| &datacenter.ring)
     }
 
     fn get(&self, datacenter: DatacenterId) -> Option<&Datacenter> {
@@ -134,7 +134,9 @@ impl Datacenters {
 
     /// The live bridges of a datacenter.
     pub(crate) fn bridges_of(&self, datacenter: DatacenterId) -> &[NodeId] {
-        let candidates = self.get(datacenter).map_or(&NOBODY, Datacenter::candidates);
+        let candidates = self
+            .get(datacenter)
+            .map_or(&EMPTY_RING, Datacenter::candidates);
         first(candidates.live(), self.quota)
     }
 
@@ -151,7 +153,7 @@ impl Datacenters {
     /// Whether a member may contact other datacenters: it is a configured bridge, or its datacenter
     /// has no live one.
     pub(crate) fn may_cross(&self, datacenter: DatacenterId, id: NodeId) -> bool {
-        let named = self.get(datacenter).map_or(&NOBODY, |here| &here.named);
+        let named = self.get(datacenter).map_or(&EMPTY_RING, |here| &here.named);
         named.live().is_empty() || named.contains(Liveness::Live, id)
     }
 
@@ -230,7 +232,7 @@ impl Datacenters {
     }
 
     /// Moves a member to another datacenter, or changes whether it is a configured bridge.
-    pub(crate) fn travel(
+    pub(crate) fn move_member(
         &mut self,
         from: (DatacenterId, bool),
         to: (DatacenterId, bool),
@@ -282,13 +284,18 @@ impl Datacenters {
 }
 
 /// The maximum configurable number of bridges per datacenter.
-const MOST_BRIDGES: usize = 8;
+const MAX_BRIDGES_PER_DATACENTER: usize = 8;
 
 /// The bridges of a datacenter, including down members that fill vacant positions.
-fn bridges(ring: &Ring, quota: usize) -> heapless::Vec<(Liveness, NodeId), MOST_BRIDGES> {
+fn bridges(
+    ring: &Ring,
+    quota: usize,
+) -> heapless::Vec<(Liveness, NodeId), MAX_BRIDGES_PER_DATACENTER> {
     let live = ring.live().iter().map(|id| (Liveness::Live, *id));
     let down = ring.down().iter().map(|id| (Liveness::Down, *id));
-    live.chain(down).take(quota.min(MOST_BRIDGES)).collect()
+    live.chain(down)
+        .take(quota.min(MAX_BRIDGES_PER_DATACENTER))
+        .collect()
 }
 
 fn first(ids: &[NodeId], count: usize) -> &[NodeId] {
@@ -359,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn if_too_few_members_take_part_the_down_fill_up() {
+    fn down_members_fill_vacant_bridge_positions() {
         let mut all = datacenters([(1, 1), (1, 2), (1, 3), (1, 4), (2, 9)]);
         for n in 1..=3 {
             all.leave(DatacenterId(1), Liveness::Live, id(n), false);
@@ -373,11 +380,11 @@ mod tests {
     }
 
     #[test]
-    fn who_says_that_it_is_a_bridge_is_one_in_place_of_the_first() {
+    fn configured_bridges_replace_default_bridges() {
         let mut all = datacenters((0..20).map(|n| (1 + u32::from(n >= 10), n)));
         let say = |all: &mut Datacenters, n, named: bool| {
             let datacenter = DatacenterId(1 + u32::from(n >= 10));
-            all.travel(
+            all.move_member(
                 (datacenter, !named),
                 (datacenter, named),
                 Liveness::Live,
@@ -405,7 +412,7 @@ mod tests {
         let mut all = datacenters([(1, 1), (1, 2), (1, 3), (2, 9)]);
         assert!(all.is_small(DatacenterId(1)));
         let datacenter = DatacenterId(1);
-        all.travel(
+        all.move_member(
             (datacenter, false),
             (datacenter, true),
             Liveness::Live,
@@ -448,7 +455,7 @@ mod tests {
                 let part = if live { Liveness::Live } else { Liveness::Down };
                 match model.remove(&id) {
                     Some((at, was, said)) if was == part && (at, said) != (datacenter, named) => {
-                        all.travel((at, said), (datacenter, named), part, id);
+                        all.move_member((at, said), (datacenter, named), part, id);
                         model.insert(id, (datacenter, part, named));
                     }
                     Some((at, was, said)) => all.leave(at, was, id, said),
@@ -465,8 +472,8 @@ mod tests {
                 let bridges = of(datacenter, Liveness::Live).map(|id| (Liveness::Live, id));
                 let bridges = bridges.chain(of(datacenter, Liveness::Down).map(|id| (Liveness::Down, id)));
                 let says_so = |id: &NodeId| model.get(id).is_some_and(|m| m.2);
-                let is_named = of(datacenter, Liveness::Live).any(|id| says_so(&id));
-                let bridges = bridges.filter(|(_, id)| !is_named || says_so(id));
+                let is_configured_bridge = of(datacenter, Liveness::Live).any(|id| says_so(&id));
+                let bridges = bridges.filter(|(_, id)| !is_configured_bridge || says_so(id));
                 for (part, id) in bridges.take(3) {
                     if part == Liveness::Live { live.insert(id) } else { down.insert(id) };
                 }

@@ -24,15 +24,15 @@ pub(crate) struct Record {
     contact_at: Instant,
     /// When the member entered its condition or, if it is live, when it declared itself up.
     pub(crate) since: Instant,
-    pub(crate) condition: Condition,
+    pub(crate) condition: MemberState,
     /// The member's datacenter, cached from its log.
     pub(crate) datacenter_id: DatacenterId,
     /// Whether the member is a configured bridge, cached from its log.
-    pub(crate) is_named: bool,
+    pub(crate) is_configured_bridge: bool,
     /// How often the member went down and came up again under the same generation.
     pub(crate) flaps: u16,
     /// The number of recent flaps without a long calm period between them.
-    pub(crate) unsteady: u8,
+    pub(crate) recent_flaps: u8,
     /// Whether the member has echoed a token from the address in its log. The table resets this
     /// when the address or generation changes.
     pub(crate) is_proven: bool,
@@ -64,7 +64,7 @@ pub(crate) enum Contact {
 
 /// A member's state in this node's view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Condition {
+pub(crate) enum MemberState {
     /// Joining, up or leaving.
     Live,
     /// Marked down by a verdict.
@@ -96,11 +96,11 @@ impl Record {
             contact: Contact::None,
             contact_at: now,
             since: now,
-            condition: Condition::Live,
-            datacenter_id: DatacenterId::UNSAID,
-            is_named: false,
+            condition: MemberState::Live,
+            datacenter_id: DatacenterId::UNNAMED,
+            is_configured_bridge: false,
             flaps: 0,
-            unsteady: 0,
+            recent_flaps: 0,
             is_proven: false,
             told: Told::Never,
             is_doubted: false,
@@ -110,9 +110,9 @@ impl Record {
     }
 
     /// Whether the member declares itself up or leaving but has not been reported as up.
-    pub(crate) fn is_untold(&self) -> bool {
+    pub(crate) fn is_unreported(&self) -> bool {
         (self.told != Told::Up || self.returns)
-            && self.condition == Condition::Live
+            && self.condition == MemberState::Live
             && matches!(self.declared(), Declared::Up | Declared::Leaving)
             && self.address().is_some()
     }
@@ -124,7 +124,7 @@ impl Record {
     }
 
     /// Records direct contact with the member.
-    pub(crate) const fn note_contact(&mut self, now: Instant, contact: Contact) {
+    pub(crate) const fn record_contact(&mut self, now: Instant, contact: Contact) {
         (self.contact, self.contact_at) = (contact, now);
     }
 
@@ -171,7 +171,7 @@ impl Record {
 
     /// For a member tombstone, the time of removal in Unix seconds, by the removing node's clock.
     pub(crate) fn buried(&self) -> Option<u64> {
-        Some(buried_at(self.log.generation(), self.log.buried()?))
+        Some(unix_seconds_at(self.log.generation(), self.log.buried()?))
     }
 
     /// The member's name as reported to the application.
@@ -181,7 +181,7 @@ impl Record {
 }
 
 /// The time, in Unix seconds, at which a generation reaches `age` milliseconds.
-pub(crate) const fn buried_at(generation: Generation, age: u64) -> u64 {
+pub(crate) const fn unix_seconds_at(generation: Generation, age: u64) -> u64 {
     let began = generation.stamp().time().as_millis();
     began.saturating_add(age).div_euclid(1000)
 }

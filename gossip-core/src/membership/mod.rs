@@ -28,6 +28,6 @@ pub(crate) mod ring;
 pub(crate) mod segment;
 pub(crate) mod table;
 
-pub(crate) use member::{Condition, Contact, Record, Told};
+pub(crate) use member::{Contact, MemberState, Record, Told};
 pub(crate) use region::Region;
 pub(crate) use table::Table;

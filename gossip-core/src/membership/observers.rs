@@ -50,13 +50,13 @@ pub(crate) fn is_near(table: &Table, own: NodeId, id: NodeId, k: usize) -> bool 
 
 /// Returns the down members that `own` would observe if they were live, at most the nearest 16 per
 /// ring. Sorted by id.
-pub(crate) fn fallen_nearby(table: &Table, own: NodeId, k: usize) -> Neighbours {
-    let mut found = table.home(own).fallen_nearby(own, k);
+pub(crate) fn down_nearby(table: &Table, own: NodeId, k: usize) -> Neighbours {
+    let mut found = table.home(own).down_nearby(own, k);
     if table.is_bridge(own) {
         found.extend(abroad(
             table,
             own,
-            table.datacenters().bridges().fallen_nearby(own, k),
+            table.datacenters().bridges().down_nearby(own, k),
         ));
     }
     found.sort_unstable();
@@ -64,7 +64,7 @@ pub(crate) fn fallen_nearby(table: &Table, own: NodeId, k: usize) -> Neighbours 
 }
 
 /// Returns the members that went down after `moment`, sorted by id.
-pub(crate) fn fallen_since(table: &Table, moment: Instant) -> Vec<NodeId> {
+pub(crate) fn down_since(table: &Table, moment: Instant) -> Vec<NodeId> {
     let is_fresh = |id: &NodeId| table.get(*id).is_some_and(|record| record.since > moment);
     let mut fallen: Vec<NodeId> = table.down().filter(is_fresh).collect();
     fallen.sort_unstable();
@@ -90,7 +90,7 @@ pub(crate) fn observers(table: &Table, id: NodeId, k: usize, just_fallen: &[Node
 /// Whether `other`, one of the `k` members around `id`, observes it. It may be configured with
 /// fewer neighbours (F49).
 fn observes(table: &Table, other: NodeId, id: NodeId, k: usize) -> bool {
-    if usize::from(table.fewest_neighbours()) >= k {
+    if usize::from(table.min_neighbours()) >= k {
         return true;
     }
     let own = table
@@ -110,7 +110,7 @@ fn abroad(table: &Table, id: NodeId, found: Neighbours) -> impl Iterator<Item = 
 
 #[cfg(test)]
 mod tests {
-    use super::super::member::Condition;
+    use super::super::member::MemberState;
     use super::*;
     use crate::state::table_hash::HashKey;
     use proptest::prelude::*;
@@ -172,11 +172,11 @@ mod tests {
     fn a_member_that_is_down_is_skipped_but_stays_an_observer_for_a_while() {
         let mut table = table(0..20);
         let down_at = Instant::from_nanos(100);
-        table.set_condition(NodeId::from_u64(9), down_at, Condition::Down);
+        table.set_state(NodeId::from_u64(9), down_at, MemberState::Down);
         let ten = NodeId::from_u64(10);
         assert_eq!(ids(&neighbours(&table, ten, 4)), [7, 8, 11, 12]);
         let observers = |since| {
-            let fallen = fallen_since(&table, since);
+            let fallen = down_since(&table, since);
             ids(&observers(&table, ten, 4, &fallen))
         };
         assert_eq!(observers(Instant::from_nanos(99)), [8, 9, 11, 12]);
@@ -187,9 +187,9 @@ mod tests {
     fn members_that_are_down_are_observed_by_those_around_them() {
         let mut table = table(0..20);
         for fallen in [9, 10] {
-            table.set_condition(NodeId::from_u64(fallen), Instant::ORIGIN, Condition::Down);
+            table.set_state(NodeId::from_u64(fallen), Instant::ORIGIN, MemberState::Down);
         }
-        let observe = |own| ids(&fallen_nearby(&table, NodeId::from_u64(own), 4));
+        let observe = |own| ids(&down_nearby(&table, NodeId::from_u64(own), 4));
         assert_eq!(observe(8), [9, 10]);
         assert_eq!(observe(12), [9, 10]);
         assert_eq!(observe(6), [0; 0]);

@@ -33,8 +33,8 @@ pub(crate) struct Peers {
     pub(crate) live: SmallVec<[NodeId; 16]>,
     pub(crate) down: Option<NodeId>,
     /// Peers in other datacenters.
-    pub(crate) live_abroad: Option<NodeId>,
-    pub(crate) down_abroad: Option<NodeId>,
+    pub(crate) live_remote: Option<NodeId>,
+    pub(crate) down_remote: Option<NodeId>,
     pub(crate) seeds: Seeds,
     /// An index into the list of removed addresses.
     pub(crate) removed: Option<usize>,
@@ -54,7 +54,7 @@ pub(crate) enum Seeds {
 
 /// The maximum number of other datacenters to which a writer sends a push. Any beyond that learn of
 /// the update by anti-entropy.
-const MOST_HANDED_OVER: usize = 32;
+const MAX_PUSH_DATACENTERS: usize = 32;
 
 /// Selects the peers of one round, given the number of `seeds` and of `removed` addresses.
 pub(crate) fn choose(
@@ -79,14 +79,14 @@ pub(crate) fn choose(
     } else {
         one_of(seeds, known, rng).map_or(Seeds::None, Seeds::One)
     };
-    let here = table.live_at_home(own).max(1);
+    let here = table.live_in_datacenter(own).max(1);
     let down = one_of(down.len(), here, rng).and_then(|at| down.get(at).copied());
-    let (live_abroad, down_abroad) = abroad(table, own, rng);
+    let (live_remote, down_remote) = abroad(table, own, rng);
     Peers {
         live,
         down,
-        live_abroad,
-        down_abroad,
+        live_remote,
+        down_remote,
         seeds,
         removed: if removed == 0 {
             None
@@ -108,8 +108,8 @@ fn abroad(table: &Table, own: NodeId, rng: &mut impl Rng) -> (Option<NodeId>, Op
     }
     let home = table.home(own);
     let is_bridge = table.is_bridge(own);
-    let live_abroad = if is_bridge {
-        bridge_abroad(table, own, rng)
+    let live_remote = if is_bridge {
+        remote_bridge(table, own, rng)
     } else {
         None
     };
@@ -117,9 +117,9 @@ fn abroad(table: &Table, own: NodeId, rng: &mut impl Rng) -> (Option<NodeId>, Op
     let live = table.live_len().saturating_sub(home.live().len());
     let is_due = chance(rng, down, live.saturating_add(1));
     if is_due && (is_bridge || chance(rng, 1, home.live().len())) {
-        (live_abroad, down_abroad(table, own, below(rng, down)))
+        (live_remote, down_remote(table, own, below(rng, down)))
     } else {
-        (live_abroad, None)
+        (live_remote, None)
     }
 }
 
@@ -148,21 +148,21 @@ pub(crate) fn sample(
 }
 
 /// Selects a bridge of another datacenter uniformly.
-fn bridge_abroad(table: &Table, own: NodeId, rng: &mut impl Rng) -> Option<NodeId> {
+fn remote_bridge(table: &Table, own: NodeId, rng: &mut impl Rng) -> Option<NodeId> {
     let bridges = table.datacenters().bridges().live();
-    let compatriots = table.datacenters().bridges_of(table.datacenter_of(own));
-    let abroad = bridges.len().checked_sub(compatriots.len())?;
+    let local_bridges = table.datacenters().bridges_of(table.datacenter_of(own));
+    let abroad = bridges.len().checked_sub(local_bridges.len())?;
     let mut at = below(rng, abroad);
     // Both lists are in the order of their ids.
-    for compatriot in compatriots {
-        let place = bridges.binary_search(compatriot).ok()?;
+    for local_bridge in local_bridges {
+        let place = bridges.binary_search(local_bridge).ok()?;
         at = at.saturating_add(usize::from(at >= place));
     }
     bridges.get(at).copied()
 }
 
 /// The `nth` member that is down in other datacenters. O(datacenters).
-fn down_abroad(table: &Table, own: NodeId, nth: usize) -> Option<NodeId> {
+fn down_remote(table: &Table, own: NodeId, nth: usize) -> Option<NodeId> {
     let others = table.datacenters().others(table.datacenter_of(own), 0);
     others.flat_map(|(_, ring)| ring.down()).nth(nth).copied()
 }
@@ -183,7 +183,7 @@ pub(crate) fn handovers(
     let start = below(rng, datacenters.len());
     let others = datacenters.others(table.datacenter_of(own), start);
     let inhabited = others.filter(|(_, ring)| !ring.live().is_empty());
-    for (datacenter, _) in inhabited.take(MOST_HANDED_OVER) {
+    for (datacenter, _) in inhabited.take(MAX_PUSH_DATACENTERS) {
         let bridges = datacenters.bridges_of(datacenter);
         let first = below(rng, bridges.len());
         let picks = bridges.iter().cycle().skip(first);
@@ -197,7 +197,7 @@ mod tests {
     use super::*;
     use crate::hlc::Stamp;
     use crate::identity::Generation;
-    use crate::membership::Condition;
+    use crate::membership::MemberState;
     use crate::membership::datacenter::DatacenterId;
     use crate::state::attribute::DATACENTER;
     use crate::state::log::Log;
@@ -225,7 +225,7 @@ mod tests {
                 let claim = log.claim_after(0);
                 table.apply(id, Instant::ORIGIN, &claim);
                 if n >= *live {
-                    table.set_condition(id, Instant::ORIGIN, Condition::Down);
+                    table.set_state(id, Instant::ORIGIN, MemberState::Down);
                 }
             }
         }
@@ -237,8 +237,8 @@ mod tests {
     struct Met {
         live: BTreeMap<NodeId, u32>,
         down: BTreeMap<NodeId, u32>,
-        live_abroad: BTreeMap<NodeId, u32>,
-        down_abroad: BTreeMap<NodeId, u32>,
+        live_remote: BTreeMap<NodeId, u32>,
+        down_remote: BTreeMap<NodeId, u32>,
         seeds: u32,
         removed: BTreeMap<usize, u32>,
     }
@@ -260,13 +260,13 @@ mod tests {
             peers.live.iter().for_each(|id| note(&mut met.live, *id));
             peers.down.iter().for_each(|id| note(&mut met.down, *id));
             peers
-                .live_abroad
+                .live_remote
                 .iter()
-                .for_each(|id| note(&mut met.live_abroad, *id));
+                .for_each(|id| note(&mut met.live_remote, *id));
             peers
-                .down_abroad
+                .down_remote
                 .iter()
-                .for_each(|id| note(&mut met.down_abroad, *id));
+                .for_each(|id| note(&mut met.down_remote, *id));
             met.seeds += u32::from(peers.seeds != Seeds::None);
             if let Some(removed) = peers.removed {
                 *met.removed.entry(removed).or_default() += 1;
@@ -300,14 +300,14 @@ mod tests {
 
         /// Checks all documented probabilities, for bridges and other members.
         #[test]
-        fn everybody_is_met_as_often_as_promised(
+        fn peers_are_selected_with_documented_probabilities(
             sizes in proptest::collection::vec((0_u64..12, 0_u64..8), 1..4),
             own in 0_usize..12, seeds in 0_usize..5, removed in 0_usize..5, fanout in 1_usize..6,
         ) {
             let mut sizes = sizes;
             sizes[0].0 += 1;
             let table = table(&sizes);
-            let home = table.datacenters().ring(DatacenterId::UNSAID);
+            let home = table.datacenters().ring(DatacenterId::UNNAMED);
             let own = home.live()[own % home.live().len()];
             let met = meet(&table, own, (seeds, removed), fanout, ROUNDS);
             let others = |ids: &[NodeId]| -> Vec<NodeId> {
@@ -338,20 +338,20 @@ mod tests {
             prop_assert!(met.removed.keys().all(|at| *at < removed));
 
             let datacenters = table.datacenters();
-            let is_bridge = datacenters.bridges_of(DatacenterId::UNSAID).contains(&own);
-            let abroad: Vec<NodeId> = datacenters.others(DatacenterId::UNSAID, 0)
+            let is_bridge = datacenters.bridges_of(DatacenterId::UNNAMED).contains(&own);
+            let abroad: Vec<NodeId> = datacenters.others(DatacenterId::UNNAMED, 0)
                 .flat_map(|(datacenter, _)| datacenters.bridges_of(datacenter)).copied().collect();
             if is_bridge && !abroad.is_empty() {
-                equally_often(&met.live_abroad, &abroad, share(1, abroad.len()), ROUNDS);
+                equally_often(&met.live_remote, &abroad, share(1, abroad.len()), ROUNDS);
             } else {
-                prop_assert!(met.live_abroad.is_empty());
+                prop_assert!(met.live_remote.is_empty());
             }
             let down: Vec<NodeId> = table.down().filter(|id| !home.down().contains(id)).collect();
             let live = table.live_len() - home.live().len();
             if !down.is_empty() {
                 let seldom = if is_bridge { 1.0 } else { share(1, home.live().len()) };
                 let each = promised(down.len(), live + 1) * seldom / share(down.len(), 1);
-                equally_often(&met.down_abroad, &down, each, ROUNDS);
+                equally_often(&met.down_remote, &down, each, ROUNDS);
             }
         }
 
@@ -365,11 +365,11 @@ mod tests {
             sizes[0].0 += 1;
             let table = table(&sizes);
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
-            let home = table.datacenters().ring(DatacenterId::UNSAID);
+            let home = table.datacenters().ring(DatacenterId::UNNAMED);
             let handed = handovers(&table, home.live()[0], trees, &mut rng);
             let inhabited = sizes.iter().skip(1).filter(|(live, _)| *live > 0).count();
             prop_assert_eq!(handed.len(), inhabited * usize::from(trees));
-            for (datacenter, ring) in table.datacenters().others(DatacenterId::UNSAID, 0) {
+            for (datacenter, ring) in table.datacenters().others(DatacenterId::UNNAMED, 0) {
                 let bridges = table.datacenters().bridges_of(datacenter);
                 let here: Vec<_> = handed.iter().filter(|(_, to)| table.datacenter_of(*to) == datacenter).collect();
                 let given: BTreeSet<u8> = here.iter().map(|(tree, _)| *tree).collect();
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn who_knows_nobody_asks_all_seeds_and_who_is_alone_in_its_datacenter_does_not() {
+    fn all_seeds_are_contacted_only_without_known_members() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let mut only_self = Table::new(HashKey::of("c"), SipHasher13::new(), 3);
         only_self.ensure(OWN, Instant::ORIGIN);
@@ -398,7 +398,7 @@ mod tests {
         let own = NodeId::from_u64(0);
         let met = meet(&alone, own, (3, 0), 3, 9_000);
         assert!(met.live.is_empty());
-        assert_eq!(met.live_abroad.values().sum::<u32>(), 9_000);
+        assert_eq!(met.live_remote.values().sum::<u32>(), 9_000);
         assert!(is_expected(met.seeds, 9_000, 3.0 / 9.0), "{}", met.seeds);
     }
 
@@ -408,8 +408,8 @@ mod tests {
         let table = table(&everywhere);
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let handed = handovers(&table, NodeId::from_u64(0), 2, &mut rng);
-        assert_eq!(handed.len(), 2 * MOST_HANDED_OVER);
+        assert_eq!(handed.len(), 2 * MAX_PUSH_DATACENTERS);
         let takers: BTreeSet<_> = handed.iter().map(|(_, to)| *to).collect();
-        assert_eq!(takers.len(), MOST_HANDED_OVER);
+        assert_eq!(takers.len(), MAX_PUSH_DATACENTERS);
     }
 }

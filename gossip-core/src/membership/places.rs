@@ -4,9 +4,9 @@
 //! slots again, so they never keep out a live member. All nodes [prune](super::removal) them
 //! together before those slots run out.
 
-use super::{Condition, Table};
+use super::{MemberState, Table};
 use crate::config::Config;
-use crate::state::attribute::{BURIED, Declared, STATUS};
+use crate::state::attribute::{Declared, MEMBER_TOMBSTONE, STATUS};
 use crate::state::entry::Entries;
 
 /// The capacity pool that a member counts against.
@@ -20,23 +20,23 @@ pub(crate) enum Account {
 
 impl Account {
     /// The pool for a member in this condition.
-    const fn of(condition: Condition) -> Self {
+    const fn of(condition: MemberState) -> Self {
         match condition {
-            Condition::Live | Condition::Down => Self::Living,
-            Condition::Left | Condition::Removed => Self::Gone,
+            MemberState::Live | MemberState::Down => Self::Living,
+            MemberState::Left | MemberState::Removed => Self::Gone,
         }
     }
 
     /// The pool for a member once `entries` are applied to its log. `is_whole` means that they are
     /// the entire log.
-    pub(crate) fn told_by(entries: &[u8], is_whole: bool) -> Self {
+    pub(crate) fn from_entries(entries: &[u8], is_whole: bool) -> Self {
         let mut account = if is_whole && !entries.is_empty() {
             Self::Living
         } else {
             Self::Gone
         };
         for entry in Entries::new(entries) {
-            if entry.key == BURIED {
+            if entry.key == MEMBER_TOMBSTONE {
                 return Self::Gone;
             }
             if entry.key == STATUS {
@@ -64,10 +64,10 @@ impl Table {
 
     /// Whether `account` has capacity for a member. `held` is its current condition, if it is
     /// known.
-    pub(crate) fn has_place(
+    pub(crate) fn has_capacity_for(
         &self,
         config: &Config,
-        held: Option<Condition>,
+        held: Option<MemberState>,
         account: Account,
     ) -> bool {
         let places = usize::try_from(config.max_members).unwrap_or(usize::MAX);
@@ -97,21 +97,26 @@ mod tests {
     use crate::identity::NodeId;
 
     #[test]
-    fn who_is_gone_takes_no_place_of_who_lives_and_both_are_bounded() {
+    fn live_and_departed_members_have_separate_capacity() {
         let mut context = context(|config| config.max_members = 4);
-        let has_place = |context: &crate::context::Context, held, account| {
-            context.table.has_place(&context.config, held, account)
+        let has_capacity_for = |context: &crate::context::Context, held, account| {
+            context
+                .table
+                .has_capacity_for(&context.config, held, account)
         };
         for number in 1..=3 {
-            assert!(has_place(&context, None, Account::Living));
+            assert!(has_capacity_for(&context, None, Account::Living));
             context.learn(number);
         }
-        assert!(!has_place(&context, None, Account::Living), "four live");
+        assert!(
+            !has_capacity_for(&context, None, Account::Living),
+            "four live"
+        );
         for number in 1..=3 {
             let id = NodeId::from_u64(number);
-            context.table.set_condition(id, at(0), Condition::Left);
-            assert!(has_place(&context, None, Account::Living));
-            assert!(has_place(&context, None, Account::Gone));
+            context.table.set_state(id, at(0), MemberState::Left);
+            assert!(has_capacity_for(&context, None, Account::Living));
+            assert!(has_capacity_for(&context, None, Account::Gone));
         }
         for number in 4..=6 {
             context.learn(number);
@@ -120,30 +125,41 @@ mod tests {
             (context.table.living_len(), context.table.gone_len()),
             (4, 3)
         );
-        let left = Some(Condition::Left);
+        let left = Some(MemberState::Left);
         assert!(
-            !has_place(&context, left, Account::Living),
+            !has_capacity_for(&context, left, Account::Living),
             "nor to come back"
         );
-        assert!(has_place(&context, Some(Condition::Down), Account::Living));
-        assert!(has_place(&context, Some(Condition::Live), Account::Gone));
+        assert!(has_capacity_for(
+            &context,
+            Some(MemberState::Down),
+            Account::Living
+        ));
+        assert!(has_capacity_for(
+            &context,
+            Some(MemberState::Live),
+            Account::Gone
+        ));
         let id = NodeId::from_u64(4);
-        context.table.set_condition(id, at(0), Condition::Removed);
-        assert!(!has_place(&context, None, Account::Gone), "four are gone");
-        assert!(has_place(&context, left, Account::Gone));
+        context.table.set_state(id, at(0), MemberState::Removed);
+        assert!(
+            !has_capacity_for(&context, None, Account::Gone),
+            "four are gone"
+        );
+        assert!(has_capacity_for(&context, left, Account::Gone));
         context.learn(7);
         for id in [5, 6, 7].map(NodeId::from_u64) {
-            context.table.set_condition(id, at(0), Condition::Left);
+            context.table.set_state(id, at(0), MemberState::Left);
         }
         context.learn(8);
         assert_eq!(context.table.len(), 9, "eight places, and more for nobody");
-        assert!(!has_place(&context, None, Account::Living));
+        assert!(!has_capacity_for(&context, None, Account::Living));
     }
 
     #[test]
-    fn a_log_tells_which_places_its_member_takes() {
+    fn log_determines_capacity_pool() {
         let told = |log: &crate::state::log::Log, is_whole| {
-            Account::told_by(log.entries().rest(), is_whole)
+            Account::from_entries(log.entries().rest(), is_whole)
         };
         let mut log = log_of(generation(), 1, Declared::Up);
         assert_eq!(told(&log, true), Account::Living);
@@ -153,7 +169,7 @@ mod tests {
         log.bury(0);
         assert_eq!(told(&log, true), Account::Gone);
         assert_eq!(
-            Account::told_by(&[], true),
+            Account::from_entries(&[], true),
             Account::Gone,
             "it says nothing"
         );

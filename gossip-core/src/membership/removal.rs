@@ -18,39 +18,39 @@
 //!
 //! Members that left at or before the prune time are pruned too; their logs record when they left.
 //!
-//! The prune time stays at least [`LINGERS`] intervals in the past, by when every node has finished
+//! The prune time stays at least [`MIN_TOMBSTONE_INTERVALS`] intervals in the past, by when every node has finished
 //! removing the member. A replica that was offline past the prune time may still reintroduce a
 //! member, which is then found silent and removed again.
 
 use alloc::collections::BinaryHeap;
 use alloc::vec::Vec;
 
-use super::member::buried_at;
+use super::member::unix_seconds_at;
 use super::removed_addresses::RemovedAddresses;
-use super::{Condition, Record};
+use super::{MemberState, Record};
 use crate::context::Context;
 use crate::event::Event;
 use crate::hlc::Clock;
 use crate::identity::NodeId;
 use crate::rng::chance;
-use crate::state::attribute::{BURIED, Declared, STATUS};
+use crate::state::attribute::{Declared, MEMBER_TOMBSTONE, STATUS};
 use crate::state::entry::{Entries, Entry};
 use crate::state::log::Log;
 use crate::time::{Instant, millis, nanos};
 use crate::wire::message::Delta;
 
 /// The minimum number of intervals for which a tombstone is kept, regardless of the limits.
-const LINGERS: u32 = 64;
+const MIN_TOMBSTONE_INTERVALS: u32 = 64;
 
 /// The minimum number of records checked per round. It can be small, because removal and tombstone
 /// collection take days.
-const TENDED: usize = 4;
+const MIN_RECORDS_PER_ROUND: usize = 4;
 
 /// The maximum number of rounds for one pass over the table, so that churn cannot outpace it.
-const TENDING: usize = 64;
+const MAX_ROUNDS_PER_PASS: usize = 64;
 
 /// Intervals before a node starts to back off from a member that it has never heard (N12a).
-const DOUBTFUL: u32 = 16;
+const UNHEARD_BACKOFF_INTERVALS: u32 = 16;
 
 /// The component that removes members and prunes their tombstones. See the [module](self).
 #[derive(Debug, Default)]
@@ -100,24 +100,26 @@ impl Removal {
 
     /// Whether a delta describes a member that left or was removed at or before the prune time.
     pub(crate) fn is_pruned(&self, context: &Context, delta: &Delta<'_>) -> bool {
-        let last =
-            Entries::new(delta.entries).find(|entry| entry.key == BURIED || says_left(entry));
+        let last = Entries::new(delta.entries)
+            .find(|entry| entry.key == MEMBER_TOMBSTONE || says_left(entry));
         last.is_some_and(|last| {
-            let gone = buried_at(delta.generation, last.age);
+            let gone = unix_seconds_at(delta.generation, last.age);
             gone.min(second(&context.clock, context.now)) <= self.prune_time
         })
     }
 
     /// The number of records to check in this round.
     pub(crate) fn records_this_round(context: &Context) -> usize {
-        let members = context.table.len();
+        let total = context.table.len();
         // If all members are live, only attribute tombstones need collecting, and `max_state`
         // bounds those.
         let records = match context.table.are_all_live() {
-            true => TENDED,
-            false => members.div_ceil(TENDING).max(TENDED),
+            true => MIN_RECORDS_PER_ROUND,
+            false => total
+                .div_ceil(MAX_ROUNDS_PER_PASS)
+                .max(MIN_RECORDS_PER_ROUND),
         };
-        records.min(members)
+        records.min(total)
     }
 
     /// Advances to the next record. Returns whether that starts a new pass over the table.
@@ -143,9 +145,9 @@ impl Removal {
         let Some(record) = record else {
             return;
         };
-        debug_assert_ne!(record.condition, Condition::Removed, "once is enough");
+        debug_assert_ne!(record.condition, MemberState::Removed, "once is enough");
         let (name, generation) = (record.display_name(), record.log.generation());
-        if record.condition == Condition::Down
+        if record.condition == MemberState::Down
             && let Some(address) = record.address()
         {
             self.sought.note(id, address);
@@ -159,7 +161,7 @@ impl Removal {
         context.recent_changes.note(id, context.now);
         context
             .table
-            .set_condition(id, context.now, Condition::Removed);
+            .set_state(id, context.now, MemberState::Removed);
         context.stale.neighbours = true;
         context.stale.verdicts = true;
         context.tell(Event::MemberRemoved { id, name });
@@ -169,7 +171,7 @@ impl Removal {
 /// Whether to contact a down or removed member now (N12a).
 ///
 /// A member that was never heard may be forged to direct traffic at its address. After *n* times
-/// [`DOUBTFUL`] intervals, only one attempt in *n* is made. Attempts never stop, because the member
+/// [`UNHEARD_BACKOFF_INTERVALS`] intervals, only one attempt in *n* is made. Attempts never stop, because the member
 /// may be behind a partition that predates this node.
 pub(crate) fn may_return(context: &mut Context, id: NodeId) -> bool {
     let unheard = context
@@ -180,7 +182,7 @@ pub(crate) fn may_return(context: &mut Context, id: NodeId) -> bool {
         return true;
     };
     let gone_for = nanos(context.now.saturating_since(record.since));
-    let times = gone_for.div_euclid(nanos(context.intervals(DOUBTFUL)).max(1));
+    let times = gone_for.div_euclid(nanos(context.intervals(UNHEARD_BACKOFF_INTERVALS)).max(1));
     let times = usize::try_from(times).unwrap_or(usize::MAX);
     chance(&mut context.rng, 1, times.max(1))
 }
@@ -194,7 +196,7 @@ fn says_left(entry: &Entry<'_>) -> bool {
 /// Returns the members that left at or before `prune_time`.
 pub(crate) fn left_up_to(context: &Context, prune_time: u64) -> Vec<NodeId> {
     let has_left =
-        |record: &&Record| record.condition == Condition::Left && record.id != context.own;
+        |record: &&Record| record.condition == MemberState::Left && record.id != context.own;
     let left = context.table.iter().filter(has_left);
     let over = left.filter(|record| gone(&context.clock, context.now, record) <= prune_time);
     over.map(|record| record.id).collect()
@@ -212,7 +214,7 @@ pub(crate) fn prune_up_to(context: &mut Context, prune_time: u64) {
 
 /// Whether a member left at least `remove_after` ago.
 pub(crate) fn has_left_for_long(context: &Context, record: &Record) -> bool {
-    record.condition == Condition::Left
+    record.condition == MemberState::Left
         && record.id != context.own
         && context.now.saturating_since(record.since) >= context.config.remove_after
 }
@@ -228,7 +230,7 @@ pub(crate) fn collectable(context: &Context, log: &Log) -> Option<u64> {
 /// Returns the prune time that the limits on departed members require, or 0 if there is none (N15).
 pub(crate) fn due_prune_time(context: &Context) -> u64 {
     let second = second(&context.clock, context.now);
-    let lingers = second.saturating_sub(context.intervals(LINGERS).as_secs());
+    let lingers = second.saturating_sub(context.intervals(MIN_TOMBSTONE_INTERVALS).as_secs());
     let kept = context.config.forget_after.as_secs();
     // Wait a sixteenth longer than necessary, so that tombstones are pruned in batches.
     let latest = second.saturating_sub(kept.saturating_add(kept.div_euclid(16)));
@@ -240,23 +242,23 @@ pub(crate) fn due_prune_time(context: &Context) -> u64 {
     } else {
         0
     };
-    let of_removed = eldest_of(context, context.config.max_tombstones, is_removed);
+    let of_removed = excess_prune_time(context, context.config.max_tombstones, is_removed);
     // Keep half of the capacity free for members that depart in the meantime.
-    let of_gone = eldest_of(context, context.config.max_members.div_euclid(2), is_gone);
+    let of_gone = excess_prune_time(context, context.config.max_members.div_euclid(2), is_gone);
     overdue.max(of_removed).max(of_gone).min(lingers)
 }
 
-const fn is_removed(condition: Condition) -> bool {
-    matches!(condition, Condition::Removed)
+const fn is_removed(condition: MemberState) -> bool {
+    matches!(condition, MemberState::Removed)
 }
 
-const fn is_gone(condition: Condition) -> bool {
-    matches!(condition, Condition::Left | Condition::Removed)
+const fn is_gone(condition: MemberState) -> bool {
+    matches!(condition, MemberState::Left | MemberState::Removed)
 }
 
 /// Returns the prune time that drops the oldest matching records if there are more than `max`, or
 /// 0.
-fn eldest_of(context: &Context, max: u32, counts: fn(Condition) -> bool) -> u64 {
+fn excess_prune_time(context: &Context, max: u32, counts: fn(MemberState) -> bool) -> u64 {
     let max = usize::try_from(max).unwrap_or(usize::MAX);
     let records = context.table.iter();
     let counted = records.filter(|record| counts(record.condition));
@@ -286,7 +288,7 @@ fn gone(clock: &Clock, now: Instant, record: &Record) -> u64 {
     let ago = now.saturating_since(record.since).as_secs();
     let learned = second(clock, now).saturating_sub(ago);
     let said = record.log.entries().find(says_left);
-    let left = said.map(|said| buried_at(record.log.generation(), said.age));
+    let left = said.map(|said| unix_seconds_at(record.log.generation(), said.age));
     record.buried().or(left).unwrap_or(learned).min(learned)
 }
 
@@ -357,9 +359,7 @@ mod tests {
         let id = NodeId::from_u64(1);
         context.now = at(90_000);
         context.table.apply(id, context.now, &log.claim_after(0));
-        context
-            .table
-            .set_condition(id, context.now, Condition::Left);
+        context.table.set_state(id, context.now, MemberState::Left);
         assert_eq!(left_up_to(&context, wall() + 19), []);
         assert_eq!(left_up_to(&context, wall() + 20), [id]);
         removal.remove(&mut context, id);
@@ -427,10 +427,10 @@ mod tests {
             let (mut removal, mut context) = (Removal::default(), context(|_| {}));
             for number in 1..=members {
                 let id = context.learn(number);
-                context.table.set_condition(id, at(0), Condition::Left);
+                context.table.set_state(id, at(0), MemberState::Left);
             }
             context.now = context.now.saturating_add(context.config.remove_after);
-            for _ in 0..=TENDING {
+            for _ in 0..=MAX_ROUNDS_PER_PASS {
                 for _ in 0..Removal::records_this_round(&context) {
                     removal.advance(&context);
                     let Some(record) = removal.current(&context) else {
@@ -443,8 +443,12 @@ mod tests {
                 }
             }
             let of = |condition| move |record: &&Record| record.condition == condition;
-            let left = context.table.iter().filter(of(Condition::Left)).count();
-            let removed = context.table.iter().filter(of(Condition::Removed)).count();
+            let left = context.table.iter().filter(of(MemberState::Left)).count();
+            let removed = context
+                .table
+                .iter()
+                .filter(of(MemberState::Removed))
+                .count();
             assert_eq!((left, removed > 0), (0, true), "of {members}");
         }
     }
@@ -456,9 +460,9 @@ mod tests {
             .table
             .get_mut(down)
             .unwrap()
-            .note_contact(at(0), crate::membership::Contact::Sends);
-        context.table.set_condition(down, at(0), Condition::Down);
-        context.table.set_condition(left, at(0), Condition::Left);
+            .record_contact(at(0), crate::membership::Contact::Sends);
+        context.table.set_state(down, at(0), MemberState::Down);
+        context.table.set_state(left, at(0), MemberState::Left);
         removal.remove(&mut context, down);
         removal.remove(&mut context, left);
         assert_eq!(
@@ -470,7 +474,7 @@ mod tests {
         let asked: Vec<_> = context.drain_messages().collect();
         assert!(matches!(asked[..], [Outgoing::Syn { to }] if to.address() == Some(address(7))));
 
-        context.table.set_condition(down, at(0), Condition::Live);
+        context.table.set_state(down, at(0), MemberState::Live);
         removal.look_for(&mut context, 0);
         assert_eq!(
             (removal.sought.len(), context.drain_messages().count()),
@@ -488,7 +492,7 @@ mod tests {
         let record = context.table.get(id).unwrap();
         assert_eq!(
             (record.condition, record.address()),
-            (Condition::Removed, None)
+            (MemberState::Removed, None)
         );
         assert_eq!(record.buried(), Some(wall() + 5));
         assert_ne!(context.table.hash(), hash);

@@ -11,7 +11,7 @@ use crate::identity::NodeId;
 
 /// The maximum number of addresses. A few suffice, since one member that responds brings the
 /// others.
-const MOST: usize = 32;
+const MAX_REMOVED_ADDRESSES: usize = 32;
 
 /// The most recently removed members with their addresses, oldest first and without duplicates.
 #[derive(Debug, Default)]
@@ -21,11 +21,11 @@ impl RemovedAddresses {
     /// Records a member that was removed while down.
     pub(crate) fn note(&mut self, id: NodeId, address: SocketAddr) {
         self.forget(id);
-        if self.0.len() >= MOST {
+        if self.0.len() >= MAX_REMOVED_ADDRESSES {
             self.0.pop_front();
         }
         self.0.push_back((id, address));
-        debug_assert!(self.0.len() <= MOST);
+        debug_assert!(self.0.len() <= MAX_REMOVED_ADDRESSES);
     }
 
     /// Stops contacting a member.
@@ -55,10 +55,10 @@ mod tests {
             addresses.note(NodeId::from_u64(n), at(1));
             addresses.note(NodeId::from_u64(n), at(2));
         }
-        assert_eq!(addresses.len(), MOST);
+        assert_eq!(addresses.len(), MAX_REMOVED_ADDRESSES);
         assert_eq!(addresses.get(0), Some((NodeId::from_u64(68), at(2))));
         addresses.forget(NodeId::from_u64(68));
         assert_eq!(addresses.get(0), Some((NodeId::from_u64(69), at(2))));
-        assert_eq!(addresses.get(MOST), None);
+        assert_eq!(addresses.get(MAX_REMOVED_ADDRESSES), None);
     }
 }

@@ -20,7 +20,7 @@ use crate::identity::NodeId;
 pub(crate) type Neighbours = SmallVec<[NodeId; 16]>;
 
 /// The number of nearby down members at which the search for them stops.
-pub(crate) const MOST_FALLEN: usize = 16;
+pub(crate) const MAX_NEARBY_DOWN: usize = 16;
 
 /// A member's state on a ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -180,11 +180,11 @@ impl Ring {
 
     /// Returns the down members that `own` would observe if they were live: on each side, those
     /// before the `k / 2`-th live member. Those ahead come first, nearest first. The search stops
-    /// at [`MOST_FALLEN`], but always takes one step to each side.
+    /// at [`MAX_NEARBY_DOWN`], but always takes one step to each side.
     ///
     /// Votes against them must outlive their original observers, or a new node would consider them
     /// alive (F36).
-    pub(crate) fn fallen_nearby(&self, own: NodeId, k: usize) -> Neighbours {
+    pub(crate) fn down_nearby(&self, own: NodeId, k: usize) -> Neighbours {
         let half = k.div_euclid(2);
         let mut found = Neighbours::new();
         for direction in [Direction::Ahead, Direction::Behind] {
@@ -195,7 +195,7 @@ impl Ring {
                     Liveness::Down if !found.contains(&id) => found.push(id),
                     Liveness::Down => {}
                 }
-                if live >= half || found.len() >= MOST_FALLEN {
+                if live >= half || found.len() >= MAX_NEARBY_DOWN {
                     break;
                 }
             }

@@ -26,7 +26,7 @@ use crate::wire::fixed;
 /// The number of candidates tried before a member in doubt is accepted as a delegate. If half of
 /// the cluster is in doubt, that happens once in four billion parts. The limit keeps the search
 /// from being O(members) if all are.
-const DRAWN: usize = 32;
+const MAX_DELEGATE_CANDIDATES: usize = 32;
 
 /// The ids from `first` to `last` inclusive. Empty if `last < first`, as in a forged segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -187,7 +187,7 @@ pub(crate) fn divide(
         let start = tree.delegate(part, inside.len());
         let (before, from) = inside.split_at(start.min(inside.len()));
         let mut drawn = from.iter().chain(before);
-        let mut left = DRAWN;
+        let mut left = MAX_DELEGATE_CANDIDATES;
         let takes = |id: &&NodeId| {
             left = left.saturating_sub(1);
             left == 0 || !is_doubted(**id)
@@ -369,7 +369,11 @@ mod tests {
             9,
             "each part is served all the same"
         );
-        assert!(looks.get() <= 9 * DRAWN, "{}", looks.get());
+        assert!(
+            looks.get() <= 9 * MAX_DELEGATE_CANDIDATES,
+            "{}",
+            looks.get()
+        );
     }
 
     #[test]

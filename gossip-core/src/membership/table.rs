@@ -29,7 +29,7 @@ use siphasher::sip::SipHasher13;
 
 use super::buckets::Buckets;
 use super::datacenter::{DatacenterId, Datacenters};
-use super::member::{Condition, Record, Told};
+use super::member::{MemberState, Record, Told};
 use super::region::{Region, SPLIT_BITS};
 use super::ring::{Liveness, Ring};
 use crate::config::DEFAULT_NEIGHBOURS;
@@ -44,7 +44,7 @@ use crate::wire::encryption::ReplayWindow;
 use index::{Index, Slot, position};
 
 /// The number of members above which a cluster counts as large.
-const LARGE: usize = 256;
+const LARGE_CLUSTER_MEMBERS: usize = 256;
 
 /// The member table. See the [module](self).
 #[derive(Debug)]
@@ -63,7 +63,7 @@ pub(crate) struct Table {
     buckets: Buckets,
     state_bytes: usize,
     /// The minimum neighbour count that any member has ever advertised.
-    fewest_neighbours: u8,
+    min_neighbours: u8,
     /// The members changed since the last `take_changes`. `None` unless changes are tracked.
     changes: Option<Vec<NodeId>>,
 }
@@ -83,7 +83,7 @@ impl Table {
             hash: 0,
             buckets: Buckets::new(),
             state_bytes: 0,
-            fewest_neighbours: DEFAULT_NEIGHBOURS,
+            min_neighbours: DEFAULT_NEIGHBOURS,
             changes: None,
         }
     }
@@ -126,7 +126,7 @@ impl Table {
     /// Whether the cluster is large enough for a mass join to be expensive: each tree delivers each
     /// log to each member, and all of them contact the same seeds.
     pub(crate) const fn is_large(&self) -> bool {
-        self.records.len() > LARGE
+        self.records.len() > LARGE_CLUSTER_MEMBERS
     }
 
     /// The bytes of all logs.
@@ -136,8 +136,8 @@ impl Table {
 
     /// The minimum of the default neighbour count and any that a member has ever advertised. It
     /// saves verdicts from reading many logs.
-    pub(crate) const fn fewest_neighbours(&self) -> u8 {
-        self.fewest_neighbours
+    pub(crate) const fn min_neighbours(&self) -> u8 {
+        self.min_neighbours
     }
 
     /// What an origin known up to `frontier` contributes to the hash.
@@ -239,7 +239,7 @@ impl Table {
     /// The datacenter of a member.
     pub(crate) fn datacenter_of(&self, id: NodeId) -> DatacenterId {
         self.get(id)
-            .map_or(DatacenterId::UNSAID, |record| record.datacenter_id)
+            .map_or(DatacenterId::UNNAMED, |record| record.datacenter_id)
     }
 
     /// Whether two members are in the same datacenter.
@@ -269,7 +269,7 @@ impl Table {
 
     /// The number of live members in a known member's datacenter. Reads no record if there is one
     /// datacenter and all members are live.
-    pub(crate) fn live_at_home(&self, id: NodeId) -> usize {
+    pub(crate) fn live_in_datacenter(&self, id: NodeId) -> usize {
         debug_assert!(self.get(id).is_some());
         if self.datacenters.len() == 1 && self.are_all_live() {
             return self.len();
@@ -293,38 +293,41 @@ impl Table {
     }
 
     /// A member's condition, if it is known.
-    pub(crate) fn condition(&self, id: NodeId) -> Option<Condition> {
+    pub(crate) fn condition(&self, id: NodeId) -> Option<MemberState> {
         self.get(id).map(|record| record.condition)
     }
 
     /// Whether a member is known and live.
     pub(crate) fn is_live(&self, id: NodeId) -> bool {
-        self.condition(id) == Some(Condition::Live)
+        self.condition(id) == Some(MemberState::Live)
     }
 
     /// Whether a member is known and down.
     pub(crate) fn is_down(&self, id: NodeId) -> bool {
-        self.condition(id) == Some(Condition::Down)
+        self.condition(id) == Some(MemberState::Down)
     }
 
     /// Whether a member is known, and live or down.
     pub(crate) fn is_living(&self, id: NodeId) -> bool {
-        matches!(self.condition(id), Some(Condition::Live | Condition::Down))
+        matches!(
+            self.condition(id),
+            Some(MemberState::Live | MemberState::Down)
+        )
     }
 
     /// Whether a member is live under this generation.
     pub(crate) fn is_live_under(&self, id: NodeId, generation: Generation) -> bool {
         self.get(id).is_some_and(|record| {
-            record.condition == Condition::Live && record.log.generation() == generation
+            record.condition == MemberState::Live && record.log.generation() == generation
         })
     }
 
     /// Whether a live member has this address. O(members), but fast for seeds, which are usually
     /// among the first records.
     pub(crate) fn lives_at(&self, address: SocketAddr) -> bool {
-        self.records
-            .iter()
-            .any(|record| record.condition == Condition::Live && record.address() == Some(address))
+        self.records.iter().any(|record| {
+            record.condition == MemberState::Live && record.address() == Some(address)
+        })
     }
 
     /// Returns a record for modification. Do not change its log, condition or datacenter through
@@ -366,7 +369,7 @@ impl Table {
     pub(crate) fn ensure(&mut self, id: NodeId, now: Instant) {
         if self.add(id, now) {
             self.datacenters
-                .enter(DatacenterId::UNSAID, Liveness::Live, id, false);
+                .enter(DatacenterId::UNNAMED, Liveness::Live, id, false);
         }
     }
 
@@ -456,7 +459,7 @@ impl Table {
         self.change_log(id, |log| log.apply(claim));
         if is_new {
             // The datacenter is known only once the log is applied.
-            let (datacenter, named) = self.get(id).map_or((DatacenterId::UNSAID, false), seat);
+            let (datacenter, named) = self.get(id).map_or((DatacenterId::UNNAMED, false), seat);
             self.datacenters
                 .enter(datacenter, Liveness::Live, id, named);
         }
@@ -468,9 +471,9 @@ impl Table {
         let Some(record) = self.records.get_mut(position(slot)) else {
             return;
         };
-        self.fewest_neighbours = self.fewest_neighbours.min(record.neighbours());
+        self.min_neighbours = self.min_neighbours.min(record.neighbours());
         let datacenter = match record.datacenter() {
-            None | Some("") => DatacenterId::UNSAID,
+            None | Some("") => DatacenterId::UNNAMED,
             Some(name) => {
                 let [a, b, c, d, ..] = self.index.hash_text(name).to_le_bytes();
                 DatacenterId(u32::from_le_bytes([a, b, c, d]))
@@ -481,17 +484,17 @@ impl Table {
         if to == from {
             return;
         }
-        (record.datacenter_id, record.is_named) = to;
+        (record.datacenter_id, record.is_configured_bridge) = to;
         // A new member is in no datacenter before its first log is applied.
         if let Some(liveness) = liveness(record.condition)
             && self.datacenters.ring(from.0).contains(liveness, record.id)
         {
-            self.datacenters.travel(from, to, liveness, record.id);
+            self.datacenters.move_member(from, to, liveness, record.id);
         }
     }
 
     /// Sets the condition of a known member. Returns whether it changed.
-    pub(crate) fn set_condition(&mut self, id: NodeId, now: Instant, condition: Condition) -> bool {
+    pub(crate) fn set_state(&mut self, id: NodeId, now: Instant, condition: MemberState) -> bool {
         let record = self.get_mut(id);
         debug_assert!(record.is_some(), "only a known member has a condition");
         let Some(record) = record else {
@@ -503,7 +506,7 @@ impl Table {
         }
         record.since = now;
         record.is_doubted = false;
-        if condition == Condition::Removed {
+        if condition == MemberState::Removed {
             (record.told, record.returns) = (Told::Never, false);
         }
         let (datacenter, named) = seat(record);
@@ -526,7 +529,7 @@ impl Table {
 
     /// Drops the member tombstones that satisfy `is_over`. O(members).
     pub(crate) fn prune(&mut self, is_over: impl Fn(&Record) -> bool) {
-        let is_over = |record: &Record| record.condition == Condition::Removed && is_over(record);
+        let is_over = |record: &Record| record.condition == MemberState::Removed && is_over(record);
         let over: Vec<NodeId> = self.iter().filter(|r| is_over(r)).map(|r| r.id).collect();
         if over.is_empty() {
             return;
@@ -579,15 +582,15 @@ fn contribution_of(key: &HashKey, record: &Record) -> u128 {
 
 /// A member's datacenter, and whether it is a configured bridge.
 const fn seat(record: &Record) -> (DatacenterId, bool) {
-    (record.datacenter_id, record.is_named)
+    (record.datacenter_id, record.is_configured_bridge)
 }
 
 /// The ring state for a condition, or `None` if such members are not on a ring.
-const fn liveness(condition: Condition) -> Option<Liveness> {
+const fn liveness(condition: MemberState) -> Option<Liveness> {
     match condition {
-        Condition::Live => Some(Liveness::Live),
-        Condition::Down => Some(Liveness::Down),
-        Condition::Left | Condition::Removed => None,
+        MemberState::Live => Some(Liveness::Live),
+        MemberState::Down => Some(Liveness::Down),
+        MemberState::Left | MemberState::Removed => None,
     }
 }
 

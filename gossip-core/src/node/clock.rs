@@ -19,14 +19,14 @@ use core::time::Duration;
 use super::Node;
 use crate::hlc::Stamp;
 use crate::identity::NodeId;
-use crate::membership::{Condition, Record};
+use crate::membership::{MemberState, Record};
 use crate::time::UnixTime;
 
 impl Node {
     /// Sets the wall clock.
     pub(super) fn set_wall_clock(&mut self, wall: UnixTime) {
         self.context.set_clock(wall);
-        self.put_right();
+        self.recover_from_skew();
     }
 
     /// Handles a sample of a peer's wall clock.
@@ -34,7 +34,7 @@ impl Node {
         self.context.note_peer_clock(peer, wall);
         #[cfg(feature = "map")]
         self.shared_map.on_peer_clock(&self.context, peer, wall);
-        self.put_right();
+        self.recover_from_skew();
     }
 
     /// Whether a time differs from the local clock by more than half of `max_clock_skew`.
@@ -46,7 +46,7 @@ impl Node {
     }
 
     /// Repairs the state that others would reject, if the clock was ahead and is now correct.
-    fn put_right(&mut self) {
+    fn recover_from_skew(&mut self) {
         let context = &mut self.context;
         let now = context.now;
         if !context.clock.ran_ahead(now) {
@@ -77,7 +77,7 @@ impl Node {
         let future = table
             .iter()
             .filter(|record| record.id != own && is_future(record));
-        let present = future.filter(|record| record.condition != Condition::Removed);
+        let present = future.filter(|record| record.condition != MemberState::Removed);
         let present: Vec<NodeId> = present.map(|record| record.id).collect();
         for id in present {
             self.remove(id);

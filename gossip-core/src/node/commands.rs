@@ -7,7 +7,7 @@ use super::{Node, Standing};
 use crate::command::{Command, CommandError, Key};
 use crate::identity::{NodeId, is_reachable};
 use crate::local::attributes;
-use crate::membership::Condition;
+use crate::membership::MemberState;
 use crate::state::attribute::{ADDRESS, encode_address};
 use crate::time::Instant;
 
@@ -20,7 +20,7 @@ impl Node {
         self.advance(now);
         let result = self.on_command(command);
         self.settle();
-        self.carry_out();
+        self.apply_effects();
         result
     }
 
@@ -140,9 +140,9 @@ impl Node {
     /// Removes a member that is down or has left, and stops contacting it.
     fn forget(&mut self, id: NodeId) -> Result<(), CommandError> {
         match self.context.table.condition(id) {
-            None | Some(Condition::Removed) => Err(CommandError::UnknownMember(id)),
-            Some(Condition::Live) => Err(CommandError::MemberAlive(id)),
-            Some(Condition::Down | Condition::Left) => {
+            None | Some(MemberState::Removed) => Err(CommandError::UnknownMember(id)),
+            Some(MemberState::Live) => Err(CommandError::MemberAlive(id)),
+            Some(MemberState::Down | MemberState::Left) => {
                 self.remove(id);
                 self.removal.sought.forget(id);
                 Ok(())

@@ -15,19 +15,19 @@ use crate::membership::region::PARTS;
 use crate::state::log::Log;
 use crate::state::table_hash::{DIGEST, Salt};
 use crate::sync::filter;
-use crate::sync::leg::{FIRST_LEG, SUMMARY};
-use crate::sync::news::{GIVEN, reach_back};
+use crate::sync::leg::{FIRST_EXCHANGE_STEP, SUMMARY};
+use crate::sync::news::{GIVEN, lowest_equivalent_start};
 use crate::time::Instant;
 use crate::trust::Source;
 use crate::wire::datagram::{Encoder, Space, write_heartbeat};
 use crate::wire::message::{
-    DELTA_HEAD, Delta, ExchangeHead, Extent, Item, Message, ModeTag, PushHead, Resume, Split,
-    Summary, write_beat,
+    Delta, ExchangeHead, Extent, Item, MAX_DELTA_HEADER_BYTES, Message, ModeTag, PushHead, Resume,
+    Split, Summary, write_beat,
 };
 
 /// The maximum number of recent changes in a SYN. This keeps it short; the response covers the
 /// rest.
-const RECENTS_IN_SYN: usize = 16;
+const MAX_CHANGES_IN_SYN: usize = 16;
 
 /// A datagram to send.
 #[derive(Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ impl Cut {
 }
 
 /// How much of a planned item was encoded.
-enum Progress {
+enum EncodeProgress {
     /// All of it, or there is nothing to write.
     All,
     /// Nothing: it does not fit.
@@ -93,7 +93,7 @@ impl Node {
             }
             let Lengths { fill, most } = self.lengths(to, &message);
             let most = most.min(buffer.len());
-            let shows_life = message.receiver().is_shown_life();
+            let is_liveness_proof = message.receiver().proves_liveness();
             let is_liveness = message.is_liveness();
             let is_repeated = message.is_repeated();
             let body = self.framing.body(buffer.get_mut(..most)?);
@@ -109,7 +109,7 @@ impl Node {
             #[cfg(feature = "encryption")]
             let life = life.or_else(|| self.keys.seed_at(to));
             let buffer = buffer.get_mut(..most)?;
-            let payload = self.framing.seal(buffer, len, life, shows_life)?;
+            let payload = self.framing.seal(buffer, len, life, is_liveness_proof)?;
             if is_repeated {
                 let (now, interval) = (self.context.now, self.context.config.interval);
                 self.context
@@ -191,7 +191,7 @@ impl Node {
                 mut news,
             } => {
                 let segment = delegation.segment;
-                let told = match self.is_sparing() {
+                let told = match self.uses_single_tree() {
                     true => smallvec::SmallVec::new(),
                     false => self.push.repair.tell(&self.context),
                 };
@@ -235,7 +235,11 @@ impl Node {
         space: Space<'_>,
     ) -> Option<usize> {
         let (address, life) = self.context.locate(to)?;
-        let head = self.head(FIRST_LEG, self.context.config.mode.into(), Extent::Whole);
+        let head = self.head(
+            FIRST_EXCHANGE_STEP,
+            self.context.config.mode.into(),
+            Extent::Whole,
+        );
         let mut encoder = Encoder::new(space, self.context.sender(), head)?;
         if let Some(first) = &first {
             encoder.item(first);
@@ -245,7 +249,7 @@ impl Node {
         }
         let learns = self.local.standing() == Standing::Joining || self.context.table.len() <= 1;
         let loss = self.failure.measured_loss_share();
-        let news = self.sync.news_lasts(&self.context, now, loss);
+        let news = self.sync.advertising_period(&self.context, now, loss);
         let recents = || self.context.recent_changes.since(now, news);
         let has_news = learns || self.sync.is_behind() || recents().next().is_some();
         let (table, issued) = (&self.context.table, self.context.now);
@@ -264,15 +268,15 @@ impl Node {
             self.write_planned(&mut encoder, Planned::Filter(region), Cut::Refused);
         } else if learns && self.list_fits(Region::ALL, &encoder) {
             self.write_list(&mut encoder, Region::ALL);
-        } else if self.starts_with_many() {
+        } else if self.is_mass_startup() {
             self.write_planned(&mut encoder, Planned::Filter(Region::ALL), Cut::Refused);
         } else {
             let pushes = self.context.config.mode == Mode::Push;
-            for (n, id) in recents().take(RECENTS_IN_SYN).enumerate() {
+            for (n, id) in recents().take(MAX_CHANGES_IN_SYN).enumerate() {
                 // In push mode the peer would not request it.
                 if pushes && n < GIVEN {
                     let after = self.context.known(id).1.saturating_sub(1);
-                    let after = reach_back(&self.context, id, after);
+                    let after = lowest_equivalent_start(&self.context, id, after);
                     self.write_delta(&mut encoder, id, after, Cut::Refused);
                 } else {
                     encoder.item(&Item::Summary(self.summary(self.salt(), id)));
@@ -303,14 +307,14 @@ impl Node {
         while let Some(planned) = answer.plan.pop() {
             let cut = Cut::of(&encoder);
             match self.write_planned(&mut encoder, planned, cut) {
-                Progress::All => {}
+                EncodeProgress::All => {}
                 // It will never fit.
-                Progress::Nothing if cut == Cut::Allowed => {}
-                Progress::Nothing => {
+                EncodeProgress::Nothing if cut == Cut::Allowed => {}
+                EncodeProgress::Nothing => {
                     answer.plan.push(planned);
                     break;
                 }
-                Progress::UpTo(rest) => {
+                EncodeProgress::UpTo(rest) => {
                     answer.plan.push(rest);
                     break;
                 }
@@ -329,12 +333,17 @@ impl Node {
     }
 
     /// Encodes one item of a response.
-    fn write_planned(&self, encoder: &mut Encoder<'_>, planned: Planned, cut: Cut) -> Progress {
+    fn write_planned(
+        &self,
+        encoder: &mut Encoder<'_>,
+        planned: Planned,
+        cut: Cut,
+    ) -> EncodeProgress {
         let written = |fits| {
             if fits {
-                Progress::All
+                EncodeProgress::All
             } else {
-                Progress::Nothing
+                EncodeProgress::Nothing
             }
         };
         match planned {
@@ -343,7 +352,7 @@ impl Node {
             }
             Planned::Burial(id) => {
                 let held = self.context.table.get(id);
-                held.map_or(Progress::All, |record| {
+                held.map_or(EncodeProgress::All, |record| {
                     let mut log = record.log.clone();
                     log.bury(self.context.age_of(log.generation()));
                     write_log(encoder, id, &log, 0, cut)
@@ -358,7 +367,7 @@ impl Node {
                 frontier: 0,
             }))),
             Planned::Delta { origin, after } => {
-                let after = reach_back(&self.context, origin, after);
+                let after = lowest_equivalent_start(&self.context, origin, after);
                 self.write_delta(encoder, origin, after, cut)
             }
             Planned::Rest { origin, after } => self.write_delta(encoder, origin, after, cut),
@@ -390,8 +399,8 @@ impl Node {
 
     /// Whether the list of all origins of a region fits.
     fn list_fits(&self, region: Region, encoder: &Encoder<'_>) -> bool {
-        let members = self.context.table.region(region).len();
-        members.saturating_add(1).saturating_mul(SUMMARY) <= encoder.room()
+        let in_region = self.context.table.region(region).len();
+        in_region.saturating_add(1).saturating_mul(SUMMARY) <= encoder.room()
     }
 
     /// Encodes a summary of every origin in a region. The caller has checked that the list fits.
@@ -414,9 +423,9 @@ impl Node {
         origin: NodeId,
         after: u64,
         cut: Cut,
-    ) -> Progress {
+    ) -> EncodeProgress {
         let held = self.context.table.get(origin);
-        held.map_or(Progress::All, |record| {
+        held.map_or(EncodeProgress::All, |record| {
             write_log(encoder, origin, &record.log, after, cut)
         })
     }
@@ -434,9 +443,9 @@ impl Node {
         while let Some((origin, after)) = news.last() {
             // A log larger than a datagram is pushed only in part. The receiver requests the rest.
             let cut = Cut::of(&encoder);
-            let after = reach_back(&self.context, *origin, *after);
+            let after = lowest_equivalent_start(&self.context, *origin, *after);
             let written = self.write_delta(&mut encoder, *origin, after, cut);
-            if matches!(written, Progress::Nothing) && cut == Cut::Refused {
+            if matches!(written, EncodeProgress::Nothing) && cut == Cut::Refused {
                 break;
             }
             news.pop();
@@ -491,17 +500,19 @@ fn write_log(
     log: &Log,
     after: u64,
     cut: Cut,
-) -> Progress {
+) -> EncodeProgress {
     if after >= log.frontier() {
-        return Progress::All;
+        return EncodeProgress::All;
     }
     let entries = log.after(after);
-    let room = encoder.room().saturating_sub(DELTA_HEAD);
-    let most = encoder.room_for_one().saturating_sub(DELTA_HEAD);
+    let room = encoder.room().saturating_sub(MAX_DELTA_HEADER_BYTES);
+    let most = encoder
+        .room_for_one()
+        .saturating_sub(MAX_DELTA_HEADER_BYTES);
     let (part, upto) = if entries.rest().len() <= room {
         (entries.rest(), log.frontier())
     } else if cut == Cut::Refused {
-        return Progress::Nothing;
+        return EncodeProgress::Nothing;
     } else if let (part, Some(upto)) = entries.fitting(room) {
         (part, upto)
     } else if let Some((entry, part)) = entries.with_bytes().next()
@@ -510,7 +521,7 @@ fn write_log(
         // A single entry may exceed the regular fill size.
         (part, entry.version)
     } else {
-        return Progress::Nothing;
+        return EncodeProgress::Nothing;
     };
     let whole = part.len() == entries.rest().len();
     let upto = if whole { log.frontier() } else { upto };
@@ -526,12 +537,12 @@ fn write_log(
     };
     if !encoder.item(&Item::Delta(delta)) {
         debug_assert!(part.is_empty(), "there is room for the entries");
-        return Progress::Nothing;
+        return EncodeProgress::Nothing;
     }
     if whole {
-        Progress::All
+        EncodeProgress::All
     } else {
-        Progress::UpTo(Planned::Rest {
+        EncodeProgress::UpTo(Planned::Rest {
             origin,
             after: upto,
         })

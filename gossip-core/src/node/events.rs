@@ -15,7 +15,7 @@ use crate::context::add;
 use crate::event::Event;
 
 /// The capacity that an empty queue keeps allocated.
-const KEPT: usize = 16;
+const RETAINED_QUEUE_CAPACITY: usize = 16;
 
 /// The queue.
 #[derive(Debug)]
@@ -80,7 +80,7 @@ impl Events {
         self.of_map = self.of_map.saturating_sub(usize::from(is_of_map));
         if self.queue.is_empty() {
             // A joining node reports all members at once, and never needs that capacity again.
-            self.queue.shrink_to(KEPT);
+            self.queue.shrink_to(RETAINED_QUEUE_CAPACITY);
         }
         event
     }
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_the_map_drowns_no_word_about_members() {
+    fn map_overflow_keeps_membership_events() {
         let mut events = Events::new(6);
         events.push(Event::Isolated);
         for _ in 0..100 {

@@ -11,18 +11,20 @@ use crate::context::{Answer, Context, Outgoing, Planned, count};
 use crate::dissemination::{Arrived, note_served};
 use crate::failure::own_votes::LogChange;
 use crate::identity::NodeId;
-use crate::membership::{Condition, Record};
+use crate::membership::{MemberState, Record};
 #[cfg(feature = "map")]
 use crate::shared_map::Peer;
 use crate::state::attribute::{ADDRESS, Declared, VOTES, decode_address};
 use crate::state::entry::Entries;
-use crate::state::log::say_buried;
-use crate::state::room::Room;
+use crate::state::log::has_member_tombstone;
+use crate::state::room::MemoryBudget;
 use crate::state::table_hash::Salt;
-use crate::sync::apply::{Attributes, MemberChange, tell_attributes, tell_status};
-use crate::sync::leg::{FIRST_LEG, LAST_LEG, Learned, OVERTAKING, recognise};
+use crate::sync::apply::{Attributes, MemberChange, emit_attributes, emit_status};
+use crate::sync::leg::{
+    FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP, Learned, MAX_REORDER_DELAY, recognise,
+};
 use crate::sync::staging::Sent;
-use crate::sync::{Sync, Taken};
+use crate::sync::{AntiEntropy, DeltaOutcome};
 use crate::trust::{Action, Source};
 use crate::wire::datagram::Datagram;
 use crate::wire::message::{Delta, ExchangeHead, Item, PushHead, Sender};
@@ -34,7 +36,7 @@ impl Node {
         from: SocketAddr,
         datagram: &Datagram<'_>,
         head: ExchangeHead,
-        room: &mut Room,
+        room: &mut MemoryBudget,
     ) {
         let sender = datagram.sender;
         let source = Source {
@@ -43,12 +45,12 @@ impl Node {
         };
         let echo = datagram.found.echo;
         let has_echoed = echo.and_then(|token| self.on_echo(source, token)).is_some();
-        if head.leg == FIRST_LEG {
+        if head.leg == FIRST_EXCHANGE_STEP {
             self.trust.on_syn_received(&self.context.table, source);
             if echo.is_some() && !has_echoed && self.was_already_answered(from, sender) {
                 return;
             }
-        } else if head.leg == FIRST_LEG + 1 {
+        } else if head.leg == FIRST_EXCHANGE_STEP + 1 {
             self.trust.on_syn_answered(&self.context.table, source);
         }
         if let Some(wall) = datagram
@@ -59,15 +61,15 @@ impl Node {
             self.on_peer_clock(sender.id, wall);
         }
         // Only the receiver of a SYN can echo its token, whichever address it answers from.
-        let is_answer =
-            head.leg > FIRST_LEG && (has_echoed || self.allows(from, sender, Action::Respond));
+        let is_answer = head.leg > FIRST_EXCHANGE_STEP
+            && (has_echoed || self.allows(from, sender, Action::Respond));
         // An exchange that ends here causes no response, so it needs no validation.
         let is_listened_to = is_answer || self.ends_here(datagram, &head);
         if !is_listened_to && !self.allows(from, sender, Action::LargeResponse) {
             return self.challenge(from, sender);
         }
         #[cfg(feature = "map")]
-        if head.leg == FIRST_LEG {
+        if head.leg == FIRST_EXCHANGE_STEP {
             let (map, items) = (datagram.found.map, datagram.items);
             if self.shared_map.agrees(map) {
                 self.shared_map.on_equal_summary(&self.context, sender.id);
@@ -84,13 +86,13 @@ impl Node {
             self.failure.on_learned(self.context.now);
             return self.local.on_learned(&mut self.context);
         }
-        if head.leg == LAST_LEG {
+        if head.leg == LAST_EXCHANGE_STEP {
             self.push.repair.asking.on_answer(&self.context, sender.id);
         }
         if is_answer {
             self.push.note_acquaintance(&self.context, sender.id);
         }
-        let mut leg = Sync::begin_leg(&self.context, from, sender, head);
+        let mut leg = AntiEntropy::begin_step(&self.context, from, sender, head);
         let is_skewed = datagram
             .found
             .clock
@@ -108,8 +110,8 @@ impl Node {
                     leg.applied(&self.context, &delta, before, taken);
                 }
                 // `Full` is valid only in a response.
-                Item::Full(_) if head.leg > FIRST_LEG => {
-                    self.context.tell_refused(sender.id, from);
+                Item::Full(_) if head.leg > FIRST_EXCHANGE_STEP => {
+                    self.context.emit_refused(sender.id, from);
                     self.push.on_refused(sender.id);
                 }
                 item => self.sync.on_item(&mut self.context, &mut leg, item),
@@ -131,14 +133,14 @@ impl Node {
             // Catch-up already requests the rest from other peers.
             Learned::AllSoon if self.sync.is_behind() => {}
             Learned::AllSoon => {
-                let soon = self.context.now.saturating_add(OVERTAKING);
+                let soon = self.context.now.saturating_add(MAX_REORDER_DELAY);
                 self.local.ask_again_at(&mut self.context, soon);
             }
             Learned::Part if leg.brings_news() => self.local.on_news(&mut self.context),
             Learned::Part => {}
         }
         leg.contacted = self.catch_up_address(source);
-        if head.leg == FIRST_LEG {
+        if head.leg == FIRST_EXCHANGE_STEP {
             // The SYN may have introduced its sender.
             self.trust.on_syn_received(&self.context.table, source);
         }
@@ -163,7 +165,7 @@ impl Node {
 
     /// Whether a step is a SYN from a live member with the same table.
     pub(super) fn agrees(&self, sender: Sender, head: &ExchangeHead) -> bool {
-        head.leg == FIRST_LEG
+        head.leg == FIRST_EXCHANGE_STEP
             && head.hash == self.context.table.hash().to_le_bytes()
             && self.failure.is_live(&self.context, sender)
     }
@@ -192,7 +194,7 @@ impl Node {
         from: SocketAddr,
         datagram: &Datagram<'_>,
         head: PushHead,
-        room: &mut Room,
+        room: &mut MemoryBudget,
     ) {
         let sender = datagram.sender;
         let mut arrived = Arrived::default();
@@ -200,15 +202,15 @@ impl Node {
         for item in datagram.items {
             let Item::Delta(delta) = item else { continue };
             let before = self.context.known(delta.origin);
-            let taken = if may_tell_addresses || !tells_new_address(&self.context, &delta) {
+            let taken = if may_tell_addresses || !has_new_address(&self.context, &delta) {
                 self.on_delta(&delta, Sent::Alone, room)
             } else if delta.origin == sender.id {
                 self.challenge(from, sender);
                 continue;
             } else {
-                Taken::Lacks
+                DeltaOutcome::Lacks
             };
-            if taken == Taken::Lacks {
+            if taken == DeltaOutcome::Lacks {
                 let known = (delta.generation, delta.frontier);
                 let repair = &mut self.push.repair;
                 repair.note(&mut self.context, delta.origin, known, sender.id);
@@ -248,7 +250,7 @@ impl Node {
     }
 
     /// Handles a delta from an exchange step or a push.
-    fn on_delta(&mut self, delta: &Delta<'_>, sent: Sent, room: &mut Room) -> Taken {
+    fn on_delta(&mut self, delta: &Delta<'_>, sent: Sent, room: &mut MemoryBudget) -> DeltaOutcome {
         let context = &mut self.context;
         if !is_admitted(context, delta) {
             count(&mut context.metrics.refused_members);
@@ -256,20 +258,20 @@ impl Node {
             if context.admits(delta.origin) {
                 self.note_excluded_advertised(addresses_in(delta));
             }
-            return Taken::Done;
+            return DeltaOutcome::Done;
         }
         let known = context.known(delta.origin);
         if delta.origin == context.own {
             self.local.on_own_delta(context, delta);
-            return Taken::Done;
+            return DeltaOutcome::Done;
         }
         if (delta.generation, delta.frontier) <= known {
-            return Taken::Done;
+            return DeltaOutcome::Done;
         }
-        let is_burial = say_buried(Entries::new(delta.entries));
-        if is_burial && !self.failure.believes_removal(context, delta.origin) {
-            tell_of_removal(context, delta.origin);
-            return Taken::Done;
+        let is_burial = has_member_tombstone(Entries::new(delta.entries));
+        if is_burial && !self.failure.accepts_removal(context, delta.origin) {
+            send_member_tombstone(context, delta.origin);
+            return DeltaOutcome::Done;
         }
         let is_pruned = known.1 == 0 && self.removal.is_pruned(context, delta);
         let (taken, change) = self.sync.accept(context, delta, sent, is_pruned, room);
@@ -293,7 +295,7 @@ impl Node {
             let (generation, _) = context.known(id);
             self.failure.on_restart(context, id, generation);
             let before = change.old.generation();
-            self.failure.note_return(context, id, before);
+            self.failure.record_restart(context, id, before);
             if let Some(record) = context.table.get(id) {
                 self.trust.on_restart(record);
             }
@@ -311,18 +313,18 @@ impl Node {
         for vote in against_own {
             self.local.refute(context, &vote);
         }
-        if change.was != Condition::Removed {
+        if change.was != MemberState::Removed {
             self.failure.on_progress(context, id);
         }
         #[cfg(feature = "queries")]
         self.queries.asking.review(context, Some(id));
         let record = context.table.get(id);
-        let told = record.map(|record| self.failure.told_generation(record));
-        let attributes = tell_status(context, change, told.unwrap_or_default());
-        self.failure.note_untold(context, id);
+        let told = record.map(|record| self.failure.reported_generation(record));
+        let attributes = emit_status(context, change, told.unwrap_or_default());
+        self.failure.record_unreported(context, id);
         self.introduce(Some(id));
         if attributes == Attributes::Told {
-            tell_attributes(&mut self.context, id, &change.old);
+            emit_attributes(&mut self.context, id, &change.old);
         }
         if !change.is_removed {
             self.local
@@ -335,8 +337,8 @@ impl Node {
 }
 
 /// Sends a member its tombstone. If it is alive, it refutes the removal (N11).
-fn tell_of_removal(context: &mut Context, id: NodeId) {
-    let burial = Answer::unasked(id, LAST_LEG, vec![Planned::Burial(id)], 1);
+fn send_member_tombstone(context: &mut Context, id: NodeId) {
+    let burial = Answer::unasked(id, LAST_EXCHANGE_STEP, vec![Planned::Burial(id)], 1);
     context.send(Outgoing::Answer(burial));
 }
 
@@ -347,7 +349,7 @@ fn addresses_in(delta: &Delta<'_>) -> impl Iterator<Item = SocketAddr> {
 }
 
 /// Whether a delta contains an address other than the member's known one.
-fn tells_new_address(context: &Context, delta: &Delta<'_>) -> bool {
+fn has_new_address(context: &Context, delta: &Delta<'_>) -> bool {
     let known = context.table.get(delta.origin).and_then(Record::address);
     addresses_in(delta).any(|address| known != Some(address))
 }
@@ -356,6 +358,6 @@ fn tells_new_address(context: &Context, delta: &Delta<'_>) -> bool {
 fn is_admitted(context: &Context, delta: &Delta<'_>) -> bool {
     let admit = &context.config.admit;
     context.admits(delta.origin)
-        && (admit.is_everywhere()
+        && (admit.admits_all_addresses()
             || addresses_in(delta).all(|at| at == context.address || admit.admits_address(at)))
 }

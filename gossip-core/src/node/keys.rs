@@ -16,7 +16,7 @@ use crate::config::secret::{Encryption, MAX_KEYS, SecretKey};
 use crate::context::{Outgoing, Receiver, count};
 use crate::event::Event;
 use crate::membership::Record;
-use crate::state::room::Room;
+use crate::state::room::MemoryBudget;
 use crate::time::Instant;
 use crate::trust::Source;
 use crate::wire::datagram::Datagram;
@@ -25,13 +25,13 @@ use crate::wire::message::{Message, Sender};
 
 /// The number of this process's latest generations that are accepted as addressee. After a raise,
 /// peers use the earlier one until they learn of it.
-const LIVES: usize = 4;
+const MAX_OWN_ADDRESSEES: usize = 4;
 
 /// The maximum number of seeds whose id and generation are remembered.
-const SEEDS: usize = 32;
+const MAX_KNOWN_SEEDS: usize = 32;
 
 /// The minimum number of intervals between two mismatch events.
-const QUIET: u32 = 60;
+const MISMATCH_REPORT_INTERVALS: u32 = 60;
 
 /// A node's encryption state, apart from its keys.
 #[derive(Debug, Default)]
@@ -39,7 +39,7 @@ pub(super) struct Keys {
     /// The decryption buffer, reused to avoid allocation.
     pub(super) plaintext: Vec<u8>,
     /// The generations of this process that peers may address, oldest first.
-    lives: heapless::Deque<Addressee, LIVES>,
+    lives: heapless::Deque<Addressee, MAX_OWN_ADDRESSEES>,
     /// The senders that responded from addresses with no known id, oldest first.
     seeds: Vec<(SocketAddr, Sender)>,
     /// The address and time of the last [`Event::EncryptionMismatch`] since the keys changed.
@@ -48,7 +48,7 @@ pub(super) struct Keys {
 
 impl Keys {
     /// Adds a generation of this node as a valid addressee.
-    pub(super) fn begin_life(&mut self, life: Sender) {
+    pub(super) fn add_generation(&mut self, life: Sender) {
         if self.lives.is_full() {
             self.lives.pop_front();
         }
@@ -59,7 +59,7 @@ impl Keys {
     /// Records the sender that responded from an address.
     pub(super) fn note_seed(&mut self, address: SocketAddr, life: Sender) {
         self.seeds.retain(|(known, _)| *known != address);
-        if self.seeds.len() >= SEEDS {
+        if self.seeds.len() >= MAX_KNOWN_SEEDS {
             self.seeds.remove(0);
         }
         self.seeds.push((address, life));
@@ -80,9 +80,12 @@ impl Node {
     /// Reports a datagram of this cluster that no key decrypts, or plaintext that is not allowed.
     ///
     /// The likely cause is a misconfigured node. After the first report, only another IP address is
-    /// reported, at most once per `QUIET` intervals.
-    pub(super) fn tell_mismatch(&mut self, address: SocketAddr) {
-        let (now, quiet) = (self.context.now, self.context.intervals(QUIET));
+    /// reported, at most once per `MISMATCH_REPORT_INTERVALS` intervals.
+    pub(super) fn emit_encryption_mismatch(&mut self, address: SocketAddr) {
+        let (now, quiet) = (
+            self.context.now,
+            self.context.intervals(MISMATCH_REPORT_INTERVALS),
+        );
         let is_due = self.keys.mismatch.is_none_or(|(told, at)| {
             told.ip() != address.ip() && now.saturating_since(at) >= quiet
         });
@@ -97,7 +100,7 @@ impl Node {
         &mut self,
         from: SocketAddr,
         datagram: Datagram<'_>,
-        room: Room,
+        room: MemoryBudget,
         Seal { to, sequence }: Seal,
     ) {
         if !self.keys.is_for_this_node(to) {
@@ -211,7 +214,8 @@ impl Node {
         sequence: u64,
     ) -> Option<Arrival> {
         let may_be_forgotten = self.may_be_forgotten(datagram.sender);
-        let (context, sender) = (&mut self.context, datagram.sender);
+        let sender = datagram.sender;
+        let context = &mut self.context;
         let arrived = context.table.arrived(sender.id, sender.generation)?;
         let arrival = match arrived.is_new() && may_be_forgotten {
             true => Arrival::Leap,

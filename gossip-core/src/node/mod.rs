@@ -74,7 +74,7 @@ use crate::event::Event;
 use crate::failure::Failure;
 use crate::hlc::Clock;
 use crate::identity::{Generation, Identity};
-use crate::local::{Farewell, Local, attributes, settings};
+use crate::local::{LeaveStep, Local, attributes, settings};
 use crate::membership::Table;
 use crate::membership::removal::Removal;
 #[cfg(feature = "queries")]
@@ -88,7 +88,7 @@ use crate::state::attribute::{
 };
 use crate::state::log::Log;
 use crate::state::table_hash::HashKey;
-use crate::sync::Sync;
+use crate::sync::AntiEntropy;
 use crate::time::{Instant, UnixTime};
 use crate::trust::Trust;
 #[cfg(feature = "encryption")]
@@ -129,7 +129,7 @@ pub use view::{Member, Status, Vote};
 pub struct Node {
     context: Context,
     failure: Failure,
-    sync: Sync,
+    sync: AntiEntropy,
     push: Push,
     removal: Removal,
     local: Local,
@@ -193,7 +193,7 @@ impl Node {
         table.change_log(own, |held| *held = log);
         let mut node = Self {
             failure: Failure::new(&config),
-            sync: Sync::default(),
+            sync: AntiEntropy::default(),
             push: Push::default(),
             removal: Removal::default(),
             local: Local::new(),
@@ -233,11 +233,11 @@ impl Node {
         let first = now.saturating_add(phase);
         context.timers.set(Timer::Heartbeat, Some(first));
         #[cfg(feature = "encryption")]
-        node.keys.begin_life(context.sender());
+        node.keys.add_generation(context.sender());
         node.local.begin_joining(context);
         node.on_round();
         node.settle();
-        node.carry_out();
+        node.apply_effects();
         Ok(node)
     }
 
@@ -278,7 +278,7 @@ impl Node {
             }
             self.keys.plaintext = room;
         }
-        self.carry_out();
+        self.apply_effects();
     }
 
     /// Runs all timers that are due. Early, late and spurious calls are harmless. Afterwards,
@@ -296,7 +296,7 @@ impl Node {
             self.shared_map.work(&mut self.context);
         }
         self.settle();
-        self.carry_out();
+        self.apply_effects();
         let now = self.context.now;
         debug_assert!(
             self.poll_timeout()
@@ -339,7 +339,7 @@ impl Node {
 
     /// Whether pushes may use one tree and omit summaries (P8g): the cluster is churning, there is
     /// no loss, and no recent failure that a single tree might pass through.
-    fn is_sparing(&self) -> bool {
+    fn uses_single_tree(&self) -> bool {
         self.context.churns()
             && self.failure.measures_no_loss()
             && !self.failure.has_anybody_just_fallen_silent(&self.context)
@@ -347,9 +347,9 @@ impl Node {
 
     /// Pushes this node's new writes and forwards queued updates.
     fn flush(&mut self) {
-        let is_sparing = self.is_sparing();
+        let uses_single_tree = self.uses_single_tree();
         let votes = self.failure.votes();
-        self.push.flush(&mut self.context, votes, is_sparing);
+        self.push.flush(&mut self.context, votes, uses_single_tree);
         // This must come last, because it re-arms the timer if writes remain.
         #[cfg(feature = "map")]
         self.shared_map.flush(&mut self.context, votes);
@@ -357,7 +357,7 @@ impl Node {
 
     /// The next step of leaving is due.
     fn on_leave_due(&mut self) {
-        if self.local.on_leave_due(&mut self.context) == Farewell::Silent {
+        if self.local.on_leave_due(&mut self.context) == LeaveStep::Silent {
             return;
         }
         let votes = self.failure.votes();

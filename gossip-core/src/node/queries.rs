@@ -6,7 +6,7 @@ use super::{Node, Standing};
 use crate::command::{CommandError, Value};
 use crate::context::{Outgoing, QueryOutgoing};
 use crate::identity::NodeId;
-use crate::query::{AnswerToken, Reply, Said};
+use crate::query::{AnswerToken, QueryRequest, Reply};
 use crate::trust::{Action, Source};
 use crate::wire::datagram::read_question;
 use crate::wire::message::{Sender, Ticket};
@@ -26,7 +26,7 @@ impl Node {
         let Some((name, payload)) = read_question(question).filter(|_| is_up) else {
             return;
         };
-        let said = Said {
+        let said = QueryRequest {
             ticket,
             left,
             name,
@@ -39,7 +39,7 @@ impl Node {
     }
 
     /// Keeps a member's request until it has validated `address` (Q5).
-    fn defer_question(&mut self, address: SocketAddr, sender: Sender, said: Said<'_>) {
+    fn defer_question(&mut self, address: SocketAddr, sender: Sender, said: QueryRequest<'_>) {
         let Sender { id, generation } = sender;
         if self.context.table.is_live_under(id, generation) {
             // A duplicate must not outlast the record of its original (Q4).
@@ -64,7 +64,7 @@ impl Node {
         released
     }
 
-    fn accept_question(&mut self, from: SocketAddr, asker: Sender, said: Said<'_>) {
+    fn accept_question(&mut self, from: SocketAddr, asker: Sender, said: QueryRequest<'_>) {
         self.queries.deferred.remove(asker, said.ticket);
         let answering = &mut self.queries.answering;
         if let Some(reply) = answering.on_question(&mut self.context, from, asker, said) {

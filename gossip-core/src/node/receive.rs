@@ -6,8 +6,8 @@ use super::Node;
 use crate::context::{Outgoing, Receiver, count};
 use crate::failure::Sign;
 use crate::local::NameClaim;
-use crate::state::room::Room;
-use crate::sync::leg::{FIRST_LEG, LAST_LEG};
+use crate::state::room::MemoryBudget;
+use crate::sync::leg::{FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP};
 #[cfg(feature = "map")]
 use crate::trust::Action;
 use crate::trust::Source;
@@ -27,10 +27,10 @@ impl Node {
         self.note_refused(from, refused, datagram);
         #[cfg(feature = "encryption")]
         if matches!(refused, Refused::Key | Refused::Plaintext) {
-            self.tell_mismatch(from);
+            self.emit_encryption_mismatch(from);
         }
         if let Refused::Version(version) = refused {
-            self.context.tell_version(from, version);
+            self.context.emit_version_mismatch(from, version);
         }
         let dropped = &mut self.context.metrics.dropped;
         count(match refused {
@@ -71,7 +71,7 @@ impl Node {
         }
         let skipped = &mut self.context.metrics.items_skipped;
         *skipped = skipped.saturating_add(datagram.found.skipped);
-        let room = Room::of(opened.body.len());
+        let room = MemoryBudget::of(opened.body.len());
         #[cfg(feature = "encryption")]
         if let Some(seal) = opened.seal {
             return self.on_sealed(from, datagram, room, seal);
@@ -84,24 +84,25 @@ impl Node {
         &mut self,
         from: SocketAddr,
         datagram: Datagram<'_>,
-        room: Room,
+        room: MemoryBudget,
         weight: Weight,
     ) {
         if datagram.sender.id == self.context.own {
             return self.on_own_id(from, datagram);
         }
         if weight == Weight::Full {
-            self.on_life(&datagram);
+            self.on_liveness(&datagram);
         }
         self.on_message(from, datagram, room, weight);
         self.settle();
     }
 
     /// Records a datagram as evidence that its sender is alive.
-    fn on_life(&mut self, datagram: &Datagram<'_>) {
-        let (context, sender) = (&mut self.context, datagram.sender);
-        self.failure.on_life(context, sender, sign_of(datagram));
-        self.sync.relocations.on_life(context, sender);
+    fn on_liveness(&mut self, datagram: &Datagram<'_>) {
+        let sender = datagram.sender;
+        let context = &mut self.context;
+        self.failure.on_liveness(context, sender, sign_of(datagram));
+        self.sync.relocations.on_liveness(context, sender);
         if self.sync.begin_healing(context, sender) {
             self.failure.ping_silent(context);
         }
@@ -115,7 +116,7 @@ impl Node {
         &mut self,
         from: SocketAddr,
         datagram: Datagram<'_>,
-        mut room: Room,
+        mut room: MemoryBudget,
         weight: Weight,
     ) {
         let sender = datagram.sender;
@@ -272,11 +273,12 @@ pub(super) const fn sign_of(datagram: &Datagram<'_>) -> Sign {
         Message::Exchange(_) if datagram.found.echo.is_some() => Sign::Hearing,
         // The second-to-last step is also used for push repair requests, which are not responses.
         Message::Exchange(head)
-            if head.leg > FIRST_LEG && head.leg.saturating_add(1) != LAST_LEG =>
+            if head.leg > FIRST_EXCHANGE_STEP
+                && head.leg.saturating_add(1) != LAST_EXCHANGE_STEP =>
         {
             Sign::Hearing
         }
-        Message::Ping { token } if *token & 1 == 1 => Sign::PingInTurn,
+        Message::Ping { token } if *token & 1 == 1 => Sign::ReciprocalPing,
         Message::Ping { .. } | Message::PathProbe { .. } => Sign::Question,
         Message::Exchange(_)
         | Message::Push(_)

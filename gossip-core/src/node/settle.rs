@@ -8,14 +8,14 @@ use crate::failure::introductions::Acquaintance;
 use crate::identity::{Generation, NodeId};
 use crate::local::{Standing, raise_generation};
 use crate::state::log::Log;
-use crate::sync::apply::tell_attributes;
+use crate::sync::apply::emit_attributes;
 
 /// The maximum number of recomputation passes per input.
 ///
 /// One pass can make other state stale: verdicts change the neighbours, which change the deadlines
 /// and this node's votes. Verdicts can also make themselves stale when one recovery leads to
 /// others, but the next evaluation is rate-limited, so the chain ends well before this bound.
-const MAX_PASSES: usize = 8;
+const MAX_SETTLE_PASSES: usize = 8;
 
 impl Node {
     /// Recomputes the state that an input has made stale.
@@ -38,7 +38,7 @@ impl Node {
         }
         let mut deferred = None;
         let mut is_settled = false;
-        for _ in 0..MAX_PASSES {
+        for _ in 0..MAX_SETTLE_PASSES {
             let Stale {
                 generation,
                 neighbours,
@@ -54,7 +54,10 @@ impl Node {
                 self.queries.asking.review(&mut self.context, None);
             }
             if verdicts {
-                deferred = self.failure.draw_verdicts(&mut self.context).or(deferred);
+                deferred = self
+                    .failure
+                    .evaluate_verdicts(&mut self.context)
+                    .or(deferred);
             }
             if own_votes {
                 self.failure.publish_votes(&mut self.context);
@@ -75,11 +78,11 @@ impl Node {
         }
         let introduces_at = self.failure.next_introductions();
         let is_told = deferred.is_none() && introduces_at.is_none();
-        if is_told && self.local.tell_joined(&mut self.context) {
+        if is_told && self.local.emit_joined(&mut self.context) {
             #[cfg(feature = "map")]
             self.shared_map.on_joined(&mut self.context);
         }
-        let vote_counts_at = self.failure.pass_counting_votes(now);
+        let vote_counts_at = self.failure.next_effective_vote(now);
         let next = deferred.into_iter().chain(vote_counts_at);
         let introduces_at = introduces_at.filter(|at| *at > now);
         let next = next.chain(introduces_at).min();
@@ -95,9 +98,9 @@ impl Node {
             return;
         }
         let context = &mut self.context;
-        for id in self.failure.introducible(context, one) {
+        for id in self.failure.ready_to_report(context, one) {
             if self.failure.introduce(context, id) == Acquaintance::New {
-                tell_attributes(context, id, &Log::new(Generation::ZERO));
+                emit_attributes(context, id, &Log::new(Generation::ZERO));
             }
         }
     }
@@ -106,14 +109,14 @@ impl Node {
     pub(super) fn raise_generation(&mut self) {
         raise_generation(&mut self.context);
         #[cfg(feature = "encryption")]
-        self.keys.begin_life(self.context.sender());
+        self.keys.add_generation(self.context.sender());
         self.push.begin_anew();
         #[cfg(feature = "map")]
         self.shared_map.reopen(self.context.generation);
     }
 
     /// Moves the recorded messages and events to their queues, in order.
-    pub(super) fn carry_out(&mut self) {
+    pub(super) fn apply_effects(&mut self) {
         for message in self.context.drain_messages() {
             self.outbox.push(message);
         }

@@ -12,7 +12,7 @@ use crate::command::{Key, Value};
 use crate::config::Config;
 use crate::hlc::Stamp;
 use crate::identity::{Generation, Identity, NodeId};
-use crate::membership::Condition;
+use crate::membership::MemberState;
 use crate::rng::below;
 #[cfg(feature = "map")]
 use crate::shared_map::replica::StoredReplica;
@@ -22,13 +22,13 @@ use crate::time::{Instant, UnixTime};
 use crate::wire::codec;
 
 /// The maximum time between two writes of the latest stamp.
-const STAMP: Duration = Duration::from_secs(60);
+const STAMP_STORE_PERIOD: Duration = Duration::from_secs(60);
 
 /// Intervals between two scans of the members' addresses.
-const ADDRESSES: u32 = 10;
+const ADDRESS_SCAN_INTERVALS: u32 = 10;
 
 /// The store keeps this many members that were not seen since the start, plus one per known member.
-const UNKNOWN: usize = 64;
+const MAX_UNSEEN_STORED_MEMBERS: usize = 64;
 
 /// What the store holds apart from the map, for detecting changes.
 #[derive(Debug, Default)]
@@ -195,7 +195,7 @@ impl Node {
         self.store_attributes(&mut stored, &mut batch);
         self.store_addresses(&mut stored, &mut batch);
         let stamp = self.context.clock.next(self.context.now);
-        let is_late = stamp.time() >= stored.stamp.time().saturating_add(STAMP);
+        let is_late = stamp.time() >= stored.stamp.time().saturating_add(STAMP_STORE_PERIOD);
         if !batch.is_empty() || is_late {
             stored.stamp = stamp;
             batch.put(RecordKey::Stamp, &stamp.to_bits().to_be_bytes());
@@ -241,7 +241,7 @@ impl Node {
         if let Some((at, members)) = stored.looked {
             // Store new members promptly, because all nodes may be killed just after they have met.
             let wait = match table.len() == members {
-                true => ADDRESSES,
+                true => ADDRESS_SCAN_INTERVALS,
                 false => u32::from(table.is_large()),
             };
             if now.saturating_since(at) < self.context.intervals(wait) {
@@ -250,14 +250,14 @@ impl Node {
         }
         stored.looked = Some((now, table.len()));
         let mut unknown = 0_usize;
-        let most = table.len().saturating_add(UNKNOWN);
+        let most = table.len().saturating_add(MAX_UNSEEN_STORED_MEMBERS);
         stored.addresses.retain(|id, _| {
             let stays = table.get(*id).map_or_else(
                 || {
                     unknown = unknown.saturating_add(1);
                     unknown <= most
                 },
-                |record| record.condition != Condition::Removed,
+                |record| record.condition != MemberState::Removed,
             );
             if !stays {
                 batch.remove(RecordKey::Member(*id));
@@ -265,7 +265,7 @@ impl Node {
             stays
         });
         for record in table.iter() {
-            if record.condition != Condition::Removed
+            if record.condition != MemberState::Removed
                 && let Some(address) = record.address()
                 && stored.addresses.insert(record.id, address) != Some(address)
             {

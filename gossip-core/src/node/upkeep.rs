@@ -6,7 +6,7 @@ use super::{Node, Standing};
 use crate::config::{DEFAULT_NEIGHBOURS, Dissemination, Mode};
 use crate::context::Timer;
 use crate::identity::NodeId;
-use crate::membership::Condition;
+use crate::membership::MemberState;
 use crate::membership::peers::{Peers, Seeds, choose};
 use crate::membership::removal::{self, Removal, due_prune_time, may_return};
 use crate::sync::leg;
@@ -14,28 +14,28 @@ use crate::time::{Instant, part};
 
 /// The length of a node's startup phase, in intervals. After a full shutdown, a member that starts
 /// within it is still found immediately.
-const LATE: u64 = 10;
+const STARTUP_INTERVALS: u64 = 10;
 
 /// Rounds per interval during a mass startup (N2b). With two, one in 25 starts of 100 nodes takes
 /// over 4 s at delays of up to 900 ms.
-const ROUNDS_WITH_MANY: u32 = 3;
+const MASS_STARTUP_ROUNDS: u32 = 3;
 
 /// Intervals without a log change after which a node is idle.
-const REST: u32 = 8;
+const IDLE_AFTER_INTERVALS: u32 = 8;
 
 /// The maximum messages in an idle round: SYNs to a member, a seed and a bridge, and one spare.
-const ROUND_AT_REST: usize = 4;
+const IDLE_ROUND_MESSAGES: usize = 4;
 
 impl Node {
     /// Runs a round: starts its exchanges and does all periodic maintenance.
     pub(super) fn on_round(&mut self) {
         let next = self.next_round();
         self.context.timers.set(Timer::Round, Some(next));
-        if self.has_come_to_rest() {
+        if self.has_become_idle() {
             self.trim();
         }
         self.sync.begin_round();
-        self.meet_peers();
+        self.start_exchanges();
         let enough = self.failure.loss_now(&self.context).pings();
         self.context.search_paths(enough);
         self.local.end_broadcasts(&mut self.context);
@@ -52,14 +52,18 @@ impl Node {
     }
 
     /// Whether this is one of the first two or three idle rounds.
-    fn has_come_to_rest(&self) -> bool {
+    fn has_become_idle(&self) -> bool {
         let changes = |intervals| self.context.changed_within(intervals);
-        changes(REST + 2).next().is_some() && changes(REST).next().is_none()
+        changes(IDLE_AFTER_INTERVALS + 2).next().is_some()
+            && changes(IDLE_AFTER_INTERVALS).next().is_none()
     }
 
     /// Releases the memory that a join or a partition needed.
     fn trim(&mut self) {
-        let messages = self.failure.neighbours().saturating_add(ROUND_AT_REST);
+        let messages = self
+            .failure
+            .neighbours()
+            .saturating_add(IDLE_ROUND_MESSAGES);
         self.context.trim(messages);
         self.outbox.trim(messages);
         self.events.trim();
@@ -75,8 +79,8 @@ impl Node {
         let is_alone = self.local.standing() == Standing::Joining && context.table.live_len() <= 1;
         let parts = if is_alone {
             self.sync.haste()
-        } else if self.starts_with_many() {
-            ROUNDS_WITH_MANY
+        } else if self.is_mass_startup() {
+            MASS_STARTUP_ROUNDS
         } else {
             return next;
         };
@@ -87,9 +91,9 @@ impl Node {
     /// Whether this is a mass startup (N2b): the node has just started, and more logs change than a
     /// SYN can advertise. Pushes reach only known members, so it must pull. A table that exceeds
     /// one step is left to catch-up instead.
-    pub(super) fn starts_with_many(&self) -> bool {
+    pub(super) fn is_mass_startup(&self) -> bool {
         let context = &self.context;
-        self.failure.beats() < LATE
+        self.failure.beats() < STARTUP_INTERVALS
             && context.config.mode != Mode::Push
             && !context.table.is_large()
             && context.table.state_bytes() <= leg::capacity(context)
@@ -131,22 +135,22 @@ impl Node {
     /// Sends this interval's heartbeats. If the round contacts no member, one of them is a SYN.
     pub(super) fn on_heartbeat_due(&mut self) {
         let met = match self.fanout() {
-            0 => self.failure.neighbour_to_meet(&self.context),
+            0 => self.failure.idle_exchange_peer(&self.context),
             _ => None,
         };
         self.failure.on_heartbeat_due(&mut self.context, met);
     }
 
     /// Starts exchanges with this round's peers.
-    fn meet_peers(&mut self) {
+    fn start_exchanges(&mut self) {
         let fanout = self.fanout();
         let awaits_others = self.awaits_others();
         let context = &mut self.context;
         let Peers {
             live,
             down,
-            live_abroad,
-            down_abroad,
+            live_remote,
+            down_remote,
             seeds,
             removed,
         } = choose(
@@ -158,12 +162,12 @@ impl Node {
             &mut context.rng,
         );
         let down = down.filter(|id| may_return(context, *id));
-        let down_abroad = down_abroad.filter(|id| may_return(context, *id));
+        let down_remote = down_remote.filter(|id| may_return(context, *id));
         let here = live.into_iter().chain(down);
-        for id in here.chain(live_abroad).chain(down_abroad) {
+        for id in here.chain(live_remote).chain(down_remote) {
             context.begin_exchange_with(id);
         }
-        if let Some(id) = down_abroad {
+        if let Some(id) = down_remote {
             // With an equal table it would not answer the SYN, and it may never initiate an
             // exchange.
             context.ping(id);
@@ -196,7 +200,7 @@ impl Node {
     /// Whether this node has just started, so that members that stopped with it may still be
     /// starting. One that has lost its store can only be found by the others.
     fn awaits_others(&self) -> bool {
-        self.local.standing() == Standing::Joining || self.failure.beats() < LATE
+        self.local.standing() == Standing::Joining || self.failure.beats() < STARTUP_INTERVALS
     }
 
     /// Checks the next few records: removes members that are due, and collects old attribute
@@ -211,7 +215,7 @@ impl Node {
             };
             let id = record.id;
             let is_due = match record.condition {
-                Condition::Down => self.failure.is_removable(&self.context, record),
+                MemberState::Down => self.failure.is_removable(&self.context, record),
                 _ => removal::has_left_for_long(&self.context, record),
             };
             if is_due {

@@ -15,7 +15,7 @@ use crate::local::broadcast::{Broadcast, held};
 #[cfg(feature = "map")]
 use crate::map::Reading;
 use crate::membership::ring::Liveness;
-use crate::membership::{Condition, Record, Told};
+use crate::membership::{MemberState, Record, Told};
 use crate::metrics::Metrics;
 #[cfg(any(all(test, feature = "map"), feature = "unstable"))]
 use crate::shared_map::replica::Map;
@@ -124,8 +124,8 @@ impl<'a> Member<'a> {
     #[must_use]
     pub fn status(&self) -> Status {
         match (self.record.condition, self.record.declared()) {
-            (Condition::Down, _) => Status::Down,
-            (Condition::Left | Condition::Removed, _) | (_, Declared::Left) => Status::Left,
+            (MemberState::Down, _) => Status::Down,
+            (MemberState::Left | MemberState::Removed, _) | (_, Declared::Left) => Status::Left,
             (_, Declared::Up) if self.is_unproven() => Status::Joining,
             _ if self
                 .node
@@ -300,7 +300,7 @@ impl Node {
         self.context
             .table
             .iter()
-            .filter(|record| record.condition != Condition::Removed)
+            .filter(|record| record.condition != MemberState::Removed)
             .map(|record| Member { node: self, record })
     }
 
@@ -308,7 +308,7 @@ impl Node {
     #[must_use]
     pub fn member(&self, id: NodeId) -> Option<Member<'_>> {
         let record = self.context.table.get(id)?;
-        (record.condition != Condition::Removed).then_some(Member { node: self, record })
+        (record.condition != MemberState::Removed).then_some(Member { node: self, record })
     }
 
     /// The current phi of a ring neighbour: `-log10` of the probability that its next message

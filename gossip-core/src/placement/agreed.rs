@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_acts_by_a_ring_once_all_show_it() {
+    fn a_ring_is_adopted_once_all_advertise_it() {
         let identity = Identity::new("a", "10.0.0.1:7946".parse().unwrap()).unwrap();
         let wall = UnixTime::from_millis(1);
         let now = Instant::ORIGIN;

@@ -350,7 +350,7 @@ fn a_member_and_the_metrics_are_read_back() {
 }
 
 #[test]
-fn what_is_no_legal_data_is_refused() {
+fn invalid_data_is_rejected() {
     assert!(from_str::<Key>(r#""""#).is_err());
     assert!(from_str::<Name>(&format!("\"{}\"", "x".repeat(256))).is_err());
     assert!(from_str::<NodeId>(r#""123""#).is_err());

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::{AnswerToken, LONGEST};
+use super::{AnswerToken, MAX_QUERY_TIMEOUT};
 use crate::command::{CommandError, Key, Value};
 use crate::context::{Context, count};
 use crate::event::Event;
@@ -16,13 +16,13 @@ use crate::time::Instant;
 use crate::wire::message::{Sender, Ticket};
 
 /// The maximum number of remembered requests. Further ones are counted and dropped.
-const MOST: usize = 1024;
+const MAX_REMEMBERED_REQUESTS: usize = 1024;
 
 /// The maximum total size of cached answers. Beyond it, the oldest is evicted and not sent again.
-const MOST_BYTES: usize = 65_536;
+const MAX_CACHED_ANSWER_BYTES: usize = 65_536;
 
 /// The number of intervals after its deadline for which a request is recognised as a duplicate.
-const LINGERS: u32 = 10;
+const REQUEST_LINGER_INTERVALS: u32 = 10;
 
 /// The requests that this node has received. See the [module](self).
 #[derive(Debug, Default)]
@@ -58,7 +58,7 @@ enum Answer {
 
 /// A decoded request.
 #[derive(Debug)]
-pub(crate) struct Said<'a> {
+pub(crate) struct QueryRequest<'a> {
     pub(crate) ticket: Ticket,
     /// The milliseconds left for the answer.
     pub(crate) left: u16,
@@ -84,7 +84,7 @@ impl Answering {
         context: &mut Context,
         address: SocketAddr,
         asker: Sender,
-        said: Said<'_>,
+        said: QueryRequest<'_>,
     ) -> Option<Reply> {
         let is_known = |question: &&mut Question| question.is(asker, said.ticket);
         if let Some(question) = self.questions.iter_mut().find(is_known) {
@@ -92,12 +92,12 @@ impl Answering {
             return question.reply();
         }
         self.forget(context);
-        if self.questions.len() >= MOST {
+        if self.questions.len() >= MAX_REMEMBERED_REQUESTS {
             count(&mut context.metrics.questions_refused);
             return None;
         }
         let payload = Value::new(said.payload).ok()?;
-        let left = Duration::from_millis(said.left.into()).min(LONGEST);
+        let left = Duration::from_millis(said.left.into()).min(MAX_QUERY_TIMEOUT);
         self.questions.push(Question {
             asker,
             address,
@@ -146,12 +146,12 @@ impl Answering {
         Ok(reply)
     }
 
-    /// Evicts the oldest answers, except `but`, until the rest fit in `MOST_BYTES`.
+    /// Evicts the oldest answers, except `but`, until the rest fit in `MAX_CACHED_ANSWER_BYTES`.
     fn bound(&mut self, but: AnswerToken) {
         let sizes = self.questions.iter().map(|question| question.kept());
         let mut held: usize = sizes.fold(0, usize::saturating_add);
         for question in &mut self.questions {
-            if held <= MOST_BYTES {
+            if held <= MAX_CACHED_ANSWER_BYTES {
                 break;
             }
             if question.kept() > 0 && question.ticket != but.ticket {
@@ -208,7 +208,7 @@ impl Answering {
 
     /// Drops expired answers, and forgets requests whose duplicates can no longer arrive.
     pub(crate) fn forget(&mut self, context: &Context) {
-        let (now, lingers) = (context.now, context.intervals(LINGERS));
+        let (now, lingers) = (context.now, context.intervals(REQUEST_LINGER_INTERVALS));
         self.questions
             .retain(|question| now < question.until.saturating_add(lingers));
         for question in &mut self.questions {

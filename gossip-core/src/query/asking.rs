@@ -10,33 +10,33 @@ use core::time::Duration;
 
 use rand_core::Rng;
 
-use super::{LONGEST, MAX_QUERIES, QueryId, Targets};
+use super::{MAX_QUERIES, MAX_QUERY_TIMEOUT, QueryId, Targets};
 use crate::command::{CommandError, Key, Value};
 use crate::context::{Context, Outgoing, QueryOutgoing, Timer};
 use crate::event::Event;
 use crate::identity::NodeId;
-use crate::membership::{Condition, Record, Table, Told};
+use crate::membership::{MemberState, Record, Table, Told};
 use crate::state::attribute::Declared;
 use crate::time::{Instant, part};
 use crate::wire::message::{Sender, TICKET, Ticket};
 
-/// The maximum number of requests sent per [`PAUSE`]: 1,000 in 50 ms.
-const BATCH: usize = 40;
-const PAUSE: Duration = Duration::from_millis(2);
+/// The maximum number of requests sent per [`QUERY_BATCH_PAUSE`]: 1,000 in 50 ms.
+const MAX_REQUESTS_PER_PAUSE: usize = 40;
+const QUERY_BATCH_PAUSE: Duration = Duration::from_millis(2);
 
 /// The initial RTT estimate and its deviation.
-const FIRST_TRIP: Duration = Duration::from_millis(100);
-const FIRST_DEVIATION: Duration = Duration::from_millis(25);
+const INITIAL_QUERY_RTT: Duration = Duration::from_millis(100);
+const INITIAL_QUERY_RTT_DEVIATION: Duration = Duration::from_millis(25);
 
 /// The bounds on the timeout before the first retransmission.
-const SHORTEST_PATIENCE: Duration = Duration::from_millis(50);
-const LONGEST_PATIENCE: Duration = Duration::from_secs(1);
+const MIN_QUERY_RTO: Duration = Duration::from_millis(50);
+const MAX_QUERY_RTO: Duration = Duration::from_secs(1);
 
 /// The open queries. See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Asking {
     open: Vec<Query>,
-    trip: Trip,
+    rtt: QueryRtt,
     /// No request is sent before this time.
     pauses_until: Instant,
 }
@@ -59,11 +59,11 @@ struct Query {
 #[derive(Debug)]
 struct Target {
     id: NodeId,
-    state: State,
+    state: TargetState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum TargetState {
     /// The request has been sent `times` times, most recently at `at`.
     Awaited { times: u8, at: Instant },
     /// It has answered.
@@ -105,7 +105,7 @@ impl Asking {
             secret,
             name,
             payload,
-            until: context.now.saturating_add(timeout.min(LONGEST)),
+            until: context.now.saturating_add(timeout.min(MAX_QUERY_TIMEOUT)),
             targets,
             awaited,
         });
@@ -129,27 +129,31 @@ impl Asking {
             query.awaited == 0 || query.until <= now
         });
         let now = context.now;
-        let mut left = if self.pauses_until <= now { BATCH } else { 0 };
+        let mut left = if self.pauses_until <= now {
+            MAX_REQUESTS_PER_PAUSE
+        } else {
+            0
+        };
         let mut next: Option<Instant> = None;
         for query in &mut self.open {
             let secret = query.secret;
             for (place, target) in query.targets.iter_mut().enumerate() {
-                let State::Awaited { times, at } = &mut target.state else {
+                let TargetState::Awaited { times, at } = &mut target.state else {
                     continue;
                 };
-                let mut due = at.saturating_add(self.trip.patience(*times));
+                let mut due = at.saturating_add(self.rtt.timeout_after(*times));
                 if due <= now && left > 0 {
                     left = left.saturating_sub(1);
                     (*times, *at) = (times.saturating_add(1), now);
-                    due = now.saturating_add(self.trip.patience(*times));
+                    due = now.saturating_add(self.rtt.timeout_after(*times));
                     let (to, ticket) = (target.id, ticket(place, secret));
                     context.send(Outgoing::Query(QueryOutgoing::Ask { to, ticket }));
                 }
                 next = Some(next.map_or(due, |next| next.min(due)));
             }
         }
-        if left < BATCH && self.pauses_until <= now {
-            self.pauses_until = now.saturating_add(PAUSE);
+        if left < MAX_REQUESTS_PER_PAUSE && self.pauses_until <= now {
+            self.pauses_until = now.saturating_add(QUERY_BATCH_PAUSE);
         }
         let next = next.map(|next| next.max(self.pauses_until));
         let ends = self.open.iter().map(|query| query.until);
@@ -188,14 +192,14 @@ impl Asking {
         let Ok(payload) = Value::new(payload) else {
             return;
         };
-        match core::mem::replace(&mut target.state, State::Answered) {
-            State::Answered => return,
-            State::Gone => {}
-            State::Awaited { times, at } => {
+        match core::mem::replace(&mut target.state, TargetState::Answered) {
+            TargetState::Answered => return,
+            TargetState::Gone => {}
+            TargetState::Awaited { times, at } => {
                 query.awaited = query.awaited.saturating_sub(1);
                 // The RTT of a retransmitted request is ambiguous (Karn and Partridge 1987).
                 if times == 1 {
-                    self.trip.note(context.now.saturating_since(at));
+                    self.rtt.note(context.now.saturating_since(at));
                 }
             }
         }
@@ -215,7 +219,7 @@ impl Asking {
             for target in &mut query.targets {
                 let is_meant = one.is_none_or(|one| one == target.id);
                 if is_meant && target.is_awaited() && has_gone(context.table.get(target.id)) {
-                    target.state = State::Gone;
+                    target.state = TargetState::Gone;
                     query.awaited = query.awaited.saturating_sub(1);
                 }
             }
@@ -235,7 +239,7 @@ impl Asking {
         }
         let now = context.now;
         for query in self.open.extract_if(.., |query| is_over(query, now)) {
-            let has_answered = |target: &&Target| target.state == State::Answered;
+            let has_answered = |target: &&Target| target.state == TargetState::Answered;
             let answered = query.targets.iter().filter(has_answered).count();
             let missing = query.targets.iter().filter(|target| !has_answered(target));
             context.tell(Event::QueryDone {
@@ -264,7 +268,7 @@ impl Asking {
 
 impl Target {
     const fn is_awaited(&self) -> bool {
-        matches!(self.state, State::Awaited { .. })
+        matches!(self.state, TargetState::Awaited { .. })
     }
 }
 
@@ -288,7 +292,7 @@ fn choose(context: &Context, targets: &Targets) -> Vec<Target> {
     // Match the views, so that no member is awaited that was never reported as up.
     let is_up = |record: &Record| {
         record.id != own
-            && record.condition == Condition::Live
+            && record.condition == MemberState::Live
             && record.declared() == Declared::Up
             && record.told == Told::Up
     };
@@ -312,9 +316,9 @@ fn choose(context: &Context, targets: &Targets) -> Vec<Target> {
         let can_be_asked = table.get(id).is_some_and(is_up) && u16::try_from(place).is_ok();
         let (times, at) = (0, Instant::ORIGIN);
         let state = if can_be_asked {
-            State::Awaited { times, at }
+            TargetState::Awaited { times, at }
         } else {
-            State::Gone
+            TargetState::Gone
         };
         Target { id, state }
     };
@@ -324,43 +328,45 @@ fn choose(context: &Context, targets: &Targets) -> Vec<Target> {
 /// Whether a member can no longer answer. One that has restarted still can.
 fn has_gone(record: Option<&Record>) -> bool {
     record.is_none_or(|record| {
-        record.condition != Condition::Live
+        record.condition != MemberState::Live
             || matches!(record.declared(), Declared::Leaving | Declared::Left)
     })
 }
 
 /// An RTT estimator for queries, including the time that applications take to answer.
 #[derive(Debug)]
-struct Trip {
-    usual: Duration,
+struct QueryRtt {
+    smoothed: Duration,
     /// The mean deviation.
     deviation: Duration,
 }
 
-impl Default for Trip {
+impl Default for QueryRtt {
     fn default() -> Self {
         Self {
-            usual: FIRST_TRIP,
-            deviation: FIRST_DEVIATION,
+            smoothed: INITIAL_QUERY_RTT,
+            deviation: INITIAL_QUERY_RTT_DEVIATION,
         }
     }
 }
 
-impl Trip {
+impl QueryRtt {
     /// Adds an RTT sample.
-    fn note(&mut self, trip: Duration) {
-        let off = trip.abs_diff(self.usual);
+    fn note(&mut self, rtt: Duration) {
+        let off = rtt.abs_diff(self.smoothed);
         self.deviation = part(self.deviation.saturating_mul(3).saturating_add(off), 4);
-        self.usual = part(self.usual.saturating_mul(7).saturating_add(trip), 8);
+        self.smoothed = part(self.smoothed.saturating_mul(7).saturating_add(rtt), 8);
     }
 
     /// The timeout after a request has been sent `times` times. Zero if it has not been sent.
-    fn patience(&self, times: u8) -> Duration {
+    fn timeout_after(&self, times: u8) -> Duration {
         let Some(doublings) = times.checked_sub(1) else {
             return Duration::ZERO;
         };
-        let once = self.usual.saturating_add(self.deviation.saturating_mul(4));
-        let once = once.clamp(SHORTEST_PATIENCE, LONGEST_PATIENCE);
+        let once = self
+            .smoothed
+            .saturating_add(self.deviation.saturating_mul(4));
+        let once = once.clamp(MIN_QUERY_RTO, MAX_QUERY_RTO);
         let doubled = 1_u32.checked_shl(doublings.into()).unwrap_or(u32::MAX);
         once.saturating_mul(doubled)
     }

@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{LONGEST, Said};
+use super::{MAX_QUERY_TIMEOUT, QueryRequest};
 use crate::command::{Key, Value};
 use crate::time::Instant;
 use crate::trust::Source;
@@ -35,7 +35,7 @@ impl Deferred {
         &mut self,
         now: Instant,
         source: Source,
-        said: Said<'_>,
+        said: QueryRequest<'_>,
         latest: Option<Instant>,
     ) {
         let Ok(payload) = Value::new(said.payload) else {
@@ -45,7 +45,8 @@ impl Deferred {
         if self.0.len() >= MAX_DEFERRED {
             self.0.remove(0);
         }
-        let until = now.saturating_add(Duration::from_millis(said.left.into()).min(LONGEST));
+        let until =
+            now.saturating_add(Duration::from_millis(said.left.into()).min(MAX_QUERY_TIMEOUT));
         self.0.push(Request {
             source,
             ticket: said.ticket,
@@ -79,9 +80,9 @@ impl Deferred {
 
 impl Request {
     /// The request as if it arrived now.
-    pub(crate) fn said(&self, now: Instant) -> Said<'_> {
+    pub(crate) fn said(&self, now: Instant) -> QueryRequest<'_> {
         let left = self.until.saturating_since(now).as_millis();
-        Said {
+        QueryRequest {
             ticket: self.ticket,
             left: u16::try_from(left).unwrap_or(u16::MAX),
             name: self.name.clone(),
@@ -105,8 +106,8 @@ mod tests {
         Source { address, sender }
     }
 
-    fn said(ticket: u8) -> Said<'static> {
-        Said {
+    fn said(ticket: u8) -> QueryRequest<'static> {
+        QueryRequest {
             ticket: Ticket([ticket; 6]),
             left: 1000,
             name: Key::new("who").unwrap(),

@@ -46,7 +46,7 @@ use crate::wire::{
     message::Message,
 };
 #[cfg(feature = "queries")]
-pub(crate) use answering::{Answering, Reply, Said};
+pub(crate) use answering::{Answering, QueryRequest, Reply};
 #[cfg(feature = "queries")]
 pub(crate) use asking::Asking;
 #[cfg(feature = "queries")]
@@ -59,7 +59,7 @@ pub const MAX_QUERIES: usize = 16;
 
 /// The maximum [`timeout`](crate::Command::Query::timeout). Longer ones are clamped to it.
 #[cfg(feature = "queries")]
-const LONGEST: Duration = Duration::from_secs(60);
+const MAX_QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An id that the application assigns to a query, to match its events. It must be unique among the
 /// node's open queries.

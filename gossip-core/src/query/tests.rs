@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use std::string::String;
 
-use super::answering::{Answering, Reply, Said};
+use super::answering::{Answering, QueryRequest, Reply};
 use super::asking::Asking;
 use super::{AnswerToken, MAX_QUERIES, QueryId, Targets};
 use crate::command::{CommandError, Key, MAX_VALUE, Value};
@@ -12,7 +12,7 @@ use crate::context::testing::{address, at, context, generation, log_of};
 use crate::context::{Context, Outgoing, QueryOutgoing, Timer};
 use crate::event::Event;
 use crate::identity::NodeId;
-use crate::membership::Condition;
+use crate::membership::MemberState;
 use crate::state::attribute::Declared;
 use crate::wire::message::{Sender, Ticket};
 
@@ -71,7 +71,7 @@ fn told(context: &mut Context) -> Vec<String> {
 }
 
 #[test]
-fn targets_are_asked_in_batches_and_again_until_they_answer() {
+fn requests_are_paced_and_retransmitted() {
     let mut context = context(|_| ());
     for number in 1..=100 {
         context.learn(number);
@@ -103,7 +103,7 @@ fn targets_are_asked_in_batches_and_again_until_they_answer() {
 }
 
 #[test]
-fn an_answer_counts_once_and_only_from_whom_was_asked() {
+fn an_answer_counts_once_and_only_from_its_target() {
     let mut context = context(|_| ());
     let (one, other) = (context.learn(1), context.learn(2));
     let mut asking = Asking::default();
@@ -132,14 +132,14 @@ fn an_answer_counts_once_and_only_from_whom_was_asked() {
 }
 
 #[test]
-fn who_goes_is_awaited_no_longer_and_who_starts_again_is() {
+fn departed_targets_are_not_awaited_but_restarted_ones_are() {
     let mut context = context(|_| ());
     let [down, leaving, again] = [1, 2, 3].map(|number| context.learn(number));
     let mut asking = Asking::default();
     begin(&mut asking, &mut context, 1, &Targets::All).unwrap();
     let tickets = asked(&mut context);
     let now = context.now;
-    context.table.set_condition(down, now, Condition::Down);
+    context.table.set_state(down, now, MemberState::Down);
     for (id, declared) in [(leaving, Declared::Leaving), (again, Declared::Joining)] {
         let number = u16::try_from(id.as_u64()).unwrap();
         let log = log_of(generation(), number, declared);
@@ -158,11 +158,11 @@ fn who_goes_is_awaited_no_longer_and_who_starts_again_is() {
 }
 
 #[test]
-fn some_are_asked_and_who_is_not_up_is_missing_at_once() {
+fn targets_that_are_not_up_are_missing_immediately() {
     let mut context = context(|_| ());
     let [one, other, down] = [1, 2, 3].map(|number| context.learn(number));
     let now = context.now;
-    context.table.set_condition(down, now, Condition::Down);
+    context.table.set_state(down, now, MemberState::Down);
     let shows = |log: &mut crate::state::log::Log| log.write(0, b"role", Some(b"db"));
     context.table.change_log(other, shows);
     context.table.change_log(down, shows);
@@ -224,7 +224,7 @@ fn ask(
         id: NodeId::from_u64(ASKER.into()),
         generation: generation(),
     };
-    let said = Said {
+    let said = QueryRequest {
         ticket: Ticket([number, 0, 0, 0, 0, 0]),
         left: 2000,
         name: key("who"),
@@ -243,7 +243,7 @@ fn questions(context: &mut Context) -> Vec<AnswerToken> {
 }
 
 #[test]
-fn a_question_is_told_once_and_its_answer_is_repeated_until_its_time_is_over() {
+fn a_request_is_emitted_once_and_its_answer_cached() {
     let mut context = context(|_| ());
     let mut answering = Answering::default();
     assert_eq!(ask(&mut answering, &mut context, 1, b""), None);
@@ -277,7 +277,7 @@ fn a_question_is_told_once_and_its_answer_is_repeated_until_its_time_is_over() {
 }
 
 #[test]
-fn an_answer_longer_than_its_question_waits_for_a_proof() {
+fn a_long_answer_waits_for_address_validation() {
     let mut context = context(|_| ());
     let mut answering = Answering::default();
     ask(&mut answering, &mut context, 1, b"12");
@@ -299,7 +299,7 @@ fn an_answer_longer_than_its_question_waits_for_a_proof() {
 }
 
 #[test]
-fn what_is_remembered_of_questions_is_bounded() {
+fn remembered_requests_are_bounded() {
     let mut context = context(|_| ());
     let mut answering = Answering::default();
     let answer = "a".repeat(MAX_VALUE);
@@ -317,7 +317,7 @@ fn what_is_remembered_of_questions_is_bounded() {
         generation: generation(),
     };
     for number in 100..1100 {
-        let said = Said {
+        let said = QueryRequest {
             ticket: Ticket([0; 6]),
             left: 2000,
             name: key("who"),

@@ -7,7 +7,7 @@ use alloc::collections::BTreeSet;
 
 use crate::context::Context;
 use crate::identity::NodeId;
-use crate::membership::Condition;
+use crate::membership::MemberState;
 use crate::time::UnixTime;
 
 /// Collects confirmations of one target time after another.
@@ -51,5 +51,5 @@ impl ClockQuorum {
 
 fn is_member(context: &Context, id: NodeId) -> bool {
     let condition = context.table.condition(id);
-    id != context.own && matches!(condition, Some(Condition::Live | Condition::Down))
+    id != context.own && matches!(condition, Some(MemberState::Live | MemberState::Down))
 }

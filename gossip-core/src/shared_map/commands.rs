@@ -27,7 +27,7 @@ enum Siblings {
 }
 
 /// How a write with this policy treats existing siblings.
-fn several(policy: Policy) -> Siblings {
+fn sibling_rule(policy: Policy) -> Siblings {
     match policy {
         Policy::LastWriteWins | Policy::KeepSiblings => Siblings::Refuse,
         Policy::Merge => Siblings::Replace,
@@ -62,7 +62,7 @@ impl SharedMap {
             policy,
             lifetime,
         };
-        self.write(context, key, put, several(policy))
+        self.write(context, key, put, sibling_rule(policy))
     }
 
     /// Adds to a counter.
@@ -85,7 +85,7 @@ impl SharedMap {
         let Some(policy) = self.policy_of(key) else {
             return Ok(());
         };
-        self.write(context, key, Put::delete(policy), several(policy))
+        self.write(context, key, Put::delete(policy), sibling_rule(policy))
     }
 
     /// Replaces all siblings.
@@ -170,7 +170,7 @@ impl SharedMap {
         }
         self.reclaim.enforce_limit(context, &mut self.map);
         context.flush_soon();
-        self.tell_changes(context);
+        self.emit_changes(context);
         Ok(())
     }
 
@@ -195,7 +195,7 @@ impl SharedMap {
     }
 
     /// Emits events for the replica's queued changes.
-    pub(super) fn tell_changes(&mut self, context: &mut Context) {
+    pub(super) fn emit_changes(&mut self, context: &mut Context) {
         while let Some(change) = self.map.poll_change() {
             if !self.is_watched(&change) {
                 continue;

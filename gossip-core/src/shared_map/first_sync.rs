@@ -15,13 +15,13 @@ use super::replica::Map;
 use crate::context::Context;
 use crate::identity::NodeId;
 use crate::local::readiness::MapSync;
-use crate::membership::{Condition, Record, Table};
+use crate::membership::{MemberState, Record, Table};
 use crate::rng::below;
 use crate::time::UnixTime;
 
 /// The number of rounds after which a node treats its map as complete although no synced member has
 /// answered. The older members may be built without a map.
-const MOST_ROUNDS: u8 = 30;
+const MAX_FIRST_SYNC_ROUNDS: u8 = 30;
 
 /// The rounds without a delta in transit after which an equal digest confirms a late sync. Until
 /// then the peer may be another late node that is waiting for the same map.
@@ -109,14 +109,14 @@ impl FirstSync {
         if let Self::Unconfirmed(rounds) = *self {
             *self = match context.table.live_len() {
                 ..=1 => Self::Unconfirmed(0),
-                _ if rounds >= MOST_ROUNDS => Self::Done,
+                _ if rounds >= MAX_FIRST_SYNC_ROUNDS => Self::Done,
                 _ => Self::Unconfirmed(rounds.saturating_add(1)),
             };
         }
         let (Self::Asking(rounds, asked), false) = (self, map.is_synced()) else {
             return None;
         };
-        if *rounds >= MOST_ROUNDS || is_oldest(context) {
+        if *rounds >= MAX_FIRST_SYNC_ROUNDS || is_oldest(context) {
             map.set_synced();
             return None;
         }
@@ -138,7 +138,7 @@ fn is_oldest(context: &Context) -> bool {
 /// The sort key that puts the oldest member first, and members that are not up last.
 fn age(table: &Table, id: NodeId) -> (UnixTime, NodeId) {
     let record = table.get(id);
-    let live = record.filter(|record| record.condition == Condition::Live);
+    let live = record.filter(|record| record.condition == MemberState::Live);
     let since = live.and_then(Record::up_since);
     (since.unwrap_or(NOT_UP), id)
 }
@@ -147,10 +147,8 @@ fn age(table: &Table, id: NodeId) -> (UnixTime, NodeId) {
 /// none is older. The synced state thus spreads in at most `log2(members)` steps, each of at most
 /// two rounds.
 fn whom_to_ask(context: &mut Context) -> Option<NodeId> {
-    let Context {
-        table, rng, own, ..
-    } = context;
-    let (own, bridges) = (*own, table.datacenters());
+    let (table, own) = (&context.table, context.own);
+    let (rng, bridges) = (&mut context.rng, table.datacenters());
     let is_bridge = bridges.bridges_of(table.datacenter_of(own)).contains(&own);
     let abroad = bridges.bridges().live().iter().filter(|_| is_bridge);
     let reached = table.home(own).live().iter().chain(abroad).copied();
@@ -174,7 +172,7 @@ mod tests {
     use crate::shared_map::replica::Origin;
 
     #[test]
-    fn where_no_older_member_answers_a_node_takes_its_map_for_the_whole_after_thirty_rounds() {
+    fn first_sync_times_out_after_thirty_rounds() {
         let mut context = context(|_| ());
         let older = context.learn(1);
         assert!(
@@ -186,7 +184,7 @@ mod tests {
         let mut first_sync = FirstSync::Joining;
         assert_eq!(first_sync.next(&mut context, &mut map), None);
         first_sync.begin();
-        for _ in 0..MOST_ROUNDS {
+        for _ in 0..MAX_FIRST_SYNC_ROUNDS {
             let asked = first_sync.next(&mut context, &mut map);
             assert_eq!(asked, Some(older));
             assert!(!first_sync.ends(&context, &map));
@@ -210,11 +208,11 @@ mod tests {
     #[test]
     fn a_sync_that_ended_alone_is_confirmed_thirty_rounds_after_a_member_is_found() {
         let (mut context, mut map, mut first_sync) = synced_alone();
-        for _ in 0..2 * MOST_ROUNDS {
+        for _ in 0..2 * MAX_FIRST_SYNC_ROUNDS {
             assert_eq!(first_sync.next(&mut context, &mut map), None);
         }
         context.learn(1);
-        for _ in 0..=MOST_ROUNDS {
+        for _ in 0..=MAX_FIRST_SYNC_ROUNDS {
             assert_eq!(first_sync.progress(&map), MapSync::Unconfirmed);
             assert_eq!(first_sync.next(&mut context, &mut map), None);
         }
@@ -248,7 +246,7 @@ mod tests {
         let mut map = Map::new(Origin { id, generation }, "", 0);
         let mut first_sync = FirstSync::Asking(0, None);
         let mut next = || first_sync.next(&mut context, &mut map).unwrap();
-        for _ in 0..MOST_ROUNDS / 2 {
+        for _ in 0..MAX_FIRST_SYNC_ROUNDS / 2 {
             let (first, second) = (next(), next());
             assert_eq!(first, second);
             assert!(older[..5].contains(&first), "{first}");

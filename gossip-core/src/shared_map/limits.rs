@@ -6,7 +6,7 @@ use super::replica::{ApplyLimits, Map};
 use crate::context::Context;
 use crate::hlc::Stamp;
 use crate::identity::NodeId;
-use crate::state::room::Room;
+use crate::state::room::MemoryBudget;
 
 /// The configured `max_map`, in bytes.
 pub(super) fn max_map(context: &Context) -> usize {
@@ -16,20 +16,20 @@ pub(super) fn max_map(context: &Context) -> usize {
 /// The limits for a chunk of this length.
 pub(super) fn limits(context: &Context, bytes: usize) -> ApplyLimits {
     // Allow `max_tombstones` each for empty logs and pruned origins.
-    let of_the_gone = context.config.max_tombstones.saturating_mul(2);
-    let of_the_gone = usize::try_from(of_the_gone).unwrap_or(usize::MAX);
+    let departed_logs = context.config.max_tombstones.saturating_mul(2);
+    let departed_logs = usize::try_from(departed_logs).unwrap_or(usize::MAX);
     ApplyLimits {
         stamp: context.clock.limit(context.now),
         // The sides of a partition fill their maps independently, and a new node must be able to
         // load the merged result (M12c).
         bytes: max_map(context).saturating_mul(4),
-        logs: context.table.len().saturating_add(of_the_gone),
-        room: Room::of(bytes).left(),
+        logs: context.table.len().saturating_add(departed_logs),
+        room: MemoryBudget::of(bytes).left(),
     }
 }
 
 /// The size up to which the map accepts pushed values: twice `max_map`.
-pub(super) fn most_with_runs(context: &Context) -> usize {
+pub(super) fn max_bytes_with_pushes(context: &Context) -> usize {
     max_map(context).saturating_mul(2)
 }
 

@@ -6,9 +6,9 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use super::first_sync::FirstSync;
-use super::limits::{most_with_runs, refuse_stamp};
-use super::pushing::{Pushing, TREE};
-use super::receiving::{PULL_FRONTIERS, Receiving};
+use super::limits::{max_bytes_with_pushes, refuse_stamp};
+use super::pushing::{PRIMARY_TREE, Pushing};
+use super::receiving::{MAX_PULL_FRONTIERS, Receiving};
 use super::reclaim::Reclaim;
 use super::repair::Repair;
 #[cfg(feature = "store")]
@@ -28,7 +28,7 @@ use crate::failure::votes::Votes;
 use crate::hlc::Stamp;
 use crate::identity::{Generation, NodeId};
 use crate::local::readiness::MapSync;
-use crate::state::room::Room;
+use crate::state::room::MemoryBudget;
 #[cfg(feature = "store")]
 use crate::store::{RestoreError, StoreBatch};
 use crate::time::{Instant, UnixTime};
@@ -36,8 +36,8 @@ use crate::wire::datagram::{Encoder, Items};
 use crate::wire::message::{Item, MapSummary, ModeTag, PushHead};
 
 /// The maximum number of batches pushed at once, and the delay before the next ones: 2 MB/s.
-const RUNS: usize = 8;
-const PACE: Duration = Duration::from_millis(5);
+const MAX_BATCHES_PER_FLUSH: usize = 8;
+const FLUSH_PACE: Duration = Duration::from_millis(5);
 
 /// A node's shared map component. See the [module](super).
 #[derive(Debug)]
@@ -148,11 +148,11 @@ impl SharedMap {
     /// Starts the initial sync once this node has joined.
     pub(crate) fn on_joined(&mut self, context: &mut Context) {
         self.first_sync.begin();
-        self.go_on_syncing(context);
+        self.continue_first_sync(context);
     }
 
     /// Requests the initial sync from a member, unless the map is synced or a delta is in progress.
-    fn go_on_syncing(&mut self, context: &mut Context) {
+    fn continue_first_sync(&mut self, context: &mut Context) {
         if self.overflow_peers() > 0 {
             self.first_sync.extend();
         }
@@ -161,7 +161,7 @@ impl SharedMap {
         } else if let Some(member) = self.first_sync.next(context, &mut self.map) {
             self.ask_for_delta(context, member);
         }
-        self.tell_synced(context);
+        self.emit_synced(context);
     }
 
     /// Asks a member for a delta, if its address is known.
@@ -169,25 +169,25 @@ impl SharedMap {
         if !self.map.is_busy()
             && let Some((to, Some(life))) = context.locate(Receiver::Member(member))
         {
-            let recent = self.sending.recent(&self.map, PULL_FRONTIERS);
+            let recent = self.sending.recent(&self.map, MAX_PULL_FRONTIERS);
             self.receiving.ask(context, to, life.into(), recent);
         }
     }
 
     /// Emits `MapSynced` once the initial sync completes.
-    fn tell_synced(&mut self, context: &mut Context) {
+    fn emit_synced(&mut self, context: &mut Context) {
         if self.first_sync.ends(context, &self.map) {
             context.tell(Event::MapSynced);
         }
     }
 
     /// Runs one round: resumes a stalled delta, expires values and collects garbage. `enough` is as
-    /// in [`Receiving::urge`].
+    /// in [`Receiving::resume_stalled`].
     pub(crate) fn tend(&mut self, context: &mut Context, enough: Option<u32>) {
         self.sending.begin_round(&self.map);
         self.repair.begin_round(&mut self.map);
         if !self.map.is_busy() {
-            self.receiving.urge(context, enough);
+            self.receiving.resume_stalled(context, enough);
         }
         self.receiving.overflow.on_round(context.now);
         self.sending.sessions.follow_deaths(&self.map);
@@ -198,8 +198,8 @@ impl SharedMap {
         if self.map.has_unpushed() {
             context.flush_soon();
         }
-        self.tell_changes(context);
-        self.go_on_syncing(context);
+        self.emit_changes(context);
+        self.continue_first_sync(context);
     }
 
     /// Handles the retransmission timeout of the delta in progress.
@@ -256,8 +256,8 @@ impl SharedMap {
         if self.map.has_unpushed() {
             context.flush_soon();
         }
-        self.tell_changes(context);
-        self.tell_synced(context);
+        self.emit_changes(context);
+        self.emit_synced(context);
     }
 
     fn work_on_map(&mut self, context: &mut Context) {
@@ -291,7 +291,7 @@ impl SharedMap {
         }
         self.pushing.pass_on(context, votes);
         if self.map.has_unpushed() {
-            let next = context.now.saturating_add(PACE);
+            let next = context.now.saturating_add(FLUSH_PACE);
             context.timers.advance(Timer::Flush, next);
         }
     }
@@ -300,7 +300,7 @@ impl SharedMap {
     fn take_written(&mut self, context: &mut Context) -> Vec<SharedRun> {
         let (usual, most) = (context.entries_limit(), context.entry_limit());
         let mut runs = Vec::new();
-        while runs.len() < RUNS {
+        while runs.len() < MAX_BATCHES_PER_FLUSH {
             let Some(run) = self.map.poll_push(usual, most, &mut self.buffer) else {
                 context.metrics.map_pushes_skipped = self.map.skipped_pushes();
                 break;
@@ -319,7 +319,7 @@ impl SharedMap {
         peer: Peer,
         head: PushHead,
         items: Items<'_>,
-        room: &mut Room,
+        room: &mut MemoryBudget,
     ) {
         for item in items {
             match item {
@@ -338,7 +338,7 @@ impl SharedMap {
             }
         }
         self.pushing.pass_on_when_due(context, votes);
-        self.tell_changes(context);
+        self.emit_changes(context);
     }
 
     /// Handles the response to a repair request. Forwards the batches that are still fresh (M10f).
@@ -348,28 +348,30 @@ impl SharedMap {
         votes: &Votes,
         peer: Peer,
         items: Items<'_>,
-        room: &mut Room,
+        room: &mut MemoryBudget,
     ) {
         self.repair.asking.on_answer(context, peer.origin.id);
-        let segment = served(context, TREE).filter(|_| context.is_eager());
+        let segment = served(context, PRIMARY_TREE).filter(|_| context.is_eager());
         let head = segment.map(|segment| PushHead {
-            tree: TREE,
+            tree: PRIMARY_TREE,
             segment,
         });
         for item in items {
             let Item::MapRun(run) = item else { continue };
             let taken = self.on_run(context, peer, &run, None, room);
             if taken.pushed == Pushed::Applied {
-                self.repair.note_coming(context, run.origin);
+                self.repair.on_response_progress(context, run.origin);
             }
-            let goes_on = head.filter(|_| taken.is_new && is_new_to_all(context, &run));
+            let goes_on = head.filter(|_| taken.is_new && is_fresh(context, &run));
             if let Some(head) = goes_on {
-                self.repair.runs.note_served(run.origin, run.upto, TREE);
+                self.repair
+                    .runs
+                    .note_served(run.origin, run.upto, PRIMARY_TREE);
                 self.serve(context, votes, head, &run);
             }
         }
         self.pushing.pass_on_when_due(context, votes);
-        self.tell_changes(context);
+        self.emit_changes(context);
     }
 
     /// Queues a batch for forwarding to the members of a segment.
@@ -395,7 +397,7 @@ impl SharedMap {
         peer: Peer,
         run: &Run<'_>,
         tree: Option<u8>,
-        room: &mut Room,
+        room: &mut MemoryBudget,
     ) -> Taken {
         const REFUSED: Taken = Taken {
             pushed: Pushed::Refused,
@@ -404,7 +406,7 @@ impl SharedMap {
         };
         let size = self.map.bytes().saturating_add(run.writes.len());
         // Deletes free space, so they are accepted at any size.
-        let is_too_large = size > most_with_runs(context) && has_values(run);
+        let is_too_large = size > max_bytes_with_pushes(context) && has_values(run);
         if is_too_large || !room.take(run.overhead()) {
             count(&mut context.metrics.refused_state);
             return REFUSED;
@@ -512,7 +514,7 @@ impl SharedMap {
                 .note_told(context, &self.map, *told, peer.origin.id);
         }
         let may_ask = may_ask && !self.map.is_busy();
-        let may_ask = may_ask && !self.receiving.shuns(context, peer.origin);
+        let may_ask = may_ask && !self.receiving.avoids(context, peer.origin);
         let sessions = &mut self.sending.sessions;
         let reply = sessions.on_pull(&self.map, peer.origin, pull, told.iter().copied());
         if let Some(number) = reply.serve {
@@ -571,14 +573,14 @@ impl SharedMap {
             self.repair.runs.release_all(&mut self.map);
             self.reclaim.enforce_limit(context, &mut self.map);
         }
-        self.tell_changes(context);
-        self.tell_synced(context);
+        self.emit_changes(context);
+        self.emit_synced(context);
     }
 }
 
 /// Whether a batch was written within the last interval by this node's clock, so that other nodes
 /// probably lack it too.
-fn is_new_to_all(context: &Context, run: &Run<'_>) -> bool {
+fn is_fresh(context: &Context, run: &Run<'_>) -> bool {
     let latest = stamps(run).max().unwrap_or_default();
     let written = latest.time().as_millis();
     let now = context.clock.wall(context.now).as_millis();

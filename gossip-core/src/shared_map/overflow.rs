@@ -9,7 +9,7 @@ use crate::time::Instant;
 
 /// The number of intervals for which a rejection is reported, and between two events. A rejected
 /// delta is requested again well within this time, so the report lasts as long as the condition.
-const REPORT_INTERVALS: u32 = 60;
+const OVERFLOW_REPORT_INTERVALS: u32 = 60;
 
 /// The maximum number of tracked peers.
 const MAX_TRACKED_PEERS: usize = 16;
@@ -33,7 +33,7 @@ impl Overflow {
         if self.peers.len() >= MAX_TRACKED_PEERS {
             self.peers.remove(0);
         }
-        let until = context.in_intervals(REPORT_INTERVALS);
+        let until = context.in_intervals(OVERFLOW_REPORT_INTERVALS);
         self.peers.push((id, until));
         if context.now >= self.next_event {
             self.next_event = until;

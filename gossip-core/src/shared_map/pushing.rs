@@ -23,33 +23,33 @@ use crate::membership::segment::{Delegation, Division, Segment};
 use crate::wire::message::PushHead;
 
 /// The tree that batches use while none are lost.
-pub(super) const TREE: u8 = 0;
+pub(super) const PRIMARY_TREE: u8 = 0;
 
 /// The number of batches queued for one segment at which they are forwarded without further delay.
 /// They fill a few datagrams.
-const ENOUGH: usize = 64;
+const MAX_COALESCED_BATCHES: usize = 64;
 
 /// The idle time after which the latest batches are advertised to another node, and the maximum
 /// number advertised. Under sustained writes, the pushes themselves advertise them.
-const TELL: Duration = Duration::from_millis(50);
-const TOLD: usize = 64;
+const IDLE_ADVERTISE_DELAY: Duration = Duration::from_millis(50);
+const MAX_IDLE_ADVERTISED_BATCHES: usize = 64;
 
 /// The batches that this node has to forward.
 #[derive(Debug, Default)]
 pub(super) struct Pushing {
     relay: Relay<SharedRun>,
     /// The number of batches since the last idle advertisement.
-    untold: usize,
+    unadvertised: usize,
 }
 
 impl Pushing {
     /// Pushes locally written batches down the first `trees` trees.
     pub(super) fn begin(&mut self, context: &mut Context, runs: &[SharedRun], trees: u8) {
-        self.tell_soon(context, runs.len());
+        self.schedule_advertisement(context, runs.len());
         // The trees of other datacenters start at their bridges. Several bridges receive the
         // batches in case a datagram is lost, and each batch is forwarded once.
         let bridges = hand_over(context).map(|(_, delegation)| delegation);
-        send(context, TREE, bridges, runs);
+        send(context, PRIMARY_TREE, bridges, runs);
         for tree in 0..trees {
             let runs = runs.iter().cloned();
             self.relay.add(context.now, tree, Segment::ALL, runs);
@@ -64,7 +64,7 @@ impl Pushing {
         head: PushHead,
         run: SharedRun,
     ) {
-        self.tell_soon(context, 1);
+        self.schedule_advertisement(context, 1);
         let beyond = hand_on(context, run.run().origin.id, head.tree);
         send(
             context,
@@ -72,12 +72,12 @@ impl Pushing {
             beyond.into_iter(),
             core::slice::from_ref(&run),
         );
-        let members = context.table.home(context.own).live();
-        if head.segment.is_empty_but_for(context.own, members) {
+        let live = context.table.home(context.own).live();
+        if head.segment.is_empty_but_for(context.own, live) {
             return;
         }
         let (tree, segment) = (head.tree, head.segment);
-        if self.relay.add(context.now, tree, segment, [run]) >= ENOUGH {
+        if self.relay.add(context.now, tree, segment, [run]) >= MAX_COALESCED_BATCHES {
             self.pass_on(context, votes);
         }
     }
@@ -105,17 +105,17 @@ impl Pushing {
     }
 
     /// Counts new batches and restarts the idle advertisement timer.
-    fn tell_soon(&mut self, context: &mut Context, runs: usize) {
-        self.untold = self.untold.saturating_add(runs);
-        let at = context.now.saturating_add(TELL);
+    fn schedule_advertisement(&mut self, context: &mut Context, runs: usize) {
+        self.unadvertised = self.unadvertised.saturating_add(runs);
+        let at = context.now.saturating_add(IDLE_ADVERTISE_DELAY);
         context.timers.set(Timer::TellRuns, Some(at));
     }
 
     /// Advertises the frontiers of the latest batches to one other node (M10e).
     pub(super) fn tell(&mut self, context: &mut Context, runs: &RecentRuns) {
-        let untold = core::mem::take(&mut self.untold).min(TOLD);
+        let unadvertised = core::mem::take(&mut self.unadvertised).min(MAX_IDLE_ADVERTISED_BATCHES);
         let mut told: Vec<VectorItem> = Vec::new();
-        for (origin, upto) in runs.latest().take(untold) {
+        for (origin, upto) in runs.latest().take(unadvertised) {
             if !told.iter().any(|told| told.is_about(origin)) {
                 told.push(VectorItem::Frontier(origin, upto));
             }

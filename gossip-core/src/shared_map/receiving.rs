@@ -15,31 +15,31 @@ use super::upkeep::keep_own_log_open;
 use crate::context::{Context, MapOutgoing, Outgoing, Receiver, Timer, count};
 use crate::dissemination::asking::GRACE;
 use crate::hlc::Stamp;
-use crate::membership::{Condition, Record};
+use crate::membership::{MemberState, Record};
 use crate::time::{Instant, nanos, part};
 
 /// The maximum number of frontiers in a request. If more differ, the full version vector is sent.
-pub(super) const PULL_FRONTIERS: usize = 24;
+pub(super) const MAX_PULL_FRONTIERS: usize = 24;
 
 /// The number of intervals after which a delta is abandoned even if it is progressing, unless it
-/// has delivered [`PACE`] bytes per interval. Other peers may have updates too.
-const LONGEST: u32 = 300;
-const PACE: usize = 32 * 1024;
+/// has delivered [`MIN_DELTA_BYTES_PER_INTERVAL`] bytes per interval. Other peers may have updates too.
+const MAX_SLOW_DELTA_INTERVALS: u32 = 300;
+const MIN_DELTA_BYTES_PER_INTERVAL: usize = 32 * 1024;
 
 /// The maximum number of times that the retransmission timeout doubles.
-const MOST_DOUBLINGS: u32 = 4;
+const MAX_CHUNK_BACKOFF_DOUBLINGS: u32 = 4;
 
 /// The minimum retransmission timeout, as a multiple of the average gap between chunks. On a slow
 /// link this exceeds the RTT.
-const SPACINGS: u32 = 4;
+const CHUNK_GAP_FACTOR: u32 = 4;
 
 /// The maximum number of buffered out-of-order chunks: one full window.
-const AHEAD: usize = 64;
+const MAX_REORDERED_CHUNKS: usize = 64;
 
 /// The number of intervals for which a peer is avoided after its delta was too large, and the
 /// maximum number of such peers. Its next delta would most likely be the same.
-const SHUNNED_INTERVALS: u32 = 10;
-const SHUNNED: usize = 16;
+const AVOID_PEER_INTERVALS: u32 = 10;
+const MAX_AVOIDED_PEERS: usize = 16;
 
 /// The receiving side.
 #[derive(Debug, Default)]
@@ -61,14 +61,14 @@ pub(super) struct Receiving {
     spacing: Duration,
     /// When the outstanding request was sent, and the smoothed RTT of requests.
     asked_at: Option<Instant>,
-    trip: Duration,
+    rtt: Duration,
     /// When this node last answered a request with its own, if no delta has been applied since.
     asked_back: Option<Instant>,
     /// The out-of-order chunks, with their senders.
     ahead: Vec<(Origin, ChunkHead, Vec<u8>)>,
     /// The peers whose deltas were too large, with the time until which each is avoided. Oldest
     /// first.
-    shunned: Vec<(Origin, Instant)>,
+    avoided_peers: Vec<(Origin, Instant)>,
     pub(super) overflow: Overflow,
     /// The sender of the last delta that took several steps to merge.
     merging: Option<Origin>,
@@ -111,7 +111,7 @@ impl Receiving {
         self.is_window_over = false;
         self.asked_at.get_or_insert(context.now);
         let to = Receiver::Peer(to, peer.into());
-        context.send(Outgoing::Map(if told.len() > PULL_FRONTIERS {
+        context.send(Outgoing::Map(if told.len() > MAX_PULL_FRONTIERS {
             MapOutgoing::Vector {
                 to,
                 after: None,
@@ -124,27 +124,27 @@ impl Receiving {
 
     fn may_ask(&self, context: &Context, peer: Origin, told: &[VectorItem]) -> bool {
         let goes_on = |busy| busy == peer && (told.is_empty() || self.tries > 0);
-        self.receiver.peer().is_none_or(goes_on) && !self.shuns(context, peer)
+        self.receiver.peer().is_none_or(goes_on) && !self.avoids(context, peer)
     }
 
     /// Whether a peer is currently avoided because its delta was too large.
-    pub(super) fn shuns(&self, context: &Context, peer: Origin) -> bool {
-        self.shunned
+    pub(super) fn avoids(&self, context: &Context, peer: Origin) -> bool {
+        self.avoided_peers
             .iter()
-            .any(|(shunned, until)| *shunned == peer && context.now < *until)
+            .any(|(avoided_peers, until)| *avoided_peers == peer && context.now < *until)
     }
 
-    fn shun(&mut self, context: &mut Context, peer: Origin) {
+    fn avoid(&mut self, context: &mut Context, peer: Origin) {
         count(&mut context.metrics.refused_state);
         self.overflow.on_refused(context, peer.id);
-        if self.shuns(context, peer) {
+        if self.avoids(context, peer) {
             return;
         }
-        if self.shunned.len() >= SHUNNED {
-            self.shunned.remove(0);
+        if self.avoided_peers.len() >= MAX_AVOIDED_PEERS {
+            self.avoided_peers.remove(0);
         }
-        self.shunned
-            .push((peer, context.in_intervals(SHUNNED_INTERVALS)));
+        self.avoided_peers
+            .push((peer, context.in_intervals(AVOID_PEER_INTERVALS)));
     }
 
     /// Answers a request with one of its own, at most once per half interval until a delta is
@@ -187,7 +187,7 @@ impl Receiving {
     fn next_ahead(&self) -> Option<usize> {
         let of = self.receiver.peer()?;
         let mut ahead = self.ahead.iter();
-        ahead.position(|(peer, head, _)| *peer == of && self.receiver.goes_on_with(head))
+        ahead.position(|(peer, head, _)| *peer == of && self.receiver.continues_with(head))
     }
 
     fn take_chunk(&mut self, context: &mut Context, map: &mut Map, peer: Peer, chunk: &[u8]) {
@@ -195,7 +195,7 @@ impl Receiving {
             return;
         };
         let is_whole = head.after.is_beginning() && head.end.is_complete();
-        if !is_whole && self.shuns(context, peer.origin) {
+        if !is_whole && self.avoids(context, peer.origin) {
             return;
         }
         let limits = limits(context, chunk.len());
@@ -208,7 +208,7 @@ impl Receiving {
         };
         if head.receiver == me && is_ahead {
             self.is_window_over |= head.end != ChunkEnd::More;
-            self.note_trip(context.now);
+            self.sample_rtt(context.now);
             self.note_chunk(context.now);
             return self.keep_ahead(peer.origin, head, chunk);
         }
@@ -232,7 +232,7 @@ impl Receiving {
                 self.on_applied(context, map, peer.origin, latest, own);
             }
             ChunkOutcome::TooFarAhead(origin, stamp) => refuse_stamp(context, origin.id, stamp),
-            ChunkOutcome::TooLarge => self.shun(context, peer.origin),
+            ChunkOutcome::TooLarge => self.avoid(context, peer.origin),
             ChunkOutcome::Elsewhere | ChunkOutcome::Outdated | ChunkOutcome::Broken => {}
         }
     }
@@ -245,7 +245,7 @@ impl Receiving {
                 count_merged(context, map, before);
                 self.on_applied(context, map, peer, latest, own);
             }
-            (Some(ChunkOutcome::TooLarge), Some(peer)) => self.shun(context, peer),
+            (Some(ChunkOutcome::TooLarge), Some(peer)) => self.avoid(context, peer),
             (outcome, _) => debug_assert_eq!(outcome, None, "a merge begins with a chunk"),
         }
     }
@@ -283,26 +283,26 @@ impl Receiving {
         self.ahead
             .retain(|(of, known, _)| !is_there(*of, known) || known.as_of >= head.as_of);
         let is_new = (self.ahead.iter()).all(|(of, known, _)| !is_there(*of, known));
-        if is_new && self.ahead.len() < AHEAD {
+        if is_new && self.ahead.len() < MAX_REORDERED_CHUNKS {
             self.ahead.push((of, head, chunk.to_vec()));
         }
     }
 
     /// Takes an RTT sample if the chunk answers a request. Loss can only inflate a sample, so a
     /// lower one is adopted immediately and a higher one is smoothed.
-    fn note_trip(&mut self, now: Instant) {
+    fn sample_rtt(&mut self, now: Instant) {
         if let Some(asked_at) = self.asked_at.take() {
             let took = now.saturating_since(asked_at);
-            let longer = took.saturating_sub(self.trip);
-            self.trip = match self.trip {
+            let longer = took.saturating_sub(self.rtt);
+            self.rtt = match self.rtt {
                 Duration::ZERO => took,
-                trip => trip.saturating_add(part(longer, 8)).min(took),
+                rtt => rtt.saturating_add(part(longer, 8)).min(took),
             };
         }
     }
 
     fn note_progress(&mut self, context: &Context, begins: bool) {
-        self.note_trip(context.now);
+        self.sample_rtt(context.now);
         self.progress = context.now;
         self.tries = 0;
         if begins {
@@ -333,11 +333,11 @@ impl Receiving {
     fn next_ask(&self, patience: Duration) -> Instant {
         // After the end of a window, only reordered chunks can still arrive (RFC 8985, 6.2).
         let patience = match self.is_window_over {
-            true => GRACE.max(part(self.trip, 4)),
-            false => patience.max(self.trip.saturating_mul(2)),
+            true => GRACE.max(part(self.rtt, 4)),
+            false => patience.max(self.rtt.saturating_mul(2)),
         };
-        let patience = patience.max(self.spacing.saturating_mul(SPACINGS));
-        let doublings = self.asked_again.min(MOST_DOUBLINGS);
+        let patience = patience.max(self.spacing.saturating_mul(CHUNK_GAP_FACTOR));
+        let doublings = self.asked_again.min(MAX_CHUNK_BACKOFF_DOUBLINGS);
         let pause = patience.saturating_mul(1_u32.checked_shl(doublings).unwrap_or(u32::MAX));
         self.heard_at.saturating_add(pause)
     }
@@ -364,7 +364,7 @@ impl Receiving {
     /// - its sender is gone,
     /// - more than `enough` requests have gone unanswered, or
     /// - it takes far too long.
-    pub(super) fn urge(&mut self, context: &mut Context, enough: Option<u32>) {
+    pub(super) fn resume_stalled(&mut self, context: &mut Context, enough: Option<u32>) {
         let Some(peer) = self.receiver.peer() else {
             // Drop leftover chunks of deltas that have ended or never started.
             self.ahead = Vec::new();
@@ -373,8 +373,9 @@ impl Receiving {
         let age = context.now.saturating_since(self.began);
         let intervals = nanos(age).div_euclid(nanos(context.config.interval).max(1));
         let intervals = usize::try_from(intervals).unwrap_or(usize::MAX);
-        let is_slow = self.receiver.bytes() < intervals.saturating_mul(PACE);
-        if age > context.intervals(LONGEST) && is_slow {
+        let is_slow =
+            self.receiver.bytes() < intervals.saturating_mul(MIN_DELTA_BYTES_PER_INTERVAL);
+        if age > context.intervals(MAX_SLOW_DELTA_INTERVALS) && is_slow {
             return self.receiver.discard();
         }
         let halted: Duration = context.now.saturating_since(self.progress);
@@ -383,7 +384,7 @@ impl Receiving {
         }
         self.tries = self.tries.saturating_add(1);
         let enough = enough.unwrap_or(u32::MAX);
-        let lives = |record: &&Record| record.condition == Condition::Live;
+        let lives = |record: &&Record| record.condition == MemberState::Live;
         let record = context.table.get(peer.id).filter(lives);
         match record.and_then(Record::address) {
             Some(to) if self.tries <= enough => self.ask(context, to, peer, Vec::new()),

@@ -52,8 +52,8 @@ impl Reclaim {
         let now = context.expiry_time();
         map.tick(now);
         self.retry_at_bytes = 0;
-        let members = (context.table.live_len()).saturating_add(context.table.down_len());
-        self.peak_members = self.peak_members.max(members);
+        let cluster_size = (context.table.live_len()).saturating_add(context.table.down_len());
+        self.peak_members = self.peak_members.max(cluster_size);
         if map.expired_bytes() > 0 {
             let majority = self.peak_members.div_euclid(2).saturating_add(1);
             self.quorum.on_round(context, now, majority);

@@ -9,43 +9,44 @@ use smallvec::SmallVec;
 use super::replica::{Map, Origin, RecentRuns, VectorItem, Wanted};
 use crate::context::{Context, MapOutgoing, Outgoing, Receiver, SharedRun, Timer, add, count};
 use crate::dissemination::asking::{
-    Asking, GRACE, MESSAGES, TOLD_IN_TURN, TOLD_LATEST, TRIES, any_other, earliest, whom,
+    ADVERTISED_NEWEST, ADVERTISED_ROTATING, Asking, GRACE, MESSAGES, TRIES, any_other, earliest,
+    whom,
 };
 use crate::identity::NodeId;
 use crate::time::Instant;
 
 /// The number of requests after which a delta is requested too. At 50 % loss, where one attempt in
 /// eight succeeds, 96 % of repairs have succeeded by then.
-const ENOUGH: u32 = 24;
+const REPAIR_ATTEMPTS_BEFORE_DELTA: u32 = 24;
 
 /// The number of requests after which an advertised frontier is discarded as wrong.
-const MOST: u32 = 64;
+const MAX_MAP_REPAIR_ATTEMPTS: u32 = 64;
 
 /// The maximum number of ranges per request.
-const WANTED: usize = 24;
+const MAX_WANTED_RANGES: usize = 24;
 
 /// The maximum size of the response to one request, in bytes. It equals a delta's initial window.
-const ANSWERED: usize = 16 * 1400;
+const MAX_REPAIR_RESPONSE_BYTES: usize = 16 * 1400;
 
 /// The maximum size of a batch's header in a response: its kind, its origin and three numbers.
-const RUN_HEAD: usize = 40;
+const MAX_BATCH_HEADER_BYTES: usize = 40;
 
 /// The number of latest origins that a push advertises while batches are being lost. At hundreds of
 /// writes per second, a lost batch is soon no longer among the latest. With 200 nodes, 300 writes
 /// per second and 1 % loss, p99 latency to all nodes is 0.27 s with two and 0.11 s with four.
-const TOLD_WHILE_MISSED: usize = 4;
+const ADVERTISED_ORIGINS_UNDER_LOSS: usize = 4;
 
 /// The number of latest batches that are searched for origins to advertise.
-const LOOKED_AT: usize = 16;
+const MAX_SCANNED_BATCHES: usize = 16;
 
 /// The number of rounds for which local batches use all trees after a batch missed the first tree.
-const LOSSY: u32 = 4;
+const ALL_TREES_ROUNDS: u32 = 4;
 
 /// The recent batches and the outstanding repair requests.
 #[derive(Debug, Default)]
 pub(super) struct Repair {
     pub(super) runs: RecentRuns,
-    asked: BTreeMap<Origin, Asked>,
+    asked: BTreeMap<Origin, PendingMapRepair>,
     pub(super) asking: Asking,
     /// The remaining rounds for which to push down all trees.
     lossy: u32,
@@ -55,7 +56,7 @@ pub(super) struct Repair {
 
 /// The state of the requests for one origin's missing versions.
 #[derive(Debug)]
-struct Asked {
+struct PendingMapRepair {
     /// The node that revealed that they exist.
     shown_by: NodeId,
     tries: u32,
@@ -67,7 +68,7 @@ impl Repair {
     /// Schedules a request for an origin's missing versions, which `shown_by` has revealed.
     pub(super) fn note_missing(&mut self, context: &mut Context, origin: Origin, shown_by: NodeId) {
         let next = context.now.saturating_add(GRACE);
-        self.asked.entry(origin).or_insert(Asked {
+        self.asked.entry(origin).or_insert(PendingMapRepair {
             shown_by,
             tries: 0,
             next,
@@ -98,11 +99,11 @@ impl Repair {
             is_beside || told.iter().any(|told| told.is_about(origin))
         };
         let (latest, in_turn) = if self.asking.has_missed(now) {
-            (TOLD_WHILE_MISSED, TOLD_IN_TURN)
+            (ADVERTISED_ORIGINS_UNDER_LOSS, ADVERTISED_ROTATING)
         } else {
-            (TOLD_LATEST, 0)
+            (ADVERTISED_NEWEST, 0)
         };
-        for (origin, upto) in self.runs.latest().take(LOOKED_AT) {
+        for (origin, upto) in self.runs.latest().take(MAX_SCANNED_BATCHES) {
             if told.len() < latest && !is_told(&told, origin) {
                 told.push(VectorItem::Frontier(origin, upto));
             }
@@ -126,7 +127,7 @@ impl Repair {
     pub(super) fn begin_round(&mut self, map: &mut Map) {
         self.lossy = self.lossy.saturating_sub(1);
         if self.runs.begin_round(map) {
-            self.lossy = LOSSY;
+            self.lossy = ALL_TREES_ROUNDS;
         }
     }
 
@@ -147,7 +148,7 @@ impl Repair {
             let Some(&Wanted { origin, .. }) = wanted.first() else {
                 continue;
             };
-            let asked = self.asked.entry(origin).or_insert(Asked {
+            let asked = self.asked.entry(origin).or_insert(PendingMapRepair {
                 shown_by: origin.id,
                 tries: 0,
                 next: now,
@@ -158,15 +159,15 @@ impl Repair {
             let to = whom(context, asked.tries, asked.shown_by, origin.id, other);
             asked.next = self.asking.next(context, asked.tries);
             asked.tries = asked.tries.saturating_add(1);
-            if asked.tries >= ENOUGH && asked.tries.is_multiple_of(TRIES) {
+            if asked.tries >= REPAIR_ATTEMPTS_BEFORE_DELTA && asked.tries.is_multiple_of(TRIES) {
                 given_up = Some(asked.shown_by);
             }
-            if asked.tries >= MOST {
+            if asked.tries >= MAX_MAP_REPAIR_ATTEMPTS {
                 self.runs.forget_told(origin);
             }
             let Some(to) = to else { continue };
             let request = requests.entry(to).or_default();
-            let room = WANTED.saturating_sub(request.len());
+            let room = MAX_WANTED_RANGES.saturating_sub(request.len());
             request.extend(wanted.iter().take(room));
         }
         self.send(context, requests);
@@ -193,7 +194,7 @@ impl Repair {
         wanted: impl Iterator<Item = Wanted>,
     ) {
         self.asking.note_missed(context);
-        if self.send_runs(context, to, wanted, ANSWERED) {
+        if self.send_runs(context, to, wanted, MAX_REPAIR_RESPONSE_BYTES) {
             count(&mut context.metrics.map_repairs_answered);
         }
     }
@@ -225,7 +226,7 @@ impl Repair {
         let mut runs: Vec<(Origin, u64)> = wanted
             .flat_map(|wanted| self.runs.holding(wanted))
             .take_while(|run| {
-                let size = run.writes.len().saturating_add(RUN_HEAD);
+                let size = run.writes.len().saturating_add(MAX_BATCH_HEADER_BYTES);
                 bytes = bytes.saturating_add(size);
                 bytes <= limit
             })
@@ -242,7 +243,7 @@ impl Repair {
 
     /// Postpones an origin's next request while a response is making progress on it. On a slow
     /// link, a response takes longer than an RTT.
-    pub(super) fn note_coming(&mut self, context: &Context, origin: Origin) {
+    pub(super) fn on_response_progress(&mut self, context: &Context, origin: Origin) {
         if let Some(asked) = self.asked.get_mut(&origin).filter(|asked| asked.tries > 0) {
             let next = self.asking.next(context, asked.tries);
             asked.next = asked.next.max(next);
@@ -258,7 +259,7 @@ mod tests {
     use crate::shared_map::replica::Run;
 
     #[test]
-    fn pushes_tell_of_more_origins_while_something_is_missed() {
+    fn pushes_advertise_more_origins_under_loss() {
         let mut context = context(|_| ());
         let mut repair = Repair::default();
         for id in 1..=12 {

@@ -11,7 +11,7 @@ use crate::wire::datagram::Encoder;
 use crate::wire::message::{Item, MapSummary, Sender};
 
 /// The maximum number of frontiers in a SYN.
-const SYN_FRONTIERS: usize = 8;
+const MAX_SYN_FRONTIERS: usize = 8;
 
 /// The number of rounds for which an advanced frontier counts as recent.
 const RECENT_ROUNDS: usize = 4;
@@ -57,7 +57,7 @@ pub(super) struct Sending {
     /// The latest position in the apply order at the start of each recent round, newest first.
     rounds: [u64; RECENT_ROUNDS],
     /// Each peer's flow control window, least recently used first.
-    windows: Vec<(Origin, Window)>,
+    windows: Vec<(Origin, ChunkWindow)>,
     /// The responses that wait for a merge to end or for a live set, at most one per peer.
     postponed: Vec<Postponed>,
 }
@@ -73,11 +73,11 @@ pub(super) struct Postponed {
 /// The flow control window: the number of chunks sent in response to one request (M6c).
 ///
 /// It grows by a quarter if the previous window arrived in full and the next request is quick:
-/// within [`QUICK`], or 1.5 times the fastest so far. It therefore holds little more than the link
+/// within [`QUICK_REQUEST_TIME`], or 1.5 times the fastest so far. It therefore holds little more than the link
 /// carries in that time, and does not delay other traffic. It shrinks by a quarter if chunks were
 /// lost and the request is late. Loss with a quick request is taken to be random.
 #[derive(Clone, Copy, Debug)]
-struct Window {
+struct ChunkWindow {
     datagrams: u32,
     sent_at: Instant,
     /// The shortest time between sending a window that arrived in full and the next request.
@@ -86,17 +86,17 @@ struct Window {
 
 /// The initial, minimum and maximum window. 16 datagrams of 1400 bytes are 22 kB, which is small
 /// for a socket buffer but substantial for one RTT. Even 64 fit Linux's default socket buffer.
-const FIRST_WINDOW: u32 = 16;
-const LEAST_WINDOW: u32 = 4;
-const MOST_WINDOW: u32 = 64;
+const INITIAL_WINDOW_CHUNKS: u32 = 16;
+const MIN_WINDOW_CHUNKS: u32 = 4;
+const MAX_WINDOW_CHUNKS: u32 = 64;
 
 /// A request that arrives within this time always counts as quick.
-const QUICK: Duration = Duration::from_millis(100);
+const QUICK_REQUEST_TIME: Duration = Duration::from_millis(100);
 
 /// The maximum number of windows tracked, which is the number of peers served at once.
-const WINDOWS: usize = 8;
+const MAX_CHUNK_WINDOWS: usize = 8;
 
-impl Window {
+impl ChunkWindow {
     /// The next window. `has_all` is whether this one arrived in full.
     fn next(self, now: Instant, has_all: bool) -> Self {
         let quarter = self.datagrams.div_euclid(4).max(1);
@@ -106,13 +106,19 @@ impl Window {
             (None, true) => Some(took),
             (quickest, false) => quickest,
         };
-        let quick = quickest.map_or(QUICK, |quickest| {
-            QUICK.max(quickest.saturating_add(part(quickest, 2)))
+        let quick = quickest.map_or(QUICK_REQUEST_TIME, |quickest| {
+            QUICK_REQUEST_TIME.max(quickest.saturating_add(part(quickest, 2)))
         });
         let is_quick = took <= quick;
         let datagrams = match (has_all, is_quick) {
-            (true, true) => self.datagrams.saturating_add(quarter).min(MOST_WINDOW),
-            (false, false) => self.datagrams.saturating_sub(quarter).max(LEAST_WINDOW),
+            (true, true) => self
+                .datagrams
+                .saturating_add(quarter)
+                .min(MAX_WINDOW_CHUNKS),
+            (false, false) => self
+                .datagrams
+                .saturating_sub(quarter)
+                .max(MIN_WINDOW_CHUNKS),
             _ => self.datagrams,
         };
         Self {
@@ -140,7 +146,7 @@ impl Sending {
     pub(super) fn postpone(&mut self, answer: Postponed) {
         let (peer, _) = answer.session;
         self.postponed.retain(|other| other.session.0 != peer);
-        if self.postponed.len() >= WINDOWS {
+        if self.postponed.len() >= MAX_CHUNK_WINDOWS {
             self.postponed.remove(0);
         }
         self.postponed.push(answer);
@@ -180,7 +186,7 @@ impl Sending {
             hash: summary.hash.to_le_bytes(),
             prune_stamp: summary.prune_stamp,
         }));
-        for item in self.recent(map, SYN_FRONTIERS) {
+        for item in self.recent(map, MAX_SYN_FRONTIERS) {
             encoder.item(&Item::MapTold(item));
         }
     }
@@ -190,8 +196,8 @@ impl Sending {
     pub(super) fn window(&mut self, now: Instant, peer: Origin, goes_on: Option<bool>) -> u32 {
         let at = self.windows.iter().position(|(known, _)| *known == peer);
         let before = at.map(|at| self.windows.remove(at).1);
-        let first = Window {
-            datagrams: FIRST_WINDOW,
+        let first = ChunkWindow {
+            datagrams: INITIAL_WINDOW_CHUNKS,
             sent_at: now,
             quickest: None,
         };
@@ -199,7 +205,7 @@ impl Sending {
             (Some(before), Some(has_all)) => before.next(now, has_all),
             _ => first,
         };
-        if self.windows.len() >= WINDOWS {
+        if self.windows.len() >= MAX_CHUNK_WINDOWS {
             self.windows.remove(0);
         }
         self.windows.push((peer, window));
@@ -231,23 +237,23 @@ mod tests {
             generation: crate::identity::Generation::ZERO,
         };
         let mut window = sending.window(at(0), peer, None);
-        assert_eq!(window, FIRST_WINDOW);
+        assert_eq!(window, INITIAL_WINDOW_CHUNKS);
         for round in 1..20 {
             let next = sending.window(at(10 * round), peer, Some(true));
-            assert!(next > window || next == MOST_WINDOW);
+            assert!(next > window || next == MAX_WINDOW_CHUNKS);
             window = next;
         }
-        assert_eq!(window, MOST_WINDOW);
+        assert_eq!(window, MAX_WINDOW_CHUNKS);
         let slow = sending.window(at(500), peer, Some(true));
         assert_eq!(slow, window, "a slow link is full already");
         let lossy = sending.window(at(510), peer, Some(false));
         assert_eq!(lossy, window, "that is chance");
         for round in 0..20 {
             let next = sending.window(at(700 + 200 * round), peer, Some(false));
-            assert!(next < window || next == LEAST_WINDOW);
+            assert!(next < window || next == MIN_WINDOW_CHUNKS);
             window = next;
         }
-        assert_eq!(window, LEAST_WINDOW);
-        assert_eq!(sending.window(at(5000), peer, None), FIRST_WINDOW);
+        assert_eq!(window, MIN_WINDOW_CHUNKS);
+        assert_eq!(sending.window(at(5000), peer, None), INITIAL_WINDOW_CHUNKS);
     }
 }

@@ -7,13 +7,13 @@ use core::time::Duration;
 use crate::time::Instant;
 
 /// The pause between two steps, during which an adapter's lock is free for the application.
-const REST: Duration = Duration::from_millis(1);
+const STEP_PAUSE: Duration = Duration::from_millis(1);
 
 /// The schedule of steps.
 ///
 /// The node reads no clock, so it does not know when a step has ended. It asks to be called again
 /// immediately, and measures the pause from that call. Otherwise a step that takes longer than
-/// `REST` would be followed by the next without a pause.
+/// `STEP_PAUSE` would be followed by the next without a pause.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) enum Stepping {
     /// The last step has just run, or none has.
@@ -45,7 +45,7 @@ impl Stepping {
     /// Whether a step runs now.
     pub(super) fn is_due(&mut self, now: Instant) -> bool {
         match *self {
-            Self::Idle | Self::Ready(_) => *self = Self::Resting(now.saturating_add(REST)),
+            Self::Idle | Self::Ready(_) => *self = Self::Resting(now.saturating_add(STEP_PAUSE)),
             Self::Resting(until) if until <= now => *self = Self::Idle,
             Self::Resting(_) => {}
         }

@@ -5,14 +5,14 @@ use smallvec::SmallVec;
 use super::replica::{Map, Origin, OwnLog, PruneLimits};
 use crate::context::{Context, add, count};
 use crate::identity::Generation;
-use crate::membership::Condition;
+use crate::membership::MemberState;
 use crate::rng;
 
 /// The minimum number of logs examined per round.
-const LEAST_LOGS: usize = 4;
+const MIN_LOGS_PER_ROUND: usize = 4;
 
 /// The maximum number of rounds for a pass over all logs.
-const MOST_ROUNDS: usize = 16;
+const MAX_LOG_PASS_ROUNDS: usize = 16;
 
 /// The average number of rounds between two prunes in the whole cluster, while the empty logs are
 /// within their limit.
@@ -29,9 +29,12 @@ impl Upkeep {
     /// Closes those of the next few logs whose nodes are gone or have a later generation. Then
     /// prunes empty logs, if this node is drawn.
     pub(super) fn tend_logs(&mut self, context: &mut Context, map: &mut Map) {
-        let turn = map.logs().div_ceil(MOST_ROUNDS).max(LEAST_LOGS);
+        let turn = map
+            .logs()
+            .div_ceil(MAX_LOG_PASS_ROUNDS)
+            .max(MIN_LOGS_PER_ROUND);
         let (mut met, mut last) = (0_usize, None);
-        let closed: SmallVec<[Origin; LEAST_LOGS]> = map
+        let closed: SmallVec<[Origin; MIN_LOGS_PER_ROUND]> = map
             .origins_after(self.last)
             .take(turn)
             .inspect(|origin| (met, last) = (met.saturating_add(1), Some(*origin)))
@@ -93,6 +96,6 @@ fn is_closed(context: &Context, origin: Origin) -> bool {
     let is_future = origin.generation.stamp() > context.clock.limit(context.now);
     is_future
         || context.table.get(origin.id).is_none_or(|record| {
-            record.condition == Condition::Removed || record.log.generation() > origin.generation
+            record.condition == MemberState::Removed || record.log.generation() > origin.generation
         })
 }

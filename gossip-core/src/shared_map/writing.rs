@@ -3,7 +3,7 @@
 use alloc::sync::Arc;
 
 use super::machine::SharedMap;
-use super::pushing::TREE;
+use super::pushing::PRIMARY_TREE;
 use super::replica::{ChunkEnd, write_pull, write_wanted};
 use super::sending::Postponed;
 use crate::context::{Context, MapOutgoing, SharedRun};
@@ -92,7 +92,7 @@ impl SharedMap {
             MapOutgoing::Told { to, told } => {
                 let segment = Segment::only(to);
                 let push = PushHead {
-                    tree: TREE,
+                    tree: PRIMARY_TREE,
                     segment,
                 };
                 let mut encoder = Encoder::new(space, sender, Message::Push(push))?;

@@ -437,7 +437,7 @@ fn a_minimal_node_is_the_first_of_a_cluster() {
 }
 
 #[test]
-fn a_minimal_node_that_says_so_keeps_nobody_from_finding_a_death() {
+fn a_declared_minimal_node_does_not_block_failure_detection() {
     for (says_so, status) in [(false, Status::Suspect), (true, Status::Down)] {
         let mut network = Network::default();
         network.start(0, "a", &[]);
@@ -459,7 +459,7 @@ fn a_minimal_node_that_says_so_keeps_nobody_from_finding_a_death() {
 }
 
 #[test]
-fn a_minimal_node_outlives_an_earlier_life_whose_clock_was_ahead() {
+fn a_minimal_node_supersedes_a_future_generation() {
     let mut network = Network::default();
     network.start(0, "a", &[]);
     network.start(0, "b", &[1]);

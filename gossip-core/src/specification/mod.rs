@@ -31,7 +31,7 @@ use crate::identity::MAX_NAME;
 use crate::membership::region::PARTS;
 use crate::shared_map::replica::Write;
 use crate::state::attribute::{MAX_VOTES, decode_address};
-use crate::sync::leg::{BUDGET, LAST_LEG};
+use crate::sync::leg::{LAST_EXCHANGE_STEP, MAX_STEP_DATAGRAMS};
 use crate::wire::codec;
 
 use document::{assert_holds, definitions, put_block, read, tables};
@@ -97,8 +97,8 @@ fn limits_and_defaults_are_those_of_the_code() {
         ("bytes of a key", &MAX_KEY),
         ("bytes of a value", &MAX_VALUE),
         ("votes in a list", &MAX_VOTES),
-        ("steps of an exchange", &LAST_LEG),
-        ("datagrams of a step", &BUDGET),
+        ("steps of an exchange", &LAST_EXCHANGE_STEP),
+        ("datagrams of a step", &MAX_STEP_DATAGRAMS),
         ("parts of a region", &PARTS),
     ]);
     assert_eq!(said("Limits"), limits, "{ENCODING} says something else");

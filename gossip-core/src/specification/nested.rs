@@ -11,8 +11,8 @@ use crate::hlc::Stamp;
 use crate::identity::Generation;
 use crate::shared_map::replica::{Origin, Write};
 use crate::state::attribute::{
-    ADDRESS, BRIDGE, BURIED, DATACENTER, Declared, NAME, SETTINGS, STATUS, VOTES, decode_address,
-    decode_settings, decode_up, decode_votes,
+    ADDRESS, BRIDGE, DATACENTER, Declared, MEMBER_TOMBSTONE, NAME, SETTINGS, STATUS, VOTES,
+    decode_address, decode_settings, decode_up, decode_votes,
 };
 use crate::state::broadcast::{self, Body};
 use crate::state::entry::Entry;
@@ -126,7 +126,7 @@ pub(super) fn says(key: &[u8], value: Option<&[u8]>) -> Value {
             let votes: Value = decode_votes(value).map(|vote| trace(&vote).value).collect();
             json!({ "votes": votes })
         }
-        BURIED => json!({ "removed": true }),
+        MEMBER_TOMBSTONE => json!({ "removed": true }),
         BRIDGE => json!({ "bridge": true }),
         SETTINGS => {
             let (neighbours, digest) = decode_settings(value).unwrap();

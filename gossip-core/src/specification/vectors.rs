@@ -19,11 +19,11 @@ use crate::membership::segment::{Segment, Tree, divide};
 use crate::placement::{Ring, Site};
 use crate::shared_map::replica::{Map, Origin, Put};
 use crate::state::log::Log;
-use crate::state::room::Room;
+use crate::state::room::MemoryBudget;
 use crate::state::table_hash::{HashKey, Salt};
 use crate::sync::filter::bits_of;
 use crate::sync::staging::Sent;
-use crate::sync::{Sync, Taken};
+use crate::sync::{AntiEntropy, DeltaOutcome};
 use crate::wire::frame::{self, ClusterTag};
 use crate::wire::message::{Delta, Item, Message, Sender};
 use crate::{Key, SettingsDigest};
@@ -235,14 +235,14 @@ fn logs_are_merged_as_the_vectors_say() {
         ),
     ];
     let cases = cases.into_iter().map(|(what, deltas)| {
-        let (mut context, mut sync) = (context(|_| ()), Sync::default());
+        let (mut context, mut sync) = (context(|_| ()), AntiEntropy::default());
         let steps = deltas.iter().map(|delta| {
             let is_news = (delta.generation, delta.frontier) > context.known(node);
-            let mut room = Room::of(1400);
+            let mut room = MemoryBudget::of(1400);
             let taken = if is_news {
                 sync.accept(&mut context, delta, Sent::Alone, false, &mut room).0
             } else {
-                Taken::Done
+                DeltaOutcome::Done
             };
             let known = context.table.get(node).map(|record| {
                 let log = &record.log;
@@ -251,7 +251,7 @@ fn logs_are_merged_as_the_vectors_say() {
                 json!({ "generation": life(log.generation()), "frontier": log.frontier(), "entries": entries })
             });
             let item = trace(&Item::Delta(*delta));
-            json!({ "item": hex(&item.bytes), "says": item.value, "asks": taken == Taken::Lacks, "known": known })
+            json!({ "item": hex(&item.bytes), "says": item.value, "asks": taken == DeltaOutcome::Lacks, "known": known })
         });
         let steps: Vec<Value> = steps.collect();
         json!({ "what": what, "steps": steps })

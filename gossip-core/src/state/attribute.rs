@@ -27,7 +27,7 @@ pub(crate) const DATACENTER: &[u8] = &[3];
 pub(crate) const VOTES: &[u8] = &[4];
 // Keys 5 and 6 are defined in `broadcast`.
 /// The only entry of a member tombstone. Its age records when the member was removed.
-pub(crate) const BURIED: &[u8] = &[7];
+pub(crate) const MEMBER_TOMBSTONE: &[u8] = &[7];
 /// Marks the member as a bridge of its datacenter.
 pub(crate) const BRIDGE: &[u8] = &[8];
 
@@ -136,7 +136,7 @@ pub(crate) fn decode_address(value: &[u8]) -> Option<SocketAddr> {
 }
 
 /// The last address in these encoded entries.
-pub(crate) fn told_address(entries: &[u8]) -> Option<SocketAddr> {
+pub(crate) fn last_address(entries: &[u8]) -> Option<SocketAddr> {
     let told = Entries::new(entries).filter(|entry| entry.key == ADDRESS);
     decode_address(told.last()?.value?)
 }
@@ -167,19 +167,19 @@ const RESERVED: bool = false;
 pub(crate) const HELD_VOTE_BYTES: usize = 5 * 8;
 
 /// Tombstones may use `max_state` divided by this, even if attributes fill `max_state`.
-pub(crate) const LEAST_DEAD: usize = 16;
+pub(crate) const LOG_TOMBSTONE_DIVISOR: usize = 16;
 
 /// The bytes beyond `max_state` that are reserved for protocol entries.
-const PROTOCOL_RESERVE: usize = 2 * MAX_VALUE;
+const PROTOCOL_RESERVE_BYTES: usize = 2 * MAX_VALUE;
 
 /// The maximum size of a log that peers accept, in bytes: attributes, recent tombstones and
 /// protocol entries (T4a).
-pub(crate) fn most_of_log(max_state: u32) -> usize {
+pub(crate) fn max_log_bytes(max_state: u32) -> usize {
     let max_state = usize::try_from(max_state).unwrap_or(usize::MAX);
-    let dead = max_state.div_euclid(LEAST_DEAD);
+    let dead = max_state.div_euclid(LOG_TOMBSTONE_DIVISOR);
     max_state
         .saturating_add(dead)
-        .saturating_add(PROTOCOL_RESERVE)
+        .saturating_add(PROTOCOL_RESERVE_BYTES)
 }
 
 /// Encodes votes in order: at most [`MAX_VOTES`], and only as many as fit in `limit` bytes.

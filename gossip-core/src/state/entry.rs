@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_rises_within_its_bounds_and_leaves_nothing_over() {
+    fn entries_must_ascend_within_bounds_without_trailing_bytes() {
         assert!(Entries::check(&run(&[2, 3, 9]), 1, 9));
         assert!(Entries::check(&[], 5, 5));
         assert!(!Entries::check(&run(&[2, 2]), 1, 9));

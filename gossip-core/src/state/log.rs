@@ -20,14 +20,14 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
-use super::attribute::BURIED;
+use super::attribute::MEMBER_TOMBSTONE;
 use super::broadcast;
 use super::entry::{Entries, Entry};
 use crate::identity::Generation;
 use content::Content;
 
 /// The version of a member tombstone is a multiple of this.
-const BURIAL: u64 = 1 << 32;
+const TOMBSTONE_VERSION_STEP: u64 = 1 << 32;
 
 /// A versioned log with one writer. See the [module](self).
 #[derive(Clone, Debug, Default)]
@@ -147,13 +147,13 @@ impl Log {
         let continues = generation == self.generation
             && frontier >= self.floor()
             && frontier <= self.frontier
-            && !frontier.is_multiple_of(BURIAL);
+            && !frontier.is_multiple_of(TOMBSTONE_VERSION_STEP);
         if continues { frontier } else { 0 }
     }
 
     /// Lowers the start version of a delta past overwritten versions, so that more replicas can
     /// apply the same entries. Returns 0, meaning the whole log, if `after` is below the watermark.
-    pub(crate) fn reach_back(&self, after: u64) -> u64 {
+    pub(crate) fn lowest_equivalent_start(&self, after: u64) -> u64 {
         if after < self.floor() {
             return 0;
         }
@@ -294,27 +294,27 @@ impl Log {
         self.put(Entry {
             version: self.frontier,
             age,
-            key: BURIED,
+            key: MEMBER_TOMBSTONE,
             value: Some(&[]),
         });
     }
 
-    /// The version that this log's member tombstone would have: the next multiple of [`BURIAL`].
+    /// The version that this log's member tombstone would have: the next multiple of [`TOMBSTONE_VERSION_STEP`].
     /// The origin never writes that far, and replicas with different frontiers agree on it.
     pub(crate) const fn burial(&self) -> u64 {
-        let last = self.frontier | (BURIAL - 1);
+        let last = self.frontier | (TOMBSTONE_VERSION_STEP - 1);
         last.saturating_add(1)
     }
 
     /// Skips past the version of the member tombstone that peers wrote for this live origin.
-    pub(crate) const fn pass_burial(&mut self) {
+    pub(crate) const fn skip_tombstone_version(&mut self) {
         self.frontier = self.burial();
     }
 
     /// The time of the member's removal, in milliseconds since its generation began, if this log is
     /// a member tombstone.
     pub(crate) fn buried(&self) -> Option<u64> {
-        let entry = self.entries().find(|entry| entry.key == BURIED)?;
+        let entry = self.entries().find(|entry| entry.key == MEMBER_TOMBSTONE)?;
         Some(entry.age)
     }
 
@@ -363,8 +363,8 @@ const fn is_dead(entry: &Entry<'_>, age: u64) -> bool {
 }
 
 /// Whether these entries contain a member tombstone.
-pub(crate) fn say_buried(mut entries: Entries<'_>) -> bool {
-    entries.any(|entry| entry.key == BURIED)
+pub(crate) fn has_member_tombstone(mut entries: Entries<'_>) -> bool {
+    entries.any(|entry| entry.key == MEMBER_TOMBSTONE)
 }
 
 /// The sorted keys and versions of some entries. They come from one datagram and are few, so

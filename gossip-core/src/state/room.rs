@@ -7,16 +7,16 @@
 
 /// The budget that every datagram has in addition to its length, in bytes. It lets a new member
 /// with a full list of votes fit in one datagram's budget, so nothing is rejected forever.
-const ALLOWANCE: usize = 1024;
+const DATAGRAM_ALLOWANCE_BYTES: usize = 1024;
 
 /// The remaining memory budget of a datagram, not counting a copy of its own bytes.
 #[derive(Debug)]
-pub(crate) struct Room(usize);
+pub(crate) struct MemoryBudget(usize);
 
-impl Room {
+impl MemoryBudget {
     /// The budget of a datagram of this length.
     pub(crate) const fn of(bytes: usize) -> Self {
-        Self(bytes.saturating_add(ALLOWANCE))
+        Self(bytes.saturating_add(DATAGRAM_ALLOWANCE_BYTES))
     }
 
     /// The remaining bytes.
@@ -36,13 +36,13 @@ impl Room {
 mod tests {
     use super::*;
     use crate::state::attribute::HELD_VOTE_BYTES;
-    use crate::sync::accept::NEWCOMER;
+    use crate::sync::accept::NEW_MEMBER_BYTES;
 
     #[test]
-    fn what_does_not_fit_takes_nothing() {
-        let mut room = Room::of(0);
-        assert!(!room.take(ALLOWANCE + 1));
-        assert!(room.take(ALLOWANCE - 1));
+    fn a_failed_take_spends_nothing() {
+        let mut room = MemoryBudget::of(0);
+        assert!(!room.take(DATAGRAM_ALLOWANCE_BYTES + 1));
+        assert!(room.take(DATAGRAM_ALLOWANCE_BYTES - 1));
         assert!(!room.take(2));
         assert!(room.take(1));
         assert!(!room.take(1));
@@ -52,6 +52,8 @@ mod tests {
     fn a_newcomer_with_a_full_list_of_votes_fits_its_own_datagram() {
         // Each vote takes at least 19 bytes on the wire: two 8-byte ids and three short numbers.
         let (votes, on_the_wire) = (32, 19);
-        assert!(Room::of(votes * on_the_wire).take(NEWCOMER + votes * HELD_VOTE_BYTES));
+        assert!(
+            MemoryBudget::of(votes * on_the_wire).take(NEW_MEMBER_BYTES + votes * HELD_VOTE_BYTES)
+        );
     }
 }

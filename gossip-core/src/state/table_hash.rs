@@ -47,7 +47,7 @@ impl HashKey {
         if frontier == 0 {
             return 0;
         }
-        let bytes = bytes_of_log(origin, generation, frontier);
+        let bytes = hash_input(origin, generation, frontier);
         self.0.hash(&bytes).as_u128()
     }
 }
@@ -64,19 +64,19 @@ impl Salt {
 
     /// The salt of a push, which carries no table hash.
     pub(crate) fn of_sender(id: NodeId, generation: Generation) -> Self {
-        Self::of(&number_of_life(id, generation).to_le_bytes())
+        Self::of(&incarnation_bits(id, generation).to_le_bytes())
     }
 
     /// A 16-bit checksum that distinguishes the generations of an origin, and origins with the same
     /// id prefix.
     pub(crate) fn check(&self, origin: NodeId, generation: Generation) -> u16 {
-        let [a, b, ..] = self.shorten(number_of_life(origin, generation));
+        let [a, b, ..] = self.shorten(incarnation_bits(origin, generation));
         u16::from_le_bytes([a, b])
     }
 
     /// The two hashes that represent a log in a filter.
     pub(crate) fn traces(&self, origin: NodeId, generation: Generation, frontier: u64) -> [u32; 2] {
-        let bytes = bytes_of_log(origin, generation, frontier);
+        let bytes = hash_input(origin, generation, frontier);
         let [a, b, c, d, e, f, g, h] = self.0.hash(&bytes).to_le_bytes();
         [[a, b, c, d], [e, f, g, h]].map(u32::from_le_bytes)
     }
@@ -96,7 +96,7 @@ impl Salt {
 pub(crate) const DIGEST: usize = 4;
 
 /// The hash input for a log.
-fn bytes_of_log(origin: NodeId, generation: Generation, frontier: u64) -> [u8; 24] {
+fn hash_input(origin: NodeId, generation: Generation, frontier: u64) -> [u8; 24] {
     let mut bytes = [0; 24];
     let numbers = [origin.as_u64(), generation.stamp().to_bits(), frontier];
     for (part, number) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(numbers) {
@@ -106,7 +106,7 @@ fn bytes_of_log(origin: NodeId, generation: Generation, frontier: u64) -> [u8; 2
 }
 
 /// Packs an id and a generation into one number.
-fn number_of_life(id: NodeId, generation: Generation) -> u128 {
+fn incarnation_bits(id: NodeId, generation: Generation) -> u128 {
     u128::from(id.as_u64()) | u128::from(generation.stamp().to_bits()) << 64
 }
 

@@ -2,21 +2,21 @@
 
 use super::apply::{MemberChange, apply};
 use super::staging::{Acceptance, Sent};
-use super::{Room, Sync, Taken, held};
+use super::{AntiEntropy, DeltaOutcome, MemoryBudget, held};
 use crate::context::{Context, count};
 use crate::identity::{Name, NodeId};
 use crate::membership::places::Account;
 use crate::state::attribute::{
-    HELD_VOTE_BYTES, NAME, VOTES, decode_votes, most_of_log, told_address,
+    HELD_VOTE_BYTES, NAME, VOTES, decode_votes, last_address, max_log_bytes,
 };
 use crate::state::entry::Entries;
 use crate::state::log::{Claim, Log};
 use crate::wire::message::Delta;
 
 /// The bytes that a new member takes in the table, excluding its log.
-pub(crate) const NEWCOMER: usize = 112;
+pub(crate) const NEW_MEMBER_BYTES: usize = 112;
 
-impl Sync {
+impl AntiEntropy {
     /// Processes a delta about another member, which the caller has checked is ahead of the local
     /// log. Returns the outcome and, if the delta was applied, what it changed.
     ///
@@ -27,17 +27,17 @@ impl Sync {
         delta: &Delta<'_>,
         sent: Sent,
         is_pruned: bool,
-        room: &mut Room,
-    ) -> (Taken, Option<MemberChange>) {
-        let nothing = (Taken::Done, None);
+        room: &mut MemoryBudget,
+    ) -> (DeltaOutcome, Option<MemberChange>) {
+        let nothing = (DeltaOutcome::Done, None);
         let (generation, frontier) = context.known(delta.origin);
         debug_assert!((delta.generation, delta.frontier) > (generation, frontier));
         debug_assert_ne!(delta.origin, context.own, "only this node writes its log");
-        debug_assert!(delta.adds_up(), "decoding has checked it");
+        debug_assert!(delta.is_consistent(), "decoding has checked it");
         if delta.generation > generation
             && let Err(refused) = context.clock.observe(context.now, delta.generation.stamp())
         {
-            let address = told_address(delta.entries);
+            let address = last_address(delta.entries);
             context.refuse_skew(delta.origin, address, refused.ahead);
             return nothing;
         }
@@ -49,34 +49,34 @@ impl Sync {
             return nothing;
         }
         // The member's capacity pool is certain only once the delta is complete.
-        if !has_place(context, delta.origin, Account::Living)
-            && !has_place(context, delta.origin, Account::Gone)
+        if !has_capacity_for(context, delta.origin, Account::Living)
+            && !has_capacity_for(context, delta.origin, Account::Gone)
         {
             refuse(context, delta.origin, delta.entries, Account::Living);
             return nothing;
         }
-        let newcomer = if is_unknown { NEWCOMER } else { 0 };
+        let newcomer = if is_unknown { NEW_MEMBER_BYTES } else { 0 };
         if !room.take(votes_in(delta.entries).saturating_add(newcomer)) {
             count(&mut context.metrics.refused_members);
-            return (Taken::Full, None);
+            return (DeltaOutcome::Full, None);
         }
         let held = held(&context.table, delta.origin);
-        let most = most_of_log(context.config.max_state);
+        let most = max_log_bytes(context.config.max_state);
         match self.staging.accept(held, delta, sent, most) {
             Acceptance::Whole(claim) => (
-                Taken::Done,
+                DeltaOutcome::Done,
                 place_and_apply(context, delta.origin, &claim, most),
             ),
             Acceptance::Completed(staged) => (
-                Taken::Done,
+                DeltaOutcome::Done,
                 place_and_apply(context, delta.origin, &staged.claim(), most),
             ),
             Acceptance::Stale => nothing,
             // A node that is far behind expects duplicates from several peers (T8).
             Acceptance::Again if self.is_behind() => nothing,
-            Acceptance::Again => (Taken::Lacks, None),
-            Acceptance::Kept if sent == Sent::InParts => (Taken::Waits, None),
-            Acceptance::Kept | Acceptance::Gap => (Taken::Lacks, None),
+            Acceptance::Again => (DeltaOutcome::Lacks, None),
+            Acceptance::Kept if sent == Sent::InParts => (DeltaOutcome::Waits, None),
+            Acceptance::Kept | Acceptance::Gap => (DeltaOutcome::Lacks, None),
             Acceptance::TooLarge => {
                 count(&mut context.metrics.refused_state);
                 self.staging.discard(delta.origin);
@@ -94,8 +94,8 @@ fn place_and_apply(
     claim: &Claim<'_>,
     most: usize,
 ) -> Option<MemberChange> {
-    let account = Account::told_by(claim.run, claim.after == 0);
-    if !has_place(context, id, account) {
+    let account = Account::from_entries(claim.run, claim.after == 0);
+    if !has_capacity_for(context, id, account) {
         refuse(context, id, claim.run, account);
         None
     } else if outgrows(held(&context.table, id), claim, most) {
@@ -119,9 +119,11 @@ fn outgrows(held: Option<&Log>, claim: &Claim<'_>, most: usize) -> bool {
 }
 
 /// Whether the table has capacity for a member.
-pub(crate) fn has_place(context: &Context, id: NodeId, account: Account) -> bool {
+pub(crate) fn has_capacity_for(context: &Context, id: NodeId, account: Account) -> bool {
     let held = context.table.condition(id);
-    context.table.has_place(&context.config, held, account)
+    context
+        .table
+        .has_capacity_for(&context.config, held, account)
 }
 
 /// Counts a member that was rejected for lack of capacity, and reports it if it is live.
@@ -131,7 +133,7 @@ fn refuse(context: &mut Context, id: NodeId, entries: &[u8], account: Account) {
         let name = Entries::new(entries).find(|entry| entry.key == NAME);
         let name = name.and_then(|entry| core::str::from_utf8(entry.value?).ok());
         let name = name.and_then(|name| Name::new(name).ok());
-        context.tell_full(id, name.unwrap_or_else(Name::placeholder));
+        context.emit_table_full(id, name.unwrap_or_else(Name::placeholder));
     }
 }
 
@@ -144,13 +146,13 @@ fn votes_in(run: &[u8]) -> usize {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use super::super::leg::Progress;
+    use super::super::leg::CatchUpProgress;
     use super::*;
     use crate::context::testing::{WALL, address, context, generation, log_of};
     use crate::event::Event;
     use crate::hlc::Stamp;
     use crate::identity::Generation;
-    use crate::membership::Condition;
+    use crate::membership::MemberState;
     use crate::state::attribute::Declared;
     use crate::state::log::Log;
     use crate::time::UnixTime;
@@ -175,11 +177,11 @@ pub(super) mod tests {
     /// Returns the outcome for a delta, and whether it was applied.
     fn accept(
         context: &mut Context,
-        sync: &mut Sync,
+        sync: &mut AntiEntropy,
         delta: &Delta<'_>,
         sent: Sent,
-    ) -> (Taken, bool) {
-        let mut room = Room::of(1400);
+    ) -> (DeltaOutcome, bool) {
+        let mut room = MemoryBudget::of(1400);
         let (taken, change) = sync.accept(context, delta, sent, false, &mut room);
         (taken, change.is_some())
     }
@@ -191,34 +193,34 @@ pub(super) mod tests {
     #[test]
     fn a_whole_delta_takes_effect_at_once() {
         let mut context = context(|_| ());
-        let (mut sync, log) = (Sync::default(), member());
-        let mut room = Room::of(1400);
+        let (mut sync, log) = (AntiEntropy::default(), member());
+        let mut room = MemoryBudget::of(1400);
         let all = delta(&log, 0, 2);
         let (taken, change) = sync.accept(&mut context, &all, Sent::Alone, false, &mut room);
-        assert_eq!(taken, Taken::Done);
+        assert_eq!(taken, DeltaOutcome::Done);
         assert!(change.unwrap().is_new);
         assert_eq!(context.known(ID), (generation(), 2));
-        assert_eq!(context.table.get(ID).unwrap().condition, Condition::Live);
+        assert_eq!(context.table.get(ID).unwrap().condition, MemberState::Live);
     }
 
     #[test]
     fn parts_wait_for_one_another_and_a_part_alone_is_asked_about() {
         let mut context = context(|_| ());
-        let (mut sync, log) = (Sync::default(), member());
+        let (mut sync, log) = (AntiEntropy::default(), member());
         let (first, second) = (delta(&log, 0, 1), delta(&log, 1, 2));
         let sent = Sent::InParts;
         assert_eq!(
             accept(&mut context, &mut sync, &second, sent),
-            (Taken::Waits, false)
+            (DeltaOutcome::Waits, false)
         );
         assert_eq!(
             accept(&mut context, &mut sync, &first, sent),
-            (Taken::Done, true)
+            (DeltaOutcome::Done, true)
         );
-        let mut sync = Sync::default();
+        let mut sync = AntiEntropy::default();
         let mut other = crate::context::testing::context(|_| ());
         let alone = accept(&mut other, &mut sync, &first, Sent::Alone);
-        assert_eq!(alone, (Taken::Lacks, false));
+        assert_eq!(alone, (DeltaOutcome::Lacks, false));
         assert_eq!(sync.resume(&other, ID).map(|begun| begun.upto), Some(1));
         sync.discard(ID);
         assert_eq!(sync.resume(&other, ID), None);
@@ -228,9 +230,9 @@ pub(super) mod tests {
     fn a_part_that_comes_again_is_asked_about_but_by_a_node_that_is_far_behind() {
         for is_behind in [false, true] {
             let mut context = context(|_| ());
-            let (mut sync, log) = (Sync::default(), member());
+            let (mut sync, log) = (AntiEntropy::default(), member());
             if is_behind {
-                let progress = Progress::LeavesMore;
+                let progress = CatchUpProgress::LeavesMore;
                 context.learn(8);
                 sync.catch_up.on_leg(&mut context, address(9), progress);
             }
@@ -239,10 +241,14 @@ pub(super) mod tests {
             let sent = Sent::InParts;
             assert_eq!(
                 accept(&mut context, &mut sync, &part, sent),
-                (Taken::Waits, false)
+                (DeltaOutcome::Waits, false)
             );
             let again = accept(&mut context, &mut sync, &part, sent);
-            let expected = if is_behind { Taken::Done } else { Taken::Lacks };
+            let expected = if is_behind {
+                DeltaOutcome::Done
+            } else {
+                DeltaOutcome::Lacks
+            };
             assert_eq!(again, (expected, false));
         }
     }
@@ -250,12 +256,12 @@ pub(super) mod tests {
     #[test]
     fn a_generation_from_the_far_future_is_refused_counted_and_told() {
         let mut context = context(|_| ());
-        let mut sync = Sync::default();
+        let mut sync = AntiEntropy::default();
         let year = UnixTime::from_millis(WALL.as_millis() + 365 * 86_400_000);
         let log = log_of(Generation::new(Stamp::at(year)), 1, Declared::Up);
         let all = delta(&log, 0, 2);
         let taken = accept(&mut context, &mut sync, &all, Sent::Alone);
-        assert_eq!(taken, (Taken::Done, false));
+        assert_eq!(taken, (DeltaOutcome::Done, false));
         assert_eq!(context.metrics.refused_skew, 1);
         let told = context.drain_events().next();
         assert!(matches!(told, Some(Event::ClockSkew { id: ID, .. })));
@@ -264,15 +270,15 @@ pub(super) mod tests {
     #[test]
     fn a_full_table_and_a_pruned_tombstone_keep_out_unknown_members_alone() {
         let mut context = context(|config| config.max_members = 2);
-        let mut sync = Sync::default();
+        let mut sync = AntiEntropy::default();
         let log = member();
         let all = delta(&log, 0, 2);
-        let mut room = Room::of(1400);
+        let mut room = MemoryBudget::of(1400);
         let (_, change) = sync.accept(&mut context, &all, Sent::Alone, true, &mut room);
         assert!(change.is_none(), "it was pruned");
         context.learn(2);
         let refused = accept(&mut context, &mut sync, &all, Sent::Alone);
-        assert_eq!(refused, (Taken::Done, false));
+        assert_eq!(refused, (DeltaOutcome::Done, false));
         assert_eq!(context.metrics.refused_members, 1);
         let known = log_of(generation(), 2, Declared::Leaving);
         let mut news = known.clone();
@@ -282,14 +288,14 @@ pub(super) mod tests {
             ..delta(&news, 0, 3)
         };
         let taken = accept(&mut context, &mut sync, &news, Sent::Alone);
-        assert_eq!(taken, (Taken::Done, true));
+        assert_eq!(taken, (DeltaOutcome::Done, true));
     }
 
     #[test]
     fn a_datagram_brings_only_as_many_members_as_it_has_room_for() {
         let mut context = context(|_| ());
-        let (mut sync, log) = (Sync::default(), member());
-        let mut room = Room::of(0);
+        let (mut sync, log) = (AntiEntropy::default(), member());
+        let mut room = MemoryBudget::of(0);
         let mut brought = 0;
         for n in 1..100 {
             let all = Delta {
@@ -297,30 +303,30 @@ pub(super) mod tests {
                 ..delta(&log, 0, 2)
             };
             let (taken, change) = sync.accept(&mut context, &all, Sent::Alone, false, &mut room);
-            assert_eq!(taken == Taken::Full, change.is_none());
+            assert_eq!(taken == DeltaOutcome::Full, change.is_none());
             brought += usize::from(change.is_some());
         }
-        assert_eq!(brought, 1024 / NEWCOMER);
+        assert_eq!(brought, 1024 / NEW_MEMBER_BYTES);
     }
 
     #[test]
     fn a_log_that_outgrows_its_limit_is_refused_with_all_its_parts() {
         let mut context = context(|config| config.max_state = 0);
-        let mut sync = Sync::default();
+        let mut sync = AntiEntropy::default();
         let mut log = member();
         for n in 0..40_u8 {
             log.write(0, &[n + 32], Some(&[0; 1000]));
         }
         let frontier = log.frontier();
         let part = accept(&mut context, &mut sync, &delta(&log, 0, 1), Sent::InParts);
-        assert_eq!(part, (Taken::Waits, false));
+        assert_eq!(part, (DeltaOutcome::Waits, false));
         let all = accept(
             &mut context,
             &mut sync,
             &delta(&log, 0, frontier),
             Sent::Alone,
         );
-        assert_eq!(all, (Taken::Done, false));
+        assert_eq!(all, (DeltaOutcome::Done, false));
         assert_eq!(context.metrics.refused_state, 1);
         assert_eq!(sync.resume(&context, ID), None);
     }

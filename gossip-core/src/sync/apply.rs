@@ -1,7 +1,7 @@
 //! Applies complete deltas to the table and emits the resulting events.
 //!
 //! `apply` modifies the table and returns a [`MemberChange`]. The node passes it to the other
-//! components, and then emits events through [`tell_status`] and [`tell_attributes`].
+//! components, and then emits events through [`emit_status`] and [`emit_attributes`].
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -13,7 +13,7 @@ use crate::context::{Context, add};
 use crate::event::Event;
 use crate::identity::{Generation, Name, NodeId};
 use crate::membership::observers::is_near;
-use crate::membership::{Condition, Record, Told};
+use crate::membership::{MemberState, Record, Told};
 use crate::state::attribute::{ADDRESS, Declared, STATUS, VOTES, user_key};
 use crate::state::entry::Entries;
 use crate::state::log::{Claim, Log, keys};
@@ -25,7 +25,7 @@ pub(crate) struct MemberChange {
     /// The previous log.
     pub(crate) old: Log,
     /// The previous condition.
-    pub(crate) was: Condition,
+    pub(crate) was: MemberState,
     /// Whether the member was unknown before.
     pub(crate) is_new: bool,
     /// Whether the member's generation changed.
@@ -53,9 +53,9 @@ pub(super) fn apply(context: &mut Context, id: NodeId, claim: &Claim<'_>) -> Opt
     let now = context.now;
     let held = context.table.get(id);
     let old = held.map_or_else(|| Log::new(Generation::ZERO), |record| record.log.clone());
-    let was = held.map_or(Condition::Live, |record| record.condition);
+    let was = held.map_or(MemberState::Live, |record| record.condition);
     let name = held.map_or_else(Name::placeholder, Record::display_name);
-    let down = held.filter(|record| record.condition == Condition::Down);
+    let down = held.filter(|record| record.condition == MemberState::Down);
     let down_at = down.and_then(Record::address);
     context.table.apply(id, now, claim);
     if let Some(record) = context.table.get_mut(id) {
@@ -76,14 +76,14 @@ pub(super) fn apply(context: &mut Context, id: NodeId, claim: &Claim<'_>) -> Opt
     // An empty log, without even an address, belongs to no running node.
     let is_removed = new.size() == 0 || new.buried().is_some();
     let condition = if is_removed {
-        Condition::Removed
+        MemberState::Removed
     } else {
         condition_of(record, was, restarted)
     };
     let moved = old.get(ADDRESS) != new.get(ADDRESS);
     let votes = new.get(VOTES).unwrap_or_default().to_vec();
 
-    let changed = context.table.set_condition(id, now, condition);
+    let changed = context.table.set_state(id, now, condition);
     let k = usize::from(context.config.neighbours);
     context.stale.neighbours |=
         changed || (is_new || moved) && is_near(&context.table, context.own, id, k);
@@ -113,20 +113,20 @@ fn count_entries(context: &mut Context, claim: &Claim<'_>, old: &Log) {
 }
 
 /// The condition of a member whose log is not a member tombstone.
-fn condition_of(record: &Record, was: Condition, restarted: bool) -> Condition {
+fn condition_of(record: &Record, was: MemberState, restarted: bool) -> MemberState {
     if record.declared() == Declared::Left {
-        Condition::Left
-    } else if was == Condition::Down && !restarted {
-        Condition::Down
+        MemberState::Left
+    } else if was == MemberState::Down && !restarted {
+        MemberState::Down
     } else {
         // If it was removed, it has written since, so it is alive.
-        Condition::Live
+        MemberState::Live
     }
 }
 
 /// Emits `MemberLeft` if a reported member has left, and records a restart. `told` is the
 /// generation under which the member was reported as up.
-pub(crate) fn tell_status(
+pub(crate) fn emit_status(
     context: &mut Context,
     change: &MemberChange,
     told: Generation,
@@ -136,14 +136,14 @@ pub(crate) fn tell_status(
         .old
         .get(STATUS)
         .map(Declared::decode)
-        .filter(|_| change.was != Condition::Removed);
+        .filter(|_| change.was != MemberState::Removed);
     let Some(record) = context.table.get_mut(id) else {
         debug_assert!(false, "a member that has changed is in the table");
         return Attributes::HeldBack;
     };
     record.returns |= change.restarted && record.told != Told::Never;
     let took_part = matches!(before, Some(Declared::Up | Declared::Leaving));
-    if record.is_untold() && (change.restarted || !took_part) {
+    if record.is_unreported() && (change.restarted || !took_part) {
         // The wait to report the member as up starts now.
         record.since = now;
         record.is_doubted = false;
@@ -151,7 +151,7 @@ pub(crate) fn tell_status(
     if record.told == Told::Never {
         return Attributes::HeldBack;
     }
-    let has_left = record.condition == Condition::Left && change.was != Condition::Left;
+    let has_left = record.condition == MemberState::Left && change.was != MemberState::Left;
     // The application considers a member up until another event, even if it has restarted and
     // leaves before rejoining. A member that was marked down may also turn out to have left.
     let ends = record.told == Told::Up || took_part && !record.returns;
@@ -168,7 +168,7 @@ pub(crate) fn tell_status(
 }
 
 /// Emits an event for each attribute of a member that differs from the log `old`.
-pub(crate) fn tell_attributes(context: &mut Context, id: NodeId, old: &Log) {
+pub(crate) fn emit_attributes(context: &mut Context, id: NodeId, old: &Log) {
     let record = context.table.get(id);
     let changes = record.map(|record| changes(old, &record.log));
     for (key, value) in changes.into_iter().flatten() {
@@ -231,8 +231,8 @@ mod tests {
     fn learn(context: &mut Context, number: u16, log: &Log) -> Vec<Event> {
         let id = NodeId::from_u64(u64::from(number));
         let change = apply(context, id, &log.claim_after(0)).unwrap();
-        if tell_status(context, &change, log.generation()) == Attributes::Told {
-            tell_attributes(context, id, &change.old);
+        if emit_status(context, &change, log.generation()) == Attributes::Told {
+            emit_attributes(context, id, &change.old);
         }
         context.drain_events().collect()
     }
@@ -255,10 +255,10 @@ mod tests {
         let mut log = log_of(generation(), 1, Declared::Joining);
         log.write(0, b"role", Some(b"db"));
         assert_eq!(learn(&mut context, 1, &log), []);
-        assert!(!record(&mut context, 1).is_untold(), "it joins");
+        assert!(!record(&mut context, 1).is_unreported(), "it joins");
         log.write(0, STATUS, Some(Declared::Up.encode()));
         assert_eq!(learn(&mut context, 1, &log), []);
-        assert!(record(&mut context, 1).is_untold());
+        assert!(record(&mut context, 1).is_unreported());
         record(&mut context, 1).told = Told::Up;
         log.write(0, b"role", Some(b"web"));
         let events = learn(&mut context, 1, &log);
@@ -274,10 +274,10 @@ mod tests {
         let mut second = log_of(later, 1, Declared::Joining);
         learn(&mut context, 1, &second);
         assert!(record(&mut context, 1).returns);
-        assert!(!record(&mut context, 1).is_untold());
+        assert!(!record(&mut context, 1).is_unreported());
         second.write(0, STATUS, Some(Declared::Up.encode()));
         learn(&mut context, 1, &second);
-        assert!(record(&mut context, 1).is_untold());
+        assert!(record(&mut context, 1).is_unreported());
     }
 
     #[test]
@@ -337,11 +337,11 @@ mod tests {
         let mut context = context(|_| ());
         let id = context.learn(1);
         let now = context.now;
-        context.table.set_condition(id, now, Condition::Down);
+        context.table.set_state(id, now, MemberState::Down);
         let mut log = log_of(generation(), 1, Declared::Up);
         log.write(0, b"role", Some(b"db"));
         learn(&mut context, 1, &log);
-        assert_eq!(context.table.get(id).unwrap().condition, Condition::Down);
+        assert_eq!(context.table.get(id).unwrap().condition, MemberState::Down);
         log.bury(0);
         log.write(0, b"role", None);
         let change = apply(&mut context, id, &log.claim_after(0)).unwrap();
@@ -352,7 +352,7 @@ mod tests {
         /// Exactly the keys whose values changed are reported, once each, after any sequence of
         /// writes, deletes, garbage collection and restarts.
         #[test]
-        fn what_differs_is_told_once(
+        fn each_changed_attribute_is_reported_once(
             writes in proptest::collection::vec((0_u8..6, any::<Option<bool>>(), any::<bool>()), 1..60),
             copy_at in 0_usize..60, restarts in any::<bool>(),
         ) {

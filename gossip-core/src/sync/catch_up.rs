@@ -7,14 +7,14 @@
 //! # Invariants
 //!
 //! - The outstanding regions do not overlap.
-//! - At most [`MOST`] catch-up exchanges are in progress, each with a different peer.
+//! - At most [`MAX_CATCH_UP_EXCHANGES`] catch-up exchanges are in progress, each with a different peer.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::filter;
-use super::leg::{OVERTAKING, Progress};
+use super::leg::{CatchUpProgress, MAX_REORDER_DELAY};
 use crate::config::Mode;
 use crate::context::{Context, Receiver, Timer};
 use crate::membership::peers::sample;
@@ -25,43 +25,43 @@ use crate::time::{self, Instant};
 
 /// The maximum number of concurrent exchanges. A step takes up to 17 kB, and a typical socket
 /// buffer holds this many.
-const MOST: usize = 8;
+const MAX_CATCH_UP_EXCHANGES: usize = 8;
 
 /// The number of members sampled to find one that is up and not already in use.
-const DRAWN: usize = 2 * MOST;
+const CATCH_UP_CANDIDATES: usize = 2 * MAX_CATCH_UP_EXCHANGES;
 
 /// The initial estimate of an exchange's duration.
-const FIRST_TRIP: Duration = Duration::from_millis(100);
+const INITIAL_EXCHANGE_TIME: Duration = Duration::from_millis(100);
 
 /// The number of consecutive timeouts after which the rest is left to regular rounds.
-const SILENT: usize = 8;
+const MAX_CATCH_UP_TIMEOUTS: usize = 8;
 
 /// The number of consecutive timeouts after which the timeout starts to double.
-const LOST: usize = 3;
+const TIMEOUTS_BEFORE_BACKOFF: usize = 3;
 
 /// The number of full passes without new data after which the rest is left to regular rounds.
-const IN_VAIN: u8 = 3;
+const MAX_FRUITLESS_PASSES: u8 = 3;
 
 /// The maximum size of a filter in bytes. With a SYN header, it fits in a datagram of any allowed
 /// size.
-const MOST_FILTER: usize = 320;
+const MAX_FILTER_BYTES: usize = 320;
 
 /// The catch-up state of a node. See the [module](self).
 #[derive(Debug)]
 pub(super) struct CatchUp {
     /// The outstanding regions. Empty if the node is not behind.
-    parts: Vec<Part>,
+    parts: Vec<PendingRegion>,
     /// The number of full passes since new data last arrived.
-    in_vain: u8,
+    fruitless_passes: u8,
     /// The number of consecutive timeouts.
     silent: usize,
     /// The smoothed duration of an exchange.
-    trip: Duration,
+    rtt: Duration,
 }
 
 /// An outstanding region.
 #[derive(Debug)]
-struct Part {
+struct PendingRegion {
     region: Region,
     /// The peer from which it was requested, and when.
     asked: Option<(SocketAddr, Instant)>,
@@ -71,9 +71,9 @@ impl Default for CatchUp {
     fn default() -> Self {
         Self {
             parts: Vec::new(),
-            in_vain: 0,
+            fruitless_passes: 0,
             silent: 0,
-            trip: FIRST_TRIP,
+            rtt: INITIAL_EXCHANGE_TIME,
         }
     }
 }
@@ -95,16 +95,16 @@ impl CatchUp {
         &mut self,
         context: &mut Context,
         from: SocketAddr,
-        progress: Progress,
+        progress: CatchUpProgress,
     ) -> bool {
         // In push mode, no peer would respond.
-        if progress == Progress::GoesOn || context.config.mode == Mode::Push {
+        if progress == CatchUpProgress::GoesOn || context.config.mode == Mode::Push {
             return false;
         }
         let mut parts = self.parts.iter();
         let answered = parts.position(|part| part.is_asked_of(from));
         let answered = answered.map(|at| self.parts.swap_remove(at));
-        if answered.is_none() && (self.is_behind() || progress == Progress::Ends) {
+        if answered.is_none() && (self.is_behind() || progress == CatchUpProgress::Ends) {
             return false;
         }
         if let Some(part) = &answered {
@@ -112,8 +112,10 @@ impl CatchUp {
         }
         let region = answered.map_or(Region::ALL, |part| part.region);
         match progress {
-            Progress::LeavesMore => self.divide(&context.table, region),
-            Progress::BringsMuch if !self.is_behind() => self.begin(&context.table, Region::ALL),
+            CatchUpProgress::LeavesMore => self.divide(&context.table, region),
+            CatchUpProgress::BringsMuch if !self.is_behind() => {
+                self.begin(&context.table, Region::ALL)
+            }
             _ => {}
         }
         self.ask(context);
@@ -122,14 +124,14 @@ impl CatchUp {
 
     /// Records that new data has arrived.
     pub(super) const fn note_news(&mut self) {
-        self.in_vain = 0;
+        self.fruitless_passes = 0;
     }
 
     /// Starts another pass because tables still differ; parts of responses may have been lost.
-    /// Gives up after [`IN_VAIN`] passes without new data.
+    /// Gives up after [`MAX_FRUITLESS_PASSES`] passes without new data.
     pub(super) fn go_on(&mut self, context: &mut Context) {
-        self.in_vain = self.in_vain.saturating_add(1);
-        if self.in_vain <= IN_VAIN {
+        self.fruitless_passes = self.fruitless_passes.saturating_add(1);
+        if self.fruitless_passes <= MAX_FRUITLESS_PASSES {
             self.begin(&context.table, Region::ALL);
             self.ask(context);
         }
@@ -138,25 +140,25 @@ impl CatchUp {
     /// Starts a catch-up of the whole id space, unless one is in progress or the mode is push.
     pub(super) fn begin_anew(&mut self, context: &mut Context) {
         if !self.is_behind() && context.config.mode != Mode::Push {
-            self.in_vain = 0;
+            self.fruitless_passes = 0;
             self.go_on(context);
         }
     }
 
     /// Updates the duration estimate after a response.
-    fn on_answer(&mut self, now: Instant, part: &Part) {
+    fn on_answer(&mut self, now: Instant, part: &PendingRegion) {
         self.silent = 0;
         if let Some((_, since)) = part.asked {
-            let trip = now.saturating_since(since);
-            self.trip = time::part(self.trip.saturating_mul(7).saturating_add(trip), 8);
+            let rtt = now.saturating_since(since);
+            self.rtt = time::part(self.rtt.saturating_mul(7).saturating_add(rtt), 8);
         }
     }
 
     /// Queues a region, or its quarters if its filter would be too large.
     fn begin(&mut self, table: &Table, region: Region) {
-        if filter::fits(table, region, MOST_FILTER) {
+        if filter::fits(table, region, MAX_FILTER_BYTES) {
             let asked = None;
-            self.parts.push(Part { region, asked });
+            self.parts.push(PendingRegion { region, asked });
         } else {
             self.divide(table, region);
         }
@@ -173,7 +175,7 @@ impl CatchUp {
     /// fires.
     pub(super) fn ask(&mut self, context: &mut Context) {
         self.give_up_late(context.now);
-        while self.under_way() < MOST && self.ask_another(context) {}
+        while self.under_way() < MAX_CATCH_UP_EXCHANGES && self.ask_another(context) {}
         let asked = self.parts.iter().filter_map(|part| part.asked);
         let first = asked.map(|(_, since)| since).min();
         if first.is_none() {
@@ -190,19 +192,19 @@ impl CatchUp {
         let is_late = |(_, since): &mut (_, Instant)| since.saturating_add(patience) <= now;
         let parts = self.parts.iter_mut();
         let late = parts.filter_map(|part| part.asked.take_if(is_late)).count();
-        if late > 0 && self.silent >= LOST {
+        if late > 0 && self.silent >= TIMEOUTS_BEFORE_BACKOFF {
             // So many consecutive losses are unlikely, so responses are probably slow.
-            self.trip = self.trip.saturating_mul(2);
+            self.rtt = self.rtt.saturating_mul(2);
         }
         self.silent = self.silent.saturating_add(late);
-        if self.silent >= SILENT {
+        if self.silent >= MAX_CATCH_UP_TIMEOUTS {
             *self = Self::default();
         }
     }
 
     /// The timeout of an exchange.
     fn patience(&self) -> Duration {
-        self.trip.saturating_mul(3).saturating_add(OVERTAKING)
+        self.rtt.saturating_mul(3).saturating_add(MAX_REORDER_DELAY)
     }
 
     fn under_way(&self) -> usize {
@@ -231,8 +233,8 @@ impl CatchUp {
     fn choose(&self, context: &mut Context) -> Option<(SocketAddr, Receiver)> {
         let is_free =
             |address: SocketAddr| !self.parts.iter().any(|part| part.is_asked_of(address));
-        let members = context.table.home(context.own).live();
-        let drawn = sample(members, context.own, DRAWN, &mut context.rng);
+        let live = context.table.home(context.own).live();
+        let drawn = sample(live, context.own, CATCH_UP_CANDIDATES, &mut context.rng);
         let start = below(&mut context.rng, drawn.len().max(1));
         if drawn.is_empty() {
             let seeds = context.config.seeds.iter().copied();
@@ -250,7 +252,7 @@ impl CatchUp {
     }
 }
 
-impl Part {
+impl PendingRegion {
     fn is_asked_of(&self, peer: SocketAddr) -> bool {
         self.asked.is_some_and(|(asked, _)| asked == peer)
     }
@@ -286,26 +288,26 @@ mod tests {
     }
 
     #[test]
-    fn what_a_peer_leaves_is_asked_of_others_part_by_part() {
+    fn truncated_region_is_divided_among_other_peers() {
         let (mut context, mut catch_up) = node(200);
-        assert!(!catch_up.on_leg(&mut context, address(2), Progress::Ends));
+        assert!(!catch_up.on_leg(&mut context, address(2), CatchUpProgress::Ends));
         assert!(!catch_up.is_behind() && asked(&mut context, &catch_up).is_empty());
-        assert!(!catch_up.on_leg(&mut context, address(2), Progress::LeavesMore));
+        assert!(!catch_up.on_leg(&mut context, address(2), CatchUpProgress::LeavesMore));
         let mut under_way = asked(&mut context, &catch_up);
         let regions: Vec<Region> = under_way.iter().map(|(_, region)| *region).collect();
         assert_eq!(regions, Region::ALL.quarters().collect::<Vec<_>>());
         // Each quarter is too large for one response, but its own quarters fit.
         for _ in 0..4 {
             let (peer, _) = under_way.remove(0);
-            assert!(!catch_up.on_leg(&mut context, peer, Progress::GoesOn));
-            assert!(!catch_up.on_leg(&mut context, peer, Progress::LeavesMore));
+            assert!(!catch_up.on_leg(&mut context, peer, CatchUpProgress::GoesOn));
+            assert!(!catch_up.on_leg(&mut context, peer, CatchUpProgress::LeavesMore));
             under_way.extend(asked(&mut context, &catch_up));
-            assert!(under_way.len() <= MOST);
+            assert!(under_way.len() <= MAX_CATCH_UP_EXCHANGES);
         }
-        assert_eq!(under_way.len(), MOST);
+        assert_eq!(under_way.len(), MAX_CATCH_UP_EXCHANGES);
         for n in 1..=16 {
             let (peer, _) = under_way.remove(0);
-            let is_done = catch_up.on_leg(&mut context, peer, Progress::Ends);
+            let is_done = catch_up.on_leg(&mut context, peer, CatchUpProgress::Ends);
             assert_eq!(is_done, n == 16);
             under_way.extend(asked(&mut context, &catch_up));
         }
@@ -317,14 +319,14 @@ mod tests {
         let (mut context, mut catch_up) = node(20);
         let mut peer = address(2);
         for _ in 0..5 {
-            assert!(!catch_up.on_leg(&mut context, peer, Progress::BringsMuch));
+            assert!(!catch_up.on_leg(&mut context, peer, CatchUpProgress::BringsMuch));
             let [(next, region)] = asked(&mut context, &catch_up)[..] else {
                 panic!("one exchange at a time");
             };
             assert_eq!(region, Region::ALL);
             peer = next;
         }
-        assert!(catch_up.on_leg(&mut context, peer, Progress::Ends));
+        assert!(catch_up.on_leg(&mut context, peer, CatchUpProgress::Ends));
     }
 
     #[test]
@@ -337,9 +339,10 @@ mod tests {
             context.table.apply(id, context.now, &log.claim_after(0));
         }
         let mut catch_up = CatchUp::default();
-        catch_up.on_leg(&mut context, address(2), Progress::BringsMuch);
+        catch_up.on_leg(&mut context, address(2), CatchUpProgress::BringsMuch);
         assert!(catch_up.parts.len() >= 8);
-        let fits = |part: &Part| filter::fits(&context.table, part.region, MOST_FILTER);
+        let fits =
+            |part: &PendingRegion| filter::fits(&context.table, part.region, MAX_FILTER_BYTES);
         assert!(catch_up.parts.iter().all(fits));
     }
 
@@ -348,7 +351,7 @@ mod tests {
         let seeds = [address(100), address(101)];
         let mut context = context(|config| config.seeds = seeds.to_vec());
         let mut catch_up = CatchUp::default();
-        catch_up.on_leg(&mut context, seeds[0], Progress::LeavesMore);
+        catch_up.on_leg(&mut context, seeds[0], CatchUpProgress::LeavesMore);
         let under_way = asked(&mut context, &catch_up);
         assert_eq!(
             under_way.iter().map(|(seed, _)| *seed).collect::<Vec<_>>(),
@@ -356,7 +359,7 @@ mod tests {
         );
         for seed in seeds.into_iter().cycle().take(4) {
             assert!(catch_up.is_behind());
-            catch_up.on_leg(&mut context, seed, Progress::Ends);
+            catch_up.on_leg(&mut context, seed, CatchUpProgress::Ends);
         }
         assert!(!catch_up.is_behind());
     }
@@ -364,7 +367,7 @@ mod tests {
     #[test]
     fn a_node_that_hears_nothing_waits_ever_longer_and_stops() {
         let (mut context, mut catch_up) = node(100);
-        catch_up.on_leg(&mut context, address(2), Progress::BringsMuch);
+        catch_up.on_leg(&mut context, address(2), CatchUpProgress::BringsMuch);
         let mut times = Vec::new();
         for millis in 0..10_000 {
             context.now = at(millis * 10);
@@ -373,10 +376,14 @@ mod tests {
                 times.push(millis);
             }
         }
-        assert_eq!(times.len(), SILENT);
+        assert_eq!(times.len(), MAX_CATCH_UP_TIMEOUTS);
         let waits: Vec<u64> = times.windows(2).map(|t| t[1] - t[0]).collect();
-        assert!(waits[..LOST].iter().all(|wait| *wait == waits[0]));
-        assert!(waits[LOST..].is_sorted_by(|one, next| one < next));
+        assert!(
+            waits[..TIMEOUTS_BEFORE_BACKOFF]
+                .iter()
+                .all(|wait| *wait == waits[0])
+        );
+        assert!(waits[TIMEOUTS_BEFORE_BACKOFF..].is_sorted_by(|one, next| one < next));
         assert!(!catch_up.is_behind());
     }
 
@@ -392,18 +399,18 @@ mod tests {
             let Some((peer, _)) = asked(&mut context, &catch_up).pop() else {
                 break;
             };
-            assert!(catch_up.on_leg(&mut context, peer, Progress::Ends));
+            assert!(catch_up.on_leg(&mut context, peer, CatchUpProgress::Ends));
             times += 1;
         }
-        assert_eq!(times, 4 + usize::from(IN_VAIN));
+        assert_eq!(times, 4 + usize::from(MAX_FRUITLESS_PASSES));
     }
 
     #[test]
-    fn where_exchanges_only_give_nobody_is_asked() {
+    fn push_mode_never_catches_up() {
         let mut context = context(|config| config.mode = Mode::Push);
         context.learn(2);
         let mut catch_up = CatchUp::default();
-        catch_up.on_leg(&mut context, address(2), Progress::LeavesMore);
+        catch_up.on_leg(&mut context, address(2), CatchUpProgress::LeavesMore);
         assert!(!catch_up.is_behind());
     }
 }

@@ -6,24 +6,26 @@
 //!   node lacks.
 //! - ACK2: the requested data.
 //!
-//! Steps are stateless: a [`Leg`] determines from one datagram whether it explains the difference
+//! Steps are stateless: a [`ExchangeStep`] determines from one datagram whether it explains the difference
 //! between the tables (E1). If not, the next step advertises this node's [recent
 //! changes](super::news). Later steps [narrow down the difference](super::narrowing) by comparing
 //! hashes of regions, until the regions are small enough to list. The exchange ends at
-//! [`LAST_LEG`], and any remaining difference is left to the next one.
+//! [`LAST_EXCHANGE_STEP`], and any remaining difference is left to the next one.
 
 use core::net::SocketAddr;
 
 use smallvec::SmallVec;
 
-use super::Sync;
-use super::accept::has_place;
-use super::leg::{BUDGET, FIRST_LEG, LAST_LEG, Learned, Leg, capacity};
-use super::narrowing::{give_what_is_not_held, give_what_is_not_named, narrow_down};
+use super::AntiEntropy;
+use super::accept::has_capacity_for;
+use super::leg::{
+    ExchangeStep, FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP, Learned, MAX_STEP_DATAGRAMS, capacity,
+};
+use super::narrowing::{narrow_down, send_logs_not_in_filter, send_unlisted_logs};
 use super::news::delta_size;
 use crate::context::{Answer, Context, Outgoing, Planned, Receiver};
 use crate::identity::{Generation, Name, NodeId};
-use crate::membership::Condition;
+use crate::membership::MemberState;
 use crate::membership::places::Account;
 use crate::rng::below;
 use crate::state::table_hash::Salt;
@@ -32,25 +34,25 @@ use crate::wire::message::{ExchangeHead, Extent, Item, Sender, Summary};
 /// The response budget in bytes between two rounds, beyond which each response is limited to one
 /// datagram (E11b). A peer that is far behind continues with the members that it learns, so the
 /// seeds do not carry a whole mass join.
-const ANSWERED: usize = 500_000;
+const RESPONSE_BYTES_PER_ROUND: usize = 500_000;
 
-impl Sync {
-    /// Starts processing a step that does not end the exchange. Call [`Sync::on_item`] for each
-    /// item, then [`Sync::conclude`] and [`Sync::answer`].
-    pub(crate) fn begin_leg(
+impl AntiEntropy {
+    /// Starts processing a step that does not end the exchange. Call [`AntiEntropy::on_item`] for each
+    /// item, then [`AntiEntropy::conclude`] and [`AntiEntropy::answer`].
+    pub(crate) fn begin_step(
         context: &Context,
         from: SocketAddr,
         sender: Sender,
         head: ExchangeHead,
-    ) -> Leg {
-        let mut leg = Leg::new(context, from, sender, head);
+    ) -> ExchangeStep {
+        let mut leg = ExchangeStep::new(context, from, sender, head);
         // The sender has a later generation that it forgot when its clock went back, shares its
         // name with a live member, or was removed here. Its writes are ignored until it learns
         // that, so send it the log in every mode.
         let is_behind = context.known(sender.id).0 > sender.generation;
         let is_unheard =
             is_behind || is_removed(context, sender) || lives_elsewhere(context, from, sender);
-        if head.leg == FIRST_LEG && is_unheard {
+        if head.leg == FIRST_EXCHANGE_STEP && is_unheard {
             let origin = sender.id;
             leg.plan.push(Planned::Delta { origin, after: 0 });
         }
@@ -58,7 +60,7 @@ impl Sync {
     }
 
     /// Handles an item other than a delta.
-    pub(crate) fn on_item(&self, context: &mut Context, leg: &mut Leg, item: Item<'_>) {
+    pub(crate) fn on_item(&self, context: &mut Context, leg: &mut ExchangeStep, item: Item<'_>) {
         match item {
             Item::Summary(told) => match leg.recognise(context, told) {
                 Some((origin, generation)) => {
@@ -70,7 +72,7 @@ impl Sync {
             Item::Resume(resume) => leg.on_resume(context, resume),
             Item::Split(split) => leg.on_split(context, split),
             Item::Complete(region) => leg.on_complete(region),
-            Item::Filter(bytes) => give_what_is_not_held(context, leg, bytes),
+            Item::Filter(bytes) => send_logs_not_in_filter(context, leg, bytes),
             // `Node` handles deltas, and has already read the items about the shared map, address
             // validation and the sender's clock.
             Item::Delta(_)
@@ -87,7 +89,7 @@ impl Sync {
     }
 
     /// Requests the log for a summary of an unknown origin or generation.
-    fn on_unrecognised(&self, leg: &mut Leg, told: Summary) {
+    fn on_unrecognised(&self, leg: &mut ExchangeStep, told: Summary) {
         if !leg.may_ask {
             return;
         }
@@ -111,23 +113,28 @@ impl Sync {
 
     /// Completes the response plan after all items were read, and returns whether this node has
     /// learned the whole table. `loss` is the current loss rate.
-    pub(crate) fn conclude(&mut self, context: &mut Context, leg: &mut Leg, loss: f64) -> Learned {
+    pub(crate) fn conclude(
+        &mut self,
+        context: &mut Context,
+        leg: &mut ExchangeStep,
+        loss: f64,
+    ) -> Learned {
         for region in core::mem::take(&mut leg.complete) {
-            give_what_is_not_named(context, leg, region);
+            send_unlisted_logs(context, leg, region);
         }
-        if !has_place(context, leg.sender.id, Account::Living) {
-            tell_no_place(context, leg);
+        if !has_capacity_for(context, leg.sender.id, Account::Living) {
+            reject_sender(context, leg);
         } else {
-            ask_for_stranger(context, leg);
+            request_unknown_sender(context, leg);
         }
         if leg.head.extent == Extent::Truncated {
-            self.ask_for_what_was_cut_off(context, leg);
+            self.request_truncated_logs(context, leg);
         }
         if !leg.is_explained() && self.may_explain(context, leg.head.leg) {
             self.explain(context, leg, loss);
         }
         // The last step is never answered.
-        if leg.head.leg.saturating_add(1) < LAST_LEG && !self.awaits_withdrawals() {
+        if leg.head.leg.saturating_add(1) < LAST_EXCHANGE_STEP && !self.awaits_withdrawals() {
             narrow_down(context, leg);
         }
         leg.learned(context)
@@ -137,19 +144,20 @@ impl Sync {
     /// cluster tables always differ, so only the SYN and the ACK qualify, and the ACK not during
     /// catch-up. Other steps cover only part of the table.
     const fn may_explain(&self, context: &Context, leg: u8) -> bool {
-        let speaks_of_all = leg == FIRST_LEG + 1 && !self.catch_up.is_behind();
-        leg == FIRST_LEG || speaks_of_all || !context.table.is_large()
+        let speaks_of_all = leg == FIRST_EXCHANGE_STEP + 1 && !self.catch_up.is_behind();
+        leg == FIRST_EXCHANGE_STEP || speaks_of_all || !context.table.is_large()
     }
 
     /// Queues the response to a step and requests what is still missing. Returns whether the step
     /// completed a catch-up.
-    pub(crate) fn answer(&mut self, context: &mut Context, mut leg: Leg) -> bool {
+    pub(crate) fn answer(&mut self, context: &mut Context, mut leg: ExchangeStep) -> bool {
         let head = leg.head;
-        let greet = leg.is_stranger && head.leg == FIRST_LEG;
+        let greet = leg.is_stranger && head.leg == FIRST_EXCHANGE_STEP;
         if greet && !leg.may_ask {
             self.meet_stranger(context, &leg);
         }
-        let answers = head.leg < LAST_LEG && (greet || leg.is_filtered || !leg.plan.is_empty());
+        let answers =
+            head.leg < LAST_EXCHANGE_STEP && (greet || leg.is_filtered || !leg.plan.is_empty());
         if leg.brings_news() {
             self.catch_up.note_news();
         }
@@ -190,8 +198,8 @@ impl Sync {
     }
 
     /// Returns the maximum number of datagrams for a response, and charges the response budget.
-    fn most_for(&mut self, context: &Context, leg: &Leg) -> u32 {
-        if self.answered >= ANSWERED {
+    fn most_for(&mut self, context: &Context, leg: &ExchangeStep) -> u32 {
+        if self.answered >= RESPONSE_BYTES_PER_ROUND {
             return 1;
         }
         let sizes = leg.plan.iter().map(|planned| match planned {
@@ -200,12 +208,12 @@ impl Sync {
         });
         let size = sizes.fold(0, usize::saturating_add);
         self.answered = self.answered.saturating_add(size.min(capacity(context)));
-        BUDGET
+        MAX_STEP_DATAGRAMS
     }
 
     /// Requests the remainder of logs that a truncated step cut off (E12). Repeating the original
     /// request would be cut off at the same point.
-    fn ask_for_what_was_cut_off(&self, context: &Context, leg: &mut Leg) {
+    fn request_truncated_logs(&self, context: &Context, leg: &mut ExchangeStep) {
         let is_partial = |origin: &NodeId| self.resume(context, *origin).is_some();
         let named = leg.named.iter().copied();
         let partial: SmallVec<[NodeId; 4]> = named.filter(is_partial).collect();
@@ -223,19 +231,19 @@ impl Sync {
 }
 
 /// Answers a SYN with `Full`, since there is no capacity for the sender's log.
-fn tell_no_place(context: &mut Context, leg: &mut Leg) {
-    if leg.head.leg == FIRST_LEG {
+fn reject_sender(context: &mut Context, leg: &mut ExchangeStep) {
+    if leg.head.leg == FIRST_EXCHANGE_STEP {
         leg.plan.push(Planned::Full);
-        context.tell_full(leg.sender.id, Name::placeholder());
+        context.emit_table_full(leg.sender.id, Name::placeholder());
     }
 }
 
 /// Requests the log of a SYN's sender if its current generation is unknown (E13). Finding it by
 /// comparing tables would take more steps.
-fn ask_for_stranger(context: &Context, leg: &mut Leg) {
+fn request_unknown_sender(context: &Context, leg: &mut ExchangeStep) {
     let (head, sender) = (leg.head, leg.sender);
     let known = context.known(sender.id).0 >= sender.generation;
-    if known || head.leg != FIRST_LEG || !leg.may_ask {
+    if known || head.leg != FIRST_EXCHANGE_STEP || !leg.may_ask {
         return;
     }
     let prefix = sender.id.prefix();
@@ -252,7 +260,7 @@ fn ask_for_stranger(context: &Context, leg: &mut Leg) {
 /// Whether a live member has the sender's id, under another generation and at another address.
 fn lives_elsewhere(context: &Context, from: SocketAddr, sender: Sender) -> bool {
     context.table.get(sender.id).is_some_and(|record| {
-        record.condition == Condition::Live
+        record.condition == MemberState::Live
             && record.log.generation() != sender.generation
             && record.address().is_some_and(|address| address != from)
     })
@@ -261,7 +269,7 @@ fn lives_elsewhere(context: &Context, from: SocketAddr, sender: Sender) -> bool 
 /// Whether this node has removed the sender's current generation.
 fn is_removed(context: &Context, sender: Sender) -> bool {
     context.table.get(sender.id).is_some_and(|record| {
-        record.condition == Condition::Removed && record.log.generation() == sender.generation
+        record.condition == MemberState::Removed && record.log.generation() == sender.generation
     })
 }
 
@@ -279,8 +287,8 @@ mod tests {
     const BOTH: ModeTag = ModeTag::PushPull;
     const HASH: u128 = 5;
 
-    fn sync() -> Sync {
-        Sync::default()
+    fn sync() -> AntiEntropy {
+        AntiEntropy::default()
     }
 
     /// The queued responses, each as its step number and its plan in sending order.
@@ -312,13 +320,16 @@ mod tests {
             leg.only_asks()
         };
         let want = || Item::Want(summary(HASH, id, generation(), 1));
-        assert!(asks(LAST_LEG - 1, want()));
-        assert!(!asks(LAST_LEG - 3, want()), "the end of an exchange");
-        assert!(!asks(LAST_LEG - 1, Item::Complete(Region::ALL)));
+        assert!(asks(LAST_EXCHANGE_STEP - 1, want()));
+        assert!(
+            !asks(LAST_EXCHANGE_STEP - 3, want()),
+            "the end of an exchange"
+        );
+        assert!(!asks(LAST_EXCHANGE_STEP - 1, Item::Complete(Region::ALL)));
     }
 
     #[test]
-    fn when_many_join_at_once_each_takes_little_of_a_node_until_its_next_round() {
+    fn response_budget_limits_a_mass_join() {
         let mut context = context(|_| ());
         for member in 1..=400 {
             context.learn(member);
@@ -336,13 +347,16 @@ mod tests {
             most.unwrap()
         };
         let most: Vec<u32> = (0..100).map(|_| joins()).collect();
-        let full = most.iter().take_while(|most| **most == BUDGET).count();
+        let full = most
+            .iter()
+            .take_while(|most| **most == MAX_STEP_DATAGRAMS)
+            .count();
         assert!((20..90).contains(&full), "{full}");
         assert!(most[full..].iter().all(|most| *most == 1));
         sync.begin_round();
         let mut leg = leg(&context, 1, BOTH, HASH);
         sync.conclude(&mut context, &mut leg, 0.0);
-        assert_eq!(sync.most_for(&context, &leg), BUDGET);
+        assert_eq!(sync.most_for(&context, &leg), MAX_STEP_DATAGRAMS);
     }
 
     #[test]
@@ -352,7 +366,7 @@ mod tests {
             for member in 1..=members {
                 context.learn(member);
             }
-            let legs = 1..LAST_LEG;
+            let legs = 1..LAST_EXCHANGE_STEP;
             let explained = legs.filter(|number| {
                 let mut leg = leg(&context, *number, BOTH, HASH);
                 sync().conclude(&mut context, &mut leg, 0.0);
@@ -384,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_that_only_takes_is_met_by_one_exchange_in_each_interval() {
+    fn unknown_pull_peer_triggers_one_exchange_per_round() {
         let mut context = context(|_| ());
         let (mut sync, hash) = (sync(), context.table.hash());
         let mut met = |is_round| {
@@ -414,7 +428,7 @@ mod tests {
         let mut context = context(|_| ());
         let sender = member(&mut context);
         let begin = |context: &Context, sender| {
-            Sync::begin_leg(context, address(1), sender, head(1, BOTH, HASH)).plan
+            AntiEntropy::begin_step(context, address(1), sender, head(1, BOTH, HASH)).plan
         };
         assert_eq!(begin(&context, sender), []);
         let earlier = Sender {
@@ -427,20 +441,20 @@ mod tests {
         let now = context.now;
         context
             .table
-            .set_condition(sender.id, now, Condition::Removed);
+            .set_state(sender.id, now, MemberState::Removed);
         assert_eq!(begin(&context, sender), [all]);
     }
 
     #[test]
     fn the_last_leg_is_not_answered() {
         let mut context = context(|_| ());
-        for number in 2..=LAST_LEG {
+        for number in 2..=LAST_EXCHANGE_STEP {
             let mut leg = leg(&context, number, BOTH, HASH);
             leg.plan.push(Planned::Want(OWN));
             sync().answer(&mut context, leg);
         }
         let legs: Vec<u8> = answers(&mut context).iter().map(|(leg, _)| *leg).collect();
-        assert_eq!(legs, (3..=LAST_LEG).collect::<Vec<_>>());
+        assert_eq!(legs, (3..=LAST_EXCHANGE_STEP).collect::<Vec<_>>());
     }
 
     #[test]
@@ -464,7 +478,7 @@ mod tests {
         let mut leg = leg(&context, 2, BOTH, HASH);
         leg.head.extent = Extent::Truncated;
         let before = leg.before_delta(&context, &delta);
-        let mut room = crate::sync::Room::of(1400);
+        let mut room = crate::sync::MemoryBudget::of(1400);
         let (taken, _) = sync.accept(&mut context, &delta, Sent::InParts, false, &mut room);
         leg.applied(&context, &delta, before, taken);
         assert!(leg.brought_new > 0);

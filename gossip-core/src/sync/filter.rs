@@ -17,23 +17,23 @@ use crate::state::table_hash::Salt;
 use crate::wire::codec;
 
 /// The number of bits per log, if space allows.
-const BITS: usize = 10;
+const FILTER_BITS_PER_LOG: usize = 10;
 
 /// The minimum number of bits per log, which gives about 2.5 % false positives.
-const FEWEST_BITS: usize = 8;
+const MIN_FILTER_BITS_PER_LOG: usize = 8;
 
-/// The number of hash functions. `BITS * ln 2` minimises false positives.
-const HASHES: u32 = 7;
+/// The number of hash functions. `FILTER_BITS_PER_LOG * ln 2` minimises false positives.
+const FILTER_HASHES: u32 = 7;
 
 /// The minimum size of a non-empty filter in bytes. A smaller one would saturate with a few logs.
-const LEAST: usize = 8;
+const MIN_FILTER_BYTES: usize = 8;
 
 /// The bytes of a filter item besides its bits: kind, length and region.
-const HEAD: usize = 1 + 2 + 9;
+const FILTER_HEADER_BYTES: usize = 1 + 2 + 9;
 
 /// The number of earlier frontiers that a peer tests. A member writes a few entries while a cluster
 /// forms or heals.
-const EARLIER: u64 = 4;
+const FILTER_EARLIER_FRONTIERS: u64 = 4;
 
 /// A peer's filter of the logs that it holds in a region. See the [module](self).
 #[derive(Clone, Copy, Debug)]
@@ -51,10 +51,10 @@ impl<'a> Filter<'a> {
         region.is_valid().then_some(Self { region, salt, bits })
     }
 
-    /// Returns the peer's frontier of a log: the highest of `frontier` and the `EARLIER` ones
+    /// Returns the peer's frontier of a log: the highest of `frontier` and the `FILTER_EARLIER_FRONTIERS` ones
     /// before it that the filter contains, or 0.
     pub(super) fn known(&self, origin: NodeId, generation: Generation, frontier: u64) -> u64 {
-        let least = frontier.saturating_sub(EARLIER).max(1);
+        let least = frontier.saturating_sub(FILTER_EARLIER_FRONTIERS).max(1);
         let mut frontiers = (least..=frontier).rev();
         let is_held = |frontier: &u64| self.holds(origin, generation, *frontier);
         frontiers.find(is_held).unwrap_or(0)
@@ -76,7 +76,11 @@ pub(crate) fn write(table: &Table, region: Region, salt: Salt, room: usize) -> V
     let logs = records.map(|r| (r.id, r.log.generation(), r.log.frontier()));
     let mut bytes = Vec::new();
     codec::append(&mut bytes, &region);
-    bytes.append(&mut bits_of(logs, salt, room.saturating_sub(HEAD)));
+    bytes.append(&mut bits_of(
+        logs,
+        salt,
+        room.saturating_sub(FILTER_HEADER_BYTES),
+    ));
     bytes
 }
 
@@ -89,9 +93,9 @@ pub(crate) fn bits_of(
     let len = match logs.len() {
         0 => 0,
         logs => logs
-            .saturating_mul(BITS)
+            .saturating_mul(FILTER_BITS_PER_LOG)
             .div_ceil(8)
-            .clamp(LEAST, most.max(LEAST)),
+            .clamp(MIN_FILTER_BYTES, most.max(MIN_FILTER_BYTES)),
     };
     let mut bits = vec![0; len];
     for log in logs {
@@ -107,7 +111,7 @@ pub(crate) fn bits_of(
 /// Whether a filter of the table's logs in a region fits in `most` bytes.
 pub(super) fn fits(table: &Table, region: Region, most: usize) -> bool {
     let logs = table.region(region).len();
-    logs.saturating_mul(FEWEST_BITS).div_ceil(8) <= most
+    logs.saturating_mul(MIN_FILTER_BITS_PER_LOG).div_ceil(8) <= most
 }
 
 /// Returns a log's bit positions in a filter of `len` bytes, by double hashing (Kirsch and
@@ -119,7 +123,7 @@ fn places(
 ) -> impl Iterator<Item = (usize, u8)> {
     let [first, step] = salt.traces(origin, generation, frontier);
     let len = u64::try_from(len).unwrap_or(u64::MAX);
-    (0..HASHES).map(move |n| {
+    (0..FILTER_HASHES).map(move |n| {
         let hash = first.wrapping_add(step.wrapping_mul(n));
         // Scales the hash to the number of bits.
         let place = u64::from(hash).saturating_mul(len) >> 29;
@@ -172,12 +176,12 @@ mod tests {
         let bytes = write(&context.table, Region::ALL, Salt::of(&SALT), 500);
         let filter = Filter::read(&bytes, Salt::of(&SALT)).unwrap();
         let known = |later| filter.known(id, generation, frontier + later);
-        assert_eq!([0, 1, EARLIER].map(known), [frontier; 3]);
-        assert_eq!(known(EARLIER + 1), 0);
+        assert_eq!([0, 1, FILTER_EARLIER_FRONTIERS].map(known), [frontier; 3]);
+        assert_eq!(known(FILTER_EARLIER_FRONTIERS + 1), 0);
     }
 
     #[test]
-    fn who_holds_nothing_of_a_region_lacks_all() {
+    fn empty_filter_matches_nothing() {
         let context = context(|_| ());
         let empty = Region::with_prefix(5);
         let bytes = write(&context.table, empty, Salt::of(&SALT), 500);

@@ -6,27 +6,27 @@
 //! - *A mass join.* Pushes use one tree, over member lists that differ between nodes, so every node
 //!   misses a few.
 //!
-//! Invariant: whatever it receives, a node does this at most once per [`SELDOM`] intervals, with at
-//! most [`REPEATS`] further passes.
+//! Invariant: whatever it receives, a node does this at most once per [`HEALING_SPACING_INTERVALS`] intervals, with at
+//! most [`MAX_HEALING_PASSES`] further passes.
 
-use super::Sync;
+use super::AntiEntropy;
 use crate::context::recent_changes::CAPACITY;
 use crate::context::{Context, Timer};
-use crate::membership::{Condition, Record};
+use crate::membership::{MemberState, Record};
 use crate::time::{Instant, part};
 use crate::wire::message::Sender;
 
 /// The wait is an interval divided by this: enough for pings to go around the ring, and pushes down
 /// the trees.
-const PARTS: u32 = 4;
+const HEALING_WAIT_DIVISOR: u32 = 4;
 
 /// The minimum number of intervals between two waits. Under partial connectivity, down members are
 /// heard constantly.
-const SELDOM: u32 = 12;
+const HEALING_SPACING_INTERVALS: u32 = 12;
 
 /// The maximum number of further passes while tables differ. Peers catch up concurrently and
 /// filters have false positives, but in a busy cluster tables always differ.
-const REPEATS: u8 = 4;
+const MAX_HEALING_PASSES: u8 = 4;
 
 /// The wait before a catch-up. See the [module](self).
 #[derive(Debug, Default)]
@@ -61,18 +61,18 @@ impl Healing {
 
     fn wait(&mut self, context: &mut Context, awaited: Awaited) {
         self.awaited = Some(awaited);
-        let wait = part(context.config.interval, PARTS);
+        let wait = part(context.config.interval, HEALING_WAIT_DIVISOR);
         let until = context.now.saturating_add(wait);
         context.timers.set(Timer::Healing, Some(until));
     }
 }
 
-impl Sync {
+impl AntiEntropy {
     /// Starts the wait if a message suggests that a partition is healing: the sender is down, and
     /// so are more members than the list of recent changes can hold. Returns whether it did.
     pub(crate) fn begin_healing(&mut self, context: &mut Context, sender: Sender) -> bool {
         let is_down = |record: &Record| {
-            record.condition == Condition::Down && record.log.generation() == sender.generation
+            record.condition == MemberState::Down && record.log.generation() == sender.generation
         };
         let begins = context.table.down_len() > CAPACITY
             && self.may_wait(context)
@@ -114,8 +114,8 @@ impl Sync {
         }
         self.healing = Healing {
             awaited: None,
-            next: context.in_intervals(SELDOM),
-            repeats: REPEATS,
+            next: context.in_intervals(HEALING_SPACING_INTERVALS),
+            repeats: MAX_HEALING_PASSES,
         };
         self.catch_up.begin_anew(context);
     }
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn a_few_newcomers_make_no_node_of_a_busy_cluster_catch_up() {
         for (newcomers, catches_up) in [(32, false), (33, true)] {
-            let (mut context, mut sync) = (context(|_| ()), Sync::default());
+            let (mut context, mut sync) = (context(|_| ()), AntiEntropy::default());
             for n in 1..300 {
                 let id = context.learn(n);
                 context.recent_changes.note(id, context.now);
@@ -146,7 +146,7 @@ mod tests {
     fn however_often_members_that_are_down_are_heard_a_node_waits_seldom() {
         // In push mode, no catch-up can block the next wait.
         let mut context = context(|config| config.mode = crate::Mode::Push);
-        let mut sync = Sync::default();
+        let mut sync = AntiEntropy::default();
         let sender = Sender {
             id: NodeId::from_u64(1),
             generation: generation(),
@@ -154,9 +154,7 @@ mod tests {
         for n in 1..=33 {
             assert!(!sync.begin_healing(&mut context, sender), "few are down");
             let id = context.learn(n);
-            context
-                .table
-                .set_condition(id, context.now, Condition::Down);
+            context.table.set_state(id, context.now, MemberState::Down);
         }
         for _ in 0..2 {
             assert!(sync.begin_healing(&mut context, sender));

@@ -1,6 +1,6 @@
 //! One incoming exchange step, and the plan of the response.
 //!
-//! A [`Leg`] overlays the local table with every frontier that the datagram mentions. If the hash
+//! A [`ExchangeStep`] overlays the local table with every frontier that the datagram mentions. If the hash
 //! of the overlay equals the sender's table hash, the difference is explained (E1).
 //!
 //! # Invariants
@@ -16,7 +16,7 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::Taken;
+use super::DeltaOutcome;
 use super::staging::Sent;
 use crate::context::{Context, Planned};
 use crate::identity::{Generation, NodeId};
@@ -24,36 +24,36 @@ use crate::membership::Region;
 use crate::membership::region::PARTS;
 use crate::state::table_hash::{DIGEST, Salt};
 use crate::wire::message::{
-    DELTA_HEAD, Delta, ExchangeHead, Extent, ModeTag, Resume, Sender, Split, Summary,
+    Delta, ExchangeHead, Extent, MAX_DELTA_HEADER_BYTES, ModeTag, Resume, Sender, Split, Summary,
 };
 
 /// The SYN.
-pub(crate) const FIRST_LEG: u8 = 1;
+pub(crate) const FIRST_EXCHANGE_STEP: u8 = 1;
 
 /// The last step, which is never answered. Narrowing a difference among a million members takes
 /// four steps after the SYN, followed by requests and deltas.
-pub(crate) const LAST_LEG: u8 = 8;
+pub(crate) const LAST_EXCHANGE_STEP: u8 = 8;
 
 /// The maximum number of datagrams per step, 17 kB at 1400 bytes each. That fits a socket buffer
 /// and limits the sender's load, yet lets a new node catch up in a second or two.
-pub(crate) const BUDGET: u32 = 12;
+pub(crate) const MAX_STEP_DATAGRAMS: u32 = 12;
 
-/// A datagram is a large gain if it delivers more than `1 / MUCH` of all known bytes (E11a).
-const MUCH: usize = 16;
+/// A datagram is a large gain if it delivers more than `1 / LARGE_GAIN_DIVISOR` of all known bytes (E11a).
+const LARGE_GAIN_DIVISOR: usize = 16;
 
 /// The maximum size of a summary in bytes.
 pub(crate) const SUMMARY: usize = 1 + 4 + 2 + 10;
 
 /// The maximum expected delay of a reordered datagram.
-pub(crate) const OVERTAKING: Duration = Duration::from_millis(50);
+pub(crate) const MAX_REORDER_DELAY: Duration = Duration::from_millis(50);
 
 /// The maximum number of origins examined per 32-bit id prefix. With 10,000 origins, one cluster in
 /// a hundred has two that share a prefix.
-const MAX_ALIKE: usize = 4;
+const MAX_ORIGINS_PER_PREFIX: usize = 4;
 
 /// An incoming exchange step and the planned response. See the [module](self).
 #[derive(Debug)]
-pub(crate) struct Leg {
+pub(crate) struct ExchangeStep {
     pub(super) head: ExchangeHead,
     pub(super) from: SocketAddr,
     /// The address at which this node contacted the sender. It may differ from the source address.
@@ -111,7 +111,7 @@ pub(crate) enum Learned {
 
 /// The effect of a step on catch-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum CatchUpProgress {
     /// The exchange continues.
     GoesOn,
     /// The exchange ends.
@@ -122,7 +122,7 @@ pub(super) enum Progress {
     LeavesMore,
 }
 
-impl Leg {
+impl ExchangeStep {
     pub(super) fn new(
         context: &Context,
         from: SocketAddr,
@@ -177,7 +177,7 @@ impl Leg {
     /// Adds the local clock to the response to a SYN if the sender's clock is skewed, or if the
     /// sender is unknown, which may be due to skew (C1).
     pub(crate) fn tell_clock_if(&mut self, is_skewed: bool) {
-        if self.head.leg == FIRST_LEG && (is_skewed || self.is_stranger) {
+        if self.head.leg == FIRST_EXCHANGE_STEP && (is_skewed || self.is_stranger) {
             self.plan.push(Planned::Clock);
         }
     }
@@ -185,7 +185,7 @@ impl Leg {
     /// Whether the step is a repair request for missed pushes (P8). A narrowing step may have the
     /// same number.
     pub(crate) const fn only_asks(&self) -> bool {
-        self.head.leg == LAST_LEG.saturating_sub(1) && !self.narrows && self.brought == 0
+        self.head.leg == LAST_EXCHANGE_STEP.saturating_sub(1) && !self.narrows && self.brought == 0
     }
 
     /// Whether the step delivered new data.
@@ -200,19 +200,20 @@ impl Leg {
     }
 
     /// Returns the effect of the step on catch-up.
-    pub(super) fn progress(&self, context: &Context) -> Progress {
-        let asks = self.head.leg < LAST_LEG && self.asks();
+    pub(super) fn progress(&self, context: &Context) -> CatchUpProgress {
+        let asks = self.head.leg < LAST_EXCHANGE_STEP && self.asks();
         if self.head.extent == Extent::Part || asks {
-            return Progress::GoesOn;
+            return CatchUpProgress::GoesOn;
         }
         let differs = self.overlay != self.theirs();
-        let brings_much = self.brought_new.saturating_mul(MUCH) > context.table.state_bytes();
+        let brings_much =
+            self.brought_new.saturating_mul(LARGE_GAIN_DIVISOR) > context.table.state_bytes();
         if self.brings_news() && (self.head.extent == Extent::Truncated || self.full) {
-            Progress::LeavesMore
+            CatchUpProgress::LeavesMore
         } else if differs && brings_much {
-            Progress::BringsMuch
+            CatchUpProgress::BringsMuch
         } else {
-            Progress::Ends
+            CatchUpProgress::Ends
         }
     }
 
@@ -252,7 +253,7 @@ impl Leg {
     }
 
     /// Call before applying a delta. Returns the origin's current generation and frontier, for
-    /// [`Leg::applied`].
+    /// [`ExchangeStep::applied`].
     pub(crate) fn before_delta(
         &mut self,
         context: &Context,
@@ -268,23 +269,23 @@ impl Leg {
         context: &Context,
         delta: &Delta<'_>,
         before: (Generation, u64),
-        taken: Taken,
+        taken: DeltaOutcome,
     ) {
         let origin = delta.origin;
         let told = (delta.generation, delta.frontier);
         match taken {
-            Taken::Lacks => self.ask(origin),
-            Taken::Full => self.full = true,
+            DeltaOutcome::Lacks => self.ask(origin),
+            DeltaOutcome::Full => self.full = true,
             // Only a delta reveals which of two generations is newer.
-            Taken::Done if told < before && !self.unknown.contains(&origin) => {
+            DeltaOutcome::Done if told < before && !self.unknown.contains(&origin) => {
                 self.compare(context, origin, told);
             }
-            Taken::Waits | Taken::Done => {}
+            DeltaOutcome::Waits | DeltaOutcome::Done => {}
         }
         let known = context.known(origin);
         debug_assert!(known >= before, "applying a delta forgets nothing");
-        let is_new = known > before || taken == Taken::Waits;
-        let size = delta.entries.len().saturating_add(DELTA_HEAD);
+        let is_new = known > before || taken == DeltaOutcome::Waits;
+        let size = delta.entries.len().saturating_add(MAX_DELTA_HEADER_BYTES);
         self.brought = self.brought.saturating_add(size);
         self.brought_new = self
             .brought_new
@@ -307,7 +308,7 @@ impl Leg {
     pub(super) fn on_want(&mut self, context: &Context, told: Summary) {
         let known = self.recognise(context, told);
         let Some((origin, generation)) = known.filter(|_| told.frontier > 0) else {
-            return self.give_what_begins_with(context, told.prefix);
+            return self.send_logs_with_prefix(context, told.prefix);
         };
         self.name(context, origin, generation, told.frontier);
         if let Some(record) = context.table.get(origin)
@@ -324,7 +325,7 @@ impl Leg {
         let told = resume.told;
         let Some((origin, generation)) = self.recognise(context, told) else {
             // This node knows another generation of the origin, if any.
-            return self.give_what_begins_with(context, told.prefix);
+            return self.send_logs_with_prefix(context, told.prefix);
         };
         let Some(record) = context.table.get(origin) else {
             debug_assert!(false, "only an origin in the table is recognised");
@@ -379,9 +380,9 @@ impl Leg {
     }
 
     /// Plans to send the whole logs of the origins with an id prefix that the sender does not know.
-    fn give_what_begins_with(&mut self, context: &Context, prefix: u32) {
+    fn send_logs_with_prefix(&mut self, context: &Context, prefix: u32) {
         let region = Region::with_prefix(prefix);
-        for record in context.table.region(region).take(MAX_ALIKE) {
+        for record in context.table.region(region).take(MAX_ORIGINS_PER_PREFIX) {
             self.name(context, record.id, Generation::ZERO, 0);
             self.unknown.push(record.id);
             self.give(record.id, 0);
@@ -429,7 +430,7 @@ impl Leg {
 
 /// The maximum size of one step in bytes.
 pub(crate) fn capacity(context: &Context) -> usize {
-    let datagrams = usize::try_from(BUDGET).unwrap_or(usize::MAX);
+    let datagrams = usize::try_from(MAX_STEP_DATAGRAMS).unwrap_or(usize::MAX);
     datagrams.saturating_mul(context.fill())
 }
 
@@ -442,7 +443,7 @@ pub(crate) fn recognise(
     let alike = context.table.region(Region::with_prefix(told.prefix));
     let identities = alike.map(|record| (record.id, record.log.generation()));
     identities
-        .take(MAX_ALIKE)
+        .take(MAX_ORIGINS_PER_PREFIX)
         .find(|(id, generation)| salt.check(*id, *generation) == told.check)
 }
 
@@ -471,8 +472,13 @@ pub(super) mod testing {
     }
 
     /// A step from a sender with this table hash.
-    pub(in crate::sync) fn leg(context: &Context, number: u8, mode: ModeTag, hash: u128) -> Leg {
-        Leg::new(context, address(9), STRANGER, head(number, mode, hash))
+    pub(in crate::sync) fn leg(
+        context: &Context,
+        number: u8,
+        mode: ModeTag,
+        hash: u128,
+    ) -> ExchangeStep {
+        ExchangeStep::new(context, address(9), STRANGER, head(number, mode, hash))
     }
 
     /// The summary of an origin from a sender with this table hash.

@@ -1,7 +1,7 @@
 //! Anti-entropy: two nodes compare their tables and send each other the newer data (Demers et al.,
 //! Epidemic Algorithms for Replicated Database Maintenance, 1987).
 //!
-//! [`Sync`] owns the partial deltas and the little state that is kept between exchanges.
+//! [`AntiEntropy`] owns the partial deltas and the little state that is kept between exchanges.
 //!
 //! - [exchange] is the session between two nodes, and [leg] one step of it.
 //! - [news] advertises recent changes.
@@ -37,19 +37,19 @@ use core::net::SocketAddr;
 
 use crate::context::{Context, Receiver};
 use crate::identity::NodeId;
-use crate::membership::{Condition, Record, Region, Table};
+use crate::membership::{MemberState, Record, Region, Table};
 use crate::state::log::Log;
-use crate::state::room::Room;
+use crate::state::room::MemoryBudget;
 use crate::time::Instant;
 use catch_up::CatchUp;
 use healing::Healing;
-use leg::Leg;
+use leg::ExchangeStep;
 use relocations::Relocations;
-use staging::{Begun, Staging};
+use staging::{StagedPrefix, Staging};
 
 /// The anti-entropy component. See the [module](self).
 #[derive(Debug, Default)]
-pub(crate) struct Sync {
+pub(crate) struct AntiEntropy {
     staging: Staging,
     /// When an exchange last found a difference that the peer had not explained.
     differed: Option<Instant>,
@@ -66,7 +66,7 @@ pub(crate) struct Sync {
 }
 
 /// The maximum number of exchanges per round that unknown pull-mode peers can trigger (E17).
-const MOST_MET: usize = 64;
+const MAX_PULL_REPLIES_PER_ROUND: usize = 64;
 
 /// SYNs carry the local clock once per this many rounds (C1). Skew is long-lived, and the clock
 /// adds eight bytes to each SYN.
@@ -74,11 +74,11 @@ const CLOCK_ROUNDS: u32 = 5;
 
 /// The first round of a node that has found no member lasts an interval divided by this. Each
 /// further one doubles, up to an interval (N2a).
-const HASTE: u32 = 8;
+const FIRST_ROUND_DIVISOR: u32 = 8;
 
 /// The outcome of processing a delta.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Taken {
+pub(crate) enum DeltaOutcome {
     /// It was applied, or needs no further action.
     Done,
     /// It is staged until its other parts, which are in flight, arrive.
@@ -89,7 +89,7 @@ pub(crate) enum Taken {
     Full,
 }
 
-impl Sync {
+impl AntiEntropy {
     /// Resets the per-round state.
     pub(crate) fn begin_round(&mut self) {
         self.met.clear();
@@ -99,7 +99,10 @@ impl Sync {
 
     /// The divisor of the interval for a node that is looking for its first peer: 8, 4, 2, then 1.
     pub(crate) fn haste(&self) -> u32 {
-        HASTE.checked_shr(self.round).unwrap_or(0).max(1)
+        FIRST_ROUND_DIVISOR
+            .checked_shr(self.round)
+            .unwrap_or(0)
+            .max(1)
     }
 
     /// Whether this round's SYNs carry the local clock, as in one round of [`CLOCK_ROUNDS`].
@@ -109,8 +112,8 @@ impl Sync {
 
     /// Starts an exchange with an unknown pull-mode peer, which this node would otherwise never
     /// learn about (E17). Limited to once per round, or two such nodes would trade SYNs endlessly.
-    fn meet_stranger(&mut self, context: &mut Context, leg: &Leg) {
-        if self.met.len() < MOST_MET && !self.met.contains(&leg.from) {
+    fn meet_stranger(&mut self, context: &mut Context, leg: &ExchangeStep) {
+        if self.met.len() < MAX_PULL_REPLIES_PER_ROUND && !self.met.contains(&leg.from) {
             self.met.push(leg.from);
             context.begin_exchange_at(Receiver::Peer(leg.from, leg.sender));
         }
@@ -137,7 +140,7 @@ impl Sync {
     }
 
     /// Returns the staged prefix of an origin's delta that a peer could continue.
-    pub(crate) fn resume(&self, context: &Context, origin: NodeId) -> Option<Begun> {
+    pub(crate) fn resume(&self, context: &Context, origin: NodeId) -> Option<StagedPrefix> {
         let held = held(&context.table, origin);
         self.staging.resume(origin, held)
     }
@@ -145,6 +148,6 @@ impl Sync {
 
 /// Returns an origin's log if a delta can extend it. A member tombstone cannot be extended.
 fn held(table: &Table, origin: NodeId) -> Option<&Log> {
-    let held = |record: &&Record| record.condition != Condition::Removed;
+    let held = |record: &&Record| record.condition != MemberState::Removed;
     table.get(origin).filter(held).map(|record| &record.log)
 }

@@ -5,27 +5,27 @@
 //! region differs, a [filter](super::filter) replaces the lists.
 
 use super::filter::{self, Filter};
-use super::leg::{Leg, SUMMARY, capacity};
-use crate::context::{Context, HEAD, Planned, count};
+use super::leg::{ExchangeStep, SUMMARY, capacity};
+use crate::context::{Context, MAX_MESSAGE_HEADER_BYTES, Planned, count};
 use crate::membership::Region;
 use crate::membership::region::PARTS;
 use crate::rng::below;
 use crate::state::table_hash::DIGEST;
-use crate::wire::frame::MOST_FRAME;
+use crate::wire::frame::MAX_FRAME_OVERHEAD_BYTES;
 
 /// The maximum size, in members, of a region that is listed instead of split when few regions
 /// differ. Such a list takes about twice the bytes of a split and saves a step.
-const LISTED: usize = 32;
+const MAX_LISTED_MEMBERS: usize = 32;
 
 /// The typical size of a summary in bytes.
-const SUMMARY_TYPICAL: usize = 8;
+const TYPICAL_SUMMARY_BYTES: usize = 8;
 
 /// The minimum size of a delta in bytes: kind, origin, generation and five numbers.
-const LEAST_DELTA: usize = 1 + 8 + 8 + 5;
+const MIN_DELTA_BYTES: usize = 1 + 8 + 8 + 5;
 
 /// Plans to send the logs that the peer's complete list of a region omits (E9). Starts at a random
 /// one, so that a new node that asks several peers gets different logs from each.
-pub(super) fn give_what_is_not_named(context: &mut Context, leg: &mut Leg, region: Region) {
+pub(super) fn send_unlisted_logs(context: &mut Context, leg: &mut ExchangeStep, region: Region) {
     // If the plan cannot grow, nothing would bound the loop below.
     if !leg.may_give {
         return;
@@ -36,7 +36,7 @@ pub(super) fn give_what_is_not_named(context: &mut Context, leg: &mut Leg, regio
     for record in records.clone().skip(start).chain(records.take(start)) {
         // A step cannot carry more. Without this limit, each empty list from a peer would make this
         // node queue its whole table.
-        if leg.plan.len() >= most_planned(context) {
+        if leg.plan.len() >= max_planned(context) {
             break;
         }
         if leg.named.binary_search(&record.id).is_err() {
@@ -46,8 +46,8 @@ pub(super) fn give_what_is_not_named(context: &mut Context, leg: &mut Leg, regio
 }
 
 /// Plans to send the logs that the peer's filter does not contain. Starts at a random one, like
-/// [`give_what_is_not_named`]. Only one filter per step is read, since each scans a whole region.
-pub(super) fn give_what_is_not_held(context: &mut Context, leg: &mut Leg, bytes: &[u8]) {
+/// [`send_unlisted_logs`]. Only one filter per step is read, since each scans a whole region.
+pub(super) fn send_logs_not_in_filter(context: &mut Context, leg: &mut ExchangeStep, bytes: &[u8]) {
     let is_first = !core::mem::replace(&mut leg.is_filtered, true);
     leg.narrows = true;
     let Some(filter) = Filter::read(bytes, leg.salt).filter(|_| is_first && leg.may_give) else {
@@ -56,7 +56,7 @@ pub(super) fn give_what_is_not_held(context: &mut Context, leg: &mut Leg, bytes:
     let records = context.table.region(filter.region);
     let start = below(&mut context.rng, records.len());
     for record in records.clone().skip(start).chain(records.take(start)) {
-        if leg.plan.len() >= most_planned(context) {
+        if leg.plan.len() >= max_planned(context) {
             break;
         }
         let (generation, frontier) = record.log.known();
@@ -72,7 +72,7 @@ pub(super) fn give_what_is_not_held(context: &mut Context, leg: &mut Leg, bytes:
 /// Takes as many as fit in one datagram, from a random start, so that exchanges with several peers
 /// deliver different data (E8). Each datagram gets a full step in response, so sending more would
 /// let a new node fetch everything from one peer.
-pub(super) fn narrow_down(context: &mut Context, leg: &mut Leg) {
+pub(super) fn narrow_down(context: &mut Context, leg: &mut ExchangeStep) {
     // Where most regions differ, most of their parts would differ as well.
     let dense = leg.differing.len().saturating_mul(2) > leg.compared;
     let fill = context.fill_to(leg.from);
@@ -82,14 +82,18 @@ pub(super) fn narrow_down(context: &mut Context, leg: &mut Leg) {
         return ask_by_filter(context, leg, fill);
     }
     let limit = list_limit(fill);
-    let listed = if dense { limit } else { LISTED.min(limit) };
+    let listed = if dense {
+        limit
+    } else {
+        MAX_LISTED_MEMBERS.min(limit)
+    };
     let mut room = fill;
     for region in &leg.differing {
-        let members = context.table.region(*region).len();
-        let (planned, size) = if members <= listed {
+        let in_region = context.table.region(*region).len();
+        let (planned, size) = if in_region <= listed {
             (
                 Planned::List(*region),
-                members.saturating_mul(SUMMARY_TYPICAL),
+                in_region.saturating_mul(TYPICAL_SUMMARY_BYTES),
             )
         } else {
             let around = context.table.crowded(*region);
@@ -108,17 +112,17 @@ pub(super) fn narrow_down(context: &mut Context, leg: &mut Leg) {
 }
 
 /// Whether the lists of all differing regions fit in a datagram of `fill` bytes.
-fn lists_fit(context: &Context, leg: &Leg, fill: usize) -> bool {
-    let members = |region: &Region| context.table.region(*region).len();
-    let members: usize = leg.differing.iter().map(members).sum();
-    members.saturating_mul(SUMMARY_TYPICAL) <= fill
+fn lists_fit(context: &Context, leg: &ExchangeStep, fill: usize) -> bool {
+    let in_region = |region: &Region| context.table.region(*region).len();
+    let in_region: usize = leg.differing.iter().map(in_region).sum();
+    in_region.saturating_mul(TYPICAL_SUMMARY_BYTES) <= fill
 }
 
 /// Plans a filter of the largest region around a difference that fits in one datagram. The peer
 /// requests what it lacks in its own exchanges, so little is transferred twice when many nodes are
 /// behind.
-fn ask_by_filter(context: &Context, leg: &mut Leg, fill: usize) {
-    let room = fill.saturating_sub(MOST_FRAME + HEAD);
+fn ask_by_filter(context: &Context, leg: &mut ExchangeStep, fill: usize) {
+    let room = fill.saturating_sub(MAX_FRAME_OVERHEAD_BYTES + MAX_MESSAGE_HEADER_BYTES);
     let fits = |region: &Region| filter::fits(&context.table, *region, room);
     let region = leg.differing.first();
     let region = region.and_then(|region| region.enclosing().find(fits));
@@ -126,13 +130,13 @@ fn ask_by_filter(context: &Context, leg: &mut Leg, fill: usize) {
 }
 
 /// An upper bound on the number of deltas in one step.
-pub(super) fn most_planned(context: &Context) -> usize {
-    capacity(context).div_euclid(LEAST_DELTA)
+pub(super) fn max_planned(context: &Context) -> usize {
+    capacity(context).div_euclid(MIN_DELTA_BYTES)
 }
 
 /// The maximum number of origins that can be listed in a datagram of `fill` bytes.
 fn list_limit(fill: usize) -> usize {
-    let room = fill.saturating_sub(MOST_FRAME + HEAD);
+    let room = fill.saturating_sub(MAX_FRAME_OVERHEAD_BYTES + MAX_MESSAGE_HEADER_BYTES);
     room.div_euclid(SUMMARY).saturating_sub(1)
 }
 
@@ -157,7 +161,7 @@ mod tests {
         }
         let mut leg = leg(&context, 2, MODE, 5);
         leg.named.extend([5, 2].map(NodeId::from_u64));
-        give_what_is_not_named(&mut context, &mut leg, Region::ALL);
+        send_unlisted_logs(&mut context, &mut leg, Region::ALL);
         let given: BTreeSet<NodeId> = leg
             .plan
             .iter()
@@ -187,14 +191,14 @@ mod tests {
             .change_log(behind, |log| log.write(0, b"k", None));
         let lacking = context.learn(3);
         let mut leg = leg(&context, 1, MODE, 5);
-        give_what_is_not_held(&mut context, &mut leg, &theirs);
+        send_logs_not_in_filter(&mut context, &mut leg, &theirs);
         let origin = behind;
         let given = [Planned::Delta { origin, after }, whole(lacking)];
         assert_eq!(leg.plan.len(), 2);
         assert!(given.iter().all(|planned| leg.plan.contains(planned)));
         assert!(!leg.plan.contains(&whole(known)));
         // A second filter is ignored, since each scans the whole table.
-        give_what_is_not_held(&mut context, &mut leg, &theirs);
+        send_logs_not_in_filter(&mut context, &mut leg, &theirs);
         assert_eq!(leg.plan.len(), 2);
     }
 
@@ -224,19 +228,19 @@ mod tests {
             narrow_down(&mut context, leg);
         }
         assert_eq!(most.plan, [Planned::Filter(Region::ALL)]);
-        let lists = |leg: &Leg| leg.plan.iter().all(|p| matches!(p, Planned::List(_)));
+        let lists = |leg: &ExchangeStep| leg.plan.iter().all(|p| matches!(p, Planned::List(_)));
         assert!(lists(&few) && lists(&gives));
     }
 
     #[test]
     fn a_node_plans_no_more_than_a_leg_can_carry() {
         let mut context = context(|config| config.max_datagram = 512);
-        let most = most_planned(&context);
+        let most = max_planned(&context);
         for member in 1..=u16::try_from(most).unwrap() + 50 {
             context.learn(member);
         }
         let mut leg = leg(&context, 2, MODE, 5);
-        give_what_is_not_named(&mut context, &mut leg, Region::ALL);
+        send_unlisted_logs(&mut context, &mut leg, Region::ALL);
         assert_eq!(leg.plan.len(), most);
     }
 
@@ -267,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_room_is_left_out_and_the_peer_is_told() {
+    fn oversized_narrowing_is_marked_truncated() {
         let mut context = context(|config| config.max_datagram = 512);
         for member in 1..=40 {
             context.learn(member);

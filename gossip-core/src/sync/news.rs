@@ -7,35 +7,35 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::Sync;
-use super::leg::{FIRST_LEG, Leg};
+use super::AntiEntropy;
+use super::leg::{ExchangeStep, FIRST_EXCHANGE_STEP};
 use crate::config::Mode;
 use crate::context::recent_changes::CAPACITY;
 use crate::context::{Context, Planned};
 use crate::identity::NodeId;
 use crate::membership::Region;
 use crate::time::Instant;
-use crate::wire::message::DELTA_HEAD;
+use crate::wire::message::MAX_DELTA_HEADER_BYTES;
 
 /// Intervals for which a change is advertised.
-const FRESH: u32 = 4;
+const ADVERTISE_INTERVALS: u32 = 4;
 
 /// Intervals for which a change is advertised while tables differ.
-const LINGERING: u32 = 60;
+const MAX_ADVERTISE_INTERVALS: u32 = 60;
 
 /// In push mode, one change in this many may miss a member and be left to narrowing.
-const MISSED: f64 = 1000.0;
+const CHANGES_PER_MISS: f64 = 1000.0;
 
 /// The maximum number of unrequested deltas in a response, as far as they fit in one datagram. The
 /// most recent changes are sent, since they best explain a difference. Large ones are only
 /// summarised, because the peer may have them.
 pub(crate) const GIVEN: usize = 12;
 
-impl Sync {
+impl AntiEntropy {
     /// Handles an unexplained difference by planning to send recent changes or to narrow it down.
-    pub(super) fn explain(&mut self, context: &Context, leg: &mut Leg, loss: f64) {
+    pub(super) fn explain(&mut self, context: &Context, leg: &mut ExchangeStep, loss: f64) {
         self.differed = Some(context.now);
-        if leg.head.leg == FIRST_LEG && self.tell_news(context, leg, loss) {
+        if leg.head.leg == FIRST_EXCHANGE_STEP && self.plan_recent_changes(context, leg, loss) {
             return;
         }
         leg.differing.push(Region::ALL);
@@ -43,11 +43,11 @@ impl Sync {
 
     /// Plans to send the recent changes that the peer did not mention. Returns whether they can
     /// explain the difference.
-    fn tell_news(&self, context: &Context, leg: &mut Leg, loss: f64) -> bool {
-        let news = self.news_lasts(context, context.now, loss);
+    fn plan_recent_changes(&self, context: &Context, leg: &mut ExchangeStep, loss: f64) -> bool {
+        let news = self.advertising_period(context, context.now, loss);
         let recent = context.recent_changes.since(context.now, news);
         let unnamed: SmallVec<[NodeId; 16]> = recent.filter(|id| !leg.named.contains(id)).collect();
-        let fresh = context.changed_within(FRESH).count();
+        let fresh = context.changed_within(ADVERTISE_INTERVALS).count();
         // If every slot is recent, the list is probably incomplete.
         if unnamed.is_empty() || fresh >= CAPACITY {
             return false;
@@ -71,8 +71,8 @@ impl Sync {
 
     /// Whether a log has changed or tables have differed recently.
     pub(crate) fn has_news(&self, context: &Context) -> bool {
-        let lately = context.intervals_ago(FRESH);
-        let mut changes = context.changed_within(FRESH);
+        let lately = context.intervals_ago(ADVERTISE_INTERVALS);
+        let mut changes = context.changed_within(ADVERTISE_INTERVALS);
         changes.next().is_some() || self.differed.is_some_and(|at| at >= lately)
     }
 
@@ -86,15 +86,20 @@ impl Sync {
     /// Each round reaches several peers, so within four rounds almost every node that missed the
     /// push has contacted one that did not. If tables still differ, loss is high and the period is
     /// extended.
-    pub(crate) fn news_lasts(&self, context: &Context, now: Instant, loss: f64) -> Duration {
+    pub(crate) fn advertising_period(
+        &self,
+        context: &Context,
+        now: Instant,
+        loss: f64,
+    ) -> Duration {
         match context.config.mode {
-            _ if self.differs(context, now) => context.intervals(LINGERING),
+            _ if self.differs(context, now) => context.intervals(MAX_ADVERTISE_INTERVALS),
             Mode::Push => {
                 let live = context.table.home(context.own).live().len();
                 let fresh = rounds_of_pushing(live, context.config.fanout, loss);
                 context.config.interval.mul_f64(fresh)
             }
-            Mode::Pull | Mode::PushPull => context.intervals(FRESH),
+            Mode::Pull | Mode::PushPull => context.intervals(ADVERTISE_INTERVALS),
         }
     }
 }
@@ -104,27 +109,30 @@ impl Sync {
 ///
 /// Once most members have a change, each receives it `fanout * (1 - loss)` times per round, and
 /// misses it for `h` rounds with probability `exp(-h * fanout * (1 - loss))`. The result reaches
-/// every member for all but one in [`MISSED`] changes.
+/// every member for all but one in [`CHANGES_PER_MISS`] changes.
 fn rounds_of_pushing(members: usize, fanout: u8, loss: f64) -> f64 {
     let members = f64::from(u32::try_from(members).unwrap_or(u32::MAX).max(1));
     let told = f64::from(fanout) * (1.0 - loss);
-    let rounds = libm::log(members * MISSED) / told.max(0.1);
-    rounds.clamp(f64::from(FRESH), f64::from(LINGERING))
+    let rounds = libm::log(members * CHANGES_PER_MISS) / told.max(0.1);
+    rounds.clamp(
+        f64::from(ADVERTISE_INTERVALS),
+        f64::from(MAX_ADVERTISE_INTERVALS),
+    )
 }
 
 /// Returns the start version of a delta, lowered past dead versions that the peer may have missed
 /// (P8d). Zero, the whole log, if the GC watermark has passed `after` since it was planned.
-pub(crate) fn reach_back(context: &Context, origin: NodeId, after: u64) -> u64 {
+pub(crate) fn lowest_equivalent_start(context: &Context, origin: NodeId, after: u64) -> u64 {
     let record = context.table.get(origin);
-    record.map_or(0, |record| record.log.reach_back(after))
+    record.map_or(0, |record| record.log.lowest_equivalent_start(after))
 }
 
 /// An upper bound on the encoded size of an origin's delta above `after`.
 pub(super) fn delta_size(context: &Context, origin: NodeId, after: u64) -> usize {
-    let after = reach_back(context, origin, after);
+    let after = lowest_equivalent_start(context, origin, after);
     let log = context.table.get(origin).map(|record| &record.log);
     let entries = log.map_or(0, |log| log.after(after).rest().len());
-    entries.saturating_add(DELTA_HEAD)
+    entries.saturating_add(MAX_DELTA_HEADER_BYTES)
 }
 
 #[cfg(test)]
@@ -139,7 +147,7 @@ mod tests {
 
     /// The plan in response to a SYN that does not explain the difference.
     fn explained(context: &Context) -> (Vec<Planned>, usize) {
-        let mut sync = Sync::default();
+        let mut sync = AntiEntropy::default();
         let mut leg = leg(context, 1, MODE, 5);
         sync.explain(context, &mut leg, 0.0);
         (leg.plan, leg.differing.len())
@@ -190,17 +198,17 @@ mod tests {
     #[test]
     fn a_change_is_told_for_longer_while_tables_differ() {
         let mut context = context(|_| ());
-        let mut sync = Sync::default();
+        let mut sync = AntiEntropy::default();
         let interval = context.config.interval;
         assert_eq!(
-            sync.news_lasts(&context, context.now, 0.0),
-            interval * FRESH
+            sync.advertising_period(&context, context.now, 0.0),
+            interval * ADVERTISE_INTERVALS
         );
         context.now = at(60_000);
         sync.explain(&context, &mut leg(&context, 2, MODE, 5), 0.0);
-        let lasts = |after| sync.news_lasts(&context, context.in_intervals(after), 0.0);
-        assert_eq!(lasts(2), interval * LINGERING);
-        assert_eq!(lasts(3), interval * FRESH);
+        let lasts = |after| sync.advertising_period(&context, context.in_intervals(after), 0.0);
+        assert_eq!(lasts(2), interval * MAX_ADVERTISE_INTERVALS);
+        assert_eq!(lasts(3), interval * ADVERTISE_INTERVALS);
     }
 
     #[test]
@@ -208,7 +216,7 @@ mod tests {
         let rounds = |members, loss| rounds_of_pushing(members, 3, loss);
         assert!(rounds(1_000, 0.0) < rounds(1_000, 0.3));
         assert!(rounds(10, 0.0) < rounds(10_000, 0.0));
-        assert_eq!(rounds(0, 0.0), f64::from(FRESH));
-        assert_eq!(rounds(10_000, 1.0), f64::from(LINGERING));
+        assert_eq!(rounds(0, 0.0), f64::from(ADVERTISE_INTERVALS));
+        assert_eq!(rounds(10_000, 1.0), f64::from(MAX_ADVERTISE_INTERVALS));
     }
 }

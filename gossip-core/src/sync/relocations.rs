@@ -16,23 +16,23 @@ use core::time::Duration;
 
 use crate::context::{Context, Timer};
 use crate::identity::{NodeId, is_reachable};
-use crate::membership::{Condition, Record};
-use crate::state::attribute::told_address;
+use crate::membership::{MemberState, Record};
+use crate::state::attribute::last_address;
 use crate::time::Instant;
 use crate::wire::message::{Delta, Sender};
 
 /// The maximum number of concurrent checks. More members move only if a network is renumbered.
-const MOST: usize = 8;
+const MAX_RELOCATIONS: usize = 8;
 
 /// The number of pings to the old address. At 50 % loss, a response arrives in two cases out of
 /// three.
-const PINGS: u8 = 4;
+const RELOCATION_PINGS: u8 = 4;
 
 /// The time between two pings.
-const STEP: Duration = Duration::from_millis(100);
+const RELOCATION_PING_SPACING: Duration = Duration::from_millis(100);
 
 /// Intervals for which the result of a check is reused without pinging again.
-const HOLDS: u32 = 3;
+const RELOCATION_RESULT_INTERVALS: u32 = 3;
 
 /// A member that appears to have moved.
 #[derive(Clone, Copy, Debug)]
@@ -40,14 +40,14 @@ struct Relocation {
     id: NodeId,
     /// The address in the later log.
     to: SocketAddr,
-    state: State,
+    state: RelocationState,
     /// When the current state expires.
     until: Instant,
 }
 
 /// The state of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum RelocationState {
     /// The number of unanswered pings to the old address so far.
     Asked(u8),
     /// The member responded.
@@ -69,17 +69,17 @@ impl Relocations {
         };
         let (id, now) = (delta.origin, context.now);
         self.0
-            .retain(|known| known.until > now || matches!(known.state, State::Asked(_)));
+            .retain(|known| known.until > now || matches!(known.state, RelocationState::Asked(_)));
         if let Some(known) = self.0.iter().find(|known| known.id == id) {
-            return known.state != State::Moves || known.to != to;
+            return known.state != RelocationState::Moves || known.to != to;
         }
         let asked = Relocation {
             id,
             to,
-            state: State::Asked(1),
-            until: now.saturating_add(STEP),
+            state: RelocationState::Asked(1),
+            until: now.saturating_add(RELOCATION_PING_SPACING),
         };
-        if self.0.len() < MOST {
+        if self.0.len() < MAX_RELOCATIONS {
             self.0.push(asked);
             context.ping(id);
             context.timers.advance(Timer::Relocation, asked.until);
@@ -88,35 +88,35 @@ impl Relocations {
     }
 
     /// Handles a message from a member: if its known generation is alive, it keeps its address.
-    pub(crate) fn on_life(&mut self, context: &Context, sender: Sender) {
+    pub(crate) fn on_liveness(&mut self, context: &Context, sender: Sender) {
         let Some(known) = self.0.iter_mut().find(|known| known.id == sender.id) else {
             return;
         };
         if context.known(sender.id).0 == sender.generation {
-            known.state = State::Stays;
-            known.until = context.in_intervals(HOLDS);
+            known.state = RelocationState::Stays;
+            known.until = context.in_intervals(RELOCATION_RESULT_INTERVALS);
         }
     }
 
     /// Handles the timer: pings old addresses again, or concludes that the members have moved.
     pub(crate) fn on_due(&mut self, context: &mut Context) {
         let now = context.now;
-        let next = now.saturating_add(STEP);
+        let next = now.saturating_add(RELOCATION_PING_SPACING);
         let mut is_open = false;
         for known in &mut self.0 {
-            let State::Asked(pings) = known.state else {
+            let RelocationState::Asked(pings) = known.state else {
                 continue;
             };
             if known.until > now {
                 is_open = true;
-            } else if pings < PINGS {
-                known.state = State::Asked(pings.saturating_add(1));
+            } else if pings < RELOCATION_PINGS {
+                known.state = RelocationState::Asked(pings.saturating_add(1));
                 known.until = next;
                 context.ping(known.id);
                 is_open = true;
             } else {
-                known.state = State::Moves;
-                known.until = context.in_intervals(HOLDS);
+                known.state = RelocationState::Moves;
+                known.until = context.in_intervals(RELOCATION_RESULT_INTERVALS);
                 context.begin_exchange(known.to);
             }
         }
@@ -131,8 +131,8 @@ fn moves_to(context: &Context, delta: &Delta<'_>) -> Option<SocketAddr> {
     let record = context.table.get(delta.origin)?;
     let is_later = delta.generation > record.log.generation();
     let lives_at = Some(record)
-        .filter(|record| is_later && record.condition == Condition::Live)
+        .filter(|record| is_later && record.condition == MemberState::Live)
         .and_then(Record::address)?;
-    let to = told_address(delta.entries).filter(is_reachable)?;
+    let to = last_address(delta.entries).filter(is_reachable)?;
     (to != lives_at).then_some(to)
 }

@@ -15,7 +15,7 @@
 //!
 //! # Invariants
 //!
-//! - There are at most [`MAX_PARTIAL`] partial deltas, one per origin, with the most recently
+//! - There are at most [`MAX_PARTIAL_DELTAS`] partial deltas, one per origin, with the most recently
 //!   extended one last.
 //! - A partial delta has at most [`MAX_FRAGMENTS`] fragments, with the most recently extended one
 //!   last.
@@ -28,7 +28,7 @@ use crate::state::log::{Claim, Log};
 use crate::wire::message::Delta;
 
 /// The maximum number of partial deltas. The oldest is evicted to admit a new one.
-const MAX_PARTIAL: usize = 32;
+const MAX_PARTIAL_DELTAS: usize = 32;
 
 /// The maximum number of separate fragments per partial delta. One step has at most twelve
 /// datagrams, and an evicted fragment is sent again.
@@ -60,12 +60,12 @@ struct Fragment {
 
 /// A complete delta that was reassembled from parts.
 #[derive(Debug)]
-pub(crate) struct WholeClaim {
+pub(crate) struct AssembledDelta {
     generation: Generation,
     fragment: Fragment,
 }
 
-impl WholeClaim {
+impl AssembledDelta {
     pub(crate) fn claim(&self) -> Claim<'_> {
         Claim {
             generation: self.generation,
@@ -79,7 +79,7 @@ impl WholeClaim {
 
 /// The staged prefix of a delta.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Begun {
+pub(crate) struct StagedPrefix {
     pub(crate) generation: Generation,
     /// The version up to which everything has arrived.
     pub(crate) upto: u64,
@@ -93,7 +93,7 @@ pub(crate) enum Acceptance<'a> {
     /// It is complete by itself.
     Whole(Claim<'a>),
     /// It completes a partial delta.
-    Completed(WholeClaim),
+    Completed(AssembledDelta),
     /// It is staged until the rest arrives.
     Kept,
     /// It contains nothing new.
@@ -130,13 +130,13 @@ impl Staging {
 
     /// Returns the staged prefix that a peer can continue, given the local log. If there are
     /// several, returns the most recently extended one, since some peer was able to continue it.
-    pub(crate) fn resume(&self, origin: NodeId, held: Option<&Log>) -> Option<Begun> {
+    pub(crate) fn resume(&self, origin: NodeId, held: Option<&Log>) -> Option<StagedPrefix> {
         let partial = self.partials.iter().find(|p| p.origin == origin)?;
         let begins = |fragment: &&Fragment| fragment.attaches(partial.generation, held);
         let fragment = partial.fragments.iter().rfind(begins)?;
         // If the fragment extends the local log, that log is part of the prefix.
         let beneath = held.filter(|_| fragment.after > 0).map(Log::frontier);
-        Some(Begun {
+        Some(StagedPrefix {
             generation: partial.generation,
             upto: fragment.upto,
             least_frontier: fragment.least_frontier.min(beneath.unwrap_or(u64::MAX)),
@@ -208,17 +208,17 @@ impl Staging {
         }
         if let Some(fragment) = partial.take_whole(held, known) {
             let generation = partial.generation;
-            return Acceptance::Completed(WholeClaim {
+            return Acceptance::Completed(AssembledDelta {
                 generation,
                 fragment,
             });
         }
-        if self.partials.len() >= MAX_PARTIAL {
+        if self.partials.len() >= MAX_PARTIAL_DELTAS {
             self.partials.remove(0);
             self.dropped = self.dropped.saturating_add(1);
         }
         self.partials.push(partial);
-        debug_assert!(self.partials.len() <= MAX_PARTIAL);
+        debug_assert!(self.partials.len() <= MAX_PARTIAL_DELTAS);
         Acceptance::Kept
     }
 

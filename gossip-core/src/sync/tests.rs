@@ -1,4 +1,4 @@
-//! Tests of `Sync` in isolation: accepting deltas, and advertising changes.
+//! Tests of `AntiEntropy` in isolation: accepting deltas, and advertising changes.
 
 use std::vec::Vec;
 
@@ -28,9 +28,9 @@ fn whole(log: &Log) -> Delta<'_> {
     }
 }
 
-fn accept(context: &mut Context, delta: &Delta<'_>) -> (Taken, Option<MemberChange>) {
-    let mut sync = Sync::default();
-    let mut room = Room::of(delta.entries.len());
+fn accept(context: &mut Context, delta: &Delta<'_>) -> (DeltaOutcome, Option<MemberChange>) {
+    let mut sync = AntiEntropy::default();
+    let mut room = MemoryBudget::of(delta.entries.len());
     sync.accept(context, delta, Sent::Alone, false, &mut room)
 }
 
@@ -50,7 +50,7 @@ fn a_small_datagram_has_room_for_a_new_member_with_all_its_votes() {
     let mut log = Log::new(generation());
     log.write(0, VOTES, Some(&encode_votes(votes.iter(), usize::MAX)));
     let (taken, change) = accept(&mut context, &whole(&log));
-    assert_eq!(taken, Taken::Done);
+    assert_eq!(taken, DeltaOutcome::Done);
     let change = change.unwrap();
     assert!(change.is_new);
     assert_eq!(decode_votes(&change.votes).count(), MAX_VOTES);
@@ -64,7 +64,7 @@ fn a_generation_too_far_ahead_is_refused() {
     let absurd = Generation::new(Stamp::at(UnixTime::from_millis(millis)));
     let log = log_of(absurd, 2, Declared::Up);
     let (taken, change) = accept(&mut context, &whole(&log));
-    assert_eq!((taken, change.is_none()), (Taken::Done, true));
+    assert_eq!((taken, change.is_none()), (DeltaOutcome::Done, true));
     assert_eq!(context.metrics.refused_skew, 1);
     assert!(context.table.get(ORIGIN).is_none());
 }
@@ -91,7 +91,7 @@ fn in_push_mode_a_change_is_news_for_as_many_rounds_as_it_takes() {
         for number in 2..=members {
             context.learn(number);
         }
-        let lasts = Sync::default().news_lasts(&context, context.now, loss);
+        let lasts = AntiEntropy::default().advertising_period(&context, context.now, loss);
         lasts.as_secs_f64() / context.config.interval.as_secs_f64()
     };
     // ln(100 * 1000) / 3 and / 1.5.

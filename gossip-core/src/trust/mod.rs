@@ -31,7 +31,7 @@ use siphasher::sip::SipHasher13;
 use smallvec::SmallVec;
 
 use crate::identity::NodeId;
-use crate::membership::{Condition, Record, Table};
+use crate::membership::{MemberState, Record, Table};
 use crate::time::Instant;
 use crate::wire::message::Sender;
 use sources::ObservedSources;
@@ -109,7 +109,7 @@ impl Trust {
             Action::IntroduceAddress => current() || self.validation.is_validated(address),
             // A wrong local clock may be the reason why this node knows no live member.
             Action::ReportClock if table.live_len() <= 1 => contacted(),
-            Action::ReportClock => member().is_some_and(|it| it.condition == Condition::Live),
+            Action::ReportClock => member().is_some_and(|it| it.condition == MemberState::Live),
             #[cfg(feature = "map")]
             Action::RequestMap => member().is_some() && validated(),
             Action::Query => current(),

@@ -312,7 +312,7 @@ impl<'b> Encoder<'b> {
     /// ones must stay within `fill`.
     pub(crate) fn item(&mut self, item: &Item<'_>) -> bool {
         debug_assert!(
-            !matches!(item, Item::Delta(delta) if !delta.adds_up()),
+            !matches!(item, Item::Delta(delta) if !delta.is_consistent()),
             "peers drop a datagram whose deltas do not add up"
         );
         let before = self.writer.len();
@@ -405,7 +405,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_heartbeat_is_told_from_others_by_its_length_and_hints_at_its_sender() {
+    fn a_heartbeat_is_recognised_by_length_and_hint() {
         let mut buffer = [0; 64];
         let sender = Sender {
             id: NodeId::from_u64(0x0102_0304_0506_0708),
@@ -483,7 +483,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn unknown_kinds_and_rubbish_are_told_apart() {
+    fn unknown_and_malformed_messages_are_distinguished() {
         let mut buffer = [0; 64];
         let len = Encoder::new(Space::all(&mut buffer), SENDER, Message::Ping { token: 1 })
             .unwrap()

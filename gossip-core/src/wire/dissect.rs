@@ -90,7 +90,7 @@ impl<'a> Dissection<'a> {
             Refused::Flags => Unreadable::Flags,
             _ => Unreadable::Damaged,
         })?;
-        let datagram = Datagram::read(body, |short| Some(stand_in(short)));
+        let datagram = Datagram::read(body, |short| Some(placeholder_sender(short)));
         let datagram = datagram.map_err(|error| match error {
             DecodeError::Unknown => Unreadable::Unknown,
             DecodeError::Malformed | DecodeError::Unrecognised => Unreadable::Malformed,
@@ -193,7 +193,7 @@ impl<'a> Dissection<'a> {
 
 /// A placeholder for the sender of a short body. The unknown bits of its id and generation are
 /// zero.
-fn stand_in(short: Short) -> Sender {
+fn placeholder_sender(short: Short) -> Sender {
     match short {
         Short::Hint(hint) => {
             let Hint([_, _, life @ ..]) = hint;
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn all_kinds_are_taken_apart_and_printed() {
+    fn all_kinds_are_dissected_and_printed() {
         let tell = |body: &[u8]| Dissection::of(&framed(body)).unwrap().to_string();
         let [exchange, push, request, delta] = bodies().map(|body| tell(&body));
         for (text, says) in [
@@ -363,7 +363,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn what_is_read_is_written_the_same(
+        fn dissection_round_trips(
             which in 0..4_usize,
             damage in proptest::collection::vec((0..900_usize, proptest::num::u8::ANY, 0..3_u8), 0..4),
         ) {

@@ -26,7 +26,7 @@ use rand_core::{Rng, SeedableRng};
 use siphasher::sip::SipHasher24 as SipHasher;
 use siphasher::sip128::SipHasher24;
 
-use super::frame::{HEADER, MOST_FRAME};
+use super::frame::{HEADER, MAX_FRAME_OVERHEAD_BYTES};
 use crate::config::secret::{Encryption, MAX_KEYS, SecretKey};
 use crate::wire::message::Sender;
 
@@ -35,11 +35,11 @@ const ADDRESSEE: usize = 8;
 const RANDOM: usize = 16;
 const SEQUENCE: usize = 8;
 /// The length of a sealed frame before the body.
-pub(crate) const SEALED_HEAD: usize = HEADER + NONCE + SEQUENCE;
+pub(crate) const SEALED_HEADER_BYTES: usize = HEADER + NONCE + SEQUENCE;
 /// The length of a sealed frame after the body.
-pub(crate) const SEALED_TAIL: usize = 16;
+pub(crate) const SEALED_TRAILER_BYTES: usize = 16;
 
-const _: () = assert!(SEALED_HEAD + SEALED_TAIL == MOST_FRAME);
+const _: () = assert!(SEALED_HEADER_BYTES + SEALED_TRAILER_BYTES == MAX_FRAME_OVERHEAD_BYTES);
 
 /// The intended receiver of a sealed datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,7 +181,7 @@ impl Keyring {
         self.keys.iter().position(|(held, _)| held == key)
     }
 
-    /// Encrypts in place a body of `len` bytes at offset [`SEALED_HEAD`]. The header must already
+    /// Encrypts in place a body of `len` bytes at offset [`SEALED_HEADER_BYTES`]. The header must already
     /// be written. Returns the frame's length, or `None` if there is no key or the buffer is too
     /// small.
     pub(crate) fn seal(
@@ -189,19 +189,19 @@ impl Keyring {
         buffer: &mut [u8],
         len: usize,
         to: Addressee,
-        shows_life: bool,
+        is_liveness_proof: bool,
     ) -> Option<usize> {
         let (_, cipher) = self.keys.first()?;
         let (header, rest) = buffer.split_first_chunk_mut::<HEADER>()?;
         let (nonce, rest) = rest.split_first_chunk_mut::<NONCE>()?;
         let (sealed, rest) = rest.split_at_mut_checked(SEQUENCE.checked_add(len)?)?;
-        let tag = rest.first_chunk_mut::<SEALED_TAIL>()?;
-        let sequence = if shows_life {
+        let tag = rest.first_chunk_mut::<SEALED_TRAILER_BYTES>()?;
+        let sequence = if is_liveness_proof {
             debug_assert!(self.sequence < u64::MAX, "a sequence number is used once");
             self.sequence = self.sequence.saturating_add(1);
             self.sequence
         } else {
-            NO_NUMBER
+            NO_SEQUENCE
         };
         *sealed.first_chunk_mut::<SEQUENCE>()? = sequence.to_le_bytes();
         let (addressee, random) = nonce.split_first_chunk_mut::<ADDRESSEE>()?;
@@ -216,7 +216,9 @@ impl Keyring {
             .encrypt_in_place_detached(nonce, header, sealed)
             .ok()?;
         tag.copy_from_slice(&made);
-        SEALED_HEAD.checked_add(len)?.checked_add(SEALED_TAIL)
+        SEALED_HEADER_BYTES
+            .checked_add(len)?
+            .checked_add(SEALED_TRAILER_BYTES)
     }
 
     /// Decrypts a frame into `opened`, and returns its metadata and body. `None` if no key
@@ -226,7 +228,7 @@ impl Keyring {
         datagram: &[u8],
         opened: &'o mut Vec<u8>,
     ) -> Option<(Seal, &'o [u8])> {
-        let (covered, tag) = datagram.split_last_chunk::<SEALED_TAIL>()?;
+        let (covered, tag) = datagram.split_last_chunk::<SEALED_TRAILER_BYTES>()?;
         let (header, rest) = covered.split_first_chunk::<HEADER>()?;
         let (nonce, sealed) = rest.split_first_chunk::<NONCE>()?;
         let to = Addressee(*nonce.first_chunk()?);
@@ -246,11 +248,11 @@ impl Keyring {
 /// The largest jump in sequence numbers that is accepted without confirmation. Otherwise one
 /// datagram with the maximum number, from any key holder, would make a receiver treat all of a
 /// member's traffic as replays.
-const LEAP: u64 = 1 << 16;
+const MAX_SEQUENCE_JUMP: u64 = 1 << 16;
 
 /// The sequence number of datagrams that are not evidence of their sender's liveness, and so may be
 /// replayed.
-const NO_NUMBER: u64 = 0;
+const NO_SEQUENCE: u64 = 0;
 
 /// The classification of a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -262,7 +264,7 @@ pub(crate) enum Arrival {
     Unnumbered,
     /// It is a duplicate, or too old for the window.
     Replay,
-    /// It is more than `LEAP` ahead, so its sender has to confirm it.
+    /// It is more than `MAX_SEQUENCE_JUMP` ahead, so its sender has to confirm it.
     Leap,
 }
 
@@ -288,12 +290,12 @@ impl ReplayWindow {
 
     /// Classifies a sequence number and records it, unless it needs confirmation.
     pub(crate) fn note(&mut self, sequence: u64) -> Arrival {
-        if sequence == NO_NUMBER {
+        if sequence == NO_SEQUENCE {
             return Arrival::Unnumbered;
         }
         if sequence > self.latest {
             let by = sequence.saturating_sub(self.latest);
-            if by > LEAP {
+            if by > MAX_SEQUENCE_JUMP {
                 return Arrival::Leap;
             }
             if self.is_new() {
@@ -340,7 +342,7 @@ mod tests {
     fn sealed(ring: &mut Keyring, body: &[u8]) -> Vec<u8> {
         let mut buffer = std::vec![0; 200];
         buffer[..HEADER].copy_from_slice(&[1, 1, 9, 9, 9, 9]);
-        buffer[SEALED_HEAD..SEALED_HEAD + body.len()].copy_from_slice(body);
+        buffer[SEALED_HEADER_BYTES..SEALED_HEADER_BYTES + body.len()].copy_from_slice(body);
         let len = ring.seal(&mut buffer, body.len(), TO, true).unwrap();
         buffer.truncate(len);
         buffer
@@ -355,7 +357,10 @@ mod tests {
     #[test]
     fn what_is_sealed_opens_under_the_same_key_and_no_other() {
         let datagram = sealed(&mut ring(&[1], 1), b"hello");
-        assert_eq!(datagram.len(), SEALED_HEAD + 5 + SEALED_TAIL);
+        assert_eq!(
+            datagram.len(),
+            SEALED_HEADER_BYTES + 5 + SEALED_TRAILER_BYTES
+        );
         assert_eq!(opens(&ring(&[2, 1], 2), &datagram).unwrap(), b"hello");
         assert_eq!(opens(&ring(&[2, 3], 2), &datagram), None);
         assert_eq!(opens(&ring(&[], 2), &datagram), None);
@@ -416,19 +421,23 @@ mod tests {
         assert_eq!(arrived.note(5), Arrival::Replay, "too old to tell");
         let notes = [937, 936, 937].map(|sequence| arrived.note(sequence));
         assert_eq!(notes, [Arrival::Late, Arrival::Replay, Arrival::Replay]);
-        let unnumbered = [(); 2].map(|()| arrived.note(NO_NUMBER));
+        let unnumbered = [(); 2].map(|()| arrived.note(NO_SEQUENCE));
         assert_eq!(unnumbered, [Arrival::Unnumbered; 2], "they may be repeated");
     }
 
     #[test]
     fn a_number_that_is_far_ahead_has_to_be_confirmed() {
         let mut arrived = ReplayWindow::default();
-        assert_eq!(arrived.note(LEAP + 1), Arrival::Leap, "also the first");
+        assert_eq!(
+            arrived.note(MAX_SEQUENCE_JUMP + 1),
+            Arrival::Leap,
+            "also the first"
+        );
         assert_eq!(arrived.note(10), Arrival::New);
         assert_eq!(arrived.note(u64::MAX), Arrival::Leap);
         assert_eq!(arrived.note(11), Arrival::New, "nothing was believed");
-        arrived.confirm(LEAP * 3);
-        assert_eq!(arrived.note(LEAP * 3 - 1), Arrival::Replay);
-        assert_eq!(arrived.note(LEAP * 4), Arrival::New);
+        arrived.confirm(MAX_SEQUENCE_JUMP * 3);
+        assert_eq!(arrived.note(MAX_SEQUENCE_JUMP * 3 - 1), Arrival::Replay);
+        assert_eq!(arrived.note(MAX_SEQUENCE_JUMP * 4), Arrival::New);
     }
 }

@@ -16,7 +16,7 @@ pub(crate) const VERSION: u8 = 2;
 pub(crate) const SEALED: u8 = 1;
 /// The overhead of the largest kind of frame, in bytes. Every entry must fit in a datagram with
 /// this overhead, or it could not be forwarded once the cluster enables encryption.
-pub(crate) const MOST_FRAME: usize = 6 + 24 + 8 + 16;
+pub(crate) const MAX_FRAME_OVERHEAD_BYTES: usize = 6 + 24 + 8 + 16;
 /// The length of a plaintext frame before the body.
 pub(crate) const HEADER: usize = 6;
 /// The length of a plaintext frame after the body.
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn each_reason_has_its_name() {
+    fn each_rejection_has_its_own_error() {
         let tag = ClusterTag::of("c");
         let frame = sealed(b"hello");
         assert_eq!(open(tag, 14, &frame), Err(Refused::Length));

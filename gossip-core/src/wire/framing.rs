@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 
 #[cfg(feature = "encryption")]
-use super::encryption::{Addressee, Keyring, SEALED_HEAD, SEALED_TAIL, Seal};
+use super::encryption::{Addressee, Keyring, SEALED_HEADER_BYTES, SEALED_TRAILER_BYTES, Seal};
 use super::frame::{self, ClusterTag, Refused};
 #[cfg(feature = "encryption")]
 use super::frame::{HEADER, SEALED, check_header};
@@ -59,15 +59,15 @@ impl Framing {
     pub(crate) fn body<'b>(&self, buffer: &'b mut [u8]) -> &'b mut [u8] {
         #[cfg(feature = "encryption")]
         if self.keyring.seals() {
-            let end = buffer.len().saturating_sub(SEALED_TAIL);
-            return buffer.get_mut(SEALED_HEAD..end).unwrap_or_default();
+            let end = buffer.len().saturating_sub(SEALED_TRAILER_BYTES);
+            return buffer.get_mut(SEALED_HEADER_BYTES..end).unwrap_or_default();
         }
         frame::body(buffer)
     }
 
     /// Frames a body of `len` bytes that was written to [`Framing::body`]. `None` if the buffer is
     /// too small. An encrypted frame is bound to the receiver `to`, if known, and has a sequence
-    /// number if it is evidence of liveness (`shows_life`).
+    /// number if it is evidence of liveness (`is_liveness_proof`).
     #[cfg_attr(
         not(feature = "encryption"),
         expect(unused_variables, reason = "plaintext is for whoever reads it")
@@ -77,13 +77,13 @@ impl Framing {
         buffer: &'b mut [u8],
         len: usize,
         to: Option<Sender>,
-        shows_life: bool,
+        is_liveness_proof: bool,
     ) -> Option<&'b [u8]> {
         #[cfg(feature = "encryption")]
         if self.keyring.seals() {
             *buffer.first_chunk_mut::<HEADER>()? = self.tag.header(SEALED);
             let to = to.map_or(Addressee::ANYBODY, Addressee::of);
-            let total = self.keyring.seal(buffer, len, to, shows_life)?;
+            let total = self.keyring.seal(buffer, len, to, is_liveness_proof)?;
             return buffer.get(..total);
         }
         frame::seal(self.tag, buffer, len)

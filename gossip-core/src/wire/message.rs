@@ -333,16 +333,16 @@ pub(crate) struct Delta<'a> {
 }
 
 /// The maximum size of a delta without its entries, in bytes.
-pub(crate) const DELTA_HEAD: usize = 1 + 8 + 8 + 4 * 10 + 5;
+pub(crate) const MAX_DELTA_HEADER_BYTES: usize = 1 + 8 + 8 + 4 * 10 + 5;
 
 impl Delta<'_> {
     /// Whether the versions are consistent and the entries are well-formed.
     fn is_valid(&self) -> bool {
-        self.adds_up() && Entries::check(self.entries, self.after, self.upto)
+        self.is_consistent() && Entries::check(self.entries, self.after, self.upto)
     }
 
     /// Whether its versions are in order.
-    pub(crate) const fn adds_up(&self) -> bool {
+    pub(crate) const fn is_consistent(&self) -> bool {
         self.after <= self.upto && self.upto <= self.frontier && self.floor <= self.frontier
     }
 }

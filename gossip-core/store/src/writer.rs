@@ -11,7 +11,7 @@ use crate::NotStored;
 use crate::file::File;
 
 /// The delay before a failed commit is retried.
-const RETRY: Duration = Duration::from_secs(1);
+const COMMIT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Writer {
@@ -49,9 +49,9 @@ impl State {
 }
 
 /// Stops the compaction thread when the writer thread exits, even by a panic.
-struct Ending<'a>(&'a Writer);
+struct ShutdownGuard<'a>(&'a Writer);
 
-impl Drop for Ending<'_> {
+impl Drop for ShutdownGuard<'_> {
     fn drop(&mut self) {
         self.0.lock().has_ended = true;
         self.0.crowded.notify_one();
@@ -125,7 +125,7 @@ impl Writer {
             // If spawning fails, batches are still compacted before each commit attempt.
             let settler = thread::Builder::new().name("gossip-settle".to_owned());
             let _ = settler.spawn_scoped(scope, || self.settle_waiting());
-            let _ending = Ending(self);
+            let _ending = ShutdownGuard(self);
             self.write_waiting(file);
         });
     }
@@ -183,13 +183,15 @@ impl Writer {
         }
     }
 
-    /// Blocks until batches are pending, and for `RETRY` after a failure. Returns them with the
+    /// Blocks until batches are pending, and for `COMMIT_RETRY_DELAY` after a failure. Returns them with the
     /// number of the last one, or `None` once the store is closed and drained.
     fn take(&self) -> Option<(StoreBatch, u64)> {
         let mut state = self.lock();
         if state.failure.is_some() {
             let goes_on = |state: &mut State| !state.is_closing;
-            let waited = self.called.wait_timeout_while(state, RETRY, goes_on);
+            let waited = self
+                .called
+                .wait_timeout_while(state, COMMIT_RETRY_DELAY, goes_on);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
         let has_nothing =
@@ -227,7 +229,7 @@ mod tests {
         assert_eq!(writer.lock().waiting.len(), 100 * batch.len());
         thread::scope(|scope| {
             scope.spawn(|| writer.settle_waiting());
-            let _ending = Ending(&writer);
+            let _ending = ShutdownGuard(&writer);
             let is_large = |state: &mut State| state.is_settling || state.waiting.should_settle();
             drop(writer.called.wait_while(writer.lock(), is_large));
         });

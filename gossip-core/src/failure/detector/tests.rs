@@ -181,7 +181,7 @@ proptest! {
         intervals in any_intervals(80),
     ) {
         intervals.into_iter().for_each(|interval| window.push(interval));
-        let longest = detector.pause + detector.granted(&detector.belief(&window));
+        let longest = detector.pause + detector.max_silence(&detector.estimate(&window));
         for (silence, phi_there) in [
             (detector.thresholds(&window).suspect, suspect),
             (detector.thresholds(&window).convict, convict),

@@ -22,7 +22,7 @@ fn after(beats: u32) -> Observation {
 }
 
 /// Delivers a heartbeat, first as evidence of liveness and then as a sample.
-fn beat(observation: &mut Observation, seconds: f64, counter: u64) -> (Relief, Beat) {
+fn beat(observation: &mut Observation, seconds: f64, counter: u64) -> (LivenessChange, Beat) {
     let relief = observation.shows_hearing(at(seconds));
     (
         relief,
@@ -74,8 +74,8 @@ fn a_silent_neighbour_is_suspected_probed_and_found_silent() {
 fn a_counter_that_leaps_is_believed_until_the_next_heartbeat() {
     let mut observation = after(70);
     let silence = suspicion(&observation).saturating_since(at(69.0));
-    assert_eq!(beat(&mut observation, 69.5, u64::MAX).1, Beat::Leapt);
-    assert_eq!(beat(&mut observation, 70.0, 71).1, Beat::Leapt);
+    assert_eq!(beat(&mut observation, 69.5, u64::MAX).1, Beat::Jumped);
+    assert_eq!(beat(&mut observation, 70.0, 71).1, Beat::Jumped);
     assert_eq!(beat(&mut observation, 71.0, 72).1, Beat::Counted(1));
     assert_eq!(observation.missing(at(72.0), Duration::from_secs(1)), 0);
     assert_eq!(
@@ -83,10 +83,10 @@ fn a_counter_that_leaps_is_believed_until_the_next_heartbeat() {
         silence,
         "the length of an interval does not follow from it"
     );
-    assert_eq!(beat(&mut observation, 500.0, 501).1, Beat::Leapt);
+    assert_eq!(beat(&mut observation, 500.0, 501).1, Beat::Jumped);
     // A smaller forged jump also lasts only until the next heartbeat.
     assert_eq!(beat(&mut observation, 500.5, 501 + 62).1, Beat::Counted(62));
-    assert_eq!(beat(&mut observation, 501.0, 502).1, Beat::Leapt);
+    assert_eq!(beat(&mut observation, 501.0, 502).1, Beat::Jumped);
     assert_eq!(observation.missing(at(502.0), Duration::from_secs(1)), 0);
 }
 
@@ -125,7 +125,10 @@ fn an_answer_ends_the_suspicion_and_is_no_sample() {
     let suspected = suspicion(&observation);
     assert_eq!(observation.take_step(suspected, 5, false), Due::Ping);
     assert_eq!(observation.take_step(suspected, 5, false), Due::Suspected);
-    assert_eq!(observation.shows_hearing(suspected), Relief::Cleared);
+    assert_eq!(
+        observation.shows_hearing(suspected),
+        LivenessChange::Cleared
+    );
     assert!(!observation.is_suspect());
     assert!(suspicion(&observation) > suspected);
 }
@@ -146,7 +149,7 @@ fn the_silence_of_a_member_that_comes_back_is_no_sample() {
     assert!(observation.is_silent());
     assert_eq!(
         beat(&mut observation, 500.0, 71),
-        (Relief::Revived, Beat::Counted(1))
+        (LivenessChange::Revived, Beat::Counted(1))
     );
     beat(&mut observation, 501.0, 72);
     let detected = suspicion(&observation).saturating_since(at(501.0));
@@ -164,7 +167,7 @@ fn heartbeats_that_are_missing_in_an_outage_do_not_count_as_lost() {
     let before = silence(&observation);
     run(&mut observation);
     assert!(observation.is_silent());
-    let counted = (Relief::Revived, Beat::Counted(1));
+    let counted = (LivenessChange::Revived, Beat::Counted(1));
     assert_eq!(beat(&mut observation, 109.0, 110), counted);
     assert_eq!(silence(&observation), before);
     let counted = beat(&mut observation, 112.0, 113).1;
@@ -177,7 +180,7 @@ fn heartbeats_that_a_member_has_ceased_to_send_are_not_lost() {
     let mut observation = after(70);
     let missing_at = |seconds: u32| {
         let now = at(f64::from(seconds));
-        assert_eq!(observation.shows_hearing(now), Relief::None);
+        assert_eq!(observation.shows_hearing(now), LivenessChange::None);
         observation.missing(now, SECOND)
     };
     assert_eq!([73, 133, 134, 300].map(missing_at), [3, 63, 0, 0]);
@@ -188,7 +191,7 @@ fn a_pause_of_this_node_is_not_a_silence_of_the_neighbour() {
     let mut observation = after(70);
     let before = observation.thresholds.convict;
     observation.skip_sample(at(100.0), SECOND);
-    observation.begin_silence_anew(at(100.0), Duration::from_secs(30), SECOND);
+    observation.restart_silence(at(100.0), Duration::from_secs(30), SECOND);
     assert!(
         suspicion(&observation) >= at(102.0),
         "the neighbour has time to be heard"
@@ -246,7 +249,7 @@ fn lost_heartbeats_do_not_count_as_jitter_and_a_run_of_them_is_forgiven() {
 }
 
 #[test]
-fn patience_with_an_unsteady_member_is_doubled_for_a_while() {
+fn flapping_doubles_timeouts_temporarily() {
     let mut observation = after(70);
     let silence = |o: &Observation| suspicion(o).saturating_since(o.silent_from);
     let plain = silence(&observation);

@@ -106,7 +106,7 @@ fn the_two_ways_to_the_normal_tail_agree() {
 
 #[test]
 fn the_two_ways_to_the_student_t_tail_agree() {
-    for n in [2, 3, 4, 8, 9, 16, 64, 1000, ENOUGH_SAMPLES] {
+    for n in [2, 3, 4, 8, 9, 16, 64, 1000, MAX_MODEL_SAMPLES] {
         // x = (a + 1) / (a + b + 2), solved for t.
         let freedom = f64::from(n - 1);
         let join = f64::sqrt(freedom * 1.5 / (0.5 * freedom + 1.0));

@@ -1,5 +1,5 @@
 use super::*;
-use crate::failure::loss::ANSWER_TO_PROBE;
+use crate::failure::loss::MIN_PROBE_TIMEOUT;
 
 /// The number of pings per turn without loss.
 const PINGS_PER_TURN: usize = 5;
@@ -9,7 +9,7 @@ fn at(millis: u64) -> Instant {
 }
 
 fn take_turn(probes: &mut Probes, now: Instant, enough: Option<u32>) -> Turn {
-    probes.turn(now, NodeId::from_u64(0), enough, ANSWER_TO_PROBE, |_| {
+    probes.turn(now, NodeId::from_u64(0), enough, MIN_PROBE_TIMEOUT, |_| {
         Inference::None
     })
 }
@@ -133,7 +133,7 @@ fn turns(probes: &mut Probes, inference: impl Fn(NodeId) -> Inference) -> usize 
         if !probes.is_asking() {
             break;
         }
-        probes.turn(at(n * 100), own, Some(5), ANSWER_TO_PROBE, &inference);
+        probes.turn(at(n * 100), own, Some(5), MIN_PROBE_TIMEOUT, &inference);
         turns += 1;
     }
     turns
@@ -149,19 +149,19 @@ fn probing(members: core::ops::Range<usize>) -> Probes {
 
 #[test]
 fn after_a_sample_in_vain_one_ping_is_enough_for_each_other_member() {
-    let few = SAMPLE * 5 / PINGS_PER_TURN;
-    let sampled = turns(&mut probing(0..SAMPLE), |_| Inference::None);
+    let few = PROBE_SAMPLE_MEMBERS * 5 / PINGS_PER_TURN;
+    let sampled = turns(&mut probing(0..PROBE_SAMPLE_MEMBERS), |_| Inference::None);
     assert!((few..few + 10).contains(&sampled));
     let mut probes = probing(0..1000);
     let all = turns(&mut probes, |_| Inference::None);
-    let others = (1000 - SAMPLE) / PINGS_PER_TURN;
+    let others = (1000 - PROBE_SAMPLE_MEMBERS) / PINGS_PER_TURN;
     assert!((few + others..few + others + 10).contains(&all), "{all}");
     assert_eq!(probes.silent().count(), 1000);
 }
 
 #[test]
 fn after_a_sample_in_vain_members_with_an_unrefuted_vote_are_not_pinged() {
-    let few = SAMPLE * 5 / PINGS_PER_TURN;
+    let few = PROBE_SAMPLE_MEMBERS * 5 / PINGS_PER_TURN;
     let mut probes = probing(0..1000);
     let all = turns(&mut probes, |_| Inference::Unrefuted);
     assert!((few..few + 10).contains(&all), "{all}");
@@ -170,11 +170,11 @@ fn after_a_sample_in_vain_members_with_an_unrefuted_vote_are_not_pinged() {
 
 #[test]
 fn a_member_that_answers_is_not_silent_by_inference() {
-    let mut probes = probing(0..SAMPLE + 20);
-    let lives = |id: &NodeId| usize::try_from(id.as_u64()).unwrap() >= SAMPLE;
+    let mut probes = probing(0..PROBE_SAMPLE_MEMBERS + 20);
+    let lives = |id: &NodeId| usize::try_from(id.as_u64()).unwrap() >= PROBE_SAMPLE_MEMBERS;
     for n in 0.. {
         let own = NodeId::from_u64(0);
-        let turn = probes.turn(at(n * 100), own, Some(5), ANSWER_TO_PROBE, |_| {
+        let turn = probes.turn(at(n * 100), own, Some(5), MIN_PROBE_TIMEOUT, |_| {
             Inference::None
         });
         for id in turn.ping.iter().copied().filter(lives) {
@@ -184,20 +184,20 @@ fn a_member_that_answers_is_not_silent_by_inference() {
             break;
         }
     }
-    assert_eq!(probes.silent().count(), SAMPLE);
+    assert_eq!(probes.silent().count(), PROBE_SAMPLE_MEMBERS);
 }
 
 #[test]
 fn news_of_a_member_ends_an_inferred_silence() {
-    let mut probes = probing(0..SAMPLE + 20);
+    let mut probes = probing(0..PROBE_SAMPLE_MEMBERS + 20);
     turns(&mut probes, |_| Inference::Unrefuted);
     let silent: std::vec::Vec<_> = probes.silent().collect();
-    assert_eq!(silent.len(), SAMPLE + 20);
+    assert_eq!(silent.len(), PROBE_SAMPLE_MEMBERS + 20);
     silent.iter().for_each(|id| probes.refuted(*id));
     // A few members at a time get a full probe.
     let asked = probes.silent().count();
     assert!(
-        (SAMPLE..SAMPLE + PINGS_PER_TURN).contains(&asked),
+        (PROBE_SAMPLE_MEMBERS..PROBE_SAMPLE_MEMBERS + PINGS_PER_TURN).contains(&asked),
         "{asked}"
     );
 }
@@ -206,10 +206,10 @@ fn news_of_a_member_ends_an_inferred_silence() {
 fn a_member_that_is_back_by_the_word_of_others_is_probed_no_further() {
     let mut probes = probing(0..2);
     let (one, other) = (NodeId::from_u64(0), NodeId::from_u64(1));
-    probes.stop_asking(one);
+    probes.cancel_probe(one);
     assert_eq!(take_turn(&mut probes, at(0), Some(1)).ping[..], [other]);
     take_turn(&mut probes, at(200), Some(1));
-    probes.stop_asking(other);
+    probes.cancel_probe(other);
     assert!(probes.is_silent(other), "it did not answer");
 }
 
@@ -225,7 +225,7 @@ fn silence_in_one_datacenter_says_nothing_of_another() {
     };
     let mut both = probing(0..300);
     let abroad = 100 * 5 / PINGS_PER_TURN;
-    let sampled = SAMPLE * 5 / PINGS_PER_TURN;
+    let sampled = PROBE_SAMPLE_MEMBERS * 5 / PINGS_PER_TURN;
     let all = turns(&mut both, hint);
     assert!(
         (abroad + sampled..abroad + sampled + 10).contains(&all),
@@ -238,10 +238,10 @@ fn silence_in_one_datacenter_says_nothing_of_another() {
 /// At a loss rate that requires 16 pings, a single one is weak evidence.
 #[test]
 fn under_loss_nobody_is_silent_by_chance_despite_a_sample() {
-    let mut probes = probing(0..SAMPLE);
+    let mut probes = probing(0..PROBE_SAMPLE_MEMBERS);
     let own = NodeId::from_u64(0);
     for n in 0..1000 {
-        probes.turn(at(n * 100), own, Some(16), ANSWER_TO_PROBE, |_| {
+        probes.turn(at(n * 100), own, Some(16), MIN_PROBE_TIMEOUT, |_| {
             Inference::None
         });
     }
@@ -258,7 +258,7 @@ fn under_loss_nobody_is_silent_by_chance_despite_a_sample() {
     let mut pings = [0; 2];
     for n in 1000..1100 {
         for id in probes
-            .turn(at(n * 100), own, Some(16), ANSWER_TO_PROBE, hint)
+            .turn(at(n * 100), own, Some(16), MIN_PROBE_TIMEOUT, hint)
             .ping
         {
             pings[usize::from(id == accused)] += 1;
@@ -289,7 +289,7 @@ fn a_node_probes_the_members_after_itself_first_and_to_the_end() {
     let own = NodeId::from_u64(95);
     let mut first = || {
         probes
-            .turn(at(0), own, Some(5), ANSWER_TO_PROBE, |_| Inference::None)
+            .turn(at(0), own, Some(5), MIN_PROBE_TIMEOUT, |_| Inference::None)
             .ping
     };
     let expected = |from: u64| {
@@ -299,21 +299,25 @@ fn a_node_probes_the_members_after_itself_first_and_to_the_end() {
     assert_eq!(first()[..], expected(95));
     let mut second = || {
         probes
-            .turn(at(100), own, Some(5), ANSWER_TO_PROBE, |_| Inference::None)
+            .turn(at(100), own, Some(5), MIN_PROBE_TIMEOUT, |_| {
+                Inference::None
+            })
             .ping
     };
     assert_eq!(second()[..], expected(95));
 }
 
 #[test]
-fn pings_from_before_a_split_ended_make_no_silence() {
+fn pings_sent_before_healing_do_not_count() {
     let (own, member) = (NodeId::from_u64(1), NodeId::from_u64(2));
     let last = Instant::ORIGIN;
     let mut probes = Probes::default();
     probes.set(member, Probe::Asked { pings: 5, last });
     probes.ask_again(member, last);
     let later = last.saturating_add(Duration::from_secs(1));
-    let turn = probes.turn(later, own, Some(5), TURN, |_| Inference::Independent);
+    let turn = probes.turn(later, own, Some(5), PROBE_TURN_PERIOD, |_| {
+        Inference::Independent
+    });
     assert!(!turn.found_silent);
     assert_eq!(turn.ping[..], [member]);
 }
@@ -323,9 +327,15 @@ fn members_that_are_known_to_be_down_or_alive_get_the_pings_that_are_left() {
     let (own, last) = (NodeId::from_u64(0), NodeId::from_u64(50));
     let mut probes = Probes::default();
     (1..=50).for_each(|n| probes.ask(NodeId::from_u64(n), Instant::ORIGIN));
-    let turn = probes.turn(Instant::ORIGIN, own, Some(5), TURN, |id| match id == last {
-        true => Inference::None,
-        false => Inference::Independent,
-    });
+    let turn = probes.turn(
+        Instant::ORIGIN,
+        own,
+        Some(5),
+        PROBE_TURN_PERIOD,
+        |id| match id == last {
+            true => Inference::None,
+            false => Inference::Independent,
+        },
+    );
     assert_eq!((turn.ping[0], turn.ping.len()), (last, PINGS_PER_TURN));
 }

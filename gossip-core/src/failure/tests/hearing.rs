@@ -9,20 +9,20 @@ fn a_silent_member_that_shows_no_hearing_is_asked_and_stays_silent() {
     let neighbour = context.learn(7);
     failure.refresh_neighbours(&mut context);
     observe_until(&mut failure, &mut context, at(10_000));
-    failure.draw_verdicts(&mut context);
-    assert_eq!(context.table.condition(neighbour), Some(Condition::Down));
+    failure.evaluate_verdicts(&mut context);
+    assert_eq!(context.table.condition(neighbour), Some(MemberState::Down));
     pinged(&mut context);
     context.now = at(11_000);
-    failure.on_life(&mut context, sender(7), Sign::Sending);
+    failure.on_liveness(&mut context, sender(7), Sign::Sending);
     assert_eq!(pinged(&mut context), [neighbour]);
-    failure.on_life(&mut context, sender(7), Sign::PingInTurn);
+    failure.on_liveness(&mut context, sender(7), Sign::ReciprocalPing);
     assert_eq!(
         pinged(&mut context),
         [],
         "they would ping in turn without end"
     );
     assert!(failure.observes_silence(neighbour) && failure.revivable.is_empty());
-    failure.on_life(&mut context, sender(7), Sign::Hearing);
+    failure.on_liveness(&mut context, sender(7), Sign::Hearing);
     assert!(!failure.observes_silence(neighbour));
     assert!(failure.revivable.contains(&neighbour));
 }
@@ -30,17 +30,17 @@ fn a_silent_member_that_shows_no_hearing_is_asked_and_stays_silent() {
 /// Otherwise the pinging node would stay down for the responder, or a forged ping would get two
 /// responses.
 #[test]
-fn who_answers_a_question_is_told_that_it_was_heard() {
+fn pong_from_silent_member_is_confirmed() {
     let (mut failure, mut context) = machine(|_| {});
     let member = context.learn(7);
     let now = context.now;
-    context.table.set_condition(member, now, Condition::Down);
-    failure.on_life(&mut context, sender(7), Sign::Question);
+    context.table.set_state(member, now, MemberState::Down);
+    failure.on_liveness(&mut context, sender(7), Sign::Question);
     assert_eq!(context.drain_messages().count(), 0, "a pong will go there");
-    failure.on_life(&mut context, sender(7), Sign::Answer);
+    failure.on_liveness(&mut context, sender(7), Sign::Answer);
     let sent: Vec<Outgoing> = context.drain_messages().collect();
     assert!(matches!(sent[..], [Outgoing::Pong { token: 0, .. }]));
-    failure.on_life(&mut context, sender(7), Sign::Hearing);
+    failure.on_liveness(&mut context, sender(7), Sign::Hearing);
     assert_eq!(
         context.drain_messages().count(),
         0,
@@ -50,7 +50,7 @@ fn who_answers_a_question_is_told_that_it_was_heard() {
 
 /// Otherwise a single broken link would cause an endless cycle of votes and refutations.
 #[test]
-fn news_through_others_leaves_a_silence_and_its_vote_as_they_are() {
+fn indirect_updates_keep_silence_and_vote() {
     let (mut failure, mut context) = machine(|_| {});
     let neighbour = context.learn(7);
     failure.refresh_neighbours(&mut context);
@@ -67,20 +67,20 @@ fn news_through_others_leaves_a_silence_and_its_vote_as_they_are() {
 
 /// Otherwise the time to find a member silent that can send but not receive would be random.
 #[test]
-fn what_a_member_sends_neither_puts_off_nor_answers_a_question() {
+fn one_way_traffic_neither_delays_nor_ends_a_probe() {
     let (mut failure, mut context) = machine(|_| {});
     let member = context.learn(7);
     context.now = at(1000);
-    failure.on_life(&mut context, sender(7), Sign::Sending);
-    failure.ask_in_doubt(&mut context, member);
+    failure.on_liveness(&mut context, sender(7), Sign::Sending);
+    failure.probe_in_doubt(&mut context, member);
     assert!(failure.probes.is_asking());
-    failure.on_life(&mut context, sender(7), Sign::Sending);
+    failure.on_liveness(&mut context, sender(7), Sign::Sending);
     assert!(failure.probes.is_asking());
     assert_eq!(pinged(&mut context), [member]);
-    failure.on_life(&mut context, sender(7), Sign::Hearing);
+    failure.on_liveness(&mut context, sender(7), Sign::Hearing);
     assert!(!failure.probes.is_asking());
-    failure.on_life(&mut context, sender(7), Sign::Sending);
-    failure.ask_in_doubt(&mut context, member);
+    failure.on_liveness(&mut context, sender(7), Sign::Sending);
+    failure.probe_in_doubt(&mut context, member);
     assert!(!failure.probes.is_asking(), "it has just answered");
 }
 
@@ -95,13 +95,13 @@ fn a_live_member_that_is_found_silent_gets_pings_and_no_heartbeats() {
     for second in 1..=10 {
         observe_until(&mut failure, &mut context, at(second * 1000));
         for n in 7..10 {
-            failure.on_life(&mut context, sender(n), Sign::Hearing);
+            failure.on_liveness(&mut context, sender(n), Sign::Hearing);
         }
     }
     assert!(failure.observes_silence(neighbour));
     assert_eq!(
         context.table.condition(neighbour),
-        Some(Condition::Live),
+        Some(MemberState::Live),
         "one vote of four is no majority"
     );
     context.drain_messages().for_each(drop);
@@ -121,19 +121,19 @@ fn a_live_member_that_is_found_silent_gets_pings_and_no_heartbeats() {
 
 /// Otherwise a node that a neighbour does not hear would count the withheld heartbeats as lost.
 #[test]
-fn who_is_pinged_in_place_of_heartbeats_has_lost_none() {
+fn withheld_heartbeats_do_not_count_as_loss() {
     let (mut failure, mut context) = machine(|_| {});
     context.learn(7);
     failure.refresh_neighbours(&mut context);
     context.now = at(1000);
-    failure.on_life(&mut context, sender(7), Sign::Hearing);
+    failure.on_liveness(&mut context, sender(7), Sign::Hearing);
     failure.on_heartbeat(&mut context, sender(7), 1);
     for second in 2..20 {
         context.now = at(second * 1000);
-        failure.on_life(&mut context, sender(7), Sign::PingInTurn);
+        failure.on_liveness(&mut context, sender(7), Sign::ReciprocalPing);
     }
     assert!(failure.loss_now(&context).pings().is_some());
-    failure.on_life(&mut context, sender(7), Sign::Hearing);
+    failure.on_liveness(&mut context, sender(7), Sign::Hearing);
     failure.on_heartbeat(&mut context, sender(7), 20);
     assert!(failure.measured_loss_share() < 0.1);
 }

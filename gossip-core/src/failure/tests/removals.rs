@@ -8,7 +8,7 @@ fn the_votes_of_a_removed_member_are_dropped_and_revive_nobody() {
     context.learn(5);
     let vote = vote_against(&context, 5);
     hear_votes(&mut failure, &mut context, 7, &[vote], LogChange::Continued);
-    context.table.set_condition(id(7), at(1), Condition::Down);
+    context.table.set_state(id(7), at(1), MemberState::Down);
     failure.withdraw_all_votes_of(&context, id(7));
     assert_eq!(failure.votes.subjects().count(), 0);
     assert!(failure.revivable.is_empty());
@@ -19,12 +19,12 @@ fn the_votes_of_a_removed_member_are_dropped_and_revive_nobody() {
 fn the_removal_of_a_live_member_is_believed_once_it_is_silent() {
     let (mut failure, mut context) = machine(|_| {});
     context.learn(1);
-    assert!(!failure.believes_removal(&mut context, id(1)));
+    assert!(!failure.accepts_removal(&mut context, id(1)));
     assert!(failure.probes.awaits(id(1)));
     failure.probes.infer_silence(id(1), context.now);
-    assert!(failure.believes_removal(&mut context, id(1)));
-    assert_eq!(context.table.condition(id(1)), Some(Condition::Down));
-    assert!(failure.believes_removal(&mut context, id(1)));
+    assert!(failure.accepts_removal(&mut context, id(1)));
+    assert_eq!(context.table.condition(id(1)), Some(MemberState::Down));
+    assert!(failure.accepts_removal(&mut context, id(1)));
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn a_vote_lapses_once_its_author_has_removed_the_subject() {
     failure.publish_votes(&mut context);
     context
         .table
-        .set_condition(id(1), context.now, Condition::Removed);
+        .set_state(id(1), context.now, MemberState::Removed);
     failure.refresh_neighbours(&mut context);
     failure.publish_votes(&mut context);
     assert_eq!(published(&context), [id(1)], "others may not know yet");

@@ -125,7 +125,7 @@ impl Scene {
     }
 
     /// Node 0 has probed a member without response.
-    fn probes_in_vain(mut self, whom: u64) -> Self {
+    fn probes_unanswered(mut self, whom: u64) -> Self {
         self.probes.ask(id(whom), Instant::ORIGIN);
         self.probes.turn(
             Instant::ORIGIN,
@@ -142,12 +142,12 @@ impl Scene {
         self.table
             .get_mut(id(whom))
             .unwrap()
-            .note_contact(NOW, crate::membership::Contact::Sends);
+            .record_contact(NOW, crate::membership::Contact::Sends);
         self
     }
 
     fn holds_down(mut self, whom: u64, since: Instant) -> Self {
-        self.table.set_condition(id(whom), since, Condition::Down);
+        self.table.set_state(id(whom), since, MemberState::Down);
         self
     }
 
@@ -161,7 +161,7 @@ impl Scene {
             neighbours: 8,
             now: NOW,
             settled_before: Instant::from_nanos(500),
-            just_fallen: OnceCell::new(),
+            recently_down: OnceCell::new(),
             heard_after: Instant::from_nanos(500),
         }
     }
@@ -192,7 +192,7 @@ fn a_strict_majority_of_the_observers_takes_a_member_down() {
 fn votes_of_members_that_are_not_observers_do_not_count() {
     let one = Scene::new(40).votes([1], 20);
     assert_eq!(one.verdict(20), Some(Verdict::Cleared));
-    let many = one.votes(2..15, 20).probes_in_vain(20);
+    let many = one.votes(2..15, 20).probes_unanswered(20);
     assert_eq!(many.verdict(20), Some(Verdict::Doubtful), "and not down");
 }
 
@@ -212,7 +212,7 @@ fn two_votes_make_a_member_doubtful_and_one_does_not() {
 
 #[test]
 fn own_evidence_adds_one_witness_for_or_against() {
-    let asked = Scene::new(40).votes(16..20, 20).probes_in_vain(20);
+    let asked = Scene::new(40).votes(16..20, 20).probes_unanswered(20);
     assert_eq!(asked.verdict(20), Some(Verdict::Down), "5 of 9");
     let heard = Scene::new(40).votes(16..20, 20).hears(20);
     assert_eq!(heard.verdict(20), Some(Verdict::Doubtful), "4 of 9");
@@ -222,7 +222,7 @@ fn own_evidence_adds_one_witness_for_or_against() {
 
 #[test]
 fn a_silent_observer_is_no_witness() {
-    let scene = Scene::new(40).votes(16..20, 20).probes_in_vain(24);
+    let scene = Scene::new(40).votes(16..20, 20).probes_unanswered(24);
     assert_eq!(scene.verdict(20), Some(Verdict::Down), "4 of 7");
 }
 
@@ -265,14 +265,14 @@ fn one_sick_node_takes_nobody_down_whatever_it_votes() {
 #[test]
 fn without_a_witness_nobody_is_down() {
     // This node finds all observers silent, and has not probed the member yet.
-    let scene = Scene::new(3).votes([1], 2).probes_in_vain(1);
+    let scene = Scene::new(3).votes([1], 2).probes_unanswered(1);
     assert_eq!(
         scene.verdict(1),
         Some(Verdict::Doubtful),
         "1 is contested itself, and 2 vouches"
     );
     assert_eq!(scene.verdict(2), Some(Verdict::Doubtful), "0 of 0");
-    let scene = scene.probes_in_vain(2);
+    let scene = scene.probes_unanswered(2);
     assert_eq!(scene.verdict(1), Some(Verdict::Down));
     assert_eq!(scene.verdict(2), Some(Verdict::Down));
 }
@@ -320,7 +320,7 @@ fn refuted_votes_are_void() {
 }
 
 #[test]
-fn who_lets_a_refuted_vote_stand_does_not_vouch() {
+fn observer_with_refuted_vote_does_not_vouch() {
     let mut scene = Scene::new(40).votes(16..20, 20);
     scene.shows(20, 4);
     assert_eq!(
@@ -342,7 +342,7 @@ fn a_member_that_has_lost_half_of_its_observers_is_to_be_probed() {
         scene.holds_down(n, Instant::from_nanos(501))
     });
     assert_eq!(scene.evidence().members_that_lost_observers(), []);
-    let scene = scene.probes_in_vain(19);
+    let scene = scene.probes_unanswered(19);
     // 20 has lost 16 to 19, and 15 has lost them on the other side.
     assert_eq!(
         scene.evidence().members_that_lost_observers(),
@@ -361,7 +361,7 @@ fn down_by_the_rule(evidence: &Evidence<'_>, contested: &[NodeId]) -> BTreeSet<N
             let holds_down = if contested.contains(&observer) {
                 down.contains(&observer)
             } else {
-                evidence.table.get(observer).unwrap().condition != Condition::Live
+                evidence.table.get(observer).unwrap().condition != MemberState::Live
             };
             if observer == evidence.own || holds_down || evidence.finds_silent(observer) {
                 continue;
@@ -414,7 +414,7 @@ proptest! {
             }
         }
         let known = |n: &u64| *n < members;
-        let scene = asked.into_iter().filter(known).fold(scene, Scene::probes_in_vain);
+        let scene = asked.into_iter().filter(known).fold(scene, Scene::probes_unanswered);
         let scene = heard.into_iter().filter(known).fold(scene, Scene::hears);
         let scene = down.into_iter().filter(|(n, _)| known(n)).fold(scene, |scene, (n, since)| {
             scene.holds_down(n, Instant::from_nanos(since))

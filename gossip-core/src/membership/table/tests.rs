@@ -80,7 +80,7 @@ fn the_hash_depends_on_what_is_known_not_on_how_it_was_learned() {
     assert_ne!(a.hash(), b.hash());
     learn(&mut b, 2, 1, 7);
     assert_eq!(a.hash(), b.hash());
-    a.set_condition(NodeId::from_u64(1), NOW, Condition::Removed);
+    a.set_state(NodeId::from_u64(1), NOW, MemberState::Removed);
     assert_eq!(
         a.hash(),
         b.hash(),
@@ -119,7 +119,7 @@ fn pruned_tombstones_leave_no_trace() {
         );
     }
     for n in (0..1_000).step_by(3) {
-        table.set_condition(NodeId::from_u64(n << 54), NOW, Condition::Removed);
+        table.set_state(NodeId::from_u64(n << 54), NOW, MemberState::Removed);
     }
     table.prune(|record| record.id.as_u64().is_multiple_of(2 << 54));
     table.check();
@@ -130,18 +130,18 @@ fn pruned_tombstones_leave_no_trace() {
         None
     );
     let kept = table.condition(NodeId::from_u64(3 << 54));
-    assert_eq!(kept, Some(Condition::Removed));
+    assert_eq!(kept, Some(MemberState::Removed));
 }
 
 #[cfg(feature = "encryption")]
 #[test]
-fn what_has_arrived_stays_with_its_member_when_others_are_pruned() {
+fn replay_windows_survive_pruning_of_other_members() {
     let mut table = table();
     (1..=3).for_each(|id| learn(&mut table, id, 1, 1));
     let [gone, heard, unheard] = [1, 2, 3].map(NodeId::from_u64);
     let generation = Generation::new(Stamp::from_bits(1));
     table.arrived(heard, generation).unwrap().confirm(7);
-    table.set_condition(gone, NOW, Condition::Removed);
+    table.set_state(gone, NOW, MemberState::Removed);
     table.prune(|_| true);
     assert!(!table.arrived(heard, generation).unwrap().is_new());
     assert!(table.arrived(unheard, generation).unwrap().is_new());
@@ -157,28 +157,28 @@ proptest! {
             let id = NodeId::from_u64(u64::from(id) << 56);
             live_at(&mut table, id, datacenter);
             let condition = match step {
-                0 => Condition::Down,
-                1 => Condition::Left,
-                2 | 3 => Condition::Removed,
-                _ => Condition::Live,
+                0 => MemberState::Down,
+                1 => MemberState::Left,
+                2 | 3 => MemberState::Removed,
+                _ => MemberState::Live,
             };
-            table.set_condition(id, NOW, condition);
+            table.set_state(id, NOW, condition);
             if step == 3 {
                 table.prune(|record| record.id == id);
             }
         }
         let count = |c| table.iter().filter(|record| record.condition == c).count();
-        prop_assert_eq!(table.live_len(), count(Condition::Live));
-        prop_assert_eq!(table.down_len(), count(Condition::Down));
+        prop_assert_eq!(table.live_len(), count(MemberState::Live));
+        prop_assert_eq!(table.down_len(), count(MemberState::Down));
         prop_assert_eq!(table.down().count(), table.down_len());
         for record in table.iter() {
             let ring = table.home(record.id);
-            let compatriots = |condition| table.iter().filter(move |other| {
+            let local_bridges = |condition| table.iter().filter(move |other| {
                 other.condition == condition && other.datacenter() == record.datacenter()
             });
             if liveness(record.condition).is_some() {
-                prop_assert!(compatriots(Condition::Live).map(|r| r.id).eq(ring.live().iter().copied()));
-                prop_assert!(compatriots(Condition::Down).map(|r| r.id).eq(ring.down().iter().copied()));
+                prop_assert!(local_bridges(MemberState::Live).map(|r| r.id).eq(ring.live().iter().copied()));
+                prop_assert!(local_bridges(MemberState::Down).map(|r| r.id).eq(ring.down().iter().copied()));
             }
         }
         table.check();

@@ -8,7 +8,7 @@ use super::*;
 use crate::failure::Sign;
 use crate::node::Status;
 use crate::node::receive::sign_of;
-use crate::sync::leg::FIRST_LEG;
+use crate::sync::leg::FIRST_EXCHANGE_STEP;
 use crate::wire::datagram::{Datagram, write_heartbeat};
 use crate::wire::message::{ExchangeHead, Extent};
 
@@ -299,7 +299,7 @@ fn a_syn_that_echoes_a_token_is_an_answer() {
         generation: generation_after(0),
     };
     let head = Message::Exchange(ExchangeHead {
-        leg: FIRST_LEG,
+        leg: FIRST_EXCHANGE_STEP,
         mode: config(|_| {}).mode.into(),
         extent: Extent::Whole,
         hash: [0; 16],
@@ -317,7 +317,7 @@ fn a_syn_that_echoes_a_token_is_an_answer() {
 /// A multihomed host may send from an address other than its published one.
 #[cfg(feature = "encryption")]
 #[test]
-fn a_leap_of_numbers_is_confirmed_by_an_answer_from_another_address() {
+fn sequence_jump_is_confirmed_from_another_address() {
     let with_key = |name, port, seeds: &[SocketAddr]| {
         node_with(name, port, |config| {
             config.keys = [crate::SecretKey::new([7; 32])].into();
@@ -331,7 +331,7 @@ fn a_leap_of_numbers_is_confirmed_by_an_answer_from_another_address() {
         b.framing.seal(&mut [0; 128], 1, None, true).unwrap();
     }
     b.context.confirm(a.id());
-    b.carry_out();
+    b.apply_effects();
     let mut turns = 0;
     while let Some((_, datagram)) = next(&mut b, now) {
         a.handle_datagram(now, address(7), &datagram);

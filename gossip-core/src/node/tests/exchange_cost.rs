@@ -5,7 +5,7 @@ use crate::context::recent_changes::CAPACITY;
 use crate::membership::Region;
 use crate::state::table_hash::Salt;
 use crate::sync::filter;
-use crate::sync::leg::FIRST_LEG;
+use crate::sync::leg::FIRST_EXCHANGE_STEP;
 use crate::wire::datagram::{Datagram, DecodeError};
 use crate::wire::message::{ExchangeHead, Extent, ModeTag};
 use rand_chacha::ChaCha8Rng;
@@ -97,7 +97,7 @@ fn carry_one_way(from: &mut Node, to: &mut Node, now: Instant, cost: &mut Cost) 
         legs += 1;
         cost.bytes += bytes;
         cost.datagrams += 1;
-        cost.exchanges += usize::from(leg == FIRST_LEG);
+        cost.exchanges += usize::from(leg == FIRST_EXCHANGE_STEP);
         to.handle_datagram(now, source, &datagram);
     }
     legs
@@ -245,7 +245,7 @@ fn the_latest_change_is_given_at_once_however_many_came_before() {
 
 /// Large logs changed recently but the peer has them, as is typical for a new member.
 #[test]
-fn what_is_given_unasked_fits_one_datagram() {
+fn unrequested_deltas_fit_one_datagram() {
     let (mut a, mut b) = (idle("a", 1), idle("b", 2));
     introduce(&mut a, &mut b);
     let large = |log: &mut Log| {
@@ -270,7 +270,7 @@ fn what_is_given_unasked_fits_one_datagram() {
 
 /// The sender needs a response to complete its catch-up.
 #[test]
-fn who_asks_by_a_filter_is_answered_though_it_lacks_nothing() {
+fn filter_is_answered_even_if_nothing_is_missing() {
     let (mut a, mut b) = (idle("a", 1), idle("b", 2));
     introduce(&mut a, &mut b);
     reconcile(&mut a, &mut b, LONG);
@@ -289,7 +289,7 @@ fn who_asks_by_a_filter_is_answered_though_it_lacks_nothing() {
     assert_eq!(hash, a.context.table.hash().to_le_bytes());
     let syn = |filter: &[u8]| {
         let head = Message::Exchange(ExchangeHead {
-            leg: FIRST_LEG,
+            leg: FIRST_EXCHANGE_STEP,
             mode: ModeTag::PushPull,
             extent: Extent::Whole,
             hash,
@@ -318,7 +318,7 @@ fn syns(nodes: &mut [Node], from: u64, to: u64) -> Vec<usize> {
         let body = frame::open(ClusterTag::of("test"), 1400, datagram).unwrap();
         match Datagram::read(body, |_| None).map(|read| (read.message, read.beat())) {
             Err(DecodeError::Unrecognised) => {}
-            Ok((Message::Exchange(head), beat)) if head.leg == FIRST_LEG => {
+            Ok((Message::Exchange(head), beat)) if head.leg == FIRST_EXCHANGE_STEP => {
                 lengths.push(datagram.len() - beat.map_or(0, |_| 3));
             }
             other => panic!("{other:?}"),

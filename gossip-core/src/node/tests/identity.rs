@@ -180,7 +180,7 @@ fn a_member_that_restarts_at_another_address_at_once_is_found_there() {
 
 /// The claim is forged, or replayed from another incarnation.
 #[test]
-fn a_claim_without_an_echo_silences_nobody() {
+fn unechoed_name_claim_stops_no_node() {
     let mut nodes = std::vec![node(), node_with_seed("b", 2, 1)];
     play(&mut nodes, 0, 5_000);
     let sender = Sender {

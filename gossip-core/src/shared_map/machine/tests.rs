@@ -139,12 +139,12 @@ impl Side {
             Message::MapPull => map.on_pull(context, peer, items),
             Message::MapChunk => map.on_chunk(context, peer, items),
             Message::Push(head) => {
-                let mut room = Room::of(body.len());
+                let mut room = MemoryBudget::of(body.len());
                 map.on_push(context, &Votes::default(), peer, head, items, &mut room);
             }
             Message::MapWant => map.on_want(context, peer, items),
             Message::MapRuns => {
-                let mut room = Room::of(body.len());
+                let mut room = MemoryBudget::of(body.len());
                 map.on_runs(context, &Votes::default(), peer, items, &mut room);
             }
             other => panic!("{other:?}"),
@@ -212,7 +212,7 @@ fn begin_delta(a: &mut Side, b: &mut Side) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn maps_that_differ_are_equal_after_one_conversation() {
+fn maps_converge_in_one_exchange() {
     let (mut a, mut b) = pair(|_| ());
     a.put("of a", "1");
     b.put("of b", "2");
@@ -228,7 +228,7 @@ fn maps_that_differ_are_equal_after_one_conversation() {
 }
 
 #[test]
-fn the_mode_of_a_syn_decides_who_gives() {
+fn the_syn_mode_decides_who_sends() {
     for (mode, a_learns, b_learns) in [
         (Mode::PushPull, true, true),
         (Mode::Push, false, true),
@@ -245,7 +245,7 @@ fn the_mode_of_a_syn_decides_who_gives() {
 }
 
 #[test]
-fn what_is_missing_before_a_run_is_asked_for_and_answered() {
+fn a_gap_before_a_batch_is_repaired() {
     let (mut a, mut b) = pair(|_| ());
     a.put("first", "1");
     a.flush();
@@ -267,7 +267,7 @@ fn what_is_missing_before_a_run_is_asked_for_and_answered() {
 }
 
 #[test]
-fn what_nobody_has_among_its_recent_runs_is_brought_by_a_delta() {
+fn failed_repair_falls_back_to_a_delta() {
     let (mut a, mut b) = pair(|_| ());
     a.put("first", "1");
     a.flush();
@@ -298,7 +298,7 @@ fn what_nobody_has_among_its_recent_runs_is_brought_by_a_delta() {
 }
 
 #[test]
-fn a_peer_that_has_missed_the_latest_is_sent_runs_and_no_delta() {
+fn a_slightly_stale_peer_gets_batches_instead_of_a_delta() {
     let (mut a, mut b) = pair(|_| ());
     a.put("first", "1");
     a.flush();
@@ -331,7 +331,7 @@ fn a_peer_that_has_missed_the_latest_is_sent_runs_and_no_delta() {
 }
 
 #[test]
-fn a_run_from_too_far_ahead_is_told_and_moves_no_clock() {
+fn a_future_batch_is_reported_and_advances_no_clock() {
     let (mut a, mut b) = pair(|_| ());
     let ahead = b.context.config.max_clock_skew + Duration::from_secs(60);
     let wall = WALL.saturating_add(ahead);
@@ -350,7 +350,7 @@ fn a_run_from_too_far_ahead_is_told_and_moves_no_clock() {
 }
 
 #[test]
-fn a_run_under_the_own_origin_opens_a_new_own_log() {
+fn a_foreign_batch_with_the_own_origin_reopens_the_log() {
     // Two processes of the same name and generation.
     let (mut a, mut b) = pair(|_| ());
     let (mut twin, _) = pair(|_| ());
@@ -403,7 +403,7 @@ fn siblings_have_to_be_resolved_before_they_are_overwritten() {
 }
 
 #[test]
-fn only_changes_of_watched_keys_are_told() {
+fn only_watched_keys_emit_changes() {
     let (mut a, _) = pair(|_| ());
     a.map.watch(vec![key("user/")]).unwrap();
     a.put("user/1", "v");
@@ -433,7 +433,7 @@ fn chunks_that_overtake_others_wait_for_them() {
 }
 
 #[test]
-fn a_lost_chunk_is_asked_for_again_once_it_must_be_lost() {
+fn a_lost_chunk_is_requested_again_after_the_timeout() {
     let (mut a, mut b) = pair(|_| ());
     let chunks = begin_delta(&mut a, &mut b);
     for chunk in &chunks[1..] {
@@ -449,7 +449,7 @@ fn a_lost_chunk_is_asked_for_again_once_it_must_be_lost() {
 }
 
 #[test]
-fn a_request_that_nothing_has_answered_tells_nothing_of_the_way() {
+fn an_unanswered_request_yields_no_rtt_sample() {
     let (mut a, mut b) = pair(|_| ());
     a.put("lost", "1");
     b.hear_summary(&a, ModeTag::PushPull);
@@ -463,7 +463,7 @@ fn a_request_that_nothing_has_answered_tells_nothing_of_the_way() {
 }
 
 #[test]
-fn a_halted_delta_is_asked_for_again_and_given_up_after_enough_silence() {
+fn a_stalled_delta_is_retried_then_abandoned() {
     let (mut a, mut b) = pair(|_| ());
     begin_delta(&mut a, &mut b);
     b.tend(Some(1));
@@ -532,7 +532,7 @@ fn the_log_of_a_node_that_is_gone_is_pruned_when_it_holds_nothing() {
 }
 
 #[test]
-fn a_delta_goes_on_at_once_whose_sender_has_forgotten_the_session() {
+fn a_delta_resumes_after_its_session_is_evicted() {
     let (mut a, mut b) = pair(|_| ());
     a.put("first", "v");
     b.hear_summary(&a, ModeTag::PushPull);

@@ -26,13 +26,13 @@ pub(super) enum Applied {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Packed(u32);
 
-const FRONTIER: u32 = 1 << 31;
+const FRONTIER_TAG: u32 = 1 << 31;
 
 /// The maximum number of gaps that one call drops from the front.
 const MAX_DROPPED_GAPS: usize = 64;
 
 /// The number of positions, including gaps, that `backwards` scans.
-const LATEST: usize = 4096;
+const MAX_RECENT_POSITIONS: usize = 4096;
 
 impl Packed {
     const GAP: Self = Self(u32::MAX);
@@ -40,12 +40,12 @@ impl Packed {
     const fn new(applied: Applied) -> Self {
         match applied {
             Applied::Write(slot) => {
-                debug_assert!(slot < FRONTIER, "the slab keeps slots below this");
-                Self(slot & !FRONTIER)
+                debug_assert!(slot < FRONTIER_TAG, "the slab keeps slots below this");
+                Self(slot & !FRONTIER_TAG)
             }
             Applied::Frontier(slot) => {
-                debug_assert!(slot < !FRONTIER, "there are fewer logs than that");
-                Self(slot | FRONTIER)
+                debug_assert!(slot < !FRONTIER_TAG, "there are fewer logs than that");
+                Self(slot | FRONTIER_TAG)
             }
         }
     }
@@ -53,8 +53,8 @@ impl Packed {
     const fn unpack(self) -> Option<Applied> {
         match self.0 {
             u32::MAX => None,
-            bits if bits & FRONTIER == 0 => Some(Applied::Write(bits)),
-            bits => Some(Applied::Frontier(bits & !FRONTIER)),
+            bits if bits & FRONTIER_TAG == 0 => Some(Applied::Write(bits)),
+            bits => Some(Applied::Frontier(bits & !FRONTIER_TAG)),
         }
     }
 }
@@ -104,7 +104,7 @@ impl ApplyOrder {
 
     /// Drops leading gaps. If gaps still outnumber entries, removes and returns the oldest entry,
     /// which the caller must append again.
-    pub(super) fn turn_over(&mut self) -> Option<Applied> {
+    pub(super) fn compact_front(&mut self) -> Option<Applied> {
         for _ in 0..MAX_DROPPED_GAPS {
             let first = self.entries.get(0)?;
             debug_assert!(self.gaps <= self.entries.len(), "gaps are entries");
@@ -138,13 +138,13 @@ impl ApplyOrder {
             .map(|(packed, position)| (position, packed.unpack()))
     }
 
-    /// The entries at the [`LATEST`] positions, latest first, each with its position.
+    /// The entries at the [`MAX_RECENT_POSITIONS`] positions, latest first, each with its position.
     pub(super) fn backwards(&self) -> impl Iterator<Item = (u64, Applied)> {
         let latest = self.latest();
         self.entries
             .iter_from(0)
             .rev()
-            .take(LATEST)
+            .take(MAX_RECENT_POSITIONS)
             .zip(0_u64..)
             .filter_map(move |(packed, n)| Some((latest.saturating_sub(n), packed.unpack()?)))
     }
@@ -186,7 +186,7 @@ mod tests {
                 order.vacate(position);
             }
             for _ in 0..2 {
-                if let Some(Applied::Write(slot)) = order.turn_over() {
+                if let Some(Applied::Write(slot)) = order.compact_front() {
                     at.insert(slot, order.push(Applied::Write(slot)));
                 }
             }

@@ -3,13 +3,13 @@
 //! Work is counted in abstract units, never in time, so that the core stays deterministic.
 
 /// The default budget of a step: about 2,000 small writes, or a few milliseconds.
-pub(super) const STEP: usize = 32_768;
+pub(super) const DEFAULT_STEP_BUDGET: usize = 32_768;
 
 /// The cost of reading one entry of a sequential list.
-pub(super) const SCAN: usize = 1;
+pub(super) const SCAN_COST: usize = 1;
 
 /// The cost of one operation on a search tree, or of freeing one allocation.
-pub(super) const LOOKUP: usize = 4;
+pub(super) const LOOKUP_COST: usize = 4;
 
 /// The cost of inserting or removing a write of `bytes` bytes.
 pub(super) const fn write_cost(bytes: usize) -> usize {
@@ -41,7 +41,7 @@ impl Budget {
             if free_one().is_none() {
                 return true;
             }
-            self.spend(LOOKUP);
+            self.spend(LOOKUP_COST);
         }
         false
     }

@@ -133,7 +133,7 @@ impl Map {
 
     /// Queues the events for a new write. `first` is the first write of its key, `old` is the
     /// previous value, and `concurrent` is whether the write has siblings from other origins.
-    pub(super) fn tell(
+    pub(super) fn queue_write_events(
         &mut self,
         key: Key,
         first: WriteSlot,
@@ -154,7 +154,7 @@ impl Map {
     }
 
     /// Queues a value change, unless `old` equals `new`.
-    pub(super) fn tell_change(
+    pub(super) fn queue_value_change(
         &mut self,
         key: &[u8],
         old: Option<Value>,
@@ -190,8 +190,8 @@ impl Map {
     /// Builds a key's conflict event from its newest winners and losers. `None` if all siblings are
     /// tombstones or all use `Policy::Merge`.
     fn conflict(&self, key: &Key, first: WriteSlot) -> Option<Conflict> {
-        let mut standing = Latest::default();
-        let mut lost = Latest::default();
+        let mut standing = NewestSiblings::default();
+        let mut lost = NewestSiblings::default();
         let mut winner: Option<Sibling<'_>> = None;
         let (mut has_value, mut is_conflict) = (false, false);
         for (origin, mut write) in self.writes_of(first) {
@@ -236,9 +236,9 @@ impl Sibling<'_> {
 
 /// The newest `MAX_CONFLICT_VERSIONS` siblings, newest first.
 #[derive(Default)]
-struct Latest<'a>(heapless::Vec<Sibling<'a>, MAX_CONFLICT_VERSIONS>);
+struct NewestSiblings<'a>(heapless::Vec<Sibling<'a>, MAX_CONFLICT_VERSIONS>);
 
-impl<'a> Latest<'a> {
+impl<'a> NewestSiblings<'a> {
     fn add(&mut self, sibling: Sibling<'a>) {
         let place = self.0.partition_point(|held| held.at() > sibling.at());
         if self.0.is_full() && place < MAX_CONFLICT_VERSIONS {
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn an_overflowing_queue_says_so_once_and_opens_when_that_is_polled() {
+    fn overflow_yields_one_lagged_marker_and_reopens_after_poll() {
         let mut queue = ChangeQueue::new(3);
         (1..=2).for_each(|n| queue.push(change(n)));
         assert!(queue.is_open());
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_without_room_tells_only_that_it_lags() {
+    fn a_zero_capacity_queue_yields_only_lagged() {
         let mut queue = ChangeQueue::new(0);
         queue.push(change(1));
         assert_eq!(queue.pop(), Some(MapChange::Lagged));

@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 
 use super::Map;
 use super::apply_order::Applied;
-use super::budget::{Budget, LOOKUP, SCAN, write_cost};
+use super::budget::{Budget, LOOKUP_COST, SCAN_COST, write_cost};
 use super::chunk::ChunkEnd;
 use super::delta_changes::{DeltaChanges, Effect};
 use super::delta_receiver::ChunkOutcome;
@@ -38,7 +38,7 @@ pub(super) struct ReceivedDelta {
     pub(super) has_live_set: bool,
     pub(super) live_set: Paged<LiveSetPart>,
     pub(super) writes: Paged<(Origin, Box<[u8]>)>,
-    pub(super) claims: BTreeMap<Origin, Claim>,
+    pub(super) claims: BTreeMap<Origin, DeltaFrontier>,
     pub(super) prune_stamp: Generation,
     /// The total size of `writes`.
     pub(super) bytes: usize,
@@ -53,7 +53,7 @@ impl ReceivedDelta {
 
 /// The frontier and GC watermark that a delta asserts for one origin.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Claim {
+pub(super) struct DeltaFrontier {
     pub(super) frontier: u64,
     pub(super) floor: u64,
 }
@@ -131,7 +131,8 @@ impl Map {
     /// Whether a delta has no live set because it was built for an empty replica, and this replica
     /// has since gained writes and needs one.
     pub(super) fn has_outgrown(&self, delta: &ReceivedDelta) -> bool {
-        let is_below = |(origin, claim): (&Origin, &Claim)| self.frontier(*origin) < claim.floor;
+        let is_below =
+            |(origin, claim): (&Origin, &DeltaFrontier)| self.frontier(*origin) < claim.floor;
         !delta.has_live_set && self.writes() > 0 && delta.claims.iter().any(is_below)
     }
 
@@ -174,7 +175,7 @@ impl Map {
                 Phase::IndexLiveSet => match merge.delta.live_set.pop() {
                     Some(part) if merge.delta.has_live_set => merge.live_set.add(&part, budget),
                     // Only a forged delta has live set parts but no live set number.
-                    Some(_) => budget.spend(LOOKUP),
+                    Some(_) => budget.spend(LOOKUP_COST),
                     None => self.accept_claims(&mut merge),
                 },
                 Phase::DoomUnlisted(slot) if slot < self.slab.end() => {
@@ -243,7 +244,7 @@ impl Map {
         merge.is_contested = merge.own_known < claimed.max(listed);
         // Writes replaced by a rejected log are dead at the peer but may be live elsewhere. This
         // replica adopts those deaths without the log, so it owes a prune marker.
-        let is_refused = |origin: Origin| self.refuses(origin) || merge.is_forgotten(origin);
+        let is_refused = |origin: Origin| self.rejects_origin(origin) || merge.is_forgotten(origin);
         let owes_marker = claims.keys().any(|origin| is_refused(*origin));
         claims.retain(|origin, claim| {
             // The sender may have pruned a log after it sent the frontier.
@@ -274,14 +275,14 @@ impl Map {
     /// Dooms the write in a slot if the peer knew it and does not list it, or has forgotten its
     /// log. Skips the own log if it is contested.
     fn doom_if_unlisted(&mut self, merge: &mut Merge, slot: WriteSlot, budget: &mut Budget) {
-        budget.spend(SCAN);
+        budget.spend(SCAN_COST);
         let Some(held) = self.slab.get(slot) else {
             return;
         };
         let Some(origin) = self.origin_of(held) else {
             return;
         };
-        budget.spend(LOOKUP);
+        budget.spend(LOOKUP_COST);
         if merge.is_contested && origin == self.own {
             return;
         }
@@ -382,7 +383,7 @@ impl Map {
         self.hidden_keys = core::mem::take(&mut self.doomed_keys);
         self.merged = self.merged.saturating_add(merge.merged);
         // Writes that the delta omits as dead were never held, so `died` does not record them.
-        self.unnoted = self.unnoted.saturating_add(1);
+        self.unrecorded_deaths = self.unrecorded_deaths.saturating_add(1);
         for (origin, log) in core::mem::take(&mut merge.rising) {
             if self.logs.slot(origin).is_none() {
                 self.logs.list(log);
@@ -445,7 +446,10 @@ impl Map {
         for (origin, upto) in merge.live_set.pruned_origins() {
             // This replica may have forgotten a later record of a rejected origin. Adopting the
             // peer's record would make it accept the dead versions in between again.
-            if self.logs.slot(origin).is_none() && !is_spared(origin) && !self.refuses(origin) {
+            if self.logs.slot(origin).is_none()
+                && !is_spared(origin)
+                && !self.rejects_origin(origin)
+            {
                 self.pruned_origins.insert(origin, upto);
             }
         }
@@ -453,7 +457,7 @@ impl Map {
     }
 
     /// Raises frontiers, GC watermarks and the prune stamp to the delta's values.
-    fn raise_claimed(&mut self, claims: &BTreeMap<Origin, Claim>, prune_stamp: Generation) {
+    fn raise_claimed(&mut self, claims: &BTreeMap<Origin, DeltaFrontier>, prune_stamp: Generation) {
         let mut collected = false;
         for (origin, claim) in claims {
             if let Some(log) = self.logs.slot(*origin) {

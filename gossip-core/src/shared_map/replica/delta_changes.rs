@@ -100,10 +100,10 @@ impl Map {
             if effect == Effect::Inserts {
                 let first = self.key_index.first(place);
                 let concurrent = self.writes_of(first).any(|(other, _)| other != origin);
-                self.tell(key, first, old, (origin, stamp), concurrent);
+                self.queue_write_events(key, first, old, (origin, stamp), concurrent);
             } else {
                 let new = self.first_value(place);
-                self.tell_change(key.as_str().as_bytes(), old, new, origin, stamp);
+                self.queue_value_change(key.as_str().as_bytes(), old, new, origin, stamp);
             }
         }
         for change in changes.dropped {

@@ -5,7 +5,7 @@ use core::marker::PhantomData;
 use postcard::take_from_bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::state::room::Room;
+use crate::state::room::MemoryBudget;
 use crate::wire::codec;
 
 /// A sequence of encoded items. All have been validated, so iteration cannot fail.
@@ -53,14 +53,14 @@ impl<'a, T: Deserialize<'a>> Iterator for EncodedItems<'a, T> {
 pub(super) struct DeltaWriter<'b> {
     pub(super) parts: codec::Writer<'b>,
     /// The receiver's memory overhead for the parts written so far.
-    held_beside: usize,
+    overhead_bytes: usize,
 }
 
 impl<'b> DeltaWriter<'b> {
     pub(super) const fn new(buffer: &'b mut [u8]) -> Self {
         Self {
             parts: codec::Writer::new(buffer),
-            held_beside: 0,
+            overhead_bytes: 0,
         }
     }
 
@@ -68,15 +68,15 @@ impl<'b> DeltaWriter<'b> {
     /// if it exceeds the buffer, or the receiver's budget for the bytes written so far.
     pub(super) fn put_with_overhead(&mut self, part: &impl Serialize, overhead: usize) -> bool {
         let before = self.parts.len();
-        let held_beside = self.held_beside.saturating_add(overhead);
+        let overhead_bytes = self.overhead_bytes.saturating_add(overhead);
         if !self.parts.put(part) {
             return false;
         }
-        if held_beside > Room::of(self.parts.len()).left() {
+        if overhead_bytes > MemoryBudget::of(self.parts.len()).left() {
             self.parts.truncate(before);
             return false;
         }
-        self.held_beside = held_beside;
+        self.overhead_bytes = overhead_bytes;
         true
     }
 }

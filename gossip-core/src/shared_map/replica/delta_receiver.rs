@@ -11,10 +11,10 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::Map;
-use super::budget::{Budget, STEP};
+use super::budget::{Budget, DEFAULT_STEP_BUDGET};
 use super::chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece};
-use super::delta_apply::{Claim, ReceivedDelta};
-use super::live_set::{LiveSetPart, Says};
+use super::delta_apply::{DeltaFrontier, ReceivedDelta};
+use super::live_set::{LivePartKind, LiveSetPart};
 use super::logs::{Frontier, Origin};
 use super::overhead;
 use super::pull::Pull;
@@ -121,16 +121,16 @@ impl DeltaReceiver {
             (delta.peer, delta.session) == (peer, head.session)
                 && place(&delta.cursor) < place(&head.after)
                 && head.as_of >= delta.as_of
-                && !delta.goes_on_with(head)
+                && !delta.continues_with(head)
         })
     }
 
     /// Whether a chunk from the staged delta's sender continues that delta.
     #[must_use]
-    pub fn goes_on_with(&self, head: &ChunkHead) -> bool {
+    pub fn continues_with(&self, head: &ChunkHead) -> bool {
         self.delta
             .as_ref()
-            .is_some_and(|delta| delta.session == head.session && delta.goes_on_with(head))
+            .is_some_and(|delta| delta.session == head.session && delta.continues_with(head))
     }
 
     /// The number of staged bytes.
@@ -159,7 +159,7 @@ impl DeltaReceiver {
 
     /// Frees a bounded part of the dropped deltas.
     pub fn work(&mut self) {
-        let mut budget = Budget::new(STEP);
+        let mut budget = Budget::new(DEFAULT_STEP_BUDGET);
         self.dropped
             .retain_mut(|content| !content.free(&mut budget));
         self.dropped.shrink_to_fit();
@@ -206,7 +206,7 @@ impl DeltaReceiver {
             None => return ChunkOutcome::Elsewhere,
         };
         // A stale chunk may assert versions that a later one omitted as dead (M9).
-        if !delta.goes_on_with(head) || head.as_of < delta.as_of {
+        if !delta.continues_with(head) || head.as_of < delta.as_of {
             self.delta = Some(delta);
             return ChunkOutcome::Elsewhere;
         }
@@ -262,7 +262,7 @@ impl StagedDelta {
     }
 
     /// Whether a chunk starts at this delta's cursor, with the same live set or a new one.
-    fn goes_on_with(&self, head: &ChunkHead) -> bool {
+    fn continues_with(&self, head: &ChunkHead) -> bool {
         let (at, after) = (&self.cursor, &head.after);
         let is_same = (after.live_set, after.segments) == (at.live_set, at.segments);
         (after.position, after.offset) == (at.position, at.offset)
@@ -321,10 +321,12 @@ impl StagedDelta {
     /// Stages a piece and returns its memory overhead.
     fn add_piece(&mut self, piece: DeltaPiece<'_>, limit: Stamp) -> Result<usize, ChunkOutcome> {
         match piece {
-            DeltaPiece::Live(segment) => Ok(self.add_part(LiveSetPart::new(&segment, Says::Live))),
+            DeltaPiece::Live(segment) => {
+                Ok(self.add_part(LiveSetPart::new(&segment, LivePartKind::Live)))
+            }
             DeltaPiece::Died(segment) => {
                 self.claim_floors();
-                Ok(self.add_part(LiveSetPart::new(&segment, Says::Died)))
+                Ok(self.add_part(LiveSetPart::new(&segment, LivePartKind::Died)))
             }
             DeltaPiece::Pruned { origin, upto } => {
                 Ok(self.add_part(LiveSetPart::pruned(origin, upto)))
@@ -334,9 +336,9 @@ impl StagedDelta {
                 frontier,
                 floor,
             }) => {
-                let claim = Claim { frontier, floor };
+                let claim = DeltaFrontier { frontier, floor };
                 self.content.claims.insert(origin, claim);
-                Ok(overhead::LOG)
+                Ok(overhead::LOG_OVERHEAD_BYTES)
             }
             DeltaPiece::Write {
                 origin,
@@ -357,7 +359,7 @@ impl StagedDelta {
     fn add_part(&mut self, part: LiveSetPart) -> usize {
         self.of_live_set = self.of_live_set.saturating_add(part.size());
         self.content.live_set.push(part);
-        overhead::LIVE_SET_PART
+        overhead::LIVE_SET_PART_OVERHEAD_BYTES
     }
 
     fn add_write(
@@ -381,7 +383,7 @@ impl StagedDelta {
     fn bytes(&self, free_logs: usize) -> usize {
         let of_claims = size_of::<Frontier>().saturating_mul(self.content.claims.len());
         let of_logs = of_claims.saturating_add(self.of_live_set);
-        let free = free_logs.saturating_mul(overhead::LOG);
+        let free = free_logs.saturating_mul(overhead::LOG_OVERHEAD_BYTES);
         (self.content.bytes).saturating_add(of_logs.saturating_sub(free))
     }
 

@@ -5,7 +5,7 @@
 //! peer repeats its request, and the stream resumes at its cursor.
 //!
 //! Invariants:
-//! - A peer has at most `SESSIONS_OF_ONE` sessions. It needs several because the digests that it
+//! - A peer has at most `MAX_DELTA_SESSIONS_PER_PEER` sessions. It needs several because the digests that it
 //!   sends during a transfer may open new ones.
 //! - A session's cursor holds the number of its live set. The peer cannot choose that number once
 //!   the session exists.
@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 
 use super::Map;
 use super::apply_order::Applied;
-use super::budget::{Budget, SCAN};
+use super::budget::{Budget, SCAN_COST};
 use super::chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece};
 use super::delta_codec::DeltaWriter;
 use super::live_set::push_died;
@@ -29,8 +29,8 @@ use super::slab::Held;
 use super::version_vector::VersionVector;
 
 /// The maximum number of sessions, in total and per peer. The least recently used is evicted.
-const SESSIONS: usize = 8;
-const SESSIONS_OF_ONE: usize = 3;
+const MAX_DELTA_SESSIONS: usize = 8;
+const MAX_DELTA_SESSIONS_PER_PEER: usize = 3;
 
 /// The result of handling a request or a digest.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ struct Session {
     vector: VersionVector,
     /// The hash of the peer's frontiers. `vector` matches it once the peer has sent enough of them.
     hash: [u8; 16],
-    basis: Basis,
+    basis: DeathEvidence,
     /// The live set that the peer needs first, followed by the deaths since it was built.
     live_set: LiveSetBuilder,
     /// Whether the session has a live set of which no chunk has been written yet.
@@ -78,7 +78,7 @@ struct Session {
 
 /// How the peer learns of dead writes that no held write covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Basis {
+enum DeathEvidence {
     /// Not determined yet.
     Unknown,
     /// Contexts suffice: the peer was below no GC watermark in this epoch.
@@ -86,15 +86,15 @@ enum Basis {
     /// A live set that was built with `parts` parts.
     LiveSet {
         parts: usize,
-        /// [`Map::unnoted`](Map) when it was built.
-        unnoted: u64,
+        /// [`Map::unrecorded_deaths`](Map) when it was built.
+        unrecorded_deaths: u64,
         /// The map's death count when deaths were last appended.
         died: u64,
     },
 }
 
 /// A live set is rebuilt once the parts that list later deaths outnumber both this and its own.
-const MOST_DIED: usize = 256;
+const MAX_DEATH_PARTS: usize = 256;
 
 impl DeltaSender {
     /// Handles a peer's request or digest, with the frontiers that it advertises.
@@ -116,7 +116,7 @@ impl DeltaSender {
                 self.take_session(|session| session.serves(peer, pull.session))
         {
             let has_all = session.cursor == pull.cursor;
-            session.go_to(pull.cursor);
+            session.seek(pull.cursor);
             return self.serve(map, pull, session, Some(has_all), None);
         }
         if pull.session == 0
@@ -124,11 +124,11 @@ impl DeltaSender {
                 self.take_session(|session| is_same(session) && session.is_known())
         {
             // A peer that repeats its request may have lost the chunks, or be about to resume.
-            session.go_to(pull.cursor);
+            session.seek(pull.cursor);
             // If it still lacks the whole own log, a forged message may have made it prune that log
             // without a prune marker.
             let lacks_own = map.frontier(map.own) > 0 && session.vector.frontier(map.own) == 0;
-            let ask = lacks_own || map.lacks_of(&session.vector);
+            let ask = lacks_own || map.is_behind_peer(&session.vector);
             let ask = ask.then(|| map.difference(&session.vector));
             return self.serve(map, pull, session, None, ask);
         }
@@ -152,7 +152,7 @@ impl DeltaSender {
             number,
             vector: VersionVector::of(map),
             hash: pull.hash,
-            basis: Basis::Unknown,
+            basis: DeathEvidence::Unknown,
             live_set: LiveSetBuilder::default(),
             has_unsent_live_set: false,
             cursor: pull.cursor,
@@ -177,12 +177,12 @@ impl DeltaSender {
     fn keep(&mut self, map: &Map, session: Session) {
         let is_of_peer = |other: &Session| other.peer == session.peer;
         let of_peer = self.sessions.iter().filter(|other| is_of_peer(other));
-        let evicted = if of_peer.count() >= SESSIONS_OF_ONE {
+        let evicted = if of_peer.count() >= MAX_DELTA_SESSIONS_PER_PEER {
             // A peer has at most one unsent live set, and its next session may need it.
             let is_spare = |other: &Session| is_of_peer(other) && !other.has_unsent_live_set;
             self.sessions.iter().position(is_spare)
         } else {
-            (self.sessions.len() >= SESSIONS).then_some(0)
+            (self.sessions.len() >= MAX_DELTA_SESSIONS).then_some(0)
         };
         if let Some(evicted) = evicted {
             self.dropped.push(self.sessions.remove(evicted).live_set);
@@ -226,7 +226,7 @@ impl DeltaSender {
             goes_on: None,
         };
         if session.is_known() {
-            if map.lacks_of(&session.vector) {
+            if map.is_behind_peer(&session.vector) {
                 reply.ask = Some(map.difference(&session.vector));
             }
             let serves = session.has_answer(map, pull.ask);
@@ -299,9 +299,9 @@ impl DeltaSender {
         };
         self.dropped.push(session.take_live_set());
         (session.basis, session.live_set) = inherited.unwrap_or_else(|| {
-            let basis = Basis::LiveSet {
+            let basis = DeathEvidence::LiveSet {
                 parts: 0,
-                unnoted: map.unnoted,
+                unrecorded_deaths: map.unrecorded_deaths,
                 died: map.died.count(),
             };
             (basis, LiveSetBuilder::new(map))
@@ -370,7 +370,7 @@ impl DeltaSender {
 impl Session {
     /// Whether the peer gets a delta.
     fn has_answer(&self, map: &Map, asked: Ask) -> bool {
-        let has_news = || map.has_news_for(&self.vector);
+        let has_news = || map.has_updates_for(&self.vector);
         match asked {
             Ask::Nothing => false,
             Ask::News => has_news(),
@@ -392,13 +392,13 @@ impl Session {
     /// deaths to a current one.
     fn needs_new_live_set(&mut self, map: &Map) -> bool {
         debug_assert!(self.is_known(), "the vector is the peer's");
-        if self.basis == (Basis::Contexts { epoch: map.epoch }) || self.add_deaths(map) {
+        if self.basis == (DeathEvidence::Contexts { epoch: map.epoch }) || self.add_deaths(map) {
             return false;
         }
         // A peer that holds part of an earlier live set would mistake it for the whole (M8).
-        let is_needed = self.cursor.live_set > 0 || map.is_below_a_floor(&self.vector);
+        let is_needed = self.cursor.live_set > 0 || map.needs_live_set(&self.vector);
         if !is_needed {
-            self.basis = Basis::Contexts { epoch: map.epoch };
+            self.basis = DeathEvidence::Contexts { epoch: map.epoch };
         }
         is_needed
     }
@@ -406,17 +406,17 @@ impl Session {
     /// Appends the deaths since the last call to the live set. Returns `false` if there is no live
     /// set, or if it must be rebuilt.
     fn add_deaths(&mut self, map: &Map) -> bool {
-        let Basis::LiveSet {
+        let DeathEvidence::LiveSet {
             parts,
-            unnoted,
+            unrecorded_deaths,
             died,
         } = &mut self.basis
         else {
             return false;
         };
         let is_short = self.live_set.is_building()
-            || self.live_set.parts.len() <= parts.saturating_add(MOST_DIED.max(*parts));
-        let is_current = *unnoted == map.unnoted && is_short;
+            || self.live_set.parts.len() <= parts.saturating_add(MAX_DEATH_PARTS.max(*parts));
+        let is_current = *unrecorded_deaths == map.unrecorded_deaths && is_short;
         let Some(dots) = map.died.after(*died).filter(|_| is_current) else {
             return false;
         };
@@ -426,14 +426,14 @@ impl Session {
     }
 
     fn take_live_set(&mut self) -> LiveSetBuilder {
-        (self.basis, self.has_unsent_live_set) = (Basis::Unknown, false);
+        (self.basis, self.has_unsent_live_set) = (DeathEvidence::Unknown, false);
         core::mem::take(&mut self.live_set)
     }
 
     /// Continues the live set, if it is unfinished.
     fn build_live_set(&mut self, map: &Map, budget: &mut Budget) {
         if self.live_set.is_building()
-            && let Basis::LiveSet { parts, .. } = &mut self.basis
+            && let DeathEvidence::LiveSet { parts, .. } = &mut self.basis
         {
             self.live_set.build(map, budget);
             *parts = self.live_set.parts.len();
@@ -441,7 +441,7 @@ impl Session {
     }
 
     /// Seeks to a cursor chosen by the peer. Restarts the live set if the cursor names another.
-    fn go_to(&mut self, cursor: Cursor) {
+    fn seek(&mut self, cursor: Cursor) {
         let live_set = self.cursor.live_set;
         self.cursor = cursor;
         if cursor.live_set != live_set {
@@ -489,7 +489,7 @@ impl Session {
     fn write_live_set(&self, cursor: &mut Cursor, writer: &mut DeltaWriter<'_>) -> bool {
         let told = usize::try_from(cursor.segments).unwrap_or(usize::MAX);
         for segment in self.live_set.parts.iter_from(told) {
-            if !writer.put_with_overhead(&segment.piece(), overhead::LIVE_SET_PART) {
+            if !writer.put_with_overhead(&segment.piece(), overhead::LIVE_SET_PART_OVERHEAD_BYTES) {
                 return false;
             }
             cursor.segments = cursor.segments.saturating_add(1);
@@ -511,7 +511,7 @@ impl Session {
             if !budget.is_left() {
                 return false;
             }
-            budget.spend(SCAN);
+            budget.spend(SCAN_COST);
             if position > cursor.position.saturating_add(1) {
                 // The partially sent write has died or moved to a later position.
                 cursor.offset = 0;
@@ -522,7 +522,7 @@ impl Session {
                     log.frontier <= self.vector.frontier(log.origin)
                         || writer.put_with_overhead(
                             &DeltaPiece::Frontier(log.to_frontier()),
-                            overhead::LOG,
+                            overhead::LOG_OVERHEAD_BYTES,
                         )
                 }),
                 Some(Applied::Write(slot)) => {
@@ -563,10 +563,10 @@ impl Session {
 }
 
 /// The minimum size of a fragment, in bytes.
-const FRAGMENT: usize = 64;
+const MIN_FRAGMENT_BYTES: usize = 64;
 
 /// The maximum encoding overhead of a write's piece, in bytes.
-const PIECE_HEAD: usize = 1 + 16 + 5 + 5 + 3;
+const MAX_PIECE_HEADER_BYTES: usize = 1 + 16 + 5 + 5 + 3;
 
 /// Encodes a write, or its next fragment if it is too large for any chunk. Returns whether the
 /// write is complete. `empty` is the payload capacity of an empty chunk.
@@ -585,11 +585,11 @@ fn write_fragment(
     }
     let told = usize::try_from(cursor.offset).unwrap_or(usize::MAX);
     let rest = bytes.get(told..).unwrap_or_default();
-    let room = writer.parts.room().saturating_sub(PIECE_HEAD);
-    let is_large = bytes.len().saturating_add(PIECE_HEAD) > empty;
+    let room = writer.parts.room().saturating_sub(MAX_PIECE_HEADER_BYTES);
+    let is_large = bytes.len().saturating_add(MAX_PIECE_HEADER_BYTES) > empty;
     let part = match rest.get(..room) {
         Some(part) if rest.len() > room => {
-            if !is_large || room < FRAGMENT {
+            if !is_large || room < MIN_FRAGMENT_BYTES {
                 return false;
             }
             part

@@ -7,7 +7,7 @@
 //! # Invariant
 //!
 //! Every write that this replica drops, or that is dead on arrival, is recorded once. Deaths that a
-//! delta conveys in another way are not recorded: see [`Map::unnoted`](super::Map).
+//! delta conveys in another way are not recorded: see [`Map::unrecorded_deaths`](super::Map).
 
 use alloc::collections::VecDeque;
 
@@ -15,7 +15,7 @@ use super::logs::Origin;
 
 /// The maximum number of recorded dots: one second's worth at 1,000 overwrites per second. A live
 /// set that falls further behind is rebuilt.
-const MOST: usize = 1024;
+const MAX_RECORDED_DEATHS: usize = 1024;
 
 /// The dots of the most recently dead writes, oldest first.
 #[derive(Clone, Debug, Default)]
@@ -27,7 +27,7 @@ pub(super) struct Died {
 
 impl Died {
     pub(super) fn note(&mut self, origin: Origin, version: u64) {
-        if self.dots.len() >= MOST && self.dots.pop_front().is_some() {
+        if self.dots.len() >= MAX_RECORDED_DEATHS && self.dots.pop_front().is_some() {
             self.before = self.before.saturating_add(1);
         }
         self.dots.push_back((origin, version));
@@ -55,20 +55,20 @@ mod tests {
     use std::vec::Vec;
 
     #[test]
-    fn what_died_after_a_moment_is_told_while_all_of_it_is_kept() {
+    fn later_deaths_are_returned_unless_evicted() {
         let origin = Origin {
             id: NodeId::from_u64(1),
             generation: Generation::new(Stamp::from_bits(1)),
         };
         let mut died = Died::default();
-        let most = u64::try_from(MOST).unwrap();
+        let most = u64::try_from(MAX_RECORDED_DEATHS).unwrap();
         for version in 1..=most + 10 {
             died.note(origin, version);
         }
         assert_eq!(died.count(), most + 10);
         assert!(died.after(9).is_none());
         let all = died.after(10).map(Iterator::count);
-        assert_eq!(all, Some(MOST));
+        assert_eq!(all, Some(MAX_RECORDED_DEATHS));
         let last: Vec<_> = died.after(most + 9).into_iter().flatten().collect();
         assert_eq!(last, [(origin, most + 10)]);
         assert_eq!(died.after(most + 10).map(Iterator::count), Some(0));

@@ -106,7 +106,7 @@ impl Map {
             let key = self.slab.get(first).map(|held| held.key().to_vec());
             if let (Some((stamp, origin)), Some(key)) = (cause, key) {
                 let [old, new] = [old, new].map(|read| read.map(|(_, value)| value));
-                self.tell_change(&key, old, new, origin, stamp);
+                self.queue_value_change(&key, old, new, origin, stamp);
             }
         }
     }
@@ -220,7 +220,7 @@ impl Map {
         self.note_if_hiding(slot);
         let new = self.first_value(place);
         if let Some(origin) = origin {
-            self.tell_change(&key, old, new, origin, stamp);
+            self.queue_value_change(&key, old, new, origin, stamp);
         }
     }
 

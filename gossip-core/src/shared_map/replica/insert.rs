@@ -87,7 +87,7 @@ impl Map {
         self.append_applied(Applied::Write(slot));
         if let Some((Some(key), old, stamp)) = told {
             let first = place.map_or(slot, |place| self.key_index.first(place));
-            self.tell(key, first, old, (origin, stamp), replaced.concurrent);
+            self.queue_write_events(key, first, old, (origin, stamp), replaced.concurrent);
         }
         Some(slot)
     }
@@ -119,8 +119,9 @@ impl Map {
                 // The new write may lack the context of the one that it replaces, because it was
                 // too long or because its writer had already collected that write. The context is
                 // then lost, so the replaced write counts as collected here too (M2b).
-                let carries =
-                    |(other, upto)| write.replaces(origin, other, upto) || self.refuses(other);
+                let carries = |(other, upto)| {
+                    write.replaces(origin, other, upto) || self.rejects_origin(other)
+                };
                 if !CausalContext(held_write.context).into_iter().all(carries) {
                     replaced.collected.push((held.log, held.version));
                 }
@@ -164,7 +165,7 @@ impl Map {
     pub(super) fn append_applied(&mut self, applied: Applied) {
         self.append_entry(applied);
         for _ in 0..2 {
-            let Some(oldest) = self.apply_order.turn_over() else {
+            let Some(oldest) = self.apply_order.compact_front() else {
                 return;
             };
             self.append_entry(oldest);
@@ -285,7 +286,7 @@ impl Map {
         }
         if let (Some(old), Some((origin, stamp))) = (told, author) {
             let new = if gone { None } else { self.first_value(place) };
-            self.tell_change(&key, old, new, origin, stamp);
+            self.queue_value_change(&key, old, new, origin, stamp);
         }
     }
 }

@@ -17,7 +17,7 @@ use super::slab::{Held, NONE, Slab, WriteSlot};
 use crate::growth::make_room;
 
 /// The maximum number of keys per page. Small pages are cheap to shift; large ones are fewer.
-const PAGE: usize = 256;
+const MAX_PAGE_KEYS: usize = 256;
 
 /// The first write of each key, in key order. See the [module](self).
 #[derive(Clone, Debug, Default)]
@@ -32,7 +32,7 @@ pub(super) struct KeyIndex {
 #[derive(Clone, Debug, Default)]
 struct Page {
     /// The lower bound: no key in this page is less, and every key in earlier pages is.
-    least: Box<[u8]>,
+    lower_bound: Box<[u8]>,
     heads: Heads,
     /// The first write of each key.
     slots: Vec<WriteSlot>,
@@ -85,7 +85,7 @@ impl Heads {
 
     /// The range of keys with the same head as `key`. Earlier keys are less, and later ones
     /// greater.
-    fn alike(&self, key: &[u8]) -> Range<usize> {
+    fn same_head(&self, key: &[u8]) -> Range<usize> {
         if !key.starts_with(&self.prefix) {
             let at = if *key < *self.prefix {
                 0
@@ -119,7 +119,7 @@ impl Page {
 
     /// Binary-searches the page for a key.
     fn find(&self, slab: &Slab, key: &[u8]) -> Result<usize, usize> {
-        let Range { start, end } = self.heads.alike(key);
+        let Range { start, end } = self.heads.same_head(key);
         let slots = self.slots.get(start..end).unwrap_or_default();
         slots
             .binary_search_by(|slot| key_at(slab, *slot).cmp(key))
@@ -133,7 +133,7 @@ impl Page {
         let index = index.min(self.slots.len());
         make_room(&mut self.slots, 1);
         self.slots.insert(index, slot);
-        if self.slots.len() > PAGE {
+        if self.slots.len() > MAX_PAGE_KEYS {
             return Some(self.split(slab));
         }
         if !self.heads.insert(index, key_at(slab, slot)) {
@@ -145,11 +145,13 @@ impl Page {
     /// Splits off the upper part as a new page.
     fn split(&mut self, slab: &Slab) -> Self {
         // Keys are often written in ascending order, so leave the lower page mostly full.
-        let slots = self.slots.split_off(PAGE.saturating_mul(3).div_euclid(4));
+        let slots = self
+            .slots
+            .split_off(MAX_PAGE_KEYS.saturating_mul(3).div_euclid(4));
         self.slots.shrink_to_fit();
-        let least = slots.first().map_or(&[][..], |slot| key_at(slab, *slot));
+        let lower_bound = slots.first().map_or(&[][..], |slot| key_at(slab, *slot));
         let mut upper = Self {
-            least: least.into(),
+            lower_bound: lower_bound.into(),
             heads: Heads::default(),
             slots,
         };
@@ -177,21 +179,21 @@ impl KeyIndex {
 
     /// The index of the page that holds a key or would hold it.
     fn page_of(&self, key: &[u8]) -> usize {
-        let Range { start, end } = self.heads.alike(key);
+        let Range { start, end } = self.heads.same_head(key);
         // The first page has no head, so head `i` belongs to page `i + 1`.
-        let alike = start.saturating_add(1)..end.saturating_add(1);
-        let alike = self.pages.get(alike).unwrap_or_default();
-        let below = alike.partition_point(|page| *page.least <= *key);
+        let same_head = start.saturating_add(1)..end.saturating_add(1);
+        let same_head = self.pages.get(same_head).unwrap_or_default();
+        let below = same_head.partition_point(|page| *page.lower_bound <= *key);
         start.saturating_add(below)
     }
 
     /// Inserts a page at a nonzero index.
     fn insert_page(&mut self, at: usize, page: Page) {
-        let fits = self.heads.insert(at.saturating_sub(1), &page.least);
+        let fits = self.heads.insert(at.saturating_sub(1), &page.lower_bound);
         self.pages.insert(at, page);
         if !fits {
             let others = self.pages.get(1..).unwrap_or_default();
-            self.heads = Heads::of(others, |page| &page.least);
+            self.heads = Heads::of(others, |page| &page.lower_bound);
         }
     }
 
@@ -201,7 +203,7 @@ impl KeyIndex {
         if at == 0
             && let Some(first) = self.pages.first_mut()
         {
-            first.least = page.least;
+            first.lower_bound = page.lower_bound;
         }
         if !self.heads.list.is_empty() {
             self.heads.list.remove(at.saturating_sub(1));
@@ -303,7 +305,7 @@ impl KeyIndex {
         let key = |slot| key_at(slab, slot);
         assert!(self.from(start).map(key).is_sorted_by(|a, b| a < b));
         for page in &self.pages {
-            assert!(!page.slots.is_empty() && page.slots.len() <= PAGE);
+            assert!(!page.slots.is_empty() && page.slots.len() <= MAX_PAGE_KEYS);
             let heads = page.slots.iter().map(|slot| page.heads.head(key(*slot)));
             assert!(heads.eq(page.heads.list.iter().copied()));
         }

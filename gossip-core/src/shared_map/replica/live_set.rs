@@ -7,17 +7,17 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::budget::{Budget, LOOKUP};
+use super::budget::{Budget, LOOKUP_COST};
 use super::chunk::{DeltaPiece, LiveSegment};
 use super::logs::Origin;
 use super::paged::Paged;
 use crate::wire::codec;
 
 /// The maximum size of a segment's runs, in bytes. With its headers, a segment fits any datagram.
-const SEGMENT: usize = 200;
+const MAX_LIVE_SEGMENT_BYTES: usize = 200;
 
 /// The maximum encoded size of a run: two varints.
-const RUN: usize = 20;
+const MAX_VERSION_RUN_BYTES: usize = 20;
 
 /// An owned part of a live set, waiting to be sent or applied.
 #[derive(Clone, Debug)]
@@ -27,12 +27,12 @@ pub(super) struct LiveSetPart {
     upto: u64,
     /// As in a [`LiveSegment`].
     runs: Vec<u8>,
-    says: Says,
+    says: LivePartKind,
 }
 
 /// What a part asserts about its versions.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Says {
+pub(super) enum LivePartKind {
     /// Exactly the versions in the runs are live.
     Live,
     /// The versions in the runs have died.
@@ -42,7 +42,7 @@ pub(super) enum Says {
 }
 
 impl LiveSetPart {
-    pub(super) fn new(segment: &LiveSegment<'_>, says: Says) -> Self {
+    pub(super) fn new(segment: &LiveSegment<'_>, says: LivePartKind) -> Self {
         Self {
             origin: segment.origin,
             after: segment.after,
@@ -58,7 +58,7 @@ impl LiveSetPart {
             after: 0,
             upto,
             runs: Vec::new(),
-            says: Says::Pruned,
+            says: LivePartKind::Pruned,
         }
     }
 
@@ -75,9 +75,9 @@ impl LiveSetPart {
     pub(super) fn piece(&self) -> DeltaPiece<'_> {
         let (origin, upto) = (self.origin, self.upto);
         match self.says {
-            Says::Live => DeltaPiece::Live(self.segment()),
-            Says::Died => DeltaPiece::Died(self.segment()),
-            Says::Pruned => DeltaPiece::Pruned { origin, upto },
+            LivePartKind::Live => DeltaPiece::Live(self.segment()),
+            LivePartKind::Died => DeltaPiece::Died(self.segment()),
+            LivePartKind::Pruned => DeltaPiece::Pruned { origin, upto },
         }
     }
 
@@ -95,7 +95,13 @@ pub(super) fn push_died(parts: &mut Paged<LiveSetPart>, died: impl Iterator<Item
     }
     for (origin, versions) in versions {
         let last = versions.last().copied().unwrap_or(0);
-        push_segments(parts, origin, versions.into_iter(), last, Says::Died);
+        push_segments(
+            parts,
+            origin,
+            versions.into_iter(),
+            last,
+            LivePartKind::Died,
+        );
     }
 }
 
@@ -105,7 +111,7 @@ fn push_segments(
     origin: Origin,
     versions: impl Iterator<Item = u64>,
     upto: u64,
-    says: Says,
+    says: LivePartKind,
 ) {
     let mut writer = SegmentWriter::new(origin, upto, says);
     versions.for_each(|version| writer.push(parts, version));
@@ -125,7 +131,7 @@ pub(super) struct SegmentWriter {
 
 impl SegmentWriter {
     /// An encoder for versions in `1..=upto`.
-    pub(super) fn new(origin: Origin, upto: u64, says: Says) -> Self {
+    pub(super) fn new(origin: Origin, upto: u64, says: LivePartKind) -> Self {
         Self {
             part: LiveSetPart {
                 says,
@@ -160,7 +166,7 @@ impl SegmentWriter {
         let meant = last.saturating_sub(first).saturating_add(1);
         codec::append(&mut self.part.runs, &(skipped, meant));
         self.encoded = last;
-        if self.part.runs.len() > SEGMENT.saturating_sub(RUN) {
+        if self.part.runs.len() > MAX_LIVE_SEGMENT_BYTES.saturating_sub(MAX_VERSION_RUN_BYTES) {
             parts.push(LiveSetPart {
                 upto: last,
                 runs: core::mem::take(&mut self.part.runs),
@@ -227,21 +233,21 @@ impl VersionRuns {
 impl LiveSet {
     /// Indexes one part.
     pub(super) fn add(&mut self, part: &LiveSetPart, budget: &mut Budget) {
-        budget.spend(LOOKUP);
+        budget.spend(LOOKUP_COST);
         let runs = match part.says {
-            Says::Live => {
+            LivePartKind::Live => {
                 let versions = self.origins.entry(part.origin).or_default();
                 versions.upto = versions.upto.max(part.upto);
                 &mut versions.live
             }
-            Says::Died => self.died.entry(part.origin).or_default(),
-            Says::Pruned => {
+            LivePartKind::Died => self.died.entry(part.origin).or_default(),
+            LivePartKind::Pruned => {
                 self.pruned.insert(part.origin, part.upto);
                 return;
             }
         };
         for run in part.segment().runs() {
-            budget.spend(LOOKUP);
+            budget.spend(LOOKUP_COST);
             runs.insert(run);
         }
     }
@@ -318,15 +324,15 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn a_live_set_says_of_each_version_whether_it_lives(
+        fn a_live_set_classifies_every_version(
             live in proptest::collection::btree_set(1..3000_u64, 0..1000),
             beyond in 0..10_u64,
             died in proptest::collection::btree_set(1..3020_u64, 0..100),
         ) {
             let frontier = live.last().copied().unwrap_or(0) + beyond;
             let mut parts = Paged::new();
-            push_segments(&mut parts, origin(1), live.iter().copied(), frontier, Says::Live);
-            prop_assert!(parts.iter_from(0).all(|part| part.size() <= size_of::<LiveSetPart>() + SEGMENT));
+            push_segments(&mut parts, origin(1), live.iter().copied(), frontier, LivePartKind::Live);
+            prop_assert!(parts.iter_from(0).all(|part| part.size() <= size_of::<LiveSetPart>() + MAX_LIVE_SEGMENT_BYTES));
             parts.push(LiveSetPart::pruned(origin(2), 7));
             let set = indexed(&parts);
             let dead: BTreeSet<u64> = (1..=frontier + 5)

@@ -7,8 +7,8 @@
 use alloc::collections::{BTreeMap, VecDeque};
 
 use super::Map;
-use super::budget::{Budget, LOOKUP};
-use super::live_set::{LiveSetPart, Says, SegmentWriter};
+use super::budget::{Budget, LOOKUP_COST};
+use super::live_set::{LivePartKind, LiveSetPart, SegmentWriter};
 use super::logs::Origin;
 use super::paged::Paged;
 use super::slab::WriteSlot;
@@ -38,7 +38,7 @@ impl LiveSetBuilder {
             unscanned: 0..map.slab.end(),
             versions: BTreeMap::new(),
             logs: logs
-                .map(|log| SegmentWriter::new(log.origin, log.frontier, Says::Live))
+                .map(|log| SegmentWriter::new(log.origin, log.frontier, LivePartKind::Live))
                 .collect(),
             pruned: map.pruned_origins.iter().collect(),
         }
@@ -52,7 +52,7 @@ impl LiveSetBuilder {
     /// Continues the live set.
     pub(super) fn build(&mut self, map: &Map, budget: &mut Budget) {
         while budget.is_left() && self.is_building() {
-            budget.spend(LOOKUP);
+            budget.spend(LOOKUP_COST);
             match self.unscanned.next() {
                 Some(slot) => self.scan(map, slot),
                 None => self.encode_next(budget),

@@ -60,7 +60,7 @@ pub(super) struct OriginLog {
 }
 
 /// The maximum number of marks per log. Older marks are spaced further apart.
-const MARKS: usize = 32;
+const MAX_LOG_MARKS: usize = 32;
 
 impl OriginLog {
     fn new(origin: Origin) -> Self {
@@ -100,12 +100,12 @@ impl OriginLog {
                 .is_none_or(|(frontier, at)| *frontier < self.frontier && *at <= position),
             "a frontier has risen since the last mark"
         );
-        if self.marks.len() >= MARKS {
+        if self.marks.len() >= MAX_LOG_MARKS {
             // Keep every second mark of the older half.
             let mut n = 0_usize;
             self.marks.retain(|_| {
                 n = n.saturating_add(1);
-                n > MARKS.div_euclid(2) || n % 2 == 1
+                n > MAX_LOG_MARKS.div_euclid(2) || n % 2 == 1
             });
         }
         self.marks.push((self.frontier, position));
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_tell_a_position_before_every_later_version() {
+    fn marks_precede_every_later_version() {
         let mut logs = Logs::new(HashKey::of("test"));
         let slot = logs.ensure(origin(1)).unwrap();
         for version in 1..=1000 {
@@ -469,7 +469,7 @@ mod tests {
             logs.raise(slot, version);
         }
         let log = logs.get(origin(1)).unwrap();
-        assert!(log.marks.len() <= MARKS);
+        assert!(log.marks.len() <= MAX_LOG_MARKS);
         for known in 0..1000 {
             // Version `known + 1` was applied after position `(known + 1) * 10`.
             assert!(log.applied_after(known) <= (known + 1) * 10);

@@ -168,7 +168,7 @@ pub struct Map {
     died: Died,
     /// Incremented whenever writes die without being recorded in `died`. This invalidates the live
     /// sets that were built earlier.
-    unnoted: u64,
+    unrecorded_deaths: u64,
     /// The number of logs removed since contexts were last trimmed.
     pruned_since_trim: usize,
     max_context: usize,
@@ -214,9 +214,9 @@ impl Map {
             owes_marker: false,
             epoch: 0,
             died: Died::default(),
-            unnoted: 0,
+            unrecorded_deaths: 0,
             pruned_since_trim: 0,
-            max_context: put::MAX_CONTEXT,
+            max_context: put::MAX_CONTEXT_DOTS,
             wall: UnixTime::default(),
             unpushed: Unpushed::default(),
             changes: ChangeQueue::new(changes),
@@ -225,7 +225,7 @@ impl Map {
             collected: 0,
             is_synced: false,
             has_synced_delta: false,
-            step: budget::STEP,
+            step: budget::DEFAULT_STEP_BUDGET,
             merge: None,
             hidden_keys: 0,
             doomed_keys: 0,
@@ -368,7 +368,7 @@ impl Map {
     /// before the next write.
     #[must_use]
     pub fn is_outdated(&self) -> bool {
-        self.refuses(self.own)
+        self.rejects_origin(self.own)
     }
 
     /// The origin of a held write.
@@ -377,7 +377,7 @@ impl Map {
     }
 
     /// Whether an origin is unknown and may have been pruned and forgotten, here or by a peer.
-    fn refuses(&self, origin: Origin) -> bool {
+    fn rejects_origin(&self, origin: Origin) -> bool {
         self.pruned_origins.may_have_forgotten(origin) && self.logs.slot(origin).is_none()
     }
 
@@ -385,7 +385,7 @@ impl Map {
     /// reason that `died` does not record.
     const fn begin_epoch(&mut self) {
         self.epoch = self.epoch.saturating_add(1);
-        self.unnoted = self.unnoted.saturating_add(1);
+        self.unrecorded_deaths = self.unrecorded_deaths.saturating_add(1);
     }
 
     /// Checks the invariants of the whole replica. O(n log n).

@@ -6,23 +6,23 @@
 use super::write::Write;
 
 /// The overhead of a staged live set part, in bytes.
-pub(super) const LIVE_SET_PART: usize = 64;
+pub(super) const LIVE_SET_PART_OVERHEAD_BYTES: usize = 64;
 
 /// The size of a log, its index entry and its entry in the apply order, in bytes.
-pub(super) const LOG: usize = 112;
+pub(super) const LOG_OVERHEAD_BYTES: usize = 112;
 
 /// The overhead of a write in the slab, the key index and the apply order, in bytes.
-const WRITE: usize = 80;
+const WRITE_OVERHEAD_BYTES: usize = 80;
 
 /// The additional overhead of a tombstone or a write with a TTL, for its entry in the expiry or
 /// tombstone index.
-const DEATH: usize = 48;
+const EXPIRY_OVERHEAD_BYTES: usize = 48;
 
 /// The overhead of a write, in bytes. `None` stands for a fragment, which counts as a write with a
 /// TTL because it may turn out to be one.
 pub(super) fn of_write(write: Option<&Write<'_>>) -> usize {
     match write {
-        Some(write) if write.dies_at().is_none() => WRITE,
-        _ => WRITE.saturating_add(DEATH),
+        Some(write) if write.dies_at().is_none() => WRITE_OVERHEAD_BYTES,
+        _ => WRITE_OVERHEAD_BYTES.saturating_add(EXPIRY_OVERHEAD_BYTES),
     }
 }

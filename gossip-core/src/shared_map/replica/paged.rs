@@ -3,7 +3,7 @@
 use alloc::collections::VecDeque;
 
 /// Items per page.
-const PAGE: usize = 4096;
+const MAX_PAGE_ITEMS: usize = 4096;
 
 /// A paged queue. No page is empty, and all but the first and the last are full.
 #[derive(Clone, Debug)]
@@ -36,7 +36,10 @@ impl<T> Paged<T> {
         let first = self.pages.front().map_or(0, VecDeque::len);
         match index.checked_sub(first) {
             None => (0, index),
-            Some(rest) => (rest.div_euclid(PAGE).saturating_add(1), rest % PAGE),
+            Some(rest) => (
+                rest.div_euclid(MAX_PAGE_ITEMS).saturating_add(1),
+                rest % MAX_PAGE_ITEMS,
+            ),
         }
     }
 
@@ -52,7 +55,11 @@ impl<T> Paged<T> {
 
     pub(super) fn push(&mut self, item: T) {
         count_access();
-        if self.pages.back().is_none_or(|page| page.len() >= PAGE) {
+        if self
+            .pages
+            .back()
+            .is_none_or(|page| page.len() >= MAX_PAGE_ITEMS)
+        {
             if self.pages.is_empty() {
                 self.pages.reserve_exact(1);
             }
@@ -64,7 +71,7 @@ impl<T> Paged<T> {
         if page.len() == page.capacity() {
             // Growing by an eighth keeps the unused capacity within the documented memory bounds.
             let more = self.len.div_euclid(8).max(1);
-            page.reserve_exact(more.min(PAGE.saturating_sub(page.len())));
+            page.reserve_exact(more.min(MAX_PAGE_ITEMS.saturating_sub(page.len())));
         }
         page.push_back(item);
         self.len = self.len.saturating_add(1);
@@ -118,9 +125,9 @@ mod tests {
         let mut next = 0..;
         for (pushes, pops) in [
             (5, 5),
-            (PAGE, 7),
-            (3 * PAGE, PAGE + 9),
-            (9, 3 * PAGE),
+            (MAX_PAGE_ITEMS, 7),
+            (3 * MAX_PAGE_ITEMS, MAX_PAGE_ITEMS + 9),
+            (9, 3 * MAX_PAGE_ITEMS),
             (2, 0),
         ] {
             for item in next.by_ref().take(pushes) {
@@ -133,7 +140,12 @@ mod tests {
             assert_eq!(paged.len(), model.len());
             assert!(paged.iter_from(0).eq(&model));
             assert_eq!(paged.get(model.len()), None);
-            assert!(paged.pages.iter().all(|page| page.capacity() <= PAGE));
+            assert!(
+                paged
+                    .pages
+                    .iter()
+                    .all(|page| page.capacity() <= MAX_PAGE_ITEMS)
+            );
         }
     }
 }

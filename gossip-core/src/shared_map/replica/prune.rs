@@ -5,16 +5,16 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::budget::{Budget, LOOKUP, write_cost};
+use super::budget::{Budget, LOOKUP_COST, write_cost};
 use super::logs::Origin;
-use super::pruned_origins::is_crowded;
+use super::pruned_origins::exceeds_with_slack;
 use super::write::{CausalContext, Write};
 use super::{DotList, Map};
 use crate::hlc::Stamp;
 use crate::time::{UnixTime, millis};
 
 /// The number of removed logs that triggers a pass to trim their dots from all contexts.
-const TRIM: usize = 64;
+const PRUNED_LOGS_PER_TRIM: usize = 64;
 
 /// Retention limits for empty logs and pruned origins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +91,7 @@ impl Map {
 
     /// Whether the empty logs exceed `max` by enough to prune some.
     pub(crate) const fn has_more_empty_logs_than(&self, max: usize) -> bool {
-        is_crowded(self.logs.empty(), max)
+        exceeds_with_slack(self.logs.empty(), max)
     }
 
     /// Whether the pruned origins exceed `max` by enough to forget some.
@@ -135,7 +135,7 @@ impl Map {
         self.apply_order.vacate(log.position);
         self.begin_epoch();
         self.pruned_since_trim = self.pruned_since_trim.saturating_add(1);
-        if self.pruned_since_trim >= TRIM {
+        if self.pruned_since_trim >= PRUNED_LOGS_PER_TRIM {
             self.pruned_since_trim = 0;
             self.trim_from = Some(0);
         }
@@ -146,19 +146,22 @@ impl Map {
         while budget.is_left()
             && let Some(slot) = self.trim_from
         {
-            budget.spend(LOOKUP);
+            budget.spend(LOOKUP_COST);
             self.trim_from = slot.checked_add(1).filter(|next| *next < self.slab.end());
             let Some(held) = self.slab.get(slot) else {
                 continue;
             };
             let write = held.write();
             let context = CausalContext(write.context);
-            if !context.into_iter().any(|(origin, _)| self.refuses(origin)) {
+            if !context
+                .into_iter()
+                .any(|(origin, _)| self.rejects_origin(origin))
+            {
                 continue;
             }
             let dots: DotList = context
                 .into_iter()
-                .filter(|(origin, _)| !self.refuses(*origin))
+                .filter(|(origin, _)| !self.rejects_origin(*origin))
                 .collect();
             let context = CausalContext::encode(&dots);
             let bytes = Write {

@@ -19,7 +19,7 @@ use crate::hlc::Stamp;
 use crate::identity::Generation;
 
 /// Whether `count` exceeds `max` by more than an eighth. The slack batches evictions.
-pub(super) const fn is_crowded(count: usize, max: usize) -> bool {
+pub(super) const fn exceeds_with_slack(count: usize, max: usize) -> bool {
     count > max.saturating_add(max.div_euclid(8))
 }
 
@@ -108,7 +108,7 @@ impl PrunedOrigins {
 
     /// Whether the records exceed `max` by enough to forget some.
     pub(super) fn has_more_than(&self, max: usize) -> bool {
-        is_crowded(self.origins.len(), max)
+        exceeds_with_slack(self.origins.len(), max)
     }
 
     /// If there are too many records, keeps at most `max` of the latest generations. Returns
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn an_origin_with_news_is_not_pruned_any_more() {
+    fn new_writes_unprune_an_origin() {
         let mut pruned = PrunedOrigins::default();
         pruned.insert(origin(1), 5);
         pruned.insert(origin(1), 3);

@@ -60,7 +60,7 @@ impl VectorItem {
 
 /// The maximum size of a [`VectorItem::Frontier`]: its tag, an origin and a varint. A
 /// [`VectorItem::Complete`] is at most twice as large.
-const FRONTIER_ITEM: usize = 1 + 16 + 10;
+const MAX_FRONTIER_ITEM_BYTES: usize = 1 + 16 + 10;
 
 /// Decodes a request's header and items. `None` unless all of `bytes` is valid.
 #[must_use]
@@ -109,8 +109,8 @@ impl Map {
         }
         let fitting = writer
             .room()
-            .saturating_sub(2 * FRONTIER_ITEM)
-            .div_euclid(FRONTIER_ITEM)
+            .saturating_sub(2 * MAX_FRONTIER_ITEM_BYTES)
+            .div_euclid(MAX_FRONTIER_ITEM_BYTES)
             .max(1);
         let mut rest = self.origins_after(after).skip(fitting.saturating_sub(1));
         let upto = rest.next().filter(|_| rest.next().is_some());

@@ -22,7 +22,7 @@ use super::logs::Origin;
 use super::overhead;
 use super::slab::WriteSlot;
 use super::write::{CausalContext, Write};
-use crate::state::room::Room;
+use crate::state::room::MemoryBudget;
 use crate::wire::codec;
 
 /// A batch of consecutive writes from one origin.
@@ -58,7 +58,7 @@ impl<'a> Run<'a> {
     pub fn overhead(&self) -> usize {
         self.writes()
             .map(|bytes| overhead::of_write(Write::decode(bytes).as_ref()))
-            .fold(overhead::LOG, usize::saturating_add)
+            .fold(overhead::LOG_OVERHEAD_BYTES, usize::saturating_add)
     }
 
     /// Whether the batch consists of valid writes with ascending versions in `(after, upto]`, ends
@@ -118,7 +118,7 @@ enum UnpushedWrite {
 }
 
 /// The maximum number of unpushed writes. On overflow, all of them are left to anti-entropy.
-const MAX_UNPUSHED: usize = 4096;
+const MAX_UNPUSHED_WRITES: usize = 4096;
 
 impl Unpushed {
     /// Queues the next version.
@@ -127,7 +127,7 @@ impl Unpushed {
             (self.writes.back()).is_none_or(|(last, _)| last.checked_add(1) == Some(version)),
             "versions are consecutive"
         );
-        if self.writes.len() >= MAX_UNPUSHED {
+        if self.writes.len() >= MAX_UNPUSHED_WRITES {
             self.skip();
         }
         self.writes.push_back((version, UnpushedWrite::Held(slot)));
@@ -185,7 +185,7 @@ impl Map {
         let after = first.saturating_sub(1);
         let mut upto = after;
         let mut len = 0;
-        let mut held_beside = overhead::LOG;
+        let mut overhead_bytes = overhead::LOG_OVERHEAD_BYTES;
         for (version, write) in &self.unpushed.writes {
             let bytes: &[u8] = match write {
                 UnpushedWrite::Dead(bytes) => bytes,
@@ -199,10 +199,10 @@ impl Map {
                 Some(*version)
             );
             codec::append(buffer, &bytes);
-            held_beside =
-                held_beside.saturating_add(overhead::of_write(Write::decode(bytes).as_ref()));
+            overhead_bytes =
+                overhead_bytes.saturating_add(overhead::of_write(Write::decode(bytes).as_ref()));
             let limit = if len == 0 { most } else { usual };
-            if buffer.len() > limit || held_beside > Room::of(buffer.len()).left() {
+            if buffer.len() > limit || overhead_bytes > MemoryBudget::of(buffer.len()).left() {
                 break;
             }
             (upto, len) = (*version, buffer.len());
@@ -237,7 +237,7 @@ impl Map {
             // keeps the batch buffered without triggering a repair request.
             return Pushed::Early(run.origin, run.upto);
         }
-        if self.refuses(run.origin) {
+        if self.rejects_origin(run.origin) {
             return Pushed::Refused;
         }
         if run.origin == self.own {
@@ -289,7 +289,7 @@ impl Map {
         let comes_along = |(other, version)| other == origin && version < write.version;
         CausalContext(write.context).into_iter().find(|dot| {
             let (other, version) = *dot;
-            self.known(other) < version && !self.refuses(other) && !comes_along(*dot)
+            self.known(other) < version && !self.rejects_origin(other) && !comes_along(*dot)
         })
     }
 }

@@ -11,18 +11,18 @@ use crate::command::{Key, Policy};
 use crate::hlc::Stamp;
 
 /// The maximum size of a write, excluding its key, value and context.
-const WRITE_HEAD: usize = 48;
+const MAX_WRITE_HEADER_BYTES: usize = 48;
 
 /// The maximum size of a dot in a context: an origin and a varint.
-const DOT: usize = 26;
+const MAX_DOT_BYTES: usize = 26;
 
 /// A context that would have more dots than this lists only the directly replaced writes. Each dot
 /// costs 20 bytes per datagram; omitting dots costs a live set if a peer needs a delta.
-pub(super) const MAX_CONTEXT: usize = 2;
+pub(super) const MAX_CONTEXT_DOTS: usize = 2;
 
 /// The maximum number of last-write-wins siblings that a write replaces. Later writes replace the
 /// rest.
-const MAX_REPLACED: usize = 32;
+const MAX_REPLACED_SIBLINGS: usize = 32;
 
 /// The content of a local write.
 #[derive(Clone, Copy, Debug)]
@@ -169,10 +169,10 @@ impl Map {
             None => (0, 0),
         };
         let size = context
-            .saturating_mul(DOT)
+            .saturating_mul(MAX_DOT_BYTES)
             .saturating_add(key.len())
             .saturating_add(value.map_or(0, <[u8]>::len))
-            .saturating_add(WRITE_HEAD);
+            .saturating_add(MAX_WRITE_HEADER_BYTES);
         (siblings, size)
     }
 
@@ -190,7 +190,7 @@ impl Map {
             .map(|(_, write)| write.stamp)
             .collect();
         stamps.sort_unstable_by_key(|stamp| Reverse(*stamp));
-        let earliest = stamps.get(MAX_REPLACED).copied();
+        let earliest = stamps.get(MAX_REPLACED_SIBLINGS).copied();
         self.context_of(first, Replaces::Own, |_, write| {
             !is_hidden(write) || Some(write.stamp) > earliest || write.stamp >= stamp
         })
@@ -206,7 +206,7 @@ impl Map {
     ) -> DotList {
         let is_named = |origin: Origin| {
             let is_implied = origin == self.own && replaces == Replaces::Own;
-            !is_implied && !self.refuses(origin)
+            !is_implied && !self.rejects_origin(origin)
         };
         let mut direct = DotList::new();
         let mut whole = DotList::new();

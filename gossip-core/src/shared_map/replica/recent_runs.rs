@@ -10,7 +10,7 @@
 //! # Invariants
 //!
 //! - Every early batch waits for one unknown version, under which `waits` lists it.
-//! - `bytes` is the size of all batches, at most [`MAX_BYTES`]; `early_bytes` that of the early
+//! - `bytes` is the size of all batches, at most [`MAX_RECENT_BATCH_BYTES`]; `early_bytes` that of the early
 //!   ones.
 //! - `order` lists every batch that is not early exactly once.
 
@@ -28,32 +28,32 @@ use crate::wire::codec;
 
 /// The maximum size of all batches, including overhead: half a second's worth under a flood of
 /// writes, and many seconds' worth under normal load.
-const MAX_BYTES: usize = 1 << 20;
+const MAX_RECENT_BATCH_BYTES: usize = 1 << 20;
 
 /// The maximum size of the early batches.
-const MAX_EARLY_BYTES: usize = MAX_BYTES >> 1;
+const MAX_EARLY_BATCH_BYTES: usize = MAX_RECENT_BATCH_BYTES >> 1;
 
 /// The maximum number of origins for which advertised frontiers are tracked.
-const MAX_TOLD: usize = 256;
+const MAX_ADVERTISED_ORIGINS: usize = 256;
 
 /// The number of rounds for which an applied batch is kept: longer than a peer needs to detect the
 /// loss and request it.
-const ROUNDS: u32 = 5;
+const RECENT_BATCH_ROUNDS: u32 = 5;
 
 /// The number of rounds for which an early batch is kept. After that, a delta delivers its writes.
-const EARLY_ROUNDS: u32 = 16;
+const EARLY_BATCH_ROUNDS: u32 = 16;
 
 /// The memory overhead of a batch, in bytes.
-const RUN: usize = 224;
+const BATCH_OVERHEAD_BYTES: usize = 224;
 
 /// The additional overhead of an early batch, including the state of its repair request.
-const EARLY: usize = 160;
+const EARLY_BATCH_OVERHEAD_BYTES: usize = 160;
 
 /// A batch's origin and last version.
 type RunId = (Origin, u64);
 
 /// The least origin in sort order.
-const FIRST: Origin = Origin {
+const MIN_ORIGIN: Origin = Origin {
     id: NodeId::from_u64(0),
     generation: Generation::ZERO,
 };
@@ -87,7 +87,7 @@ struct RecentRun {
     /// A bit set of the push trees on which it has been forwarded.
     trees: u8,
     /// Whether it has yet to arrive through the first tree, on which every batch is sent.
-    is_astray: bool,
+    missed_first_tree: bool,
     /// The round in which it arrived.
     round: u32,
     waits_for: Option<Dot>,
@@ -142,7 +142,7 @@ impl RecentRuns {
         {
             let is_first = known.trees & bit == 0 && bit != 0;
             known.trees |= bit;
-            known.is_astray &= bit != FIRST_TREE;
+            known.missed_first_tree &= bit != FIRST_TREE;
             let pushed = known.waits_for.map_or(Pushed::Known, |(origin, version)| {
                 Pushed::Early(origin, version)
             });
@@ -208,10 +208,10 @@ impl RecentRuns {
         }
         let is_early = waits_for.is_some();
         let size = size(&writes, is_early);
-        if is_early && self.early_bytes.saturating_add(size) > MAX_EARLY_BYTES {
+        if is_early && self.early_bytes.saturating_add(size) > MAX_EARLY_BATCH_BYTES {
             return false;
         }
-        while self.bytes.saturating_add(size) > MAX_BYTES {
+        while self.bytes.saturating_add(size) > MAX_RECENT_BATCH_BYTES {
             let Some(oldest) = self.order.pop_front() else {
                 return false;
             };
@@ -229,7 +229,7 @@ impl RecentRuns {
             after,
             writes,
             trees,
-            is_astray: trees & FIRST_TREE == 0,
+            missed_first_tree: trees & FIRST_TREE == 0,
             round: self.round,
             waits_for,
         };
@@ -255,7 +255,7 @@ impl RecentRuns {
         while let Some(origin) = risen.pop() {
             let known = map.known(origin);
             while let Some(id) = self.first_waiting(origin, known) {
-                if self.try_again(map, id) {
+                if self.retry_early(map, id) {
                     risen.push(id.0);
                 }
             }
@@ -264,14 +264,14 @@ impl RecentRuns {
 
     /// The first batch that waits for a version of `origin` up to `upto`.
     fn first_waiting(&self, origin: Origin, upto: u64) -> Option<RunId> {
-        let next = self.waits.range(((origin, 0), (FIRST, 0))..).next();
+        let next = self.waits.range(((origin, 0), (MIN_ORIGIN, 0))..).next();
         let (dot, id) = *next?;
         (dot <= (origin, upto)).then_some(id)
     }
 
     /// Retries an early batch. Returns whether any of it was applied. A remainder that is still
     /// early waits for its next dependency.
-    fn try_again(&mut self, map: &mut Map, id: RunId) -> bool {
+    fn retry_early(&mut self, map: &mut Map, id: RunId) -> bool {
         let Some(run) = self.runs.get_mut(&id) else {
             debug_assert!(false, "a run that waits is kept");
             return false;
@@ -287,7 +287,7 @@ impl RecentRuns {
         } else {
             let size = size(&run.writes, true);
             self.early_bytes = self.early_bytes.saturating_sub(size);
-            self.bytes = self.bytes.saturating_sub(EARLY);
+            self.bytes = self.bytes.saturating_sub(EARLY_BATCH_OVERHEAD_BYTES);
             self.order.push_back(id);
         }
         map.known(id.0) > before
@@ -302,7 +302,7 @@ impl RecentRuns {
                 .runs
                 .get(&id)
                 .is_some_and(|run| run.waits_for.is_some())
-                && self.try_again(map, id)
+                && self.retry_early(map, id)
             {
                 self.release(map, id.0);
             }
@@ -312,10 +312,10 @@ impl RecentRuns {
     /// Records a frontier that a peer has advertised. Returns whether this replica lacks writes
     /// below it.
     pub fn note_told(&mut self, map: &Map, origin: Origin, upto: u64) -> bool {
-        if map.known(origin) >= upto || origin == map.own() || map.refuses(origin) {
+        if map.known(origin) >= upto || origin == map.own() || map.rejects_origin(origin) {
             return false;
         }
-        if self.told.len() >= MAX_TOLD && !self.told.contains_key(&origin) {
+        if self.told.len() >= MAX_ADVERTISED_ORIGINS && !self.told.contains_key(&origin) {
             return false;
         }
         let told = self.told.entry(origin).or_default();
@@ -331,7 +331,7 @@ impl RecentRuns {
     /// The version ranges that are known to exist but are neither applied nor buffered.
     pub fn missing(&mut self, map: &Map) -> Vec<Wanted> {
         self.told
-            .retain(|origin, upto| map.known(*origin) < *upto && !map.refuses(*origin));
+            .retain(|origin, upto| map.known(*origin) < *upto && !map.rejects_origin(*origin));
         let mut upto: BTreeMap<Origin, u64> = self.told.clone();
         for ((origin, version), _) in &self.waits {
             let told = upto.entry(*origin).or_default();
@@ -413,7 +413,7 @@ impl RecentRuns {
     #[must_use]
     pub fn last_of_next(&self, after: Option<Origin>) -> Option<(Origin, u64)> {
         let applied = |(id, run): (&RunId, &RecentRun)| run.waits_for.is_none().then_some(*id);
-        let from = after.map_or((FIRST, 0), |origin| (origin, u64::MAX));
+        let from = after.map_or((MIN_ORIGIN, 0), |origin| (origin, u64::MAX));
         let rest = self.runs.range((Bound::Excluded(from), Bound::Unbounded));
         let (next, _) = rest.filter_map(applied).next()?;
         let of_next = self.runs.range((next, 0)..=(next, u64::MAX));
@@ -445,7 +445,7 @@ impl RecentRuns {
     /// from the last round may still do so.
     pub fn begin_round(&mut self, map: &mut Map) -> bool {
         let before = self.round.wrapping_sub(1);
-        let astray = |run: &RecentRun| run.round == before && run.is_astray;
+        let astray = |run: &RecentRun| run.round == before && run.missed_first_tree;
         let have_strayed = self.runs.values().any(astray);
         self.round = self.round.wrapping_add(1);
         let old: Vec<RunId> = self
@@ -453,9 +453,9 @@ impl RecentRuns {
             .iter()
             .filter(|(_, run)| {
                 let stays = if run.waits_for.is_some() {
-                    EARLY_ROUNDS
+                    EARLY_BATCH_ROUNDS
                 } else {
-                    ROUNDS
+                    RECENT_BATCH_ROUNDS
                 };
                 self.round.wrapping_sub(run.round) > stays
             })
@@ -498,14 +498,18 @@ impl RecentRuns {
                 .iter()
                 .all(|((origin, version), _)| map.known(*origin) < *version)
         );
-        assert!(self.bytes <= MAX_BYTES);
+        assert!(self.bytes <= MAX_RECENT_BATCH_BYTES);
     }
 }
 
 /// The memory usage of a batch, in bytes.
 fn size(writes: &[u8], is_early: bool) -> usize {
-    let beside = if is_early { EARLY } else { 0 };
-    let run = writes.len().saturating_add(RUN);
+    let beside = if is_early {
+        EARLY_BATCH_OVERHEAD_BYTES
+    } else {
+        0
+    };
+    let run = writes.len().saturating_add(BATCH_OVERHEAD_BYTES);
     run.saturating_add(beside)
 }
 

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
-use super::budget::{Budget, SCAN, write_cost};
+use super::budget::{Budget, SCAN_COST, write_cost};
 use super::slab::{Held, WriteSlot};
 use super::write::{CausalContext, Write};
 use super::{DotList, Map, Origin, Put};
@@ -75,7 +75,7 @@ impl Map {
         let is_first_step = old.next == 0;
         let mut found: Vec<(u64, Vec<u8>)> = Vec::new();
         while budget.is_left() && old.next < self.slab.end() {
-            budget.spend(SCAN);
+            budget.spend(SCAN_COST);
             if let Some(held) = self.slab.get_visible(old.next)
                 && self.origin_of(held) == Some(old.origin)
             {
@@ -119,12 +119,12 @@ impl Map {
             .collect();
         writes.sort_unstable();
         for (version, slot) in writes {
-            self.write_again((old.origin, version), slot, old.standing);
+            self.move_write((old.origin, version), slot, old.standing);
         }
     }
 
     /// Moves the write with this dot and slot to the own log.
-    fn write_again(&mut self, dot: (Origin, u64), slot: WriteSlot, standing: OwnLog) {
+    fn move_write(&mut self, dot: (Origin, u64), slot: WriteSlot, standing: OwnLog) {
         let held = self.slab.get(slot);
         // A previously moved write may have replaced it, and its slot may have been reused.
         let is_there = |held: &&Held| held.version == dot.1 && self.origin_of(held) == Some(dot.0);

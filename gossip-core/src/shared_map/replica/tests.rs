@@ -15,7 +15,7 @@ use super::*;
 use crate::command::{Key, Policy, Value};
 use crate::hlc::Stamp;
 use crate::identity::{Generation, NodeId};
-use crate::state::room::Room;
+use crate::state::room::MemoryBudget;
 use alloc::vec::Vec;
 use core::time::Duration;
 use std::format;
@@ -106,7 +106,7 @@ fn learn_in(to: &mut Map, from: &Map, room: usize) -> usize {
         chunks += 1;
         let (head, pieces) = read_chunk(&buffer[..len]).unwrap();
         let limit = ApplyLimits {
-            room: Room::of(len).left(),
+            room: MemoryBudget::of(len).left(),
             ..LIMIT
         };
         let mut outcome = receiver.accept(to, me, it, &head, pieces, limit);
@@ -145,7 +145,7 @@ fn meet(a: &mut Map, b: &mut Map) {
 }
 
 #[test]
-fn the_latest_write_wins_and_the_loser_is_told() {
+fn the_latest_write_wins_and_the_loser_is_reported() {
     let (mut a, mut b) = (map(1), map(2));
     put(&mut a, 100, "X", "10");
     put(&mut b, 105, "X", "20");
@@ -232,7 +232,7 @@ fn values_expire_on_every_replica_and_stay_dead() {
 }
 
 #[test]
-fn siblings_that_expire_together_are_told_as_one_change_each() {
+fn siblings_that_expire_together_emit_one_change_each() {
     let (mut a, mut b) = (map(1), map(2));
     for (map, time, value) in [(&mut a, 1_000, b"1"), (&mut b, 1_010, b"2")] {
         let session = Put {
@@ -277,7 +277,7 @@ fn a_write_larger_than_a_datagram_travels_in_fragments() {
 }
 
 #[test]
-fn a_chunk_from_before_a_write_does_not_end_a_delta_from_after_it() {
+fn a_stale_chunk_cannot_complete_a_delta() {
     let mut ended = 0;
     for room in 300..700 {
         let (mut a, mut b) = (map(1), map(2));
@@ -332,7 +332,7 @@ fn a_chunk_from_before_a_write_does_not_end_a_delta_from_after_it() {
 }
 
 #[test]
-fn the_parts_of_a_table_are_understood_in_any_order() {
+fn version_vector_parts_may_arrive_in_any_order() {
     let (mut a, mut b) = (map(1), map(2));
     for id in 3..60 {
         let mut writer = map(id);
@@ -366,7 +366,7 @@ fn the_parts_of_a_table_are_understood_in_any_order() {
 }
 
 #[test]
-fn a_live_set_that_is_made_anew_goes_on_where_the_delta_has_come_to() {
+fn a_rebuilt_live_set_resumes_at_the_cursor() {
     let (mut a, mut b) = (map(1), map(2));
     for n in 0..40 {
         put(&mut a, n, &format!("k{n}"), &"v".repeat(100));
@@ -399,7 +399,7 @@ fn a_live_set_that_is_made_anew_goes_on_where_the_delta_has_come_to() {
         let (len, end) = sender.write_chunk(&a, session, false, &mut buffer).unwrap();
         let (head, pieces) = read_chunk(&buffer[..len]).unwrap();
         live_sets.push(head.upto.live_set);
-        assert!(n == 0 || receiver.goes_on_with(&head));
+        assert!(n == 0 || receiver.continues_with(&head));
         assert!(!receiver.is_ahead(it, &head), "chunk {n}");
         receiver.accept(&mut b, me, it, &head, pieces, LIMIT);
         if end.is_complete() {
@@ -411,7 +411,7 @@ fn a_live_set_that_is_made_anew_goes_on_where_the_delta_has_come_to() {
 }
 
 #[test]
-fn a_push_is_applied_only_where_it_follows_on_what_is_known() {
+fn a_push_is_applied_only_in_causal_order() {
     let (mut a, mut b, mut c) = (map(1), map(2), map(3));
     let mut buffer = Vec::new();
     put(&mut a, 1, "x", "1");
@@ -436,7 +436,7 @@ fn a_push_is_applied_only_where_it_follows_on_what_is_known() {
 }
 
 #[test]
-fn a_run_whose_writes_build_on_one_another_needs_nothing_else() {
+fn a_batch_satisfies_its_internal_dependencies() {
     let (mut a, mut b) = (map(1), map(2));
     keep(&mut a, 1, "k", "first");
     // One batch with two writes, the second of which supersedes another replica's tombstone.
@@ -466,7 +466,7 @@ fn a_run_whose_writes_build_on_one_another_needs_nothing_else() {
 }
 
 #[test]
-fn what_a_contested_log_holds_moves_to_the_next() {
+fn writes_of_a_contested_log_move_to_the_new_log() {
     let mut a = map(1);
     keep(&mut a, 10, "k", "v");
     a.reopen(Generation::new(at(20)), OwnLog::Contested);
@@ -488,7 +488,7 @@ fn a_write_replaces_all_siblings_from_the_future() {
 }
 
 #[test]
-fn what_a_tombstone_from_the_future_hides_gives_back_its_room() {
+fn values_hidden_by_a_future_tombstone_are_freed() {
     let (mut a, mut b) = (map(1), map(2));
     put(&mut a, 10, "k", "hidden");
     delete(&mut b, 1 << 40, "k");
@@ -499,7 +499,7 @@ fn what_a_tombstone_from_the_future_hides_gives_back_its_room() {
 }
 
 #[test]
-fn tombstones_from_the_future_make_room() {
+fn future_tombstones_are_collected_under_pressure() {
     let mut a = map(1);
     put(&mut a, 1 << 40, "k", "v");
     delete(&mut a, 1 << 41, "k");
@@ -556,7 +556,7 @@ fn a_delta_beyond_the_limits_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_sender_puts_no_more_into_a_datagram_than_a_receiver_accepts() {
+fn a_sender_stays_within_the_receivers_memory_budget() {
     let mut a = map(1);
     for id in 2..60 {
         let mut other = map(id);
@@ -572,7 +572,7 @@ fn a_sender_puts_no_more_into_a_datagram_than_a_receiver_accepts() {
     let mut buffer = Vec::new();
     let mut b = map(1000);
     while let Some(run) = a.poll_push(1300, 1300, &mut buffer) {
-        let (takes, room) = (run.overhead(), Room::of(run.writes.len()).left());
+        let (takes, room) = (run.overhead(), MemoryBudget::of(run.writes.len()).left());
         assert!(takes <= room, "{takes} bytes beside it, of {room}");
         assert_eq!(b.apply_push(&run), Pushed::Applied);
     }
@@ -586,7 +586,7 @@ fn a_sender_puts_no_more_into_a_datagram_than_a_receiver_accepts() {
 }
 
 #[test]
-fn a_chunk_that_brings_more_than_its_length_allows_is_refused() {
+fn a_chunk_over_its_memory_budget_is_rejected() {
     let (mut a, mut b) = (map(1), map(2));
     put(&mut a, 1, "k", "v");
     delete(&mut a, 2, "gone");

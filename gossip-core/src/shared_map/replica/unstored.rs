@@ -32,10 +32,10 @@ pub(super) struct Unstored {
     pub(super) pruned: (u64, bool),
 }
 
-/// The encoded changes are compacted when they exceed this many per slab slot, plus [`SLACK`].
+/// The encoded changes are compacted when they exceed this many per slab slot, plus [`UNSTORED_SLACK_CHANGES`].
 /// Compaction takes O(n log n), and happens only if the caller has stopped polling.
 const MAX_CHANGES_PER_SLOT: usize = 4;
-const SLACK: usize = 65_536;
+const UNSTORED_SLACK_CHANGES: usize = 65_536;
 
 impl Unstored {
     /// Starts tracking changes against an up-to-date store.
@@ -120,7 +120,7 @@ impl Map {
         let slots = usize::try_from(self.slab.end()).unwrap_or(usize::MAX);
         let max = slots.saturating_mul(MAX_CHANGES_PER_SLOT);
         let unstored = &mut self.unstored;
-        if unstored.encoded.len() > max.saturating_add(SLACK) {
+        if unstored.encoded.len() > max.saturating_add(UNSTORED_SLACK_CHANGES) {
             let is_absent = |origin, version| !may_hold(&unstored.frontiers, origin, version);
             unstored.encoded.compact(is_absent);
         }

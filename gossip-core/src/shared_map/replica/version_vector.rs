@@ -178,7 +178,7 @@ impl Map {
 
     /// Whether a peer with this vector lacks a version, has a lower prune stamp, or does not know
     /// that an origin has been pruned.
-    pub(super) fn has_news_for(&self, peer: &VersionVector) -> bool {
+    pub(super) fn has_updates_for(&self, peer: &VersionVector) -> bool {
         let lacks = |log: &OriginLog| peer.frontier(log.origin) < log.frontier;
         self.logs.iter().any(lacks) || self.has_pruned_more_than(peer)
     }
@@ -210,27 +210,27 @@ impl Map {
     }
 
     /// Whether a peer with this vector has something that this replica lacks.
-    pub(super) fn lacks_of(&self, peer: &VersionVector) -> bool {
+    pub(super) fn is_behind_peer(&self, peer: &VersionVector) -> bool {
         let is_forgotten_there = |log: &OriginLog| {
             log.origin.generation <= peer.prune_stamp && peer.frontier(log.origin) == 0
         };
         peer.prune_stamp > self.pruned_origins.prune_stamp()
             || peer
                 .iter()
-                .any(|(origin, upto)| upto > self.known(origin) && !self.refuses(origin))
+                .any(|(origin, upto)| upto > self.known(origin) && !self.rejects_origin(origin))
             || self.logs.iter().any(is_forgotten_there)
     }
 
     /// Whether a peer with this vector needs the live set: it is below a GC watermark, or does not
     /// know that an origin has been pruned.
-    pub(super) fn is_below_a_floor(&self, peer: &VersionVector) -> bool {
+    pub(super) fn needs_live_set(&self, peer: &VersionVector) -> bool {
         let is_below = |log: &OriginLog| peer.frontier(log.origin) < log.floor;
         self.logs.iter().any(is_below) || self.has_pruned_more_than(peer)
     }
 
     /// Whether this replica has a higher prune stamp than a peer, or has pruned one of its origins.
     fn has_pruned_more_than(&self, peer: &VersionVector) -> bool {
-        let is_gone = |(origin, upto)| self.is_pruned(origin, upto) || self.refuses(origin);
+        let is_gone = |(origin, upto)| self.is_pruned(origin, upto) || self.rejects_origin(origin);
         self.pruned_origins.prune_stamp() > peer.prune_stamp || peer.iter().any(is_gone)
     }
 

@@ -24,7 +24,7 @@ fn a_write_replaces_the_earlier_write_of_its_key() {
 }
 
 #[test]
-fn a_replica_below_the_floor_is_served_everything() {
+fn a_replica_below_the_watermark_gets_the_whole_log() {
     let mut log = Log::new(generation(1));
     log.write(0, b"a", Some(b"1"));
     let mut replica = Log::default();
@@ -46,7 +46,7 @@ fn a_replica_below_the_floor_is_served_everything() {
 }
 
 #[test]
-fn the_earliest_tombstones_go_and_replicas_drop_what_the_origin_has_collected() {
+fn replicas_drop_the_tombstones_that_the_origin_collected() {
     let mut log = Log::new(generation(1));
     for key in [b"a", b"b", b"c"] {
         log.write(0, key, Some(b"1"));
@@ -69,16 +69,26 @@ fn the_earliest_tombstones_go_and_replicas_drop_what_the_origin_has_collected() 
 }
 
 #[test]
-fn a_delta_reaches_back_over_what_is_dead_but_not_below_the_floor() {
+fn a_delta_start_skips_dead_versions_down_to_the_watermark() {
     let mut log = Log::new(generation(1));
     log.write(0, b"a", Some(b"1"));
     let mut replica = log.clone();
     for _ in 0..3 {
         log.write(10, b"b", Some(b"2"));
     }
-    assert_eq!(log.reach_back(3), 1, "two writes of b are dead");
-    assert_eq!((log.reach_back(1), log.reach_back(0)), (1, 0));
-    replica.apply(&log.claim_after(log.reach_back(3)));
+    assert_eq!(
+        log.lowest_equivalent_start(3),
+        1,
+        "two writes of b are dead"
+    );
+    assert_eq!(
+        (
+            log.lowest_equivalent_start(1),
+            log.lowest_equivalent_start(0)
+        ),
+        (1, 0)
+    );
+    replica.apply(&log.claim_after(log.lowest_equivalent_start(3)));
     let missed = "two writes were missed, and both are dead";
     assert_eq!(
         (replica.frontier(), replica.content.run()),
@@ -89,7 +99,11 @@ fn a_delta_reaches_back_over_what_is_dead_but_not_below_the_floor() {
     log.collect(20);
     log.write(30, b"b", Some(b"3"));
     assert_eq!(
-        (log.floor(), log.reach_back(5), log.reach_back(4)),
+        (
+            log.floor(),
+            log.lowest_equivalent_start(5),
+            log.lowest_equivalent_start(4)
+        ),
         (5, 5, 0)
     );
 }
@@ -121,7 +135,7 @@ fn ending(number: u64) -> Vec<u8> {
 }
 
 #[test]
-fn an_end_of_broadcasts_overwrites_them_and_leaves_nothing_behind() {
+fn expired_broadcasts_leave_no_tombstones() {
     let mut log = Log::new(generation(1));
     log.write(0, b"a", Some(b"1"));
     for number in 1..=3 {
@@ -152,7 +166,7 @@ proptest! {
     /// For any interleaving of broadcasts, expiry markers and other writes, and any earlier state
     /// of the replica, one delta makes it byte-identical to the origin.
     #[test]
-    fn after_one_claim_a_replica_holds_the_same_broadcasts(
+    fn one_delta_replicates_all_broadcasts(
         steps in proptest::collection::vec((0_u8..4, 0_u64..5), 1..60),
         copy_at in 0_usize..60,
     ) {
@@ -190,7 +204,7 @@ proptest! {
     /// For any writes and collections, and any earlier state of the replica, one delta gives it the
     /// origin's values.
     #[test]
-    fn one_claim_brings_a_replica_up_to_date(
+    fn one_delta_brings_a_replica_up_to_date(
         writes in proptest::collection::vec((0_u8..6, any::<Option<u8>>(), any::<bool>()), 1..60),
         copy_at in 0_usize..60,
     ) {
@@ -221,7 +235,7 @@ proptest! {
 /// Replicas with different frontiers give a member tombstone the same version, and the origin
 /// continues above it.
 #[test]
-fn all_bury_a_log_under_the_same_version() {
+fn replicas_agree_on_the_member_tombstone_version() {
     let mut log = Log::new(generation(1));
     log.write(0, b"a", Some(b"1"));
     let mut behind = log.clone();
@@ -234,7 +248,7 @@ fn all_bury_a_log_under_the_same_version() {
         (buried.buried(), buried.serve_from(generation(1), 2)),
         (Some(7), 0)
     );
-    log.pass_burial();
+    log.skip_tombstone_version();
     assert_eq!(log.write(0, b"c", None), buried.frontier() + 1);
     let served = [2, buried.frontier()].map(|known| log.serve_from(generation(1), known));
     assert_eq!(served, [2, 0], "a tombstone is not continued");

@@ -182,7 +182,7 @@ fn a_newcomer_has_learned_the_table_when_a_member_has_the_same() {
     let generation = generation();
     let learned = |context: &Context, id| {
         let sender = Sender { id, generation };
-        let mut leg = Leg::new(context, address(1), sender, head);
+        let mut leg = ExchangeStep::new(context, address(1), sender, head);
         leg.head.extent = Extent::Truncated;
         leg.learned(context)
     };
@@ -226,14 +226,28 @@ fn the_end_of_an_exchange_says_whether_others_may_know_more() {
     let (same, much) = (context.table.hash(), context.table.state_bytes() / 10);
     let (last, truncated) = (Extent::Last, Extent::Truncated);
     for (expected, extent, new, hash, full, asks) in [
-        (Progress::GoesOn, Extent::Part, much, HASH, false, false),
-        (Progress::GoesOn, last, much, HASH, false, true),
-        (Progress::LeavesMore, truncated, 1, HASH, false, false),
-        (Progress::LeavesMore, last, 1, HASH, true, false),
-        (Progress::Ends, truncated, 0, HASH, true, false),
-        (Progress::BringsMuch, last, much, HASH, false, false),
-        (Progress::Ends, last, much, same, false, false),
-        (Progress::Ends, last, much / 2, HASH, false, false),
+        (
+            CatchUpProgress::GoesOn,
+            Extent::Part,
+            much,
+            HASH,
+            false,
+            false,
+        ),
+        (CatchUpProgress::GoesOn, last, much, HASH, false, true),
+        (
+            CatchUpProgress::LeavesMore,
+            truncated,
+            1,
+            HASH,
+            false,
+            false,
+        ),
+        (CatchUpProgress::LeavesMore, last, 1, HASH, true, false),
+        (CatchUpProgress::Ends, truncated, 0, HASH, true, false),
+        (CatchUpProgress::BringsMuch, last, much, HASH, false, false),
+        (CatchUpProgress::Ends, last, much, same, false, false),
+        (CatchUpProgress::Ends, last, much / 2, HASH, false, false),
     ] {
         assert_eq!(progress(extent, new, hash, full, asks), expected);
     }

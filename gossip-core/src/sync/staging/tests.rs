@@ -217,7 +217,7 @@ fn repeats_change_nothing_and_gaps_are_told() {
 }
 
 #[test]
-fn what_waits_for_a_part_that_never_came_is_lacking_when_it_comes_again() {
+fn duplicate_part_reveals_missing_parts() {
     let (held, log) = (log(6), log(8));
     let mut staging = Staging::default();
     let news = delta(&log, 7, 8);
@@ -245,7 +245,7 @@ fn it_is_bounded() {
             Acceptance::Kept
         ));
     }
-    assert_eq!(staging.partials.len(), MAX_PARTIAL);
+    assert_eq!(staging.partials.len(), MAX_PARTIAL_DELTAS);
     assert_eq!(staging.dropped(), 68);
     assert!(matches!(
         staging.accept(None, &delta(&log, 0, 5), Sent::Alone, 10),

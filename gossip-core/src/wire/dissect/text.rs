@@ -108,7 +108,8 @@ impl fmt::Display for Dissection<'_> {
                 write!(f, "map repair request {from}")?;
                 let mut wanted = read_wanted(items).into_iter().flatten();
                 wanted.try_for_each(|wanted| {
-                    let (origin, first) = (Whose(&wanted.origin), wanted.after.saturating_add(1));
+                    let (origin, first) =
+                        (OriginText(&wanted.origin), wanted.after.saturating_add(1));
                     write!(f, "\n  writes of {origin}: {first} to {}", wanted.upto)
                 })
             }
@@ -121,7 +122,7 @@ impl fmt::Display for Dissection<'_> {
                 let Some((head, pieces)) = read_chunk(items) else {
                     return Ok(());
                 };
-                let (session, receiver) = (head.session, Whose(&head.receiver));
+                let (session, receiver) = (head.session, OriginText(&head.receiver));
                 let end = match head.end {
                     replica::ChunkEnd::More => "more follows",
                     replica::ChunkEnd::Pause => "more follows on request",
@@ -129,7 +130,12 @@ impl fmt::Display for Dissection<'_> {
                     replica::ChunkEnd::Synced => "complete, from a synced node",
                 };
                 write!(f, "\n  stream {session} for {receiver}; {end}")?;
-                write!(f, "\n  from {} to {}", At(head.after), At(head.upto))?;
+                write!(
+                    f,
+                    "\n  from {} to {}",
+                    CursorText(head.after),
+                    CursorText(head.upto)
+                )?;
                 pieces.clone().try_for_each(|piece| fmt_piece(&piece, f))
             }
         }
@@ -174,7 +180,7 @@ impl fmt::Display for AnyItem<'_> {
                 write!(
                     f,
                     "\n  writes of {}: versions {} to {}",
-                    Whose(&run.origin),
+                    OriginText(&run.origin),
                     run.after,
                     run.upto
                 )?;
@@ -233,9 +239,9 @@ impl fmt::Display for Hint<'_> {
 }
 
 /// Displays the cursor of a map delta.
-struct At(Cursor);
+struct CursorText(Cursor);
 
-impl fmt::Display for At {
+impl fmt::Display for CursorText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Cursor {
             live_set,
@@ -262,9 +268,9 @@ impl fmt::Display for Ticket {
 }
 
 /// Displays the origin of map writes.
-struct Whose<'a>(&'a Origin);
+struct OriginText<'a>(&'a Origin);
 
-impl fmt::Display for Whose<'_> {
+impl fmt::Display for OriginText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({})", self.0.id, self.0.generation)
     }
@@ -274,11 +280,11 @@ impl fmt::Display for Whose<'_> {
 struct Text<'a>(&'a [u8]);
 
 /// The maximum number of bytes of text to display.
-const SHOWN: usize = 48;
+const MAX_SHOWN_TEXT_BYTES: usize = 48;
 
 impl fmt::Display for Text<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown = self.0.get(..SHOWN).unwrap_or(self.0);
+        let shown = self.0.get(..MAX_SHOWN_TEXT_BYTES).unwrap_or(self.0);
         write!(f, "\"{}\"", shown.escape_ascii())?;
         if shown.len() < self.0.len() {
             write!(f, "… ({} bytes)", self.0.len())?;
@@ -314,7 +320,7 @@ fn fmt_entry(entry: &Entry<'_>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             let mut votes = attribute::decode_votes(value);
             votes.try_for_each(|vote| write!(f, " {}", vote.subject))
         }
-        attribute::BURIED => write!(f, "removed"),
+        attribute::MEMBER_TOMBSTONE => write!(f, "removed"),
         broadcast::OVER => write!(f, "expired broadcasts"),
         _ => match (broadcast::number(key), broadcast::Body::decode(value)) {
             (Some(number), Some(body)) => {
@@ -339,7 +345,9 @@ fn fmt_write(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
 
 fn fmt_told(told: &VectorItem, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     match told {
-        VectorItem::Frontier(origin, upto) => write!(f, "\n  knows {} up to {upto}", Whose(origin)),
+        VectorItem::Frontier(origin, upto) => {
+            write!(f, "\n  knows {} up to {upto}", OriginText(origin))
+        }
         VectorItem::Complete(None, None) => write!(f, "\n  end of version vector"),
         VectorItem::Complete(..) => write!(f, "\n  end of version vector range"),
     }
@@ -350,14 +358,14 @@ fn fmt_piece(piece: &DeltaPiece<'_>, f: &mut fmt::Formatter<'_>) -> fmt::Result 
         DeltaPiece::Live(segment) => write!(
             f,
             "\n  live writes of {} from {} to {}",
-            Whose(&segment.origin),
+            OriginText(&segment.origin),
             segment.after,
             segment.upto
         ),
         DeltaPiece::Died(segment) => write!(
             f,
             "\n  superseded writes of {} from {} to {}",
-            Whose(&segment.origin),
+            OriginText(&segment.origin),
             segment.after,
             segment.upto
         ),
@@ -370,7 +378,7 @@ fn fmt_piece(piece: &DeltaPiece<'_>, f: &mut fmt::Formatter<'_>) -> fmt::Result 
             write!(
                 f,
                 "\n  write of {}: {} bytes at {offset} of {total}",
-                Whose(origin),
+                OriginText(origin),
                 bytes.len()
             )?;
             fmt_write(bytes, f)
@@ -382,13 +390,13 @@ fn fmt_piece(piece: &DeltaPiece<'_>, f: &mut fmt::Formatter<'_>) -> fmt::Result 
         }) => write!(
             f,
             "\n  knows {} up to {frontier}, GC watermark {floor}",
-            Whose(origin)
+            OriginText(origin)
         ),
         DeltaPiece::Pruned { origin, upto } => {
             write!(
                 f,
                 "\n  pruned {}, no live writes up to {upto}",
-                Whose(origin)
+                OriginText(origin)
             )
         }
     }

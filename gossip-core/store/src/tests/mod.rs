@@ -64,7 +64,7 @@ fn a_store_is_open_once_and_for_its_node_alone() {
 }
 
 #[test]
-fn what_is_no_store_is_left_as_it_is() {
+fn a_foreign_file_is_left_untouched() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.redb");
     std::fs::write(&path, "not a store, but a letter").unwrap();
@@ -78,7 +78,7 @@ fn what_is_no_store_is_left_as_it_is() {
 }
 
 #[test]
-fn a_node_is_looked_at_once_in_a_pace_unless_somebody_waits() {
+fn follow_polls_once_per_pace_unless_caught_up() {
     let folder = tempfile::tempdir().unwrap();
     let pace = Duration::from_secs(3600);
     let mut store = Store::open(folder.path().join("a.redb"), pace).unwrap();
@@ -102,7 +102,7 @@ fn a_node_is_looked_at_once_in_a_pace_unless_somebody_waits() {
 }
 
 #[test]
-fn a_file_is_at_most_four_times_as_long_as_what_it_holds_once_it_is_opened_again() {
+fn opening_compacts_to_four_times_the_live_size() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.redb");
     let mut store = Store::open(&path, Duration::ZERO).unwrap();
@@ -153,7 +153,7 @@ fn fail(store: &Store, node: &mut Node) -> String {
 
 #[cfg(unix)]
 #[test]
-fn a_file_that_is_removed_or_replaced_while_it_is_open_is_not_begun_anew() {
+fn a_removed_or_replaced_file_is_not_recreated() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.redb");
     let mut store = Store::open(&path, Duration::ZERO).unwrap();
@@ -172,7 +172,7 @@ fn a_file_that_is_removed_or_replaced_while_it_is_open_is_not_begun_anew() {
 }
 
 #[test]
-fn a_store_that_is_closed_has_written_all_though_somebody_still_holds_it() {
+fn close_flushes_despite_other_references() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.redb");
     let mut store = Store::open(&path, Duration::ZERO).unwrap();

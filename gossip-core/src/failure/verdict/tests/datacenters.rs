@@ -38,7 +38,7 @@ fn votes_of_foreign_bridges_make_a_member_doubtful_and_not_down() {
     let scene = Scene::new(40).elsewhere(20..40).votes([1, 2], 20);
     assert_eq!(scene.verdict(20), Some(Verdict::Doubtful));
     let scene = Scene::new(40).elsewhere(20..40).votes([1, 2], 20);
-    let scene = scene.probes_in_vain(20);
+    let scene = scene.probes_unanswered(20);
     assert_eq!(
         scene.verdict(20),
         Some(Verdict::Doubtful),
@@ -62,16 +62,16 @@ fn votes_of_the_home_datacenter_count_everywhere() {
 fn members_behind_silent_bridges_are_probed_once_all_bridges_are_silent() {
     let two = Scene::new(40)
         .elsewhere(20..40)
-        .probes_in_vain(20)
-        .probes_in_vain(21);
+        .probes_unanswered(20)
+        .probes_unanswered(21);
     assert_eq!(two.evidence().members_to_probe_behind_silent_bridges(), []);
-    let three = two.probes_in_vain(22);
+    let three = two.probes_unanswered(22);
     assert_eq!(
         three.evidence().members_to_probe_behind_silent_bridges(),
         (20..40).map(id).collect::<Vec<_>>()
     );
     // Probed and found silent, they no longer vouch for one another.
-    let all = (23..40).fold(three, Scene::probes_in_vain);
+    let all = (23..40).fold(three, Scene::probes_unanswered);
     assert!((20..40).all(|n| all.verdict(n) == Some(Verdict::Down)));
     assert!((1..20).all(|n| all.verdict(n).is_none()));
 }
@@ -81,24 +81,27 @@ fn a_large_datacenter_is_out_of_reach_once_a_sample_is_silent() {
     let ids = |range: core::ops::Range<u64>| range.map(id).collect::<Vec<_>>();
     let large = || {
         let bridges = 100..103;
-        bridges.fold(Scene::new(300).elsewhere(100..300), Scene::probes_in_vain)
+        bridges.fold(
+            Scene::new(300).elsewhere(100..300),
+            Scene::probes_unanswered,
+        )
     };
     assert_eq!(
         large().evidence().members_to_probe_behind_silent_bridges(),
         ids(100..164)
     );
-    assert_eq!(large().evidence().members_out_of_reach(), []);
-    let sampled = (103..163).fold(large(), Scene::probes_in_vain);
-    assert_eq!(sampled.evidence().members_out_of_reach(), [], "one is left");
-    let sampled = sampled.probes_in_vain(163);
-    assert_eq!(sampled.evidence().members_out_of_reach(), ids(100..300));
+    assert_eq!(large().evidence().unreachable_members(), []);
+    let sampled = (103..163).fold(large(), Scene::probes_unanswered);
+    assert_eq!(sampled.evidence().unreachable_members(), [], "one is left");
+    let sampled = sampled.probes_unanswered(163);
+    assert_eq!(sampled.evidence().unreachable_members(), ids(100..300));
     assert_eq!(
         sampled.evidence().members_to_probe_behind_silent_bridges(),
         [],
         "nobody else need be probed"
     );
     let heard = sampled.hears(290);
-    assert_eq!(heard.evidence().members_out_of_reach(), []);
+    assert_eq!(heard.evidence().unreachable_members(), []);
     assert_eq!(
         heard.evidence().members_to_probe_behind_silent_bridges(),
         ids(100..300),
@@ -161,9 +164,9 @@ fn the_members_of_a_datacenter_out_of_reach_are_not_removed() {
     assert!(voted.evidence().may_be_removed(id(30)));
     let voted_here = down(scene(), 30).votes([1], 30);
     assert!(!voted_here.evidence().may_be_removed(id(30)));
-    let asked = down(scene(), 30).probes_in_vain(30);
+    let asked = down(scene(), 30).probes_unanswered(30);
     assert!(asked.evidence().may_be_removed(id(30)));
-    let all = (20..40).fold(scene(), down).probes_in_vain(30);
+    let all = (20..40).fold(scene(), down).probes_unanswered(30);
     assert!(
         !all.evidence().may_be_removed(id(30)),
         "nobody there is heard"

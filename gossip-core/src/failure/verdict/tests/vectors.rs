@@ -42,7 +42,7 @@ fn verdicts_are_those_of_the_vectors() {
         for (observer, subject) in &votes {
             scene.vote(*observer, *subject);
         }
-        let scene = silent.iter().fold(scene, |scene, id| scene.probes_in_vain(*id));
+        let scene = silent.iter().fold(scene, |scene, id| scene.probes_unanswered(*id));
         let scene = heard.iter().fold(scene, |scene, id| scene.hears(*id));
         let verdicts = scene.evidence().verdicts();
         let verdicts = verdicts.into_iter().map(|(subject, verdict)| {

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn own_writes_are_pushed_applied_and_told() {
+fn local_writes_are_pushed_applied_and_reported() {
     let (mut a, mut b) = pair(|_| ());
     a.put("k", "v");
     assert!(a.context.timers.next().is_some(), "a flush is due");
@@ -46,7 +46,7 @@ fn pushed(side: &mut Side) -> Vec<usize> {
 }
 
 #[test]
-fn an_early_run_is_passed_on_once() {
+fn an_early_batch_is_forwarded_once() {
     let (mut a, mut b) = pair(|_| ());
     b.context.learn(3);
     put_and_push(&mut a, "first");
@@ -59,7 +59,7 @@ fn an_early_run_is_passed_on_once() {
 }
 
 #[test]
-fn after_a_moment_without_runs_another_node_is_told_of_the_latest() {
+fn the_latest_batches_are_advertised_when_idle() {
     let (mut a, mut b) = pair(|_| ());
     a.put("first", "1");
     a.put("second", "2");
@@ -77,7 +77,7 @@ fn after_a_moment_without_runs_another_node_is_told_of_the_latest() {
 }
 
 #[test]
-fn a_push_tells_of_the_runs_that_went_before_it() {
+fn a_push_advertises_preceding_batches() {
     let (mut a, mut b) = pair(|_| ());
     let push = put_and_push(&mut b, "before");
     a.take(b.peer(), &push);
@@ -98,7 +98,7 @@ fn a_push_tells_of_the_runs_that_went_before_it() {
 }
 
 #[test]
-fn runs_of_one_moment_share_datagrams() {
+fn simultaneous_batches_share_datagrams() {
     let (mut a, mut b) = pair(|_| ());
     b.context.learn(3);
     for (key, goes_on) in [("1", true), ("2", false), ("3", false)] {
@@ -113,7 +113,7 @@ fn runs_of_one_moment_share_datagrams() {
 }
 
 #[test]
-fn a_run_that_had_to_be_asked_for_is_passed_on_while_it_is_new() {
+fn a_repaired_batch_is_forwarded_while_fresh() {
     for is_new in [true, false] {
         let (mut a, mut b) = pair(|config| config.push_fanout = 2);
         for other in 3..40 {
@@ -149,7 +149,7 @@ fn a_run_that_had_to_be_asked_for_is_passed_on_while_it_is_new() {
 }
 
 #[test]
-fn while_runs_do_not_come_down_the_first_tree_own_ones_go_down_all() {
+fn loss_on_the_first_tree_enables_all_trees() {
     let (mut a, mut b) = pair(|_| ());
     let trees = |side: &mut Side, key: &str| {
         side.put(key, "value");
@@ -185,7 +185,7 @@ fn while_runs_do_not_come_down_the_first_tree_own_ones_go_down_all() {
 }
 
 #[test]
-fn while_an_answer_comes_in_nothing_of_it_is_asked_for_again() {
+fn a_repair_response_in_progress_defers_new_requests() {
     let (mut a, mut b) = pair(|_| ());
     for n in 0..40 {
         a.put(&n.to_string(), &"v".repeat(300));
@@ -235,7 +235,7 @@ fn on_its_way(writes: u32) -> (Side, Side, Vec<(SocketAddr, Vec<u8>)>) {
 }
 
 #[test]
-fn a_delta_whose_first_chunk_comes_last_is_whole_all_the_same() {
+fn a_delta_completes_if_its_first_chunk_arrives_last() {
     let (a, mut b, chunks) = on_its_way(10);
     assert!(chunks.len() > 3);
     for (_, chunk) in chunks[1..].iter().chain(&chunks[..1]) {
@@ -247,7 +247,7 @@ fn a_delta_whose_first_chunk_comes_last_is_whole_all_the_same() {
 }
 
 #[test]
-fn a_delta_with_a_hole_is_asked_for_again_once_no_part_of_it_comes() {
+fn a_delta_with_a_gap_is_requested_again_when_chunks_stop() {
     let (a, mut b, chunks) = on_its_way(60);
     assert!(chunks.len() >= 16);
     let asks = |b: &mut Side| {

@@ -50,7 +50,7 @@ fn a_full_map_is_emptied_by_deletes_and_filled_anew_at_once() {
 }
 
 #[test]
-fn tombstones_stay_for_their_time_while_there_is_room() {
+fn tombstones_are_kept_for_gc_grace_below_the_limit() {
     let (mut a, _) = pair(|config| config.max_map = 65_536);
     for n in 0..100 {
         a.put(&format!("key/{n}"), "v");

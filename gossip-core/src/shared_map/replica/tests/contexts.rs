@@ -19,7 +19,7 @@ fn a_key_that_hundreds_write_in_turn_stays_small() {
     for (time, at) in (1..400).zip((0..200).cycle()) {
         let next = (at + 1) % 200;
         put(&mut maps[at], time, "k", "v");
-        assert!(context(&maps[at], "k").len() <= put::MAX_CONTEXT);
+        assert!(context(&maps[at], "k").len() <= put::MAX_CONTEXT_DOTS);
         let [from, to] = maps.get_disjoint_mut([at, next]).unwrap();
         learn(to, from);
     }
@@ -31,15 +31,15 @@ fn a_key_that_hundreds_write_in_turn_stays_small() {
 }
 
 #[test]
-fn what_a_context_leaves_out_does_not_come_back() {
+fn a_truncated_context_resurrects_nothing() {
     // d writes, and a, b and c overwrite it in turn. c's context names neither d nor a.
     let mut maps: Vec<Map> = (0..5).map(map).collect();
     for map in &mut maps {
         map.limit_contexts(0);
     }
-    let [a, b, c, d, taker] = maps.get_disjoint_mut([0, 1, 2, 3, 4]).unwrap();
+    let [a, b, c, d, target] = maps.get_disjoint_mut([0, 1, 2, 3, 4]).unwrap();
     put(d, 1, "k", "from d");
-    learn(taker, d);
+    learn(target, d);
     learn(a, d);
     put(a, 2, "k", "from a");
     learn(b, a);
@@ -47,33 +47,33 @@ fn what_a_context_leaves_out_does_not_come_back() {
     learn(c, b);
     put(c, 4, "k", "from c");
     assert_eq!(context(c, "k"), [(b.own(), 1)]);
-    learn(taker, c);
+    learn(target, c);
     assert_eq!(
-        (taker.writes(), get(taker, "k").as_deref()),
+        (target.writes(), get(target, "k").as_deref()),
         (1, Some("from c"))
     );
-    assert_eq!(taker.summary(), c.summary());
+    assert_eq!(target.summary(), c.summary());
 }
 
 #[test]
-fn a_replica_whose_writes_a_live_set_has_dropped_tells_live_sets_itself() {
+fn dropping_writes_by_live_set_raises_the_watermark() {
     // As above, but the receiver knows a's write, and a fourth node knows only d's.
     let mut maps: Vec<Map> = (0..6).map(map).collect();
     for map in &mut maps {
         map.limit_contexts(0);
     }
-    let [a, b, c, d, taker, last] = maps.get_disjoint_mut([0, 1, 2, 3, 4, 5]).unwrap();
+    let [a, b, c, d, target, last] = maps.get_disjoint_mut([0, 1, 2, 3, 4, 5]).unwrap();
     put(d, 1, "k", "from d");
     learn(last, d);
     learn(a, d);
     put(a, 2, "k", "from a");
-    learn(taker, a);
+    learn(target, a);
     learn(b, a);
     put(b, 3, "k", "from b");
     learn(c, b);
     put(c, 4, "k", "from c");
-    learn(taker, c);
-    learn(last, taker);
+    learn(target, c);
+    learn(last, target);
     assert_eq!(
         (last.writes(), get(last, "k").as_deref()),
         (1, Some("from c"))
@@ -117,17 +117,17 @@ fn a_delta_ends_while_its_keys_are_overwritten() {
     for map in &mut *rest {
         learn(map, first);
     }
-    let [giver, other, taker] = rest else {
+    let [source, other, target] = rest else {
         unreachable!()
     };
     // The receiver is disconnected while the others overwrite each other's writes.
     let mut time = 1000;
-    let mut overwrite = |giver: &mut Map, other: &mut Map, n: u64| {
+    let mut overwrite = |source: &mut Map, other: &mut Map, n: u64| {
         for by in [0, 1, 2] {
             time += 1;
             let (map, to) = match by {
-                1 => (&mut *giver, &mut *other),
-                _ => (&mut *other, &mut *giver),
+                1 => (&mut *source, &mut *other),
+                _ => (&mut *other, &mut *source),
             };
             put(map, time, &format!("k{}", n % 100), &"w".repeat(50));
             let mut buffer = Vec::new();
@@ -137,38 +137,38 @@ fn a_delta_ends_while_its_keys_are_overwritten() {
             }
         }
     };
-    while giver.poll_push(1000, 1000, &mut Vec::new()).is_some() {}
+    while source.poll_push(1000, 1000, &mut Vec::new()).is_some() {}
     for n in 0..50 {
-        overwrite(giver, other, n);
+        overwrite(source, other, n);
     }
-    let (me, it) = (taker.own(), giver.own());
+    let (me, it) = (target.own(), source.own());
     let (mut sender, mut receiver) = (DeltaSender::default(), DeltaReceiver::default());
     let mut told = vec![VectorItem::Complete(None, None)];
-    told.extend(taker.frontiers_after(None));
-    let pull = receiver.pull(taker, it);
-    let reply = sender.on_pull(giver, me, &pull, told.into_iter());
+    told.extend(target.frontiers_after(None));
+    let pull = receiver.pull(target, it);
+    let reply = sender.on_pull(source, me, &pull, told.into_iter());
     let session = (me, reply.serve.unwrap());
     let (mut buffer, mut live_sets) = ([0; 800], BTreeSet::new());
     for n in 0.. {
         assert!(n < 100, "the delta ends");
-        overwrite(giver, other, n * 7);
+        overwrite(source, other, n * 7);
         let (len, end) = sender
-            .write_chunk(giver, session, false, &mut buffer)
+            .write_chunk(source, session, false, &mut buffer)
             .unwrap();
         let (head, pieces) = read_chunk(&buffer[..len]).unwrap();
         live_sets.insert(head.upto.live_set);
-        receiver.accept(taker, me, it, &head, pieces, LIMIT);
+        receiver.accept(target, me, it, &head, pieces, LIMIT);
         if end.is_complete() {
             break;
         }
     }
     assert_eq!(live_sets.len(), 1, "the live set is made once");
-    assert_eq!(taker.summary(), giver.summary());
+    assert_eq!(target.summary(), source.summary());
     let held = |map: &Map| -> BTreeSet<(Origin, u64)> {
         map.held()
             .map(|(origin, write)| (origin, write.version))
             .collect()
     };
-    assert_eq!(held(taker), held(giver));
-    taker.check();
+    assert_eq!(held(target), held(source));
+    target.check();
 }

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_node_that_was_away_longer_than_the_grace_time_brings_nothing_back() {
+fn an_absence_beyond_gc_grace_resurrects_nothing() {
     let (mut a, mut b) = (map(1), map(2));
     put(&mut a, 50, "user/123", "old");
     meet(&mut a, &mut b);
@@ -15,7 +15,7 @@ fn a_node_that_was_away_longer_than_the_grace_time_brings_nothing_back() {
 }
 
 #[test]
-fn a_replica_that_drops_a_collected_tombstone_raises_its_floor() {
+fn dropping_a_collected_tombstone_raises_the_watermark() {
     let (mut a, mut b, mut c) = (map(1), map(2), map(3));
     put(&mut a, 50, "k", "old");
     put(&mut b, 60, "other", "v");
@@ -55,7 +55,7 @@ fn a_write_after_a_collected_delete_does_not_hide_what_the_delete_had_replaced()
 /// A context covers an origin up to a version, but a superseding tombstone must spare the siblings
 /// that the origin keeps.
 #[test]
-fn a_tombstone_that_takes_the_place_of_another_leaves_what_that_ones_origin_keeps() {
+fn a_superseding_tombstone_spares_kept_siblings() {
     let (mut a, mut b, mut c) = (map(1), map(2), map(3));
     keep(&mut a, 180, "k", "kept");
     put(&mut b, 50, "k", "old");
@@ -115,7 +115,7 @@ fn replicas_that_knew_different_amounts_of_a_departed_node_agree_when_its_log_is
 }
 
 #[test]
-fn a_member_whose_log_was_pruned_by_mistake_loses_nothing_and_brings_nothing_back() {
+fn pruning_a_live_members_log_loses_and_resurrects_nothing() {
     let (mut a, mut b) = (map(1), map(2));
     put(&mut b, 40, "deleted", "v");
     meet(&mut a, &mut b);
@@ -223,7 +223,7 @@ fn the_writes_of_a_departed_node_stay() {
 }
 
 #[test]
-fn a_member_that_was_away_for_longer_than_others_remember_drops_what_they_dropped() {
+fn a_returning_member_drops_writes_of_forgotten_origins() {
     let (mut a, mut b, mut c) = (map(1), map(2), map(3));
     put(&mut c, 40, "of c", "v");
     put(&mut b, 50, "k", "old");
@@ -332,79 +332,79 @@ fn a_value_that_expires_half_way_does_not_halt_its_delta() {
 
 /// The receiver treats a log at or below the prune stamp as forgotten if the live set omits it.
 #[test]
-fn a_live_set_that_was_begun_is_told_to_the_end_though_the_taker_needs_it_no_more() {
-    let [mut giver, mut taker, mut third] =
+fn a_started_live_set_is_completed_even_if_no_longer_needed() {
+    let [mut source, mut target, mut third] =
         [1, 2, 3].map(|id| Map::new(origin(id, 5_000), "", 1000));
     for id in 10..50 {
         let mut writer = map(id);
         put(&mut writer, 100, &format!("k{id}"), "v");
-        learn(&mut giver, &writer);
+        learn(&mut source, &writer);
     }
-    giver.pruned_origins.raise(Generation::new(at(2)));
+    source.pruned_origins.raise(Generation::new(at(2)));
     put(&mut third, 6_000, "deleted", "v");
-    learn(&mut giver, &third);
-    learn(&mut taker, &giver);
+    learn(&mut source, &third);
+    learn(&mut target, &source);
     delete(&mut third, 6_001, "deleted");
-    learn(&mut giver, &third);
-    collect(&mut giver, 7_000);
+    learn(&mut source, &third);
+    collect(&mut source, 7_000);
 
     let mut stream = Stream::default();
-    let chunk = stream.ask(&taker, &giver, table(&taker));
-    assert_eq!(stream.take(&mut taker, &giver, &chunk), ChunkOutcome::Ask);
+    let chunk = stream.ask(&target, &source, table(&target));
+    assert_eq!(stream.take(&mut target, &source, &chunk), ChunkOutcome::Ask);
     // The receiver passes the GC watermark through another peer, and advertises that.
-    learn(&mut taker, &third);
+    learn(&mut target, &third);
     put(&mut third, 7_001, "new", "v");
-    learn(&mut giver, &third);
-    let chunk = stream.ask(&taker, &giver, table(&taker));
-    stream.finish(&mut taker, &giver, chunk);
-    assert!(get(&taker, "new").is_some());
+    learn(&mut source, &third);
+    let chunk = stream.ask(&target, &source, table(&target));
+    stream.finish(&mut target, &source, chunk);
+    assert!(get(&target, "new").is_some());
     for id in 10..50 {
-        assert!(get(&taker, &format!("k{id}")).is_some(), "k{id}");
+        assert!(get(&target, &format!("k{id}")).is_some(), "k{id}");
     }
 }
 
 /// Each request with frontiers starts a session, and each session builds its own live set.
 #[test]
-fn two_live_sets_for_one_request_are_not_taken_for_one() {
-    let (mut giver, mut taker) = (map(1), map(2));
+fn live_sets_of_a_duplicated_request_are_not_mixed() {
+    let (mut source, mut target) = (map(1), map(2));
     for n in 0..300 {
-        put(&mut giver, 2 * n, &format!("k{n}"), "v");
-        put(&mut giver, 2 * n + 1, "hot", "v");
+        put(&mut source, 2 * n, &format!("k{n}"), "v");
+        put(&mut source, 2 * n + 1, "hot", "v");
     }
-    learn(&mut taker, &giver);
-    put(&mut giver, 1_000, "deleted", "v");
-    delete(&mut giver, 1_001, "deleted");
-    collect(&mut giver, 2_000);
+    learn(&mut target, &source);
+    put(&mut source, 1_000, "deleted", "v");
+    delete(&mut source, 1_001, "deleted");
+    collect(&mut source, 2_000);
 
     let mut stream = Stream::default();
-    let chunk = stream.ask(&taker, &giver, table(&taker));
-    assert_eq!(stream.take(&mut taker, &giver, &chunk), ChunkOutcome::Ask);
+    let chunk = stream.ask(&target, &source, table(&target));
+    assert_eq!(stream.take(&mut target, &source, &chunk), ChunkOutcome::Ask);
     // The next request is duplicated, and only the first response arrives.
-    let chunk = stream.ask(&taker, &giver, table(&taker));
-    put(&mut giver, 2_001, "k0", "again");
-    stream.ask(&taker, &giver, table(&taker));
-    stream.finish(&mut taker, &giver, chunk);
+    let chunk = stream.ask(&target, &source, table(&target));
+    put(&mut source, 2_001, "k0", "again");
+    stream.ask(&target, &source, table(&target));
+    stream.finish(&mut target, &source, chunk);
     for n in 0..300 {
-        assert!(get(&taker, &format!("k{n}")).is_some(), "k{n}");
+        assert!(get(&target, &format!("k{n}")).is_some(), "k{n}");
     }
 }
 
 #[test]
-fn a_live_set_that_is_made_anew_takes_the_room_of_the_one_before() {
-    let (mut giver, mut taker) = (map(1), map(2));
+fn a_rebuilt_live_set_frees_the_previous_one() {
+    let (mut source, mut target) = (map(1), map(2));
     for id in 10..50 {
         let mut writer = map(id);
         put(&mut writer, 100, &format!("k{id}"), "v");
-        learn(&mut giver, &writer);
+        learn(&mut source, &writer);
     }
-    put(&mut giver, 1_000, "deleted", "v");
-    learn(&mut taker, &giver);
-    delete(&mut giver, 1_001, "deleted");
-    collect(&mut giver, 2_000);
+    put(&mut source, 1_000, "deleted", "v");
+    learn(&mut target, &source);
+    delete(&mut source, 1_001, "deleted");
+    collect(&mut source, 2_000);
     let mut stream = Stream::default();
     let waiting = [(); 5].map(|()| {
-        let chunk = stream.ask(&taker, &giver, table(&taker));
-        assert_eq!(stream.take(&mut taker, &giver, &chunk), ChunkOutcome::Ask);
+        let chunk = stream.ask(&target, &source, table(&target));
+        assert_eq!(stream.take(&mut target, &source, &chunk), ChunkOutcome::Ask);
         stream.receiver.bytes()
     });
     assert_eq!(waiting, [waiting[0]; 5]);
@@ -424,29 +424,29 @@ struct Stream {
 }
 
 impl Stream {
-    fn ask(&mut self, taker: &Map, giver: &Map, told: Vec<VectorItem>) -> Vec<u8> {
-        let pull = self.receiver.pull(taker, giver.own());
-        let reply = (self.sender).on_pull(giver, taker.own(), &pull, told.into_iter());
-        let (session, mut chunk) = ((taker.own(), reply.serve.unwrap()), vec![0; 300]);
-        let written = self.sender.write_chunk(giver, session, true, &mut chunk);
+    fn ask(&mut self, target: &Map, source: &Map, told: Vec<VectorItem>) -> Vec<u8> {
+        let pull = self.receiver.pull(target, source.own());
+        let reply = (self.sender).on_pull(source, target.own(), &pull, told.into_iter());
+        let (session, mut chunk) = ((target.own(), reply.serve.unwrap()), vec![0; 300]);
+        let written = self.sender.write_chunk(source, session, true, &mut chunk);
         chunk.truncate(written.unwrap().0);
         chunk
     }
 
-    fn take(&mut self, taker: &mut Map, giver: &Map, chunk: &[u8]) -> ChunkOutcome {
+    fn take(&mut self, target: &mut Map, source: &Map, chunk: &[u8]) -> ChunkOutcome {
         let (head, pieces) = read_chunk(chunk).unwrap();
-        let (me, it) = (taker.own(), giver.own());
-        self.receiver.accept(taker, me, it, &head, pieces, LIMIT)
+        let (me, it) = (target.own(), source.own());
+        self.receiver.accept(target, me, it, &head, pieces, LIMIT)
     }
 
     /// Accepts this chunk, then requests and accepts the rest of the delta.
-    fn finish(&mut self, taker: &mut Map, giver: &Map, mut chunk: Vec<u8>) {
+    fn finish(&mut self, target: &mut Map, source: &Map, mut chunk: Vec<u8>) {
         for _ in 0..100 {
-            match self.take(taker, giver, &chunk) {
+            match self.take(target, source, &chunk) {
                 ChunkOutcome::Applied { .. } => return,
                 outcome => assert_eq!(outcome, ChunkOutcome::Ask),
             }
-            chunk = self.ask(taker, giver, Vec::new());
+            chunk = self.ask(target, source, Vec::new());
         }
         panic!("the delta does not end");
     }

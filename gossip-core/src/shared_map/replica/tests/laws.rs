@@ -134,7 +134,7 @@ proptest! {
     }
 
     #[test]
-    fn a_delta_brings_what_the_whole_would_bring(mut maps in pasts()) {
+    fn a_delta_is_equivalent_to_a_full_transfer(mut maps in pasts()) {
         let whole = merged(&[&maps[0], &maps[1]], 1300);
         let [to, from] = maps.get_disjoint_mut([0, 1]).unwrap();
         learn(to, from);
@@ -196,7 +196,7 @@ proptest! {
 }
 
 #[test]
-fn a_delta_goes_on_though_its_taker_tells_of_later_states_meanwhile() {
+fn a_delta_continues_while_its_receiver_advertises_newer_states() {
     for ask in [true, false] {
         let (mut a, mut b) = (map(1), map(2));
         for n in 0..50 {

@@ -42,14 +42,14 @@ fn churn(members: u64, keys: u64) -> Map {
 }
 
 #[test]
-fn memory_follows_what_lives_whatever_comes_and_goes() {
+fn memory_follows_live_data_under_churn() {
     churn(2_000, 2);
 }
 
 /// On demand, and best with `--release`: 10,000 members and 100,000 keys.
 #[test]
 #[ignore = "a while: cargo test --release -p gossip-core --lib memory_follows -- --include-ignored"]
-fn memory_follows_what_lives_with_ten_thousand_members_and_a_hundred_thousand_keys() {
+fn memory_follows_live_data_at_scale() {
     let a = churn(10_000, 10);
     std::println!(
         "logs {}, ghosts {}, graves {}, writes {}, bytes {}",
@@ -63,7 +63,7 @@ fn memory_follows_what_lives_with_ten_thousand_members_and_a_hundred_thousand_ke
 
 /// Tombstones that hide values must stay, but do not block the early collection of others.
 #[test]
-fn tombstones_that_have_to_stay_stand_in_no_others_way() {
+fn hiding_tombstones_do_not_block_early_collection() {
     let (mut a, mut b) = (map(1), map(2));
     for n in 0..4200 {
         put(&mut b, 50, &format!("hidden {n}"), "v");

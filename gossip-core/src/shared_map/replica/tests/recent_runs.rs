@@ -59,7 +59,7 @@ fn chain(writes: usize) -> (Vec<Sent>, Map) {
 }
 
 #[test]
-fn runs_that_have_seen_parts_of_each_other_are_applied() {
+fn mutually_dependent_batches_are_applied() {
     let (mut a, mut b, mut c) = (map(1), map(2), map(3));
     put(&mut a, 1, "k", "a1");
     learn(&mut b, &a);
@@ -86,36 +86,36 @@ fn runs_that_have_seen_parts_of_each_other_are_applied() {
 }
 
 #[test]
-fn an_early_run_is_applied_the_moment_that_what_it_waits_for_is_known() {
+fn an_early_batch_is_applied_when_its_dependency_arrives() {
     let (sent, truth) = chain(6);
-    let (mut taker, mut runs) = (map(9), RecentRuns::default());
+    let (mut target, mut runs) = (map(9), RecentRuns::default());
     for run in sent.iter().rev() {
-        assert!(taker.summary() != truth.summary());
-        let taken = runs.take(&mut taker, &run.run(), Some(0));
+        assert!(target.summary() != truth.summary());
+        let taken = runs.take(&mut target, &run.run(), Some(0));
         assert!(taken.is_first, "it is passed on, early or not");
         // The first two batches have no dependencies.
         let is_early = run.after > 0 || run.origin == origin(3, 1);
         assert_eq!(matches!(taken.pushed, Pushed::Early(..)), is_early);
-        runs.check(&taker);
+        runs.check(&target);
     }
-    assert_eq!(taker.summary(), truth.summary());
+    assert_eq!(target.summary(), truth.summary());
     assert!(!runs.has_early());
-    let again = runs.take(&mut taker, &sent[0].run(), Some(0));
+    let again = runs.take(&mut target, &sent[0].run(), Some(0));
     assert!(!again.is_first, "it has come down this tree before");
-    assert!(runs.take(&mut taker, &sent[0].run(), Some(1)).is_first);
+    assert!(runs.take(&mut target, &sent[0].run(), Some(1)).is_first);
 }
 
 #[test]
-fn what_is_missing_is_named_exactly() {
+fn missing_ranges_are_exact() {
     let mut writer = map(1);
     let mut sent = Vec::new();
     for n in 1..=9 {
         put(&mut writer, n, "k", "v");
         sent.append(&mut pushed(&mut writer, 1000));
     }
-    let (mut taker, mut runs) = (map(9), RecentRuns::default());
+    let (mut target, mut runs) = (map(9), RecentRuns::default());
     for n in [0, 3, 4, 7] {
-        runs.take(&mut taker, &sent[n].run(), None);
+        runs.take(&mut target, &sent[n].run(), None);
     }
     let origin = writer.own();
     let hole = |after, upto| Wanted {
@@ -123,32 +123,32 @@ fn what_is_missing_is_named_exactly() {
         after,
         upto,
     };
-    assert_eq!(runs.missing(&taker), [hole(1, 3), hole(5, 7)]);
-    assert!(runs.note_told(&taker, origin, 9));
-    assert_eq!(runs.missing(&taker), [hole(1, 3), hole(5, 7), hole(8, 9)]);
-    assert!(!runs.note_told(&taker, origin, 1), "that is known");
+    assert_eq!(runs.missing(&target), [hole(1, 3), hole(5, 7)]);
+    assert!(runs.note_told(&target, origin, 9));
+    assert_eq!(runs.missing(&target), [hole(1, 3), hole(5, 7), hole(8, 9)]);
+    assert!(!runs.note_told(&target, origin, 1), "that is known");
     for n in [1, 2, 5, 6, 8] {
-        runs.take(&mut taker, &sent[n].run(), None);
+        runs.take(&mut target, &sent[n].run(), None);
     }
-    assert_eq!(runs.missing(&taker), []);
-    assert_eq!(taker.summary(), writer.summary());
+    assert_eq!(runs.missing(&target), []);
+    assert_eq!(target.summary(), writer.summary());
 }
 
 #[test]
-fn a_peer_gets_the_runs_that_it_asks_for_and_dead_writes_with_them() {
+fn requested_batches_include_dead_writes() {
     let (mut writer, mut other) = (map(1), map(2));
     put(&mut writer, 1, "k", "first");
     let first = pushed(&mut writer, 1000);
     other.apply_push(&first[0].run());
     put(&mut other, 2, "k", "second");
     let second = pushed(&mut other, 1000);
-    let (mut taker, mut runs) = (map(9), RecentRuns::default());
+    let (mut target, mut runs) = (map(9), RecentRuns::default());
     let mut kept = RecentRuns::default();
     kept.keep_own(&first[0].run());
     writer.apply_push(&second[0].run());
-    runs.take(&mut taker, &second[0].run(), None);
+    runs.take(&mut target, &second[0].run(), None);
     let mut buffer = [0; 100];
-    let len = write_wanted(&runs.missing(&taker), &mut buffer);
+    let len = write_wanted(&runs.missing(&target), &mut buffer);
     let answer: Vec<Sent> = read_wanted(&buffer[..len])
         .unwrap()
         .flat_map(|wanted| kept.holding(wanted))
@@ -160,9 +160,9 @@ fn a_peer_gets_the_runs_that_it_asks_for_and_dead_writes_with_them() {
         })
         .collect();
     assert_eq!(answer.len(), 1);
-    runs.take(&mut taker, &answer[0].run(), None);
-    assert_eq!(get(&taker, "k").unwrap(), "second");
-    assert_eq!(taker.summary(), writer.summary());
+    runs.take(&mut target, &answer[0].run(), None);
+    assert_eq!(get(&target, "k").unwrap(), "second");
+    assert_eq!(target.summary(), writer.summary());
 }
 
 #[test]
@@ -181,8 +181,8 @@ fn a_write_that_another_writer_has_replaced_is_pushed_all_the_same() {
 }
 
 #[test]
-fn early_runs_that_never_fit_are_bounded_and_dropped_in_time() {
-    let (mut taker, mut runs) = (map(9), RecentRuns::default());
+fn early_batches_are_bounded_and_expire() {
+    let (mut target, mut runs) = (map(9), RecentRuns::default());
     let mut writer = map(1);
     put(&mut writer, 1, "k", &"v".repeat(900));
     let sent = pushed(&mut writer, 2000).remove(0);
@@ -196,67 +196,67 @@ fn early_runs_that_never_fit_are_bounded_and_dropped_in_time() {
             upto: 8,
             ..sent.clone()
         };
-        runs.take(&mut taker, &forged.run(), Some(0));
+        runs.take(&mut target, &forged.run(), Some(0));
     }
     assert!(runs.bytes() <= 1 << 20 && runs.early_bytes() <= 1 << 19);
-    runs.check(&taker);
+    runs.check(&target);
     assert!(
-        runs.take(&mut taker, &sent.run(), Some(0)).is_first,
+        runs.take(&mut target, &sent.run(), Some(0)).is_first,
         "others find room"
     );
     for _ in 0..17 {
-        runs.begin_round(&mut taker);
+        runs.begin_round(&mut target);
     }
-    assert_eq!((runs.bytes(), runs.missing(&taker).len()), (0, 0));
-    runs.check(&taker);
+    assert_eq!((runs.bytes(), runs.missing(&target).len()), (0, 0));
+    runs.check(&target);
 }
 
 #[test]
-fn an_early_run_is_not_told_of_and_once_dropped_is_not_asked_for_again() {
-    let (mut taker, mut runs) = (map(9), RecentRuns::default());
+fn an_early_batch_is_not_advertised_or_requested_after_expiry() {
+    let (mut target, mut runs) = (map(9), RecentRuns::default());
     let (sent, _) = chain(3);
     let (applied, early) = (&sent[1], &sent[2]);
-    runs.take(&mut taker, &applied.run(), Some(0));
-    assert!(runs.note_told(&taker, early.origin, early.upto));
-    runs.take(&mut taker, &early.run(), Some(0));
+    runs.take(&mut target, &applied.run(), Some(0));
+    assert!(runs.note_told(&target, early.origin, early.upto));
+    runs.take(&mut target, &early.run(), Some(0));
     assert!(runs.has_early());
     assert_eq!(runs.last_of_next(None), Some((applied.origin, 1)));
     assert_eq!(runs.last_of_next(Some(applied.origin)), None);
     // Its dependency never arrives. Peers that fetched the batch later hold it for longer, so
     // requesting it again would keep it circulating forever.
     for _ in 0..17 {
-        runs.begin_round(&mut taker);
+        runs.begin_round(&mut target);
     }
-    assert_eq!(runs.missing(&taker), []);
-    runs.check(&taker);
+    assert_eq!(runs.missing(&target), []);
+    runs.check(&target);
 }
 
 #[test]
-fn an_early_run_is_tried_again_after_a_delta_and_in_each_round() {
+fn an_early_batch_is_retried_after_a_delta_and_each_round() {
     for is_told in [true, false] {
         let (sent, truth) = chain(6);
-        let (mut taker, mut runs) = (map(9), RecentRuns::default());
-        runs.take(&mut taker, &sent[5].run(), None);
+        let (mut target, mut runs) = (map(9), RecentRuns::default());
+        runs.take(&mut target, &sent[5].run(), None);
         let mut other = map(8);
         for run in &sent[..5] {
             other.apply_push(&run.run());
         }
-        learn(&mut taker, &other);
+        learn(&mut target, &other);
         assert!(runs.has_early());
         if is_told {
-            runs.release_all(&mut taker);
+            runs.release_all(&mut target);
         } else {
-            runs.begin_round(&mut taker);
+            runs.begin_round(&mut target);
         }
-        assert_eq!(taker.summary(), truth.summary());
-        runs.check(&taker);
+        assert_eq!(target.summary(), truth.summary());
+        runs.check(&target);
     }
 }
 
 proptest! {
     /// Under any loss, duplication and reordering, repair requests deliver every batch.
     #[test]
-    fn asking_for_what_is_missing_ends_with_everything(
+    fn repair_requests_deliver_every_batch(
         order in proptest::collection::vec(0..40_usize, 0..80),
     ) {
         let (sent, truth) = chain(40);
@@ -264,24 +264,24 @@ proptest! {
         for run in &sent {
             kept.keep_own(&run.run());
         }
-        let (mut taker, mut runs) = (map(9), RecentRuns::default());
+        let (mut target, mut runs) = (map(9), RecentRuns::default());
         for n in order {
-            runs.take(&mut taker, &sent[n].run(), Some(0));
-            runs.check(&taker);
+            runs.take(&mut target, &sent[n].run(), Some(0));
+            runs.check(&target);
         }
         for run in &sent {
-            runs.note_told(&taker, run.origin, run.upto);
+            runs.note_told(&target, run.origin, run.upto);
         }
         for _ in 0..3 {
-            for wanted in runs.missing(&taker) {
+            for wanted in runs.missing(&target) {
                 for run in kept.holding(wanted) {
-                    runs.take(&mut taker, &run, None);
+                    runs.take(&mut target, &run, None);
                 }
             }
-            runs.check(&taker);
+            runs.check(&target);
         }
-        prop_assert_eq!(taker.summary(), truth.summary());
+        prop_assert_eq!(target.summary(), truth.summary());
         prop_assert!(!runs.has_early());
-        taker.check();
+        target.check();
     }
 }

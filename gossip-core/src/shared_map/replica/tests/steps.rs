@@ -258,7 +258,7 @@ fn reads_and_counters_survive_moving_the_own_log_in_steps() {
 }
 
 #[test]
-fn a_run_that_arrives_during_a_merge_is_applied_after_it() {
+fn a_batch_received_during_a_merge_is_applied_afterwards() {
     let (rng, time) = (&mut ChaCha8Rng::seed_from_u64(1), &mut 10);
     let (Observed { mut map, .. }, mut sender) = diverged(rng, time);
     assert!(!receive_from(&mut map, &sender));

@@ -11,8 +11,8 @@ use crate::rng::{below, chance};
 
 const SEEDS: u64 = 500;
 
-const GIVER: usize = 0;
-const TAKER: usize = 1;
+const SENDER_REPLICA: usize = 0;
+const RECEIVER_REPLICA: usize = 1;
 const THIRD: usize = 2;
 
 /// Keys below `DEPARTED` were first written by departed nodes, and the others by the sender.
@@ -25,8 +25,8 @@ const ACTS: [fn(&mut World); 14] = [
     |world| world.requests.push(world.request(false)),
     |world| world.requests.push(world.request(true)),
     |world| {
-        let (taker, asks) = (&world.maps[TAKER], chance(&mut world.rng, 1, 2));
-        (world.requests).push((taker.summary().to_pull(asks), table(taker)));
+        let (target, asks) = (&world.maps[RECEIVER_REPLICA], chance(&mut world.rng, 1, 2));
+        (world.requests).push((target.summary().to_pull(asks), table(target)));
     },
     // A request or a chunk arrives.
     |world| {
@@ -49,7 +49,7 @@ const ACTS: [fn(&mut World); 14] = [
     |world| {
         let request = world.request(true);
         let first = world.serve(&request, 1);
-        world.write_any(GIVER);
+        world.write_any(SENDER_REPLICA);
         let second = world.serve(&request, 1);
         world.chunks.extend(second);
         for chunk in first {
@@ -59,17 +59,21 @@ const ACTS: [fn(&mut World); 14] = [
     // New nodes send requests, which evict the sender's sessions.
     |world| {
         for id in (100..).take(5 + below(&mut world.rng, 4)) {
-            let (giver, pull) = (&world.maps[GIVER], map(id).pull(true));
-            (world.sender).on_pull(giver, origin(id, 5_000), &pull, core::iter::empty());
+            let (source, pull) = (&world.maps[SENDER_REPLICA], map(id).pull(true));
+            (world.sender).on_pull(source, origin(id, 5_000), &pull, core::iter::empty());
         }
     },
-    |world| world.write_any(GIVER),
+    |world| world.write_any(SENDER_REPLICA),
     |world| world.write_any(THIRD),
     |world| tidy(&mut world.maps[below(&mut world.rng, 3)], world.time),
     // Complete deltas travel between other pairs of replicas.
-    |world| world.learn(TAKER, THIRD),
+    |world| world.learn(RECEIVER_REPLICA, THIRD),
     |world| {
-        let ways = [(GIVER, THIRD), (THIRD, GIVER), (GIVER, TAKER)];
+        let ways = [
+            (SENDER_REPLICA, THIRD),
+            (THIRD, SENDER_REPLICA),
+            (SENDER_REPLICA, RECEIVER_REPLICA),
+        ];
         let (to, from) = ways[below(&mut world.rng, ways.len())];
         world.learn(to, from);
     },
@@ -131,19 +135,19 @@ impl World {
             let mut writer = Map::new(origin(id, id), "", 0);
             put(&mut writer, 100, &format!("k{n}"), "old");
             world.model.insert(format!("k{n}"), Some("old".into()));
-            learn(&mut world.maps[GIVER], &writer);
+            learn(&mut world.maps[SENDER_REPLICA], &writer);
         }
         // Every other version of the sender's log is dead, so its live set takes three segments.
         for n in (DEPARTED..KEYS)
             .flat_map(|n| [n, KEYS])
             .chain([9, 12, 15, 18])
         {
-            world.write(GIVER, n, true);
+            world.write(SENDER_REPLICA, n, true);
         }
-        tidy(&mut world.maps[GIVER], world.time);
-        world.learn(THIRD, GIVER);
-        world.learn(TAKER, GIVER);
-        assert!(world.maps[TAKER].summary().prune_stamp > Generation::ZERO);
+        tidy(&mut world.maps[SENDER_REPLICA], world.time);
+        world.learn(THIRD, SENDER_REPLICA);
+        world.learn(RECEIVER_REPLICA, SENDER_REPLICA);
+        assert!(world.maps[RECEIVER_REPLICA].summary().prune_stamp > Generation::ZERO);
         world
     }
 
@@ -172,23 +176,29 @@ impl World {
     }
 
     fn request(&self, tells: bool) -> Request {
-        let taker = &self.maps[TAKER];
-        let told = if tells { table(taker) } else { Vec::new() };
-        (self.receiver.pull(taker, self.maps[GIVER].own()), told)
+        let target = &self.maps[RECEIVER_REPLICA];
+        let told = if tells { table(target) } else { Vec::new() };
+        (
+            self.receiver.pull(target, self.maps[SENDER_REPLICA].own()),
+            told,
+        )
     }
 
     /// Answers a request with at most `window` chunks.
     fn serve(&mut self, (pull, told): &Request, window: usize) -> Vec<Vec<u8>> {
-        let (giver, taker) = (&self.maps[GIVER], self.maps[TAKER].own());
+        let (source, target) = (
+            &self.maps[SENDER_REPLICA],
+            self.maps[RECEIVER_REPLICA].own(),
+        );
         let reply = self
             .sender
-            .on_pull(giver, taker, pull, told.iter().copied());
+            .on_pull(source, target, pull, told.iter().copied());
         let (mut chunks, mut serve) = (Vec::new(), reply.serve);
         while let Some(number) = serve {
             let (mut chunk, last) = ([0; 300], chunks.len() + 1 == window);
             let written = self
                 .sender
-                .write_chunk(giver, (taker, number), last, &mut chunk);
+                .write_chunk(source, (target, number), last, &mut chunk);
             let (len, end) = written.unwrap();
             chunks.push(chunk[..len].to_vec());
             serve = serve.filter(|_| end == ChunkEnd::More);
@@ -199,9 +209,9 @@ impl World {
     /// Delivers a chunk, and returns whether it was accepted.
     fn take(&mut self, chunk: &[u8]) -> bool {
         let (head, pieces) = read_chunk(chunk).unwrap();
-        let [giver, taker, _] = &mut self.maps;
-        let (me, it) = (taker.own(), giver.own());
-        match self.receiver.accept(taker, me, it, &head, pieces, LIMIT) {
+        let [source, target, _] = &mut self.maps;
+        let (me, it) = (target.own(), source.own());
+        match self.receiver.accept(target, me, it, &head, pieces, LIMIT) {
             ChunkOutcome::Applied { own, .. } => assert_eq!(own, OwnLog::Sound),
             ChunkOutcome::Kept | ChunkOutcome::Ask => {}
             ChunkOutcome::Elsewhere | ChunkOutcome::Outdated => return false,
@@ -222,11 +232,11 @@ impl World {
         for _ in 0..4 {
             self.write_any(THIRD);
         }
-        self.learn(GIVER, THIRD);
-        tidy(&mut self.maps[GIVER], self.time);
+        self.learn(SENDER_REPLICA, THIRD);
+        tidy(&mut self.maps[SENDER_REPLICA], self.time);
         if chance(&mut self.rng, 1, 8) {
             // Or the receiver is new, and misses everything.
-            self.maps[TAKER] = Map::new(origin(4, 5_000), "", 0);
+            self.maps[RECEIVER_REPLICA] = Map::new(origin(4, 5_000), "", 0);
         }
         self.round_trip(true);
         // Each seed has its own mix of actions, because one action may mask a bug that another
@@ -243,22 +253,22 @@ impl World {
         };
         assert!((0..500).any(ends), "the delta ends");
         for _ in 0..3 {
-            for other in [TAKER, THIRD] {
-                self.learn(GIVER, other);
-                self.learn(other, GIVER);
+            for other in [RECEIVER_REPLICA, THIRD] {
+                self.learn(SENDER_REPLICA, other);
+                self.learn(other, SENDER_REPLICA);
             }
         }
         for (who, map) in self.maps.iter().enumerate() {
             for (text, value) in &self.model {
                 assert_eq!(&get(map, text), value, "{text} at replica {who}");
             }
-            assert_eq!(map.summary(), self.maps[GIVER].summary());
+            assert_eq!(map.summary(), self.maps[SENDER_REPLICA].summary());
         }
     }
 }
 
 #[test]
-fn whatever_happens_in_the_midst_of_a_long_live_set_all_read_the_last_writes() {
+fn replicas_converge_under_interference_with_a_long_live_set() {
     let world = World::new();
     for seed in 0..SEEDS {
         let play = std::panic::AssertUnwindSafe(|| world.clone().play(seed));
