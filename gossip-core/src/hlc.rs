@@ -84,23 +84,19 @@ pub(crate) struct TooFarAhead {
     pub(crate) ahead: Duration,
 }
 
-/// Issues increasing stamps. See the [module](self).
-///
-/// It extrapolates the wall clock from its last reading, using the monotonic clock.
+/// The wall clock, extrapolated from its last reading with the monotonic clock.
 #[derive(Clone, Debug)]
-pub(crate) struct Clock {
+pub(crate) struct WallClock {
     base: UnixTime,
     base_at: Instant,
-    last: Stamp,
     max_skew: Duration,
 }
 
-impl Clock {
+impl WallClock {
     pub(crate) fn new(now: Instant, wall: UnixTime, max_skew: Duration) -> Self {
         Self {
             base: wall,
             base_at: now,
-            last: Stamp::ZERO,
             max_skew,
         }
     }
@@ -116,11 +112,24 @@ impl Clock {
         self.base.saturating_add(now.saturating_since(self.base_at))
     }
 
+    /// The greatest stamp that is accepted from a peer.
+    pub(crate) fn limit(&self, now: Instant) -> Stamp {
+        Stamp::at(self.wall(now).saturating_add(self.max_skew))
+    }
+}
+
+/// Issues increasing stamps. See the [module](self).
+#[derive(Clone, Debug, Default)]
+pub(crate) struct HybridClock {
+    last: Stamp,
+}
+
+impl HybridClock {
     /// Issues the first stamp of a process. `counter` must differ between starts, because two
     /// processes may start within the same millisecond or the same tick of a coarse clock.
-    pub(crate) fn start(&mut self, now: Instant, counter: u16) -> Stamp {
+    pub(crate) fn start(&mut self, clock: &WallClock, now: Instant, counter: u16) -> Stamp {
         debug_assert_eq!(self.last, Stamp::ZERO, "this is the first");
-        self.last = Stamp(Stamp::at(self.wall(now)).to_bits() | u64::from(counter));
+        self.last = Stamp(Stamp::at(clock.wall(now)).to_bits() | u64::from(counter));
         self.last
     }
 
@@ -132,41 +141,41 @@ impl Clock {
     }
 
     /// The stamp that [`tick`](Self::tick) would issue.
-    pub(crate) fn next(&self, now: Instant) -> Stamp {
-        Stamp::at(self.wall(now)).max(self.last.next())
+    pub(crate) fn next(&self, clock: &WallClock, now: Instant) -> Stamp {
+        Stamp::at(clock.wall(now)).max(self.last.next())
     }
 
     /// Issues a stamp that is greater than all earlier ones.
-    pub(crate) fn tick(&mut self, now: Instant) -> Stamp {
+    pub(crate) fn tick(&mut self, clock: &WallClock, now: Instant) -> Stamp {
         let before = self.last;
-        self.last = self.next(now);
+        self.last = self.next(clock, now);
         // Stamps repeat only if the wall clock has reached the year 10889.
         debug_assert!(self.last > before || before.to_bits() == u64::MAX);
         self.last
     }
 
-    /// The greatest stamp that is accepted from a peer.
-    pub(crate) fn limit(&self, now: Instant) -> Stamp {
-        Stamp::at(self.wall(now).saturating_add(self.max_skew))
-    }
-
     /// Whether the latest stamp is more than `max_clock_skew` ahead of the wall clock, which means
     /// that the wall clock was ahead and has been corrected.
-    pub(crate) fn ran_ahead(&self, now: Instant) -> bool {
-        self.last > self.limit(now)
+    pub(crate) fn ran_ahead(&self, clock: &WallClock, now: Instant) -> bool {
+        self.last > clock.limit(now)
     }
 
     /// Resets to the wall clock. Later stamps may be less than those issued or observed before.
-    pub(crate) fn begin_anew(&mut self, now: Instant) {
-        self.last = Stamp::at(self.wall(now));
+    pub(crate) fn begin_anew(&mut self, clock: &WallClock, now: Instant) {
+        self.last = Stamp::at(clock.wall(now));
     }
 
     /// Observes a peer's stamp, so that later stamps exceed it. Rejects one that is too far in the
     /// future, which would drag this clock along.
-    pub(crate) fn observe(&mut self, now: Instant, stamp: Stamp) -> Result<(), TooFarAhead> {
-        let wall = self.wall(now).as_millis();
+    pub(crate) fn observe(
+        &mut self,
+        clock: &WallClock,
+        now: Instant,
+        stamp: Stamp,
+    ) -> Result<(), TooFarAhead> {
+        let wall = clock.wall(now).as_millis();
         let ahead = Duration::from_millis(stamp.time().as_millis().saturating_sub(wall));
-        if ahead > self.max_skew {
+        if ahead > clock.max_skew {
             return Err(TooFarAhead { ahead });
         }
         self.last = self.last.max(stamp);
@@ -180,39 +189,40 @@ mod tests {
 
     const SKEW: Duration = Duration::from_secs(60);
 
-    fn clock(millis: u64) -> Clock {
-        Clock::new(Instant::ORIGIN, UnixTime::from_millis(millis), SKEW)
+    fn clock(millis: u64) -> (WallClock, HybridClock) {
+        let wall = WallClock::new(Instant::ORIGIN, UnixTime::from_millis(millis), SKEW);
+        (wall, HybridClock::default())
     }
 
     #[test]
     fn stamps_rise_even_if_the_wall_clock_stands_still_or_steps_back() {
-        let mut clock = clock(1_000);
-        let first = clock.tick(Instant::ORIGIN);
-        let second = clock.tick(Instant::ORIGIN);
-        clock.set(Instant::ORIGIN, UnixTime::from_millis(10));
-        let third = clock.tick(Instant::ORIGIN);
+        let (mut wall, mut clock) = clock(1_000);
+        let first = clock.tick(&wall, Instant::ORIGIN);
+        let second = clock.tick(&wall, Instant::ORIGIN);
+        wall.set(Instant::ORIGIN, UnixTime::from_millis(10));
+        let third = clock.tick(&wall, Instant::ORIGIN);
         assert!(first < second && second < third);
         assert_eq!(third.time().as_millis(), 1_000);
     }
 
     #[test]
     fn a_stamp_is_greater_than_those_observed() {
-        let mut clock = clock(1_000);
+        let (wall, mut clock) = clock(1_000);
         let seen = Stamp::at(UnixTime::from_millis(5_000));
-        clock.observe(Instant::ORIGIN, seen).unwrap();
-        assert!(clock.tick(Instant::ORIGIN) > seen);
+        clock.observe(&wall, Instant::ORIGIN, seen).unwrap();
+        assert!(clock.tick(&wall, Instant::ORIGIN) > seen);
     }
 
     #[test]
     fn a_stamp_from_the_far_future_is_refused_and_changes_nothing() {
-        let mut clock = clock(1_000);
+        let (wall, mut clock) = clock(1_000);
         let far = Stamp::at(UnixTime::from_millis(1_000 + 60_001));
-        let refused = clock.observe(Instant::ORIGIN, far).unwrap_err();
+        let refused = clock.observe(&wall, Instant::ORIGIN, far).unwrap_err();
         assert_eq!(refused.ahead, Duration::from_millis(60_001));
-        assert!(clock.tick(Instant::ORIGIN) < far);
+        assert!(clock.tick(&wall, Instant::ORIGIN) < far);
         assert!(
             clock
-                .observe(Instant::ORIGIN, Stamp::from_bits(u64::MAX))
+                .observe(&wall, Instant::ORIGIN, Stamp::from_bits(u64::MAX))
                 .is_err()
         );
     }

@@ -141,6 +141,7 @@ extern crate std;
 
 #[cfg(feature = "std")]
 pub mod adapter;
+mod clock_skew;
 mod command;
 mod config;
 mod context;
@@ -155,6 +156,7 @@ pub mod map;
 mod membership;
 mod metrics;
 mod node;
+mod path_mtu;
 pub mod placement;
 #[cfg(feature = "serde")]
 mod public_form;

@@ -509,9 +509,8 @@ fn position(number: u32) -> usize {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-    use std::format;
     use std::string::ToString;
-    use std::vec;
+    use std::{format, vec};
 
     use proptest::prelude::*;
 

@@ -8,7 +8,6 @@ use core::net::SocketAddr;
 
 use smallvec::SmallVec;
 
-use super::paths::PathProbe;
 use crate::identity::NodeId;
 use crate::membership::Region;
 use crate::membership::segment::Delegation;
@@ -55,6 +54,15 @@ pub(crate) enum Outgoing {
     /// A query request or response.
     #[cfg(feature = "queries")]
     Query(QueryOutgoing),
+}
+
+/// A probe to be sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PathProbe {
+    pub(crate) to: SocketAddr,
+    pub(crate) token: u32,
+    /// The size of the datagram. 0 means as small as possible.
+    pub(crate) len: usize,
 }
 
 impl Outgoing {

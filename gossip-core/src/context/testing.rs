@@ -6,11 +6,13 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 use siphasher::sip::SipHasher13;
 
-use super::{Context, Parts};
+use super::{Effects, Env, Members};
+use crate::clock_skew::ClockSkew;
 use crate::config::Config;
-use crate::hlc::{Clock, Stamp};
+use crate::hlc::{HybridClock, Stamp, WallClock};
 use crate::identity::{Generation, NodeId};
 use crate::membership::{Table, Told};
+use crate::path_mtu::PathMtu;
 use crate::state::attribute::{ADDRESS, Declared, STATUS, encode_address};
 use crate::state::log::Log;
 use crate::state::table_hash::HashKey;
@@ -32,26 +34,41 @@ pub(crate) fn address(number: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], number))
 }
 
+/// Everything that a node passes to its components.
+pub(crate) struct Context {
+    pub(crate) env: Env,
+    pub(crate) members: Members,
+    pub(crate) clocks: ClockSkew,
+    pub(crate) path_mtu: PathMtu,
+    pub(crate) effects: Effects,
+}
+
 /// The context of a node that is up and knows nobody.
 pub(crate) fn context(change: impl FnOnce(&mut Config)) -> Context {
     let mut config = Config::lan();
     change(&mut config);
-    let mut clock = Clock::new(Instant::ORIGIN, WALL, config.max_clock_skew);
-    let generation = Generation::new(clock.tick(Instant::ORIGIN));
+    let clock = WallClock::new(Instant::ORIGIN, WALL, config.max_clock_skew);
+    let mut hlc = HybridClock::default();
+    let generation = Generation::new(hlc.tick(&clock, Instant::ORIGIN));
     let index = SipHasher13::new_with_keys(1, 2);
     let mut table = Table::new(HashKey::of("test"), index, usize::from(config.bridges));
     table.ensure(OWN, Instant::ORIGIN);
     table.change_log(OWN, |log| *log = log_of(generation, 1, Declared::Up));
-    Context::new(Parts {
-        config,
-        own: OWN,
-        generation,
-        address: address(1),
-        now: Instant::ORIGIN,
-        clock,
-        rng: ChaCha8Rng::seed_from_u64(1),
-        table,
-    })
+    Context {
+        env: Env {
+            config,
+            own_id: OWN,
+            generation,
+            incarnation_start: generation,
+            address: address(1),
+            now: Instant::ORIGIN,
+            clock,
+        },
+        members: Members::new(table),
+        clocks: ClockSkew::default(),
+        path_mtu: PathMtu::default(),
+        effects: Effects::new(ChaCha8Rng::seed_from_u64(1), hlc),
+    }
 }
 
 /// The log of a member with the address of this number.
@@ -72,8 +89,14 @@ impl Context {
     pub(crate) fn learn(&mut self, number: u16) -> NodeId {
         let id = NodeId::from_u64(u64::from(number));
         let log = log_of(generation(), number, Declared::Up);
-        self.table.apply(id, self.now, &log.claim_after(0));
-        self.table.get_mut(id).expect("it is known now").told = Told::Up;
+        self.members
+            .table
+            .apply(id, self.env.now, &log.claim_after(0));
+        self.members
+            .table
+            .get_mut(id)
+            .expect("it is known now")
+            .told = Told::Up;
         id
     }
 }

@@ -7,7 +7,7 @@
 
 use core::time::Duration;
 
-use crate::context::Context;
+use crate::context::{Effects, Env, Members};
 use crate::identity::NodeId;
 use crate::membership::peers::sample;
 use crate::membership::{MemberState, Record};
@@ -59,14 +59,14 @@ impl Default for Asking {
 
 impl Asking {
     /// Records a request to a peer.
-    pub(crate) fn note_asked(&mut self, context: &Context, to: NodeId) {
-        self.last = Some((to, context.now));
-        self.note_missed(context);
+    pub(crate) fn note_asked(&mut self, env: &Env, to: NodeId) {
+        self.last = Some((to, env.now));
+        self.note_missed(env);
     }
 
     /// Records that this node or a peer is missing data.
-    pub(crate) fn note_missed(&mut self, context: &Context) {
-        self.telling = context.in_intervals(PIGGYBACK_INTERVALS);
+    pub(crate) fn note_missed(&mut self, env: &Env) {
+        self.telling = env.in_intervals(PIGGYBACK_INTERVALS);
     }
 
     /// Whether data was missed recently.
@@ -76,12 +76,12 @@ impl Asking {
 
     /// Updates the RTT estimate from a response. One that takes an interval or more is not a
     /// sample.
-    pub(crate) fn on_answer(&mut self, context: &Context, from: NodeId) {
+    pub(crate) fn on_answer(&mut self, env: &Env, from: NodeId) {
         let Some((_, at)) = self.last.take_if(|(to, _)| *to == from) else {
             return;
         };
-        let rtt = context.now.saturating_since(at);
-        if rtt < context.config.interval {
+        let rtt = env.now.saturating_since(at);
+        if rtt < env.config.interval {
             let smooth = part(self.rtt.saturating_mul(7).saturating_add(rtt), 8);
             self.rtt = smooth.max(MIN_REPAIR_RTT);
         }
@@ -94,12 +94,12 @@ impl Asking {
     }
 
     /// Returns when to retry after `tries` attempts. Requests sent together are retried together.
-    pub(crate) fn next(&self, context: &Context, tries: u32) -> Instant {
+    pub(crate) fn next(&self, env: &Env, tries: u32) -> Instant {
         let doublings = tries.div_euclid(TRIES);
         let pause = self.rtt.saturating_mul(2);
         let pause = pause.saturating_mul(1_u32.checked_shl(doublings).unwrap_or(u32::MAX));
-        let pause = pause.min(context.intervals(MAX_REPAIR_BACKOFF_INTERVALS));
-        context.now.saturating_add(pause)
+        let pause = pause.min(env.intervals(MAX_REPAIR_BACKOFF_INTERVALS));
+        env.now.saturating_add(pause)
     }
 }
 
@@ -109,16 +109,17 @@ pub(crate) fn earliest(now: Instant) -> Instant {
 }
 
 /// Selects a random other live member of the local datacenter.
-pub(crate) fn any_other(context: &mut Context) -> Option<NodeId> {
-    let live = context.table.home(context.own).live();
-    let drawn = sample(live, context.own, 1, &mut context.rng);
+pub(crate) fn any_other(env: &Env, members: &Members, effects: &mut Effects) -> Option<NodeId> {
+    let live = members.table.home(env.own_id).live();
+    let drawn = sample(live, env.own_id, 1, &mut effects.rng);
     drawn.first().copied()
 }
 
 /// Selects the peer for an attempt: first the node that revealed the gap, then `other`, and every
 /// third time the writer.
 pub(crate) fn whom(
-    context: &Context,
+    env: &Env,
+    members: &Members,
     tries: u32,
     shown_by: NodeId,
     writer: NodeId,
@@ -129,10 +130,9 @@ pub(crate) fn whom(
         _ if tries.is_multiple_of(3) => Some(writer),
         _ => None,
     };
-    let lives =
-        |record: &&Record| record.condition == MemberState::Live && record.id != context.own;
+    let lives = |record: &&Record| record.condition == MemberState::Live && record.id != env.own_id;
     let is_reachable = |id: &NodeId| {
-        let record = context.table.get(*id).filter(lives);
+        let record = members.table.get(*id).filter(lives);
         record.and_then(Record::address).is_some()
     };
     let named = named.filter(is_reachable);
@@ -151,16 +151,16 @@ mod tests {
     fn the_pace_follows_round_trips_and_no_late_answer() {
         let mut context = context(|_| ());
         let mut asking = Asking::default();
-        asking.note_asked(&context, MEMBER);
-        context.now = at(5);
-        asking.on_answer(&context, OTHER);
+        asking.note_asked(&context.env, MEMBER);
+        context.env.now = at(5);
+        asking.on_answer(&context.env, OTHER);
         assert_eq!(asking.rtt, INITIAL_REPAIR_RTT, "it was not asked");
-        asking.on_answer(&context, MEMBER);
+        asking.on_answer(&context.env, MEMBER);
         assert!(asking.rtt < INITIAL_REPAIR_RTT);
         let quick = asking.rtt;
-        asking.note_asked(&context, MEMBER);
-        context.now = context.in_intervals(1);
-        asking.on_answer(&context, MEMBER);
+        asking.note_asked(&context.env, MEMBER);
+        context.env.now = context.env.in_intervals(1);
+        asking.on_answer(&context.env, MEMBER);
         assert_eq!(asking.rtt, quick, "that is no answer");
     }
 
@@ -169,15 +169,15 @@ mod tests {
         let context = context(|_| ());
         let asking = Asking::default();
         let pause = |tries| {
-            let next = asking.next(&context, tries);
-            next.saturating_since(context.now)
+            let next = asking.next(&context.env, tries);
+            next.saturating_since(context.env.now)
         };
         for (tries, trips) in [(0, 2), (7, 2), (8, 4), (23, 8), (24, 16)] {
             assert_eq!(pause(tries), INITIAL_REPAIR_RTT * trips, "{tries}");
         }
         assert_eq!(
             pause(u32::MAX),
-            context.intervals(MAX_REPAIR_BACKOFF_INTERVALS)
+            context.env.intervals(MAX_REPAIR_BACKOFF_INTERVALS)
         );
     }
 
@@ -185,10 +185,22 @@ mod tests {
     fn repair_asks_the_sender_first_and_the_writer_every_third_time() {
         let mut context = context(|_| ());
         let (by, writer, other) = (context.learn(2), context.learn(3), context.learn(4));
-        let asked = |tries| whom(&context, tries, by, writer, Some(other));
+        let asked = |tries| {
+            whom(
+                &context.env,
+                &context.members,
+                tries,
+                by,
+                writer,
+                Some(other),
+            )
+        };
         let expected = [by, other, other, writer, other, other, writer].map(Some);
         assert_eq!([0, 1, 2, 3, 4, 5, 6].map(asked), expected);
-        let own = context.own;
-        assert_eq!(whom(&context, 0, own, writer, Some(other)), Some(other));
+        let own = context.env.own_id;
+        assert_eq!(
+            whom(&context.env, &context.members, 0, own, writer, Some(other)),
+            Some(other)
+        );
     }
 }

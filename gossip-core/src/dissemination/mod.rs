@@ -22,7 +22,7 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
-use crate::context::{Context, News, Outgoing, Timer};
+use crate::context::{Effects, Env, Members, News, Outgoing, Timer};
 use crate::failure::votes::Votes;
 use crate::identity::{Generation, NodeId};
 use crate::membership::peers::handovers;
@@ -103,34 +103,47 @@ impl Push {
     ///
     /// A joining node defers its writes until it is up (P8e). If `uses_single_tree`, they use one tree,
     /// and anti-entropy repairs any misses (P8g).
-    pub(crate) fn flush(&mut self, context: &mut Context, votes: &Votes, uses_single_tree: bool) {
-        let (_, frontier) = context.known(context.own);
-        if !context.joins() {
+    pub(crate) fn flush(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+        uses_single_tree: bool,
+    ) {
+        let (_, frontier) = members.known(env.own_id);
+        if !members.is_joining(env) {
             let after = core::mem::replace(&mut self.pushed, frontier);
-            if context.is_eager() && after < frontier {
+            if env.is_eager() && after < frontier {
                 let trees = if uses_single_tree {
                     1
                 } else {
-                    context.config.push_trees
+                    env.config.push_trees
                 };
-                self.push_after(context, after, trees);
+                self.push_after(env, members, effects, after, trees);
             }
         }
-        self.pass_on(context, votes);
+        self.pass_on(env, members, effects, votes);
     }
 
     /// Pushes the latest entry of this node's log, even if it was pushed before.
-    pub(crate) fn push_latest(&mut self, context: &mut Context, votes: &Votes) {
-        let (_, frontier) = context.known(context.own);
+    pub(crate) fn push_latest(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+    ) {
+        let (_, frontier) = members.known(env.own_id);
         self.pushed = frontier;
-        let trees = context.config.push_trees;
-        self.push_after(context, frontier.saturating_sub(1), trees);
-        self.pass_on(context, votes);
+        let trees = env.config.push_trees;
+        self.push_after(env, members, effects, frontier.saturating_sub(1), trees);
+        self.pass_on(env, members, effects, votes);
     }
 
     /// Records a peer that answered this node while it is joining, and can announce it to others.
-    pub(crate) fn note_acquaintance(&mut self, context: &Context, id: NodeId) {
-        if !context.joins() || self.acquaintances.contains(&id) {
+    pub(crate) fn note_acquaintance(&mut self, env: &Env, members: &Members, id: NodeId) {
+        if !members.is_joining(env) || self.acquaintances.contains(&id) {
             return;
         }
         if self.acquaintances.len() >= MAX_ANNOUNCERS {
@@ -146,34 +159,41 @@ impl Push {
 
     /// Pushes this node's entries above `after` down `trees` trees. A new node delegates each tree
     /// to a peer that knows it, because others would reject a push from an unknown sender (P8f).
-    fn push_after(&mut self, context: &mut Context, after: u64, trees: u8) {
-        let own = context.own;
+    fn push_after(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        after: u64,
+        trees: u8,
+    ) {
+        let own = env.own_id;
         let mut acquaintances = core::mem::take(&mut self.acquaintances);
-        let here = context.table.home(own).live();
+        let here = members.table.home(own).live();
         acquaintances.retain(|id| here.binary_search(id).is_ok());
         let mut acquaintances = acquaintances.iter().cycle();
         let news = [(own, after)];
         for tree in 0..trees {
             let Some(to) = acquaintances.next() else {
-                self.relay.add(context.now, tree, Segment::ALL, news);
+                self.relay.add(env.now, tree, Segment::ALL, news);
                 continue;
             };
-            send(context, tree, all_of_it(*to), &news);
+            send(effects, tree, all_of_it(*to), &news);
         }
-        for (tree, delegation) in hand_over(context) {
-            send(context, tree, delegation, &news);
+        for (tree, delegation) in hand_over(env, members, effects) {
+            send(effects, tree, delegation, &news);
         }
     }
 
     /// Forwards all queued updates.
-    fn pass_on(&mut self, context: &mut Context, votes: &Votes) {
-        let now = context.now;
+    fn pass_on(&mut self, env: &Env, members: &Members, effects: &mut Effects, votes: &Votes) {
+        let now = env.now;
         while let Some(batch) = self.relay.take(now) {
             let tree = batch.tree;
             let news = merged(&batch.news);
-            let Division { delegations, own } = split(context, votes, tree, batch.segment);
+            let Division { delegations, own } = split(env, members, votes, tree, batch.segment);
             for delegation in delegations {
-                send(context, tree, delegation, &news);
+                send(effects, tree, delegation, &news);
             }
             if let Some(segment) = own {
                 self.relay.add(now, tree, segment, news);
@@ -184,61 +204,79 @@ impl Push {
     /// Forwards an applied push to the segment that was delegated to this node.
     pub(crate) fn on_push(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
         votes: &Votes,
         head: PushHead,
         arrived: Arrived,
     ) {
         let Arrived { news, early } = arrived;
         for (origin, after) in &news {
-            for delegation in hand_on(context, *origin, head.tree) {
-                send(context, head.tree, delegation, &[(*origin, *after)]);
+            for delegation in hand_on(env, members, effects, *origin, head.tree) {
+                send(effects, head.tree, delegation, &[(*origin, *after)]);
             }
         }
-        let live = context.table.home(context.own).live();
-        let served = head.segment.is_empty_but_for(context.own, live);
-        if served || !context.is_eager() {
+        let live = members.table.home(env.own_id).live();
+        let served = head.segment.is_empty_but_for(env.own_id, live);
+        if served || !env.is_eager() {
             return;
         }
         self.early.extend(early);
         let excess = self.early.len().saturating_sub(MAX_EARLY_DELTAS);
         self.early.drain(..excess);
         if !news.is_empty() {
-            self.serve(context, votes, head.tree, head.segment, &news);
+            self.serve(env, members, effects, votes, head.tree, head.segment, &news);
         }
     }
 
     /// Forwards the waiting deltas whose gaps have been repaired.
-    pub(crate) fn serve_early(&mut self, context: &mut Context, votes: &Votes) {
-        let is_known = |early: &mut Early| context.known(early.origin) >= early.known;
+    pub(crate) fn serve_early(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+    ) {
+        let is_known = |early: &mut Early| members.known(early.origin) >= early.known;
         let known: SmallVec<[Early; 4]> = self.early.extract_if(.., is_known).collect();
         for early in known {
             let news = [(early.origin, early.after)];
-            self.serve(context, votes, early.tree, early.segment, &news);
+            self.serve(
+                env,
+                members,
+                effects,
+                votes,
+                early.tree,
+                early.segment,
+                &news,
+            );
         }
     }
 
     /// Queues updates for a segment, and forwards them now or after a short coalescing delay.
     fn serve(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
         votes: &Votes,
         tree: u8,
         segment: Segment,
         news: &[(NodeId, u64)],
     ) {
         let news = news.iter().copied();
-        let is_enough = self.relay.add(context.now, tree, segment, news) >= MAX_COALESCED_UPDATES;
-        match self.relay.due().filter(|due| *due > context.now) {
-            Some(due) if !is_enough => context.timers.advance(Timer::Flush, due),
-            _ => self.pass_on(context, votes),
+        let is_enough = self.relay.add(env.now, tree, segment, news) >= MAX_COALESCED_UPDATES;
+        match self.relay.due().filter(|due| *due > env.now) {
+            Some(due) if !is_enough => effects.timers.advance(Timer::Flush, due),
+            _ => self.pass_on(env, members, effects, votes),
         }
     }
 }
 
 /// Queues a push to the delegate of a segment.
-fn send(context: &mut Context, tree: u8, delegation: Delegation, news: &[(NodeId, u64)]) {
-    context.send(Outgoing::Push {
+fn send(effects: &mut Effects, tree: u8, delegation: Delegation, news: &[(NodeId, u64)]) {
+    effects.send(Outgoing::Push {
         tree,
         delegation,
         news: News::from_slice(news),
@@ -261,14 +299,15 @@ fn merged(news: &[(NodeId, u64)]) -> News {
 /// if it changed the log, or if it is the origin's latest update and was not yet forwarded in this
 /// tree. An update is thus forwarded once per tree.
 pub(crate) fn note_served(
-    context: &mut Context,
+    env: &Env,
+    members: &mut Members,
     tree: u8,
     delta: &Delta<'_>,
     is_new: bool,
 ) -> bool {
     let bit = 1_u8.checked_shl(u32::from(tree)).unwrap_or(0);
-    let own = context.own;
-    let Some(record) = context.table.get_mut(delta.origin) else {
+    let own = env.own_id;
+    let Some(record) = members.table.get_mut(delta.origin) else {
         return false;
     };
     let known = record.log.known();
@@ -281,9 +320,13 @@ pub(crate) fn note_served(
 }
 
 /// Selects the bridges of other datacenters that forward this node's writes down their own trees.
-pub(crate) fn hand_over(context: &mut Context) -> impl Iterator<Item = (u8, Delegation)> + use<> {
-    let trees = context.config.push_trees;
-    let handovers = handovers(&context.table, context.own, trees, &mut context.rng);
+pub(crate) fn hand_over(
+    env: &Env,
+    members: &Members,
+    effects: &mut Effects,
+) -> impl Iterator<Item = (u8, Delegation)> + use<> {
+    let trees = env.config.push_trees;
+    let handovers = handovers(&members.table, env.own_id, trees, &mut effects.rng);
     handovers
         .into_iter()
         .map(move |(tree, to)| (tree, all_of_it(to)))
@@ -300,11 +343,13 @@ const fn all_of_it(to: NodeId) -> Delegation {
 /// Selects the remote bridges to which this node forwards the write of a local member that does not
 /// cross datacenters. The configured bridges divide the trees among themselves (D1a).
 pub(crate) fn hand_on(
-    context: &mut Context,
+    env: &Env,
+    members: &Members,
+    effects: &mut Effects,
     origin: NodeId,
     tree: u8,
 ) -> SmallVec<[Delegation; 4]> {
-    let (table, own) = (&context.table, context.own);
+    let (table, own) = (&members.table, env.own_id);
     let (datacenter, datacenters) = (table.datacenter_of(own), table.datacenters());
     if table.datacenter_of(origin) != datacenter || datacenters.may_cross(datacenter, origin) {
         return SmallVec::new();
@@ -314,31 +359,37 @@ pub(crate) fn hand_on(
     if turn.and_then(|turn| bridges.get(turn)) != Some(&own) {
         return SmallVec::new();
     }
-    let all = hand_over(context).filter(|(of, _)| *of == tree);
+    let all = hand_over(env, members, effects).filter(|(of, _)| *of == tree);
     all.map(|(_, delegation)| delegation).collect()
 }
 
 /// Divides a segment of a tree among its members. A member with votes against it is not a delegate
 /// if there is an alternative (P9).
-pub(crate) fn split(context: &Context, votes: &Votes, tree: u8, segment: Segment) -> Division {
-    let fanout = usize::from(context.config.push_fanout);
-    let live = context.table.home(context.own).live();
+pub(crate) fn split(
+    env: &Env,
+    members: &Members,
+    votes: &Votes,
+    tree: u8,
+    segment: Segment,
+) -> Division {
+    let fanout = usize::from(env.config.push_fanout);
+    let live = members.table.home(env.own_id).live();
     divide(
         live,
-        context.own,
+        env.own_id,
         segment,
         fanout,
-        tree_of(context, tree),
-        |id| votes.has_any_against(&context.table, id),
+        tree_of(env, tree),
+        |id| votes.has_any_against(&members.table, id),
     )
 }
 
 /// Returns the push tree `number` for the current wall-clock interval. Delegates change every
 /// interval to spread the load. Clock skew only makes nodes choose different delegates, so that
 /// fewer updates share datagrams.
-fn tree_of(context: &Context, number: u8) -> Tree {
-    let interval = context.config.interval.as_millis().max(1);
-    let wall = u128::from(context.clock.wall(context.now).as_millis());
+fn tree_of(env: &Env, number: u8) -> Tree {
+    let interval = env.config.interval.as_millis().max(1);
+    let wall = u128::from(env.clock.wall(env.now).as_millis());
     let interval = wall.checked_div(interval).unwrap_or(0);
     Tree {
         number,
@@ -348,20 +399,20 @@ fn tree_of(context: &Context, number: u8) -> Tree {
 
 /// The segment that this node serves in a tree, whichever node starts the push.
 #[cfg(feature = "map")]
-pub(crate) fn served(context: &Context, tree: u8) -> Option<Segment> {
-    let live = context.table.home(context.own).live();
-    let fanout = usize::from(context.config.push_fanout);
-    segment::served(live, context.own, fanout, tree_of(context, tree))
+pub(crate) fn served(env: &Env, members: &Members, tree: u8) -> Option<Segment> {
+    let live = members.table.home(env.own_id).live();
+    let fanout = usize::from(env.config.push_fanout);
+    segment::served(live, env.own_id, fanout, tree_of(env, tree))
 }
 
 /// The member to which this node advertises its latest updates. It changes every interval, and each
 /// member hears from exactly one other as far as tables and clocks agree.
 #[cfg(feature = "map")]
-pub(crate) fn listener(context: &Context) -> Option<NodeId> {
-    let live = context.table.home(context.own).live();
+pub(crate) fn listener(env: &Env, members: &Members) -> Option<NodeId> {
+    let live = members.table.home(env.own_id).live();
     let others = live.len().checked_sub(1).filter(|others| *others > 0)?;
-    let own = live.partition_point(|id| *id < context.own);
-    let at = own.saturating_add(tree_of(context, 0).distance(others));
+    let own = live.partition_point(|id| *id < env.own_id);
+    let at = own.saturating_add(tree_of(env, 0).distance(others));
     let wrapped = at.checked_sub(live.len()).unwrap_or(at);
     live.get(wrapped).copied()
 }

@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use super::asking::{
     ADVERTISED_NEWEST, ADVERTISED_ROTATING, Asking, GRACE, MESSAGES, any_other, earliest, whom,
 };
-use crate::context::{Answer, Context, Outgoing, Planned, Timer};
+use crate::context::{Answer, Effects, Env, Members, Outgoing, Planned, Timer};
 use crate::identity::{Generation, NodeId};
 use crate::sync::leg::{LAST_EXCHANGE_STEP, MAX_STEP_DATAGRAMS};
 use crate::time::Instant;
@@ -47,12 +47,14 @@ impl PushRepair {
     /// behind.
     pub(crate) fn note(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
         origin: NodeId,
         known: (Generation, u64),
         shown_by: NodeId,
     ) {
-        if origin == context.own || context.known(origin) >= known {
+        if origin == env.own_id || members.known(origin) >= known {
             return;
         }
         if let Some(missing) = self.missing.iter_mut().find(|log| log.origin == origin) {
@@ -62,7 +64,7 @@ impl PushRepair {
         if self.missing.len() >= MAX_MISSING_LOGS {
             return;
         }
-        let next = context.now.saturating_add(GRACE);
+        let next = env.now.saturating_add(GRACE);
         self.missing.push(Missing {
             origin,
             known,
@@ -70,16 +72,16 @@ impl PushRepair {
             tries: 0,
             next,
         });
-        context.timers.advance(Timer::Missing, next);
+        effects.timers.advance(Timer::Missing, next);
     }
 
     /// Selects the logs whose summaries a push carries (P8b).
-    pub(crate) fn tell(&mut self, context: &Context) -> SmallVec<[NodeId; 4]> {
+    pub(crate) fn tell(&mut self, env: &Env, members: &Members) -> SmallVec<[NodeId; 4]> {
         let mut told = SmallVec::new();
-        if !self.asking.has_missed(context.now) {
+        if !self.asking.has_missed(env.now) {
             return told;
         }
-        let fresh = || context.changed_within(PUSH_SUMMARY_INTERVALS);
+        let fresh = || members.changed_within(env, PUSH_SUMMARY_INTERVALS);
         told.extend(fresh().take(ADVERTISED_NEWEST));
         let others = fresh().count().saturating_sub(ADVERTISED_NEWEST);
         for _ in 0..ADVERTISED_ROTATING.min(others) {
@@ -90,16 +92,16 @@ impl PushRepair {
     }
 
     /// Sends the requests that are due.
-    pub(crate) fn on_due(&mut self, context: &mut Context) {
-        let now = context.now;
+    pub(crate) fn on_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        let now = env.now;
         self.missing.retain(|log| {
-            log.tries < MAX_LOG_REPAIR_ATTEMPTS && context.known(log.origin) < log.known
+            log.tries < MAX_LOG_REPAIR_ATTEMPTS && members.known(log.origin) < log.known
         });
-        let other = any_other(context);
+        let other = any_other(env, members, effects);
         let mut requests: Vec<(NodeId, Vec<Planned>)> = Vec::new();
         for log in self.missing.iter_mut().filter(|log| log.next <= now) {
-            log.next = self.asking.next(context, log.tries);
-            let to = whom(context, log.tries, log.shown_by, log.origin, other);
+            log.next = self.asking.next(env, log.tries);
+            let to = whom(env, members, log.tries, log.shown_by, log.origin, other);
             log.tries = log.tries.saturating_add(1);
             let Some(to) = to else { continue };
             let want = Planned::Want(log.origin);
@@ -111,18 +113,18 @@ impl PushRepair {
             }
         }
         for (to, plan) in requests {
-            self.asking.note_asked(context, to);
+            self.asking.note_asked(env, to);
             let request = Answer::unasked(
                 to,
                 LAST_EXCHANGE_STEP.saturating_sub(1),
                 plan,
                 MAX_STEP_DATAGRAMS,
             );
-            context.send(Outgoing::Answer(request));
+            effects.send(Outgoing::Answer(request));
         }
         let next = self.missing.iter().map(|log| log.next).min();
         let next = next.map(|next| next.max(earliest(now)));
-        context.timers.set(Timer::Missing, next);
+        effects.timers.set(Timer::Missing, next);
     }
 }
 
@@ -130,12 +132,13 @@ impl PushRepair {
 mod tests {
     use super::*;
     use crate::context::Receiver;
-    use crate::context::testing::{at, context, generation, log_of};
+    use crate::context::testing::{Context, at, context, generation, log_of};
     use crate::state::attribute::Declared;
 
     /// The receivers and plans of the queued requests.
     fn asked(context: &mut Context) -> Vec<(Receiver, Vec<Planned>)> {
         let asked = context
+            .effects
             .drain_messages()
             .filter_map(|message| match message {
                 Outgoing::Answer(answer) => Some((answer.to, answer.plan)),
@@ -149,20 +152,51 @@ mod tests {
         let mut context = context(|_| ());
         let (by, origin, other) = (context.learn(2), context.learn(3), context.learn(4));
         let mut repair = PushRepair::default();
-        repair.note(&mut context, origin, (generation(), 2), by);
-        let own = context.own;
-        repair.note(&mut context, own, (generation(), 9), by);
+        repair.note(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            origin,
+            (generation(), 2),
+            by,
+        );
+        let own = context.env.own_id;
+        repair.note(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            own,
+            (generation(), 9),
+            by,
+        );
         assert!(repair.missing.is_empty(), "nothing is missing");
-        repair.note(&mut context, origin, (generation(), 3), by);
-        repair.note(&mut context, other, (generation(), 3), by);
-        context.now = at(14);
-        repair.on_due(&mut context);
+        repair.note(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            origin,
+            (generation(), 3),
+            by,
+        );
+        repair.note(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            other,
+            (generation(), 3),
+            by,
+        );
+        context.env.now = at(14);
+        repair.on_due(&context.env, &context.members, &mut context.effects);
         assert_eq!(asked(&mut context), []);
         let mut log = log_of(generation(), 4, Declared::Up);
         log.write(1, b"k", Some(b"v"));
-        context.table.apply(other, context.now, &log.claim_after(0));
-        context.now = at(15);
-        repair.on_due(&mut context);
+        context
+            .members
+            .table
+            .apply(other, context.env.now, &log.claim_after(0));
+        context.env.now = at(15);
+        repair.on_due(&context.env, &context.members, &mut context.effects);
         let want = Vec::from([Planned::Want(origin)]);
         assert_eq!(asked(&mut context), [(Receiver::Member(by), want)]);
     }
@@ -174,14 +208,21 @@ mod tests {
         let mut repair = PushRepair::default();
         for member in 10..200 {
             let origin = context.learn(member);
-            repair.note(&mut context, origin, (generation(), u64::MAX), by);
+            repair.note(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                origin,
+                (generation(), u64::MAX),
+                by,
+            );
         }
         assert_eq!(repair.missing.len(), MAX_MISSING_LOGS);
         let mut messages = 0;
-        while let Some(next) = context.timers.next() {
-            context.now = next;
-            context.timers.clear();
-            repair.on_due(&mut context);
+        while let Some(next) = context.effects.timers.next() {
+            context.env.now = next;
+            context.effects.timers.clear();
+            repair.on_due(&context.env, &context.members, &mut context.effects);
             let asked = asked(&mut context).len();
             assert!(asked <= MESSAGES);
             messages += asked;
@@ -196,21 +237,21 @@ mod tests {
         let mut context = context(|_| ());
         for member in 2..8 {
             let id = context.learn(member);
-            context.recent_changes.note(id, context.now);
+            context.members.recent_changes.note(id, context.env.now);
         }
         let mut repair = PushRepair::default();
-        assert!(repair.tell(&context).is_empty());
-        repair.asking.note_missed(&context);
+        assert!(repair.tell(&context.env, &context.members).is_empty());
+        repair.asking.note_missed(&context.env);
         let mut told: Vec<NodeId> = Vec::new();
         for _ in 0..4 {
-            let now = repair.tell(&context);
+            let now = repair.tell(&context.env, &context.members);
             assert_eq!(now.len(), ADVERTISED_NEWEST + ADVERTISED_ROTATING);
             told.extend(now);
         }
         told.sort_unstable();
         told.dedup();
         assert_eq!(told.len(), 6, "each in its turn");
-        context.now = context.in_intervals(3);
-        assert!(repair.tell(&context).is_empty());
+        context.env.now = context.env.in_intervals(3);
+        assert!(repair.tell(&context.env, &context.members).is_empty());
     }
 }

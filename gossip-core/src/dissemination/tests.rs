@@ -1,7 +1,7 @@
 //! Tests of `Push` in isolation: which updates are forwarded.
 
 use super::*;
-use crate::context::testing::{at, context, generation, log_of};
+use crate::context::testing::{Context, at, context, generation, log_of};
 use crate::state::attribute::{Declared, STATUS};
 use crate::state::log::Log;
 
@@ -24,21 +24,46 @@ fn a_push_is_passed_on_once_in_each_tree() {
     let mut log = log_of(generation(), 9, Declared::Up);
     let earlier = log.clone();
     let news = whole(&earlier, origin);
-    assert!(note_served(&mut context, 0, &news, false));
-    assert!(!note_served(&mut context, 0, &news, false), "repeated");
-    assert!(note_served(&mut context, 1, &news, false), "another tree");
-    assert!(!note_served(&mut context, 200, &news, false), "no tree");
+    assert!(note_served(
+        &context.env,
+        &mut context.members,
+        0,
+        &news,
+        false
+    ));
+    assert!(
+        !note_served(&context.env, &mut context.members, 0, &news, false),
+        "repeated"
+    );
+    assert!(
+        note_served(&context.env, &mut context.members, 1, &news, false),
+        "another tree"
+    );
+    assert!(
+        !note_served(&context.env, &mut context.members, 200, &news, false),
+        "no tree"
+    );
 
     log.write(1, b"k", Some(b"v"));
     let later = whole(&log, origin);
-    assert!(!note_served(&mut context, 0, &later, false), "not held");
-    context
-        .table
-        .apply(origin, context.now, &log.claim_after(0));
-    context.table.get_mut(origin).unwrap().served = 0;
-    assert!(note_served(&mut context, 0, &later, false));
     assert!(
-        !note_served(&mut context, 1, &news, false),
+        !note_served(&context.env, &mut context.members, 0, &later, false),
+        "not held"
+    );
+    context
+        .members
+        .table
+        .apply(origin, context.env.now, &log.claim_after(0));
+    context.members.table.get_mut(origin).unwrap().served = 0;
+    assert!(note_served(
+        &context.env,
+        &mut context.members,
+        0,
+        &later,
+        false
+    ));
+    assert!(
+        !note_served(&context.env, &mut context.members, 1, &news, false),
         "no longer news"
     );
 }
@@ -51,16 +76,30 @@ fn what_changes_a_log_is_passed_on_even_if_more_of_it_is_known_already() {
     let earlier = log.clone();
     log.write(1, b"k", Some(b"v"));
     context
+        .members
         .table
-        .apply(origin, context.now, &log.claim_after(0));
+        .apply(origin, context.env.now, &log.claim_after(0));
     let news = whole(&earlier, origin);
-    assert!(!note_served(&mut context, 0, &news, false));
-    assert!(note_served(&mut context, 0, &news, true));
+    assert!(!note_served(
+        &context.env,
+        &mut context.members,
+        0,
+        &news,
+        false
+    ));
+    assert!(note_served(
+        &context.env,
+        &mut context.members,
+        0,
+        &news,
+        true
+    ));
 }
 
 /// The origins and start versions of the queued pushes.
 fn pushed(context: &mut Context) -> Vec<(NodeId, u64)> {
     let pushed = context
+        .effects
         .drain_messages()
         .filter_map(|message| match message {
             Outgoing::Push { news, .. } => Some(news),
@@ -77,18 +116,38 @@ const HEAD: PushHead = PushHead {
 #[test]
 fn a_write_is_pushed_whatever_passes_through() {
     let mut context = context(|_| {});
-    let (own, origin) = (context.own, context.learn(9));
+    let (own, origin) = (context.env.own_id, context.learn(9));
     let (mut push, votes) = (Push::default(), Votes::default());
-    context.write(b"first", Some(b"value"));
-    context.write(b"second", Some(b"value"));
+    context
+        .effects
+        .publish(&context.env, &mut context.members, b"first", Some(b"value"));
+    context.effects.publish(
+        &context.env,
+        &mut context.members,
+        b"second",
+        Some(b"value"),
+    );
     let log = log_of(generation(), 9, Declared::Up);
     let mut arrived = Arrived::default();
     arrived.serve(&whole(&log, origin));
-    push.on_push(&mut context, &votes, HEAD, arrived);
+    push.on_push(
+        &context.env,
+        &context.members,
+        &mut context.effects,
+        &votes,
+        HEAD,
+        arrived,
+    );
     assert!(pushed(&mut context).contains(&(origin, 0)));
-    assert_eq!(context.timers.next(), Some(at(2)));
-    context.now = at(2);
-    push.flush(&mut context, &votes, false);
+    assert_eq!(context.effects.timers.next(), Some(at(2)));
+    context.env.now = at(2);
+    push.flush(
+        &context.env,
+        &context.members,
+        &mut context.effects,
+        &votes,
+        false,
+    );
     assert!(pushed(&mut context).contains(&(own, 0)), "both writes");
 }
 
@@ -107,30 +166,48 @@ fn what_came_too_early_is_passed_on_once_the_rest_is_known() {
     };
     let mut arrived = Arrived::default();
     arrived.serve_later(HEAD, &early);
-    push.on_push(&mut context, &votes, HEAD, arrived);
-    push.serve_early(&mut context, &votes);
+    push.on_push(
+        &context.env,
+        &context.members,
+        &mut context.effects,
+        &votes,
+        HEAD,
+        arrived,
+    );
+    push.serve_early(&context.env, &context.members, &mut context.effects, &votes);
     assert_eq!(pushed(&mut context), []);
     context
+        .members
         .table
-        .apply(origin, context.now, &log.claim_after(0));
-    push.serve_early(&mut context, &votes);
+        .apply(origin, context.env.now, &log.claim_after(0));
+    push.serve_early(&context.env, &context.members, &mut context.effects, &votes);
     assert!(pushed(&mut context).contains(&(origin, 3)));
-    push.serve_early(&mut context, &votes);
+    push.serve_early(&context.env, &context.members, &mut context.effects, &votes);
     assert_eq!(pushed(&mut context), [], "once");
     for _ in 0..200 {
         let mut arrived = Arrived::default();
         arrived.serve_later(HEAD, &early);
-        push.on_push(&mut context, &votes, HEAD, arrived);
+        push.on_push(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            &votes,
+            HEAD,
+            arrived,
+        );
     }
     assert_eq!(push.early.len(), MAX_EARLY_DELTAS);
 }
 
 /// The number of trees with a queued push.
 fn trees(context: &mut Context) -> usize {
-    let trees = context.drain_messages().map(|message| match message {
-        Outgoing::Push { tree, .. } => tree,
-        other => panic!("{other:?}"),
-    });
+    let trees = context
+        .effects
+        .drain_messages()
+        .map(|message| match message {
+            Outgoing::Push { tree, .. } => tree,
+            other => panic!("{other:?}"),
+        });
     let mut trees: Vec<u8> = trees.collect();
     trees.sort_unstable();
     trees.dedup();
@@ -146,8 +223,19 @@ fn a_node_that_joins_pushes_its_log_once_and_down_one_tree_where_it_spares_datag
         }
         let (mut push, votes) = (Push::default(), Votes::default());
         let declared = [Declared::Joining, Declared::Up].map(|declared| {
-            context.write(STATUS, Some(declared.encode()));
-            push.flush(&mut context, &votes, uses_single_tree);
+            context.effects.publish(
+                &context.env,
+                &mut context.members,
+                STATUS,
+                Some(declared.encode()),
+            );
+            push.flush(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                &votes,
+                uses_single_tree,
+            );
             trees(&mut context)
         });
         assert_eq!(declared, [0, up]);
@@ -161,12 +249,15 @@ fn a_large_cluster_churns_while_more_logs_change_than_a_node_remembers() {
         for number in 2..=members {
             let id = context.learn(number);
             if number <= changes + 1 {
-                context.recent_changes.note(id, context.now);
+                context.members.recent_changes.note(id, context.env.now);
             }
         }
-        let churned = context.churns();
-        context.now = at(5000);
-        assert!(!context.churns(), "that was long ago");
+        let churned = context.members.is_churning(&context.env);
+        context.env.now = at(5000);
+        assert!(
+            !context.members.is_churning(&context.env),
+            "that was long ago"
+        );
         churned
     };
     assert_eq!(
@@ -183,17 +274,33 @@ fn a_newcomer_is_made_known_by_members_that_it_has_met() {
         context.learn(member);
     }
     let (mut push, votes) = (Push::default(), Votes::default());
-    context.write(STATUS, Some(Declared::Joining.encode()));
+    context.effects.publish(
+        &context.env,
+        &mut context.members,
+        STATUS,
+        Some(Declared::Joining.encode()),
+    );
     for id in met {
-        push.note_acquaintance(&context, id);
+        push.note_acquaintance(&context.env, &context.members, id);
     }
     let mut receivers = |context: &mut Context, key, value| {
-        context.write(key, Some(value));
-        push.flush(context, &votes, false);
-        let pushed = context.drain_messages().map(|message| match message {
-            Outgoing::Push { delegation, .. } => delegation,
-            other => panic!("{other:?}"),
-        });
+        context
+            .effects
+            .publish(&context.env, &mut context.members, key, Some(value));
+        push.flush(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            &votes,
+            false,
+        );
+        let pushed = context
+            .effects
+            .drain_messages()
+            .map(|message| match message {
+                Outgoing::Push { delegation, .. } => delegation,
+                other => panic!("{other:?}"),
+            });
         pushed.collect::<Vec<Delegation>>()
     };
     let first = receivers(&mut context, STATUS, Declared::Up.encode());

@@ -4,7 +4,7 @@ use super::loss::{Loss, probe_timeout};
 use super::observation::{Beat, Due, LivenessChange, Observation, position};
 use super::verdicts::damping;
 use super::{Failure, MAX_OBSERVED, Sign};
-use crate::context::{Context, Outgoing, Receiver, Timer, count};
+use crate::context::{Effects, Env, Members, Outgoing, Receiver, Timer, count};
 use crate::event::{Event, SuspicionReason};
 use crate::identity::{Generation, NodeId};
 use crate::membership::observers::{down_nearby, neighbours};
@@ -35,12 +35,19 @@ impl Failure {
     /// a reciprocal ping, except that a ping only gets its `Pong`, which the member confirms. One
     /// datagram never triggers two. For all other members, any message counts for
     /// `HEARING_INTERVALS` after the last such proof.
-    pub(crate) fn on_liveness(&mut self, context: &mut Context, sender: Sender, sign: Sign) {
-        self.note_heard(context);
-        if sign != Sign::Hearing && self.must_prove_hearing(context, sender) {
+    pub(crate) fn on_liveness(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        sender: Sender,
+        sign: Sign,
+    ) {
+        self.note_heard(env);
+        if sign != Sign::Hearing && self.must_prove_hearing(members, sender) {
             match sign {
-                Sign::Answer => context.confirm(sender.id),
-                Sign::Sending => return context.ping_reciprocally(sender.id),
+                Sign::Answer => effects.confirm_pong(sender.id),
+                Sign::Sending => return effects.ping_reciprocally(sender.id),
                 Sign::Hearing | Sign::ReciprocalPing | Sign::Question => return,
             }
         }
@@ -53,58 +60,58 @@ impl Failure {
                 observation.gets_no_heartbeats();
             }
             let relief = if hears {
-                observation.shows_hearing(context.now)
+                observation.shows_hearing(env.now)
             } else {
-                observation.sends(context.now, context.intervals_ago(HEARING_INTERVALS))
+                observation.sends(env.now, env.intervals_ago(HEARING_INTERVALS))
             };
-            self.on_liveness_change(context, sender.id, relief);
+            self.on_liveness_change(members, effects, sender.id, relief);
             // Fast path for neighbours: skip the table lookup unless a member is down, probed or
             // unreported. The first contact must be recorded, because it proves that the member
             // exists (N12a).
             let is_awaited = !self.probes.is_empty() || self.introductions.are_due();
-            if context.table.down_len() == 0 && !is_awaited && !is_first {
+            if members.table.down_len() == 0 && !is_awaited && !is_first {
                 return;
             }
         }
-        self.note_heard_near(context, sender.id);
-        let lately = context.intervals_ago(1);
-        let Some(record) = context.table.get_mut(sender.id) else {
+        self.note_heard_near(env, members, sender.id);
+        let lately = env.intervals_ago(1);
+        let Some(record) = members.table.get_mut(sender.id) else {
             return;
         };
         if record.log.generation() != sender.generation {
             return;
         }
-        debug_assert!(record.heard() <= Some(context.now), "time went back");
+        debug_assert!(record.heard() <= Some(env.now), "time went back");
         // `Contact::Hears` holds for an interval, whatever else the member sends.
         if hears {
-            record.record_contact(context.now, Contact::Hears);
+            record.record_contact(env.now, Contact::Hears);
         } else if record.contact != Contact::Hears || record.heard() <= Some(lately) {
-            record.record_contact(context.now, Contact::Sends);
+            record.record_contact(env.now, Contact::Sends);
         }
         // This node now hears the member, so it stays down only if a majority is still against it.
         let down = record.condition == MemberState::Down;
-        let answer = probe_timeout(context.config.interval);
+        let answer = probe_timeout(env.config.interval);
         if let Some(lost) = self.probes.unanswered(sender.id, answer) {
             self.answers.note(lost);
         }
         if self.probes.heard(sender.id) || down {
             self.revivable.push(sender.id);
-            context.stale.verdicts = true;
+            effects.stale.verdicts = true;
         }
     }
 
     /// Whether this generation of a member must prove that it hears this node before its other
     /// messages count: it is down, silent, or being probed without being observed.
-    fn must_prove_hearing(&self, context: &Context, sender: Sender) -> bool {
+    fn must_prove_hearing(&self, members: &Members, sender: Sender) -> bool {
         let is_calm = self.probes.is_empty() && !self.is_anybody_silent();
-        if context.table.down_len() == 0 && is_calm {
+        if members.table.down_len() == 0 && is_calm {
             return false;
         }
         let is_asked = || match self.observation(sender.id) {
             Some(observation) => observation.is_silent() || self.probes.is_silent(sender.id),
             None => self.probes.awaits(sender.id),
         };
-        let record = context.table.get(sender.id);
+        let record = members.table.get(sender.id);
         record.is_some_and(|record| {
             record.log.generation() == sender.generation
                 && (record.condition == MemberState::Down || is_asked())
@@ -127,10 +134,10 @@ impl Failure {
 
     /// Whether a member is live under this generation. In steady state it is a neighbour, which
     /// saves the table lookup.
-    pub(crate) fn is_live(&self, context: &Context, life: Sender) -> bool {
-        let table = &context.table;
+    pub(crate) fn is_live(&self, members: &Members, effects: &Effects, life: Sender) -> bool {
+        let table = &members.table;
         let is_observed = |observed: &Observation| observed.generation == life.generation;
-        let is_at_rest = table.are_all_live() && !context.stale.neighbours;
+        let is_at_rest = table.are_all_live() && !effects.stale.neighbours;
         if is_at_rest && self.observation(life.id).is_some_and(is_observed) {
             debug_assert!(table.is_live_under(life.id, life.generation));
             return true;
@@ -139,7 +146,13 @@ impl Failure {
     }
 
     /// Handles a heartbeat. The caller has already recorded it as evidence of liveness.
-    pub(crate) fn on_heartbeat(&mut self, context: &mut Context, sender: Sender, counter: u64) {
+    pub(crate) fn on_heartbeat(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        sender: Sender,
+        counter: u64,
+    ) {
         let Ok(at) = position(&self.observations, sender.id) else {
             return;
         };
@@ -150,34 +163,40 @@ impl Failure {
             return;
         }
         // Avoids a wakeup for a heartbeat that has already arrived.
-        context.stale.deadlines = true;
-        match observation.heartbeat(context.now, counter, &self.detector) {
+        effects.stale.deadlines = true;
+        match observation.heartbeat(env.now, counter, &self.detector) {
             Beat::Counted(expected) => self.loss.heartbeat(expected),
-            Beat::Jumped => count(&mut context.metrics.heartbeats_leapt),
+            Beat::Jumped => count(&mut effects.metrics.heartbeats_leapt),
             Beat::Repeated => {}
         }
     }
 
     /// Applies the state change that a message from an observed member caused.
-    fn on_liveness_change(&mut self, context: &mut Context, id: NodeId, relief: LivenessChange) {
+    fn on_liveness_change(
+        &mut self,
+        members: &Members,
+        effects: &mut Effects,
+        id: NodeId,
+        relief: LivenessChange,
+    ) {
         match relief {
             LivenessChange::None => {}
-            LivenessChange::Cleared => self.end_suspicion(context, id),
+            LivenessChange::Cleared => self.end_suspicion(members, effects, id),
             LivenessChange::Revived => {
-                self.end_suspicion(context, id);
+                self.end_suspicion(members, effects, id);
                 self.revivable.push(id);
-                context.stale.all_of_liveness();
+                effects.stale.all_of_liveness();
             }
         }
     }
 
     /// Ends a suspicion, and emits the clearing event if the suspicion was reported.
-    fn end_suspicion(&mut self, context: &mut Context, id: NodeId) {
+    fn end_suspicion(&mut self, members: &Members, effects: &mut Effects, id: NodeId) {
         if self
             .observation_mut(id)
             .is_some_and(Observation::end_suspicion)
         {
-            context.emit_cleared(id);
+            effects.emit_cleared(members, id);
         }
     }
 
@@ -185,49 +204,53 @@ impl Failure {
     ///
     /// A heartbeat implies that this node hears the receiver, so a live member that is silent gets
     /// a reciprocal ping instead until it responds (F16).
-    pub(crate) fn on_heartbeat_due(&mut self, context: &mut Context, met: Option<NodeId>) {
-        let next = context.next_interval();
-        context.timers.set(Timer::Heartbeat, Some(next));
+    pub(crate) fn on_heartbeat_due(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        met: Option<NodeId>,
+    ) {
+        let next = effects.next_interval(env);
+        effects.timers.set(Timer::Heartbeat, Some(next));
         self.beats = self.beats.saturating_add(1);
-        self.former_neighbours
-            .retain(|(_, until)| *until > context.now);
+        self.former_neighbours.retain(|(_, until)| *until > env.now);
         let former = self.former_neighbours.iter().map(|(former, _)| former);
         for id in self.neighbours.iter().chain(former) {
             let observation = self.observation(*id);
             if !observation.is_some_and(Observation::is_silent) {
                 let to = observation.map_or(Receiver::Member(*id), Observation::receiver);
                 debug_assert_eq!(
-                    context.locate(to),
-                    context.locate(Receiver::Member(*id)),
+                    members.locate(to),
+                    members.locate(Receiver::Member(*id)),
                     "it has moved"
                 );
                 if met == Some(*id) {
-                    count(&mut context.metrics.exchanges);
-                    context.send(Outgoing::SynWithBeat { to });
+                    count(&mut effects.metrics.exchanges);
+                    effects.send(Outgoing::SynWithBeat { to });
                 } else {
-                    context.send(Outgoing::Heartbeat { to });
+                    effects.send(Outgoing::Heartbeat { to });
                 }
             }
         }
         for observation in &self.observations {
             let id = observation.id;
-            if observation.is_silent() && context.table.is_live(id) {
-                context.ping_reciprocally(id);
+            if observation.is_silent() && members.table.is_live(id) {
+                effects.ping_reciprocally(id);
             }
         }
     }
 
     /// Selects the local neighbour for an idle node's next exchange, in rotation (E18b). An overdue
     /// neighbour comes first, since it may have restarted and know no members.
-    pub(crate) fn idle_exchange_peer(&self, context: &Context) -> Option<NodeId> {
-        let table = &context.table;
-        let is_here = |id: &NodeId| {
-            table.datacenters().len() <= 1 || table.share_datacenter(*id, context.own)
-        };
+    pub(crate) fn idle_exchange_peer(&self, env: &Env, members: &Members) -> Option<NodeId> {
+        let table = &members.table;
+        let is_here =
+            |id: &NodeId| table.datacenters().len() <= 1 || table.share_datacenter(*id, env.own_id);
         let overdue = self.observations.iter().filter(|o| o.is_overdue());
         let neighbours = self.neighbours.iter().copied();
         // The offset keeps nodes that start together from all selecting the same neighbour.
-        let turn = self.beats.wrapping_add(context.own.as_u64());
+        let turn = self.beats.wrapping_add(env.own_id.as_u64());
         let turn = turn.checked_rem(u64::try_from(neighbours.len()).ok()?)?;
         let in_turn = neighbours.clone().skip(usize::try_from(turn).ok()?);
         let mut all = overdue.map(|o| o.id).chain(in_turn).chain(neighbours);
@@ -236,81 +259,93 @@ impl Failure {
 
     /// Pings all silent observed members when a partition appears to heal, so that the votes
     /// against them are withdrawn together.
-    pub(crate) fn ping_silent(&self, context: &mut Context) {
+    pub(crate) fn ping_silent(&self, effects: &mut Effects) {
         for observation in self.observations.iter().filter(|o| o.is_silent()) {
-            context.ping(observation.id);
+            effects.ping(observation.id);
         }
     }
 
     /// Advances the observations whose deadlines have passed.
-    pub(crate) fn on_observations_due(&mut self, context: &mut Context) {
-        let missing = self.missing(context);
-        context.stale.deadlines = true;
+    pub(crate) fn on_observations_due(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) {
+        let missing = self.missing(env);
+        effects.stale.deadlines = true;
         for at in 0..self.observations.len() {
             // Several steps may be due. Each step sets a later deadline.
-            while self.step(context, at, missing) != Due::Nothing {}
+            while self.step(env, members, effects, at, missing) != Due::Nothing {}
         }
     }
 
     /// Advances one observation by a step, if one is due. `missing` is the number of overdue
     /// heartbeats from all observed members.
-    fn step(&mut self, context: &mut Context, at: usize, missing: u64) -> Due {
+    fn step(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        at: usize,
+        missing: u64,
+    ) -> Due {
         let Some(observation) = self.observations.get_mut(at) else {
             debug_assert!(false, "no observation is at this position");
             return Due::Nothing;
         };
-        if observation.deadline().is_none_or(|due| due > context.now) {
+        if observation.deadline().is_none_or(|due| due > env.now) {
             return Due::Nothing;
         }
         let id = observation.id;
         // The member's own missing heartbeats do not count as loss, since they may never have been
         // sent.
-        let own_missing = observation.missing(context.now, context.config.interval);
+        let own_missing = observation.missing(env.now, env.config.interval);
         debug_assert!(own_missing <= missing, "part of a sum");
         let of_others = missing.saturating_sub(own_missing);
         let pings = self.loss.and_missing(of_others).pings();
         let pings = pings.unwrap_or(MAX_BURST_PINGS).min(MAX_BURST_PINGS);
-        let is_down = context.table.is_down(id);
-        let due = observation.take_step(context.now, pings, is_down);
+        let is_down = members.table.is_down(id);
+        let due = observation.take_step(env.now, pings, is_down);
         match due {
             Due::Nothing => {}
-            Due::Ping => context.ping(id),
+            Due::Ping => effects.ping(id),
             Due::Suspected => {
-                self.emit_suspected(context, id);
-                context.ping(id);
+                self.emit_suspected(env, members, effects, id);
+                effects.ping(id);
             }
             Due::Silent => {
-                count(&mut context.metrics.votes_cast);
-                context.stale.verdicts = true;
-                context.stale.own_votes = true;
+                count(&mut effects.metrics.votes_cast);
+                effects.stale.verdicts = true;
+                effects.stale.own_votes = true;
             }
         }
         due
     }
 
     /// Emits `MemberSuspected` if the member was reported as up.
-    fn emit_suspected(&mut self, context: &mut Context, id: NodeId) {
+    fn emit_suspected(&mut self, env: &Env, members: &Members, effects: &mut Effects, id: NodeId) {
         let is_told_up = |record: &Record| {
             record.condition == MemberState::Live && record.told == Told::Up && !record.returns
         };
-        if !context.table.get(id).is_some_and(is_told_up) {
+        if !members.table.get(id).is_some_and(is_told_up) {
             return;
         }
-        let Some(phi) = self.phi(context.now, id) else {
+        let Some(phi) = self.phi(env.now, id) else {
             debug_assert!(false, "a member that is not observed is suspect");
             return;
         };
-        count(&mut context.metrics.suspicions);
+        count(&mut effects.metrics.suspicions);
         // Samples are whole microseconds, so phi may be a little below the threshold at the
         // deadline.
-        let reason = if phi > context.config.phi_suspect - 0.01 {
+        let reason = if phi > env.config.phi_suspect - 0.01 {
             SuspicionReason::Phi
         } else {
             SuspicionReason::LongestSilence
         };
-        let votes = self.count_votes(context, id);
-        let name = context.name_of(id);
-        context.tell(Event::MemberSuspected {
+        let votes = self.count_votes(env, members, id);
+        let name = members.name_of(id);
+        effects.emit(Event::MemberSuspected {
             id,
             name,
             phi,
@@ -327,8 +362,8 @@ impl Failure {
     ///
     /// - sudden loss shows within two intervals;
     /// - a partition from half of the neighbours is not mistaken for loss.
-    pub(crate) fn loss_now(&self, context: &Context) -> Loss {
-        self.loss.and_missing(self.missing(context))
+    pub(crate) fn loss_now(&self, env: &Env) -> Loss {
+        self.loss.and_missing(self.missing(env))
     }
 
     /// Returns the loss rate measured from received heartbeats. Unlike [`Failure::loss_now`], it
@@ -343,32 +378,37 @@ impl Failure {
     }
 
     /// Counts the overdue heartbeats of all observed members.
-    fn missing(&self, context: &Context) -> u64 {
+    fn missing(&self, env: &Env) -> u64 {
         let observations = self.observations.iter();
-        let missing = observations.map(|o| o.missing(context.now, context.config.interval));
+        let missing = observations.map(|o| o.missing(env.now, env.config.interval));
         missing.fold(0, u64::saturating_add)
     }
 
     /// Updates the neighbours and observations after a ring change.
-    pub(crate) fn refresh_neighbours(&mut self, context: &mut Context) {
-        let k = usize::from(context.config.neighbours);
-        let new = neighbours(&context.table, context.own, k);
+    pub(crate) fn refresh_neighbours(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) {
+        let k = usize::from(env.config.neighbours);
+        let new = neighbours(&members.table, env.own_id, k);
         debug_assert!(new.is_sorted(), "neighbours are sorted");
-        debug_assert!(!new.contains(&context.own), "a neighbour of itself");
-        self.refresh_former_neighbours(context, &new);
-        self.refresh_observations(context, &new);
+        debug_assert!(!new.contains(&env.own_id), "a neighbour of itself");
+        self.refresh_former_neighbours(env, members, &new);
+        self.refresh_observations(env, members, effects, &new);
         if !self.neighbours.iter().eq(new.iter()) {
-            self.neighbours_since = context.now;
+            self.neighbours_since = env.now;
             self.neighbours = new.iter().copied().collect();
         }
-        context.stale.deadlines = true;
-        context.stale.own_votes = true;
+        effects.stale.deadlines = true;
+        effects.stale.own_votes = true;
     }
 
     /// Keeps sending heartbeats to former neighbours for a while, at most to the latest
     /// `MAX_FORMER_NEIGHBOURS`.
-    fn refresh_former_neighbours(&mut self, context: &Context, new: &Neighbours) {
-        let until = context.in_intervals(FORMER_NEIGHBOUR_INTERVALS);
+    fn refresh_former_neighbours(&mut self, env: &Env, members: &Members, new: &Neighbours) {
+        let until = env.in_intervals(FORMER_NEIGHBOUR_INTERVALS);
         let all_former = &mut self.former_neighbours;
         for old in &self.neighbours {
             let is_known = all_former.iter().any(|(former, _)| former == old);
@@ -378,42 +418,48 @@ impl Failure {
         }
         let beyond = all_former.len().saturating_sub(MAX_FORMER_NEIGHBOURS);
         all_former.drain(..beyond);
-        all_former.retain(|(former, _)| context.table.is_live(*former) && !new.contains(former));
+        all_former.retain(|(former, _)| members.table.is_live(*former) && !new.contains(former));
         debug_assert!(all_former.len() <= MAX_FORMER_NEIGHBOURS);
     }
 
-    fn refresh_observations(&mut self, context: &mut Context, new: &Neighbours) {
-        let k = usize::from(context.config.neighbours);
-        let fallen = down_nearby(&context.table, context.own, k);
+    fn refresh_observations(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        new: &Neighbours,
+    ) {
+        let k = usize::from(env.config.neighbours);
+        let fallen = down_nearby(&members.table, env.own_id, k);
         self.observations.retain_mut(|observation| {
             let id = observation.id;
             // A forgotten member may be learned again under an earlier generation.
-            if observation.generation != context.known(id).0 {
+            if observation.generation != members.known(id).0 {
                 return false;
             }
             // A down member stays observed: others may still need this node's vote, and this node
             // may be the first to hear it again. A vote stands until its subject is heard.
-            let is_open = match context.table.condition(id) {
+            let is_open = match members.table.condition(id) {
                 Some(MemberState::Down) => true,
                 Some(MemberState::Live) => observation.is_silent(),
                 _ => false,
             };
             let stays = is_open || new.contains(&id);
-            let is_live = context.table.is_live(id);
+            let is_live = members.table.is_live(id);
             if !stays && observation.end_suspicion() && is_live {
-                context.emit_cleared(id);
+                effects.emit_cleared(members, id);
             }
             stays
         });
         let room = MAX_OBSERVED.saturating_sub(self.observations.len());
         for id in new.iter().chain(fallen.iter().take(room)) {
             if let Err(at) = position(&self.observations, *id) {
-                let (generation, _) = context.known(*id);
-                let window = context.config.window;
+                let (generation, _) = members.known(*id);
+                let window = env.config.window;
                 let mut observation =
-                    Observation::new(*id, generation, window, &self.detector, context.now);
-                observation.locate(&context.table);
-                observation.damp(damping(context, *id));
+                    Observation::new(*id, generation, window, &self.detector, env.now);
+                observation.locate(&members.table);
+                observation.damp(damping(env, members, *id));
                 self.observations.insert(at, observation);
             }
         }
@@ -424,53 +470,60 @@ impl Failure {
     }
 
     /// Handles a new entry in a member's log, which may have arrived through other nodes.
-    pub(crate) fn on_progress(&mut self, context: &mut Context, id: NodeId) {
+    pub(crate) fn on_progress(&mut self, members: &Members, effects: &mut Effects, id: NodeId) {
         self.probes.refuted(id);
         if let Some(observation) = self.observation_mut(id) {
-            observation.locate(&context.table);
+            observation.locate(&members.table);
         }
-        if context.table.is_down(id) {
+        if members.table.is_down(id) {
             self.revivable.push(id);
-            context.stale.verdicts = true;
+            effects.stale.verdicts = true;
         }
         // The member is alive, but this node may still not hear it. This node's vote is now void
         // but stays published, so that others know that it cannot vouch (F16).
         if self.observes_silence(id) {
-            context.ping(id);
+            effects.ping(id);
         }
     }
 
     /// Handles a member's change of generation.
-    pub(crate) fn on_restart(&mut self, context: &mut Context, id: NodeId, generation: Generation) {
+    pub(crate) fn on_restart(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        id: NodeId,
+        generation: Generation,
+    ) {
         debug_assert_eq!(
-            context.known(id).0,
+            members.known(id).0,
             generation,
             "the table knows it already"
         );
         if let Ok(at) = position(&self.observations, id)
             && let Some(observation) = self.observations.get_mut(at)
         {
-            observation.restarted(generation, &self.detector, context.now);
+            observation.restarted(generation, &self.detector, env.now);
         }
         self.probes.restarted(id);
-        if let Some(record) = context.table.get_mut(id) {
+        if let Some(record) = members.table.get_mut(id) {
             record.recent_flaps = 0;
         }
-        context.stale.all_of_liveness();
+        effects.stale.all_of_liveness();
     }
 
     /// Sets the timer for the next step of an observation.
-    pub(crate) fn schedule_observations(&self, context: &mut Context) {
+    pub(crate) fn schedule_observations(&self, env: &Env, effects: &mut Effects) {
         let due = self.observations.iter().filter_map(Observation::deadline);
-        let due = due.min().map(|due| due.max(context.at_once()));
-        context.timers.set(Timer::Observation, due);
+        let due = due.min().map(|due| due.max(env.next_instant()));
+        effects.timers.set(Timer::Observation, due);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::context::testing::{context, generation};
+    use crate::context::testing::{Context, context, generation};
     use crate::hlc::Stamp;
     use crate::state::log::Log;
 
@@ -485,12 +538,13 @@ mod tests {
             id,
             generation: Generation::new(Stamp::from_bits(bits)),
         });
-        let failure = Failure::new(&context.config);
+        let failure = Failure::new(&context.env.config);
         let recognised = |context: &Context, life: Sender| {
-            failure.recognise(&context.table, Hint::at(life.id, life.generation))
+            failure.recognise(&context.members.table, Hint::at(life.id, life.generation))
         };
         assert_eq!(recognised(&context, later), None);
         context
+            .members
             .table
             .change_log(id, |log| *log = Log::new(later.generation));
         assert_eq!(recognised(&context, later), Some(later));

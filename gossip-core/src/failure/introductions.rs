@@ -18,7 +18,8 @@ use super::own_votes::LATE_VOTE_INTERVALS;
 use super::verdict::Evidence;
 use super::verdicts::MAX_EVALUATIONS_PER_INTERVAL;
 use super::{Failure, SETTLING_INTERVALS};
-use crate::context::Context;
+use crate::clock_skew::ClockSkew;
+use crate::context::{Effects, Env, Members};
 use crate::event::{Event, UpCause};
 use crate::identity::{Generation, NodeId};
 use crate::membership::{Record, Told};
@@ -92,44 +93,44 @@ impl Failure {
     }
 
     /// Records that a message has arrived from any sender.
-    pub(super) fn note_heard(&mut self, context: &Context) {
+    pub(super) fn note_heard(&mut self, env: &Env) {
         let introductions = &mut self.introductions;
-        if introductions.heard_at < Some(context.intervals_ago(SYNC_WAIT_INTERVALS)) {
-            introductions.hears_since = context.now;
+        if introductions.heard_at < Some(env.intervals_ago(SYNC_WAIT_INTERVALS)) {
+            introductions.hears_since = env.now;
         }
-        introductions.heard_at = Some(context.now);
+        introductions.heard_at = Some(env.now);
     }
 
     /// Records a sender, until one from the local datacenter has been heard.
-    pub(super) fn note_heard_near(&mut self, context: &Context, id: NodeId) {
-        if self.is_alone(context) {
+    pub(super) fn note_heard_near(&mut self, env: &Env, members: &Members, id: NodeId) {
+        if self.is_alone(env, members) {
             self.introductions.heard = Some(id);
         }
     }
 
     /// Whether this node has heard no member of its own datacenter since it started.
-    fn is_alone(&self, context: &Context) -> bool {
-        let datacenter = |id| context.table.datacenter_of(id);
-        self.introductions.heard.map(datacenter) != Some(datacenter(context.own))
+    fn is_alone(&self, env: &Env, members: &Members) -> bool {
+        let datacenter = |id| members.table.datacenter_of(id);
+        self.introductions.heard.map(datacenter) != Some(datacenter(env.own_id))
     }
 
     /// Handles a process pause of `gap`. Queued datagrams do not prove current liveness, and probed
     /// members could not respond during the pause.
-    pub(super) fn discount_pause(&mut self, context: &mut Context, gap: Duration) {
-        self.introductions.trusted_from = context.in_intervals(1);
-        for record in context
+    pub(super) fn discount_pause(&mut self, env: &Env, members: &mut Members, gap: Duration) {
+        self.introductions.trusted_from = env.in_intervals(1);
+        for record in members
             .table
             .iter_mut()
             .filter(|record| record.is_unreported())
         {
-            record.since = record.since.saturating_add(gap).min(context.now);
+            record.since = record.since.saturating_add(gap).min(env.now);
         }
     }
 
     /// Records that a member has restarted from the generation `before`.
-    pub(crate) fn record_restart(&mut self, context: &Context, id: NodeId, before: Generation) {
+    pub(crate) fn record_restart(&mut self, members: &Members, id: NodeId, before: Generation) {
         let is_told_up = |id| {
-            let record = context.table.get(id);
+            let record = members.table.get(id);
             record.filter(|record: &&Record| record.told == Told::Up)
         };
         let returning = &mut self.introductions.returning;
@@ -153,73 +154,77 @@ impl Failure {
     }
 
     /// Schedules a scan if the member is unreported.
-    pub(crate) fn record_unreported(&mut self, context: &Context, id: NodeId) {
-        self.introductions.are_due |= context.table.get(id).is_some_and(Record::is_unreported);
+    pub(crate) fn record_unreported(&mut self, members: &Members, id: NodeId) {
+        self.introductions.are_due |= members.table.get(id).is_some_and(Record::is_unreported);
     }
 
     /// Returns the members to report as up now, considering only `one` if it is given.
     pub(crate) fn ready_to_report(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
         one: Option<NodeId>,
     ) -> Vec<NodeId> {
         let mut ready = Vec::new();
         let mut asked: Vec<NodeId> = Vec::new();
-        let now = context.now;
+        let now = env.now;
         if !self.introductions.are_due || one.is_none() && now < self.introductions.next {
             return ready;
         }
-        let evidence = self.evidence(context);
-        let settled = settled_start(context);
-        let may_speak = self.has_silence_reports() || context.table.down_len() > 0;
+        let evidence = self.evidence(env, members);
+        let settled = settled_start(env, members, clocks);
+        let may_speak = self.has_silence_reports() || members.table.down_len() > 0;
         let (mut waits, mut is_cut) = (false, false);
         // A member may have many attributes, and a batch must fit in the event queue.
-        let most = usize::from(context.config.event_queue / EVENT_SLOTS_PER_MEMBER).max(1);
+        let most = usize::from(env.config.event_queue / EVENT_SLOTS_PER_MEMBER).max(1);
         let mut look = |record: &Record| {
-            if !record.is_unreported() || record.id == context.own {
+            if !record.is_unreported() || record.id == env.own_id {
                 return;
             }
             if ready.len() >= most {
                 is_cut = true;
                 return;
             }
-            let is_unvouched = || may_lack_votes(context, &evidence, record);
+            let is_unvouched = || may_lack_votes(env, members, &evidence, record);
             let doubts =
                 || may_speak && (evidence.has_evidence_against(record, settled) || is_unvouched());
-            match self.next_step(context, &evidence, record, doubts) {
+            match self.next_step(env, members, &evidence, record, doubts) {
                 ReportAction::Introduce => ready.push(record.id),
                 ReportAction::Wait => waits = true,
                 ReportAction::Ask => asked.extend(evidence.asked_about(record)),
             }
         };
         match one {
-            Some(id) => context.table.get(id).into_iter().for_each(look),
+            Some(id) => members.table.get(id).into_iter().for_each(look),
             None => {
-                context.table.iter().for_each(&mut look);
+                members.table.iter().for_each(&mut look);
                 self.introductions.is_truncated = is_cut;
                 self.introductions.are_due = is_cut || waits || !asked.is_empty();
-                let pause = part(context.config.interval, MAX_EVALUATIONS_PER_INTERVAL);
+                let pause = part(env.config.interval, MAX_EVALUATIONS_PER_INTERVAL);
                 self.introductions.next = now.saturating_add(pause);
             }
         }
         for id in asked {
             // A node that cannot probe the member relies on other nodes.
-            let can_answer = context.table.reaches(context.own, id);
-            if let Some(record) = context.table.get_mut(id)
+            let can_answer = members.table.reaches(env.own_id, id);
+            if let Some(record) = members.table.get_mut(id)
                 && can_answer
                 && record.is_unreported()
             {
-                context.stale.neighbours |= !record.is_doubted;
+                effects.stale.neighbours |= !record.is_doubted;
                 record.is_doubted = true;
             }
-            self.probe_in_doubt(context, id);
+            self.probe_in_doubt(env, members, effects, id);
         }
         ready
     }
 
     fn next_step(
         &self,
-        context: &Context,
+        env: &Env,
+        members: &Members,
         evidence: &Evidence<'_>,
         record: &Record,
         has_evidence_against: impl FnOnce() -> bool,
@@ -229,9 +234,9 @@ impl Failure {
         if is_heard {
             return ReportAction::Introduce;
         }
-        let waited = context.now.saturating_since(record.since);
+        let waited = env.now.saturating_since(record.since);
         if record.is_doubted || has_evidence_against() {
-            return match waited < context.intervals(DOUBT_INTERVALS) {
+            return match waited < env.intervals(DOUBT_INTERVALS) {
                 true => ReportAction::Ask,
                 false => ReportAction::Introduce,
             };
@@ -240,12 +245,12 @@ impl Failure {
         // Votes about the member take time to arrive, and only while this node hears others.
         let known_since = record.since.max(self.introductions.trusted_from);
         let listens_since = known_since.max(self.introductions.hears_since);
-        let learns_until = listens_since.saturating_add(context.intervals(SYNC_WAIT_INTERVALS));
+        let learns_until = listens_since.saturating_add(env.intervals(SYNC_WAIT_INTERVALS));
         let is_late = self.introductions.heard_at >= Some(learns_until);
         // Only local members vote against local members. If all have died, there are no votes.
-        let is_alone = self.is_alone(context)
-            && record.datacenter_id == context.table.datacenter_of(context.own);
-        if is_fresh(context, record) || !is_alone && has_learned {
+        let is_alone = self.is_alone(env, members)
+            && record.datacenter_id == members.table.datacenter_of(env.own_id);
+        if is_fresh(env, record) || !is_alone && has_learned {
             ReportAction::Introduce
         } else if is_late {
             ReportAction::Ask
@@ -255,11 +260,17 @@ impl Failure {
     }
 
     /// Emits `MemberUp` for a member.
-    pub(crate) fn introduce(&mut self, context: &mut Context, id: NodeId) -> Acquaintance {
+    pub(crate) fn introduce(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        id: NodeId,
+    ) -> Acquaintance {
         self.introductions
             .returning
             .retain(|(other, _)| *other != id);
-        let Some(record) = context.table.get_mut(id) else {
+        let Some(record) = members.table.get_mut(id) else {
             debug_assert!(false, "a member that is unknown is up");
             return Acquaintance::Old;
         };
@@ -269,8 +280,8 @@ impl Failure {
             Told::Up | Told::Ended => (Acquaintance::Old, UpCause::Recovered),
         };
         (record.told, record.returns) = (Told::Up, false);
-        context.stale.neighbours |= core::mem::take(&mut record.is_doubted);
-        let Some((record, address)) = context
+        effects.stale.neighbours |= core::mem::take(&mut record.is_doubted);
+        let Some((record, address)) = members
             .table
             .get(id)
             .and_then(|record| Some((record, record.address()?)))
@@ -284,10 +295,10 @@ impl Failure {
             address,
             generation: record.log.generation(),
             cause,
-            phi: self.phi(context.now, id),
-            votes: self.count_votes(context, id),
+            phi: self.phi(env.now, id),
+            votes: self.count_votes(env, members, id),
         };
-        context.tell(event);
+        effects.emit(event);
         acquaintance
     }
 }
@@ -295,47 +306,47 @@ impl Failure {
 /// Whether a newly learned member may be dead without a vote against it, because more members of
 /// the local datacenter have died than a survivor can vote against. Its observers would appear to
 /// vouch for it while being dead themselves.
-fn may_lack_votes(context: &Context, evidence: &Evidence<'_>, record: &Record) -> bool {
+fn may_lack_votes(env: &Env, members: &Members, evidence: &Evidence<'_>, record: &Record) -> bool {
     record.told == Told::Never
-        && evidence.lacks_votes_around(context.own)
-        && record.datacenter_id == context.table.datacenter_of(context.own)
-        && !is_fresh(context, record)
+        && evidence.lacks_votes_around(env.own_id)
+        && record.datacenter_id == members.table.datacenter_of(env.own_id)
+        && !is_fresh(env, record)
 }
 
 /// Returns the latest start time, by the cluster's clocks, of a member that has run long enough to
 /// find others silent.
-fn settled_start(context: &Context) -> UnixTime {
-    let settling = context.intervals(SETTLING_INTERVALS).as_secs();
-    let now = context.common_time().as_millis();
+fn settled_start(env: &Env, members: &Members, clocks: &ClockSkew) -> UnixTime {
+    let settling = env.intervals(SETTLING_INTERVALS).as_secs();
+    let now = clocks.cluster_time(env, members).as_millis();
     UnixTime::from_millis(now.saturating_sub(settling.saturating_mul(1000)))
 }
 
 /// Whether a member's latest entry is so recent that its failure could not be known yet. False if
 /// the local clock is behind, since the entry's age is then unknown.
-fn is_fresh(context: &Context, record: &Record) -> bool {
+fn is_fresh(env: &Env, record: &Record) -> bool {
     let began = record.log.generation();
-    let lately = context.intervals(LATE_VOTE_INTERVALS);
-    let is_ahead = began.stamp().time() > context.clock.wall(context.now).saturating_add(lately);
+    let lately = env.intervals(LATE_VOTE_INTERVALS);
+    let is_ahead = began.stamp().time() > env.clock.wall(env.now).saturating_add(lately);
     let lately = millis(lately);
     let latest = record.log.entries().last();
-    let is_new = |entry: Entry<'_>| context.age_of(began).saturating_sub(entry.age) <= lately;
+    let is_new = |entry: Entry<'_>| env.age_of(began).saturating_sub(entry.age) <= lately;
     !is_ahead && latest.is_some_and(is_new)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::context::testing::context;
+    use crate::context::testing::{Context, context};
     use crate::state::attribute::PublishedVote;
 
     #[test]
     fn member_is_probed_when_vote_lists_are_saturated() {
         let mut context = context(|_| ());
-        let mut failure = Failure::new(&context.config);
-        context.now = context.in_intervals(100);
+        let mut failure = Failure::new(&context.env.config);
+        context.env.now = context.env.in_intervals(100);
         let [survivor, dead, member, _] = [2, 3, 4, 5].map(|member| context.learn(member));
-        context.table.get_mut(member).unwrap().told = Told::Never;
-        let ((generation, frontier), now) = (context.known(dead), context.now);
+        context.members.table.get_mut(member).unwrap().told = Told::Never;
+        let ((generation, frontier), now) = (context.members.known(dead), context.env.now);
         let vote = PublishedVote {
             subject: dead,
             generation,
@@ -346,14 +357,20 @@ mod tests {
         failure.votes.replace(now, survivor, 1, none, full, |_| now);
         let doubts = |context: &Context| {
             let (evidence, record) = (
-                failure.evidence(context),
-                context.table.get(member).unwrap(),
+                failure.evidence(&context.env, &context.members),
+                context.members.table.get(member).unwrap(),
             );
-            let is_unvouched = evidence.has_evidence_against(record, settled_start(context));
-            (is_unvouched, may_lack_votes(context, &evidence, record))
+            let is_unvouched = evidence.has_evidence_against(
+                record,
+                settled_start(&context.env, &context.members, &context.clocks),
+            );
+            (
+                is_unvouched,
+                may_lack_votes(&context.env, &context.members, &evidence, record),
+            )
         };
         assert!(doubts(&context).0, "its observers are new");
-        context.now = context.in_intervals(SETTLING_INTERVALS);
+        context.env.now = context.env.in_intervals(SETTLING_INTERVALS);
         assert_eq!(doubts(&context), (false, true));
     }
 }

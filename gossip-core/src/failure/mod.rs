@@ -37,7 +37,7 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use crate::config::Config;
-use crate::context::Context;
+use crate::context::{Effects, Env, Members};
 use crate::identity::NodeId;
 use crate::state::attribute::MAX_VOTES;
 use crate::time::Instant;
@@ -175,8 +175,8 @@ impl Failure {
     }
 
     /// The live members that this node observes and finds silent.
-    pub(crate) fn silent_but_live(&self, context: &Context) -> Vec<NodeId> {
-        let is_live = |id: &NodeId| context.table.is_live(*id);
+    pub(crate) fn silent_but_live(&self, members: &Members) -> Vec<NodeId> {
+        let is_live = |id: &NodeId| members.table.is_live(*id);
         silent(&self.observations).filter(is_live).collect()
     }
 
@@ -186,8 +186,8 @@ impl Failure {
     }
 
     /// Counts the valid votes against a member, including this node's own.
-    fn count_votes(&self, context: &Context, id: NodeId) -> usize {
-        let others = self.votes.valid_against(context.table.get(id), context.now);
+    fn count_votes(&self, env: &Env, members: &Members, id: NodeId) -> usize {
+        let others = self.votes.valid_against(members.table.get(id), env.now);
         let own = usize::from(self.observes_silence(id));
         others.count().saturating_add(own)
     }
@@ -206,19 +206,25 @@ impl Failure {
     }
 
     /// Handles a process pause of `gap`, which must not count as silence of the neighbours (F48).
-    pub(crate) fn on_pause(&mut self, context: &mut Context, gap: Duration) {
-        context.stale.deadlines = true;
-        self.discount_pause(context, gap);
+    pub(crate) fn on_pause(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        gap: Duration,
+    ) {
+        effects.stale.deadlines = true;
+        self.discount_pause(env, members, gap);
         for observation in &mut self.observations {
-            let interval = context.config.interval;
-            observation.skip_sample(context.now, interval);
+            let interval = env.config.interval;
+            observation.skip_sample(env.now, interval);
             // The silence of a down member keeps running, since it cannot be marked down too early.
             // A node that pauses repeatedly would otherwise never vote against it.
-            if !context.table.is_down(observation.id) {
-                observation.restart_silence(context.now, gap, interval);
+            if !members.table.is_down(observation.id) {
+                observation.restart_silence(env.now, gap, interval);
             }
             if !observation.is_silent() && observation.end_suspicion() {
-                context.emit_cleared(observation.id);
+                effects.emit_cleared(members, observation.id);
             }
         }
     }

@@ -9,19 +9,18 @@ use super::loss::MIN_PROBE_PINGS;
 use super::own_votes::{LogChange, MAX_VOTE_BYTES};
 use super::probes::Inference;
 use super::*;
-use crate::context::testing::{OWN, WALL, at, context, generation};
+use crate::context::testing::{Context, OWN, WALL, at, context, generation};
 use crate::context::{Outgoing, Timer};
 use crate::event::{DownReason, Event, UpCause};
 use crate::hlc::Stamp;
 use crate::identity::Generation;
 use crate::membership::MemberState;
-use crate::state::attribute::PublishedVote;
-use crate::state::attribute::{VOTES, decode_votes, encode_votes};
+use crate::state::attribute::{PublishedVote, VOTES, decode_votes, encode_votes};
 use crate::wire::message::Sender;
 
 fn machine(change: impl FnOnce(&mut Config)) -> (Failure, Context) {
     let context = context(change);
-    (Failure::new(&context.config), context)
+    (Failure::new(&context.env.config), context)
 }
 
 fn id(number: u16) -> NodeId {
@@ -37,7 +36,7 @@ fn sender(number: u16) -> Sender {
 
 /// A vote against a member's currently known generation and frontier.
 fn vote_against(context: &Context, number: u16) -> PublishedVote {
-    let (generation, frontier) = context.known(id(number));
+    let (generation, frontier) = context.members.known(id(number));
     PublishedVote {
         subject: id(number),
         generation,
@@ -54,17 +53,32 @@ fn hear_votes(
     votes: &[PublishedVote],
     log_change: LogChange,
 ) -> Vec<PublishedVote> {
-    if context.table.get(id(author)).is_none() {
+    if context.members.table.get(id(author)).is_none() {
         context.learn(author);
     }
-    let old = context.table.get(id(author)).unwrap().log.get(VOTES);
+    let old = context
+        .members
+        .table
+        .get(id(author))
+        .unwrap()
+        .log
+        .get(VOTES);
     let old = old.unwrap_or_default().to_vec();
     let new = encode_votes(votes.iter(), usize::MAX);
     context
+        .members
         .table
         .change_log(id(author), |log| log.write(0, VOTES, Some(&new)));
-    let against_own = failure.on_votes(context, id(author), log_change, &old, &new);
-    failure.votes.check(context.now);
+    let against_own = failure.on_votes(
+        &context.env,
+        &context.members,
+        &mut context.effects,
+        id(author),
+        log_change,
+        &old,
+        &new,
+    );
+    failure.votes.check(context.env.now);
     against_own.to_vec()
 }
 
@@ -76,7 +90,7 @@ fn fall_silent(
 ) {
     for number in numbers {
         let id = context.learn(number);
-        let window = context.config.window;
+        let window = context.env.config.window;
         let mut observation = Observation::new(id, generation(), window, &failure.detector, at(0));
         for second in 1..1000 {
             observation.take_step(at(second * 1000), 0, false);
@@ -89,18 +103,18 @@ fn fall_silent(
 
 /// The subjects of the votes that this node publishes.
 fn published(context: &Context) -> Vec<NodeId> {
-    let log = &context.table.get(OWN).unwrap().log;
+    let log = &context.members.table.get(OWN).unwrap().log;
     let votes = decode_votes(log.get(VOTES).unwrap_or_default());
     votes.map(|vote| vote.subject).collect()
 }
 
 fn events(context: &mut Context) -> Vec<Event> {
-    context.drain_events().collect()
+    context.effects.drain_events().collect()
 }
 
 /// The members that this node pings.
 fn pinged(context: &mut Context) -> Vec<NodeId> {
-    let messages = context.drain_messages();
+    let messages = context.effects.drain_messages();
     let pings = messages.filter_map(|message| match message {
         Outgoing::Ping { to, .. } => Some(to),
         _ => None,
@@ -111,25 +125,30 @@ fn pinged(context: &mut Context) -> Vec<NodeId> {
 /// Runs all observation steps that are due up to `end`.
 fn observe_until(failure: &mut Failure, context: &mut Context, end: Instant) {
     loop {
-        failure.schedule_observations(context);
-        match context.timers.next() {
-            Some(due) if due <= end => context.now = due,
+        failure.schedule_observations(&context.env, &mut context.effects);
+        match context.effects.timers.next() {
+            Some(due) if due <= end => context.env.now = due,
             _ => break,
         }
-        assert!(context.timers.take_due(Timer::Observation, context.now));
-        failure.on_observations_due(context);
+        assert!(
+            context
+                .effects
+                .timers
+                .take_due(Timer::Observation, context.env.now)
+        );
+        failure.on_observations_due(&context.env, &context.members, &mut context.effects);
     }
-    context.now = end;
+    context.env.now = end;
 }
 
 #[test]
 fn a_member_that_falls_silent_while_the_list_of_votes_is_full_waits() {
     for (datagram, most) in [(1400, MAX_VOTES), (512, 11)] {
         let (mut failure, mut context) = machine(|config| config.max_datagram = datagram);
-        context.now = at(1_000_000);
+        context.env.now = at(1_000_000);
         let mut vote_against_silent = |numbers| {
             fall_silent(&mut failure, &mut context, numbers);
-            failure.publish_votes(&mut context);
+            failure.publish_votes(&context.env, &mut context.members, &mut context.effects);
             published(&context)
         };
         let first = vote_against_silent(100..107);
@@ -164,7 +183,10 @@ fn a_withdrawn_vote_may_revive_its_subject_but_the_removal_of_the_voter_does_not
         context.learn(5);
         let vote = vote_against(&context, 5);
         hear_votes(&mut failure, &mut context, 7, &[vote], LogChange::Continued);
-        context.table.set_state(id(5), at(1), MemberState::Down);
+        context
+            .members
+            .table
+            .set_state(id(5), at(1), MemberState::Down);
         hear_votes(&mut failure, &mut context, 7, &[], log_change);
         let is_revivable = failure.revivable.contains(&id(5));
         assert_eq!(is_revivable, log_change == LogChange::Continued);
@@ -178,8 +200,11 @@ fn a_withdrawn_vote_does_not_revive_a_subject_that_is_due_for_removal() {
     context.learn(5);
     let vote = vote_against(&context, 5);
     hear_votes(&mut failure, &mut context, 7, &[vote], LogChange::Continued);
-    context.table.set_state(id(5), at(1), MemberState::Down);
-    context.now = at(1).saturating_add(context.config.remove_after);
+    context
+        .members
+        .table
+        .set_state(id(5), at(1), MemberState::Down);
+    context.env.now = at(1).saturating_add(context.env.config.remove_after);
     hear_votes(&mut failure, &mut context, 7, &[], LogChange::Continued);
     assert!(failure.revivable.is_empty());
 }
@@ -189,19 +214,22 @@ fn a_withdrawn_vote_does_not_revive_a_subject_that_is_due_for_removal() {
 fn a_member_that_is_down_without_votes_is_probed() {
     let (mut failure, mut context) = machine(|_| {});
     let down = context.learn(7);
-    context.table.set_state(down, at(1), MemberState::Down);
+    context
+        .members
+        .table
+        .set_state(down, at(1), MemberState::Down);
     let probes = |failure: &mut Failure, context: &mut Context| {
         failure.probes.heard(down);
-        failure.sweep(context);
-        failure.on_probe_due(context);
+        failure.sweep(&context.env, &context.members, &mut context.effects);
+        failure.on_probe_due(&context.env, &context.members, &mut context.effects);
         pinged(context).contains(&down)
     };
     // Without heartbeats the loss is unknown, but the required number of pings is finite.
-    context.now = at(2);
+    context.env.now = at(2);
     assert!(probes(&mut failure, &mut context));
     let vote = vote_against(&context, 7);
     hear_votes(&mut failure, &mut context, 8, &[vote], LogChange::Continued);
-    context.now = at(3);
+    context.env.now = at(3);
     assert!(!probes(&mut failure, &mut context));
 }
 
@@ -211,11 +239,17 @@ fn a_member_that_is_down_without_votes_is_probed() {
 fn an_observed_member_that_answers_is_probed_no_further() {
     let (mut failure, mut context) = machine(|_| {});
     let id = context.learn(7);
-    failure.refresh_neighbours(&mut context);
+    failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
     assert!(failure.observation(id).is_some());
     failure.probes.ask(id, at(2));
     assert!(failure.probes.is_asking());
-    failure.on_liveness(&mut context, sender(7), Sign::Hearing);
+    failure.on_liveness(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        sender(7),
+        Sign::Hearing,
+    );
     assert!(!failure.probes.is_asking());
 }
 
@@ -226,11 +260,17 @@ fn a_neighbour_that_was_heard_once_is_known_to_exist() {
     for sign in [Sign::Hearing, Sign::Sending] {
         let (mut failure, mut context) = machine(|_| {});
         let id = context.learn(7);
-        failure.refresh_neighbours(&mut context);
-        let heard = |context: &Context| context.table.get(id).unwrap().heard();
+        failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
+        let heard = |context: &Context| context.members.table.get(id).unwrap().heard();
         assert_eq!(heard(&context), None);
-        failure.on_liveness(&mut context, sender(7), sign);
-        assert_eq!(heard(&context), Some(context.now), "{sign:?}");
+        failure.on_liveness(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            sender(7),
+            sign,
+        );
+        assert_eq!(heard(&context), Some(context.env.now), "{sign:?}");
     }
 }
 
@@ -239,12 +279,12 @@ fn what_is_inferred_of_a_member_follows_from_its_votes_and_those_against_it() {
     let (mut failure, mut context) = machine(|_| {});
     let [voter, accused] = [7, 8].map(id);
     context.learn(8);
-    context.now = at(1);
+    context.env.now = at(1);
     let vote = vote_against(&context, 8);
     hear_votes(&mut failure, &mut context, 7, &[vote], LogChange::Continued);
     let mut hint = |millis, id| {
-        context.now = at(millis);
-        verdicts::inference(&context, &failure.votes, id)
+        context.env.now = at(millis);
+        verdicts::inference(&context.env, &context.members, &failure.votes, id)
     };
     assert_eq!(
         hint(1_000, voter),
@@ -256,9 +296,10 @@ fn what_is_inferred_of_a_member_follows_from_its_votes_and_those_against_it() {
     assert_eq!(hint(13_000, accused), Inference::Unrefuted);
     assert_eq!(hint(13_000, id(9)), Inference::None, "an unknown member");
     context
+        .members
         .table
         .set_state(accused, at(13_000), MemberState::Down);
-    let hint = verdicts::inference(&context, &failure.votes, accused);
+    let hint = verdicts::inference(&context.env, &context.members, &failure.votes, accused);
     assert_eq!(
         hint,
         Inference::Independent,
@@ -273,8 +314,8 @@ fn a_vote_against_a_member_that_is_down_waits_for_the_next_round() {
     let (mut failure, mut context) = machine(|_| {});
     let subject = context.learn(8);
     let mut draws_verdicts = |author, condition| {
-        context.table.set_state(subject, at(1), condition);
-        context.stale.verdicts = false;
+        context.members.table.set_state(subject, at(1), condition);
+        context.effects.stale.verdicts = false;
         let vote = vote_against(&context, 8);
         hear_votes(
             &mut failure,
@@ -283,7 +324,7 @@ fn a_vote_against_a_member_that_is_down_waits_for_the_next_round() {
             &[vote],
             LogChange::Continued,
         );
-        context.stale.verdicts
+        context.effects.stale.verdicts
     };
     assert!(!draws_verdicts(20, MemberState::Down));
     assert!(draws_verdicts(21, MemberState::Live));
@@ -307,11 +348,17 @@ fn a_vote_that_arrives_late_counts_an_interval_later() {
         let (mut failure, mut context) = machine(|_| {});
         context.learn(5);
         let vote = vote_against(&context, 5);
-        context.now = at(arrives);
+        context.env.now = at(arrives);
         hear_votes(&mut failure, &mut context, 7, &[vote], LogChange::Continued);
-        assert_eq!(failure.count_votes(&context, id(5)) == 1, counts);
-        context.now = at(arrives + 1_000);
-        assert_eq!(failure.count_votes(&context, id(5)), 1);
+        assert_eq!(
+            failure.count_votes(&context.env, &context.members, id(5)) == 1,
+            counts
+        );
+        context.env.now = at(arrives + 1_000);
+        assert_eq!(
+            failure.count_votes(&context.env, &context.members, id(5)),
+            1
+        );
     }
 }
 
@@ -319,8 +366,8 @@ fn a_vote_that_arrives_late_counts_an_interval_later() {
 fn a_silent_neighbour_is_pinged_suspected_and_voted_against() {
     let (mut failure, mut context) = machine(|_| {});
     let neighbour = context.learn(7);
-    failure.refresh_neighbours(&mut context);
-    failure.publish_votes(&mut context);
+    failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
+    failure.publish_votes(&context.env, &mut context.members, &mut context.effects);
     assert_eq!(published(&context), []);
     observe_until(&mut failure, &mut context, at(10_000));
     assert!(pinged(&mut context).len() > usize::try_from(MIN_PROBE_PINGS).unwrap());
@@ -328,11 +375,17 @@ fn a_silent_neighbour_is_pinged_suspected_and_voted_against() {
         events(&mut context)[..],
         [Event::MemberSuspected { id, votes: 0, .. }] if id == neighbour
     ));
-    assert!(context.stale.own_votes && context.stale.verdicts);
-    failure.publish_votes(&mut context);
+    assert!(context.effects.stale.own_votes && context.effects.stale.verdicts);
+    failure.publish_votes(&context.env, &mut context.members, &mut context.effects);
     assert_eq!(published(&context), [neighbour]);
-    failure.on_liveness(&mut context, sender(7), Sign::Hearing);
-    failure.publish_votes(&mut context);
+    failure.on_liveness(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        sender(7),
+        Sign::Hearing,
+    );
+    failure.publish_votes(&context.env, &mut context.members, &mut context.effects);
     assert_eq!(published(&context), [], "the vote is withdrawn");
 }
 
@@ -340,24 +393,53 @@ fn a_silent_neighbour_is_pinged_suspected_and_voted_against() {
 fn of_two_nodes_each_decides_alone_about_the_other() {
     let (mut failure, mut context) = machine(|_| {});
     let other = context.learn(7);
-    failure.refresh_neighbours(&mut context);
+    failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
     observe_until(&mut failure, &mut context, at(10_000));
     events(&mut context);
-    assert_eq!(failure.evaluate_verdicts(&mut context), None);
-    assert_eq!(context.table.condition(other), Some(MemberState::Down));
+    assert_eq!(
+        failure.evaluate_verdicts(&context.env, &mut context.members, &mut context.effects),
+        None
+    );
+    assert_eq!(
+        context.members.table.condition(other),
+        Some(MemberState::Down)
+    );
     let [Event::MemberDown { votes, reason, .. }, Event::Isolated] = events(&mut context)[..]
     else {
         panic!("a verdict, and nobody is left")
     };
     assert_eq!((votes, reason), (1, DownReason::Silence));
 
-    context.now = at(11_000);
-    failure.on_liveness(&mut context, sender(7), Sign::Hearing);
-    failure.evaluate_verdicts(&mut context);
-    assert_eq!(context.table.condition(other), Some(MemberState::Live));
+    context.env.now = at(11_000);
+    failure.on_liveness(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        sender(7),
+        Sign::Hearing,
+    );
+    failure.evaluate_verdicts(&context.env, &mut context.members, &mut context.effects);
+    assert_eq!(
+        context.members.table.condition(other),
+        Some(MemberState::Live)
+    );
     assert_eq!(events(&mut context), [Event::Rejoined]);
-    assert_eq!(failure.ready_to_report(&mut context, None), [other]);
-    failure.introduce(&mut context, other);
+    assert_eq!(
+        failure.ready_to_report(
+            &context.env,
+            &mut context.members,
+            &context.clocks,
+            &mut context.effects,
+            None
+        ),
+        [other]
+    );
+    failure.introduce(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        other,
+    );
     let [Event::MemberUp { cause, .. }] = events(&mut context)[..] else {
         panic!("the member is back")
     };
@@ -367,20 +449,29 @@ fn of_two_nodes_each_decides_alone_about_the_other() {
 #[test]
 fn verdict_evaluation_is_rate_limited() {
     let (mut failure, mut context) = machine(|_| {});
-    assert_eq!(failure.evaluate_verdicts(&mut context), None);
+    assert_eq!(
+        failure.evaluate_verdicts(&context.env, &mut context.members, &mut context.effects),
+        None
+    );
     let next = at(20);
-    assert_eq!(failure.evaluate_verdicts(&mut context), Some(next));
-    context.now = next;
-    assert_eq!(failure.evaluate_verdicts(&mut context), None);
+    assert_eq!(
+        failure.evaluate_verdicts(&context.env, &mut context.members, &mut context.effects),
+        Some(next)
+    );
+    context.env.now = next;
+    assert_eq!(
+        failure.evaluate_verdicts(&context.env, &mut context.members, &mut context.effects),
+        None
+    );
 }
 
 #[test]
 fn a_former_neighbour_gets_heartbeats_for_five_intervals() {
     let (mut failure, mut context) = machine(|config| config.neighbours = 2);
     let heartbeats = |failure: &mut Failure, context: &mut Context, millis| {
-        context.now = at(millis);
-        failure.on_heartbeat_due(context, None);
-        let messages = context.drain_messages();
+        context.env.now = at(millis);
+        failure.on_heartbeat_due(&context.env, &context.members, &mut context.effects, None);
+        let messages = context.effects.drain_messages();
         let to = messages.map(|message| match message {
             Outgoing::Heartbeat { to } => to.id(),
             other => panic!("{other:?}"),
@@ -390,13 +481,13 @@ fn a_former_neighbour_gets_heartbeats_for_five_intervals() {
     for number in [1, 2, 3] {
         context.learn(number);
     }
-    failure.refresh_neighbours(&mut context);
+    failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
     assert_eq!(
         heartbeats(&mut failure, &mut context, 0),
         [1, 3].map(NodeId::from_u64)
     );
     context.learn(4);
-    failure.refresh_neighbours(&mut context);
+    failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
     assert_eq!(
         heartbeats(&mut failure, &mut context, 4_999),
         [1, 4, 3].map(NodeId::from_u64)
@@ -423,9 +514,9 @@ fn uncleared_suspicion_still_ends_with_an_event() {
         for number in [1, 2] {
             context.learn(number);
         }
-        failure.refresh_neighbours(&mut context);
-        while context.now < at(60_000) && failure.observations.iter().any(|o| !o.is_suspect()) {
-            let next = context.now.saturating_add(Duration::from_millis(10));
+        failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
+        while context.env.now < at(60_000) && failure.observations.iter().any(|o| !o.is_suspect()) {
+            let next = context.env.now.saturating_add(Duration::from_millis(10));
             observe_until(&mut failure, &mut context, next);
         }
         let told = events(&mut context);
@@ -436,13 +527,18 @@ fn uncleared_suspicion_still_ends_with_an_event() {
         (failure, context)
     };
     let (mut failure, mut context) = suspecting();
-    failure.on_pause(&mut context, Duration::from_secs(10));
+    failure.on_pause(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        Duration::from_secs(10),
+    );
     assert_eq!(cleared(&mut context), [id(1), id(2)]);
     let (mut failure, mut context) = suspecting();
     for number in 3..60 {
         context.learn(number);
     }
-    failure.refresh_neighbours(&mut context);
+    failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
     let left = [id(1), id(2)].into_iter();
     let left: Vec<NodeId> = left
         .filter(|id| failure.observation(*id).is_none())
@@ -457,7 +553,7 @@ fn mark_down(failure: &mut Failure, context: &mut Context) -> PublishedVote {
     for voter in [2, 3] {
         hear_votes(failure, context, voter, &[vote], LogChange::Continued);
     }
-    failure.evaluate_verdicts(context);
+    failure.evaluate_verdicts(&context.env, &mut context.members, &mut context.effects);
     vote
 }
 
@@ -468,14 +564,22 @@ fn repeatedly_paused_node_still_votes_against_down_member() {
     for number in 1..=4 {
         context.learn(number);
     }
-    failure.refresh_neighbours(&mut context);
+    failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
     mark_down(&mut failure, &mut context);
-    assert_eq!(context.table.condition(id(1)), Some(MemberState::Down));
+    assert_eq!(
+        context.members.table.condition(id(1)),
+        Some(MemberState::Down)
+    );
     for _ in 0..10 {
-        context.now = context.in_intervals(3);
-        let gap = context.intervals(3);
-        failure.on_pause(&mut context, gap);
-        failure.on_observations_due(&mut context);
+        context.env.now = context.env.in_intervals(3);
+        let gap = context.env.intervals(3);
+        failure.on_pause(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            gap,
+        );
+        failure.on_observations_due(&context.env, &context.members, &mut context.effects);
     }
     let is_silent = |number| failure.observation(id(number)).unwrap().is_silent();
     assert_eq!([1, 2, 3, 4].map(is_silent), [true, false, false, false]);
@@ -496,11 +600,11 @@ fn a_majority_of_votes_takes_a_member_down_and_a_restart_of_a_voter_does_not_bri
         (LogChange::Replaced, MemberState::Down),
         (LogChange::Continued, MemberState::Live),
     ] {
-        context.now = context.in_intervals(1);
+        context.env.now = context.env.in_intervals(1);
         hear_votes(&mut failure, &mut context, 2, &[vote], LogChange::Continued);
         hear_votes(&mut failure, &mut context, 2, &[], log_change);
-        failure.evaluate_verdicts(&mut context);
-        assert_eq!(context.table.condition(id(1)), Some(condition));
+        failure.evaluate_verdicts(&context.env, &mut context.members, &mut context.effects);
+        assert_eq!(context.members.table.condition(id(1)), Some(condition));
     }
 }
 
@@ -520,10 +624,10 @@ fn a_member_is_asked_as_soon_as_half_of_its_observers_go_down() {
             LogChange::Continued,
         );
     }
-    context.now = context.in_intervals(5);
-    failure.evaluate_verdicts(&mut context);
-    assert_eq!(context.table.down_len(), 4);
-    failure.on_probe_due(&mut context);
+    context.env.now = context.env.in_intervals(5);
+    failure.evaluate_verdicts(&context.env, &mut context.members, &mut context.effects);
+    assert_eq!(context.members.table.down_len(), 4);
+    failure.on_probe_due(&context.env, &context.members, &mut context.effects);
     assert_eq!(pinged(&mut context), [id(115), id(120)]);
 }
 
@@ -537,12 +641,19 @@ fn void_votes_of_down_author_do_not_exclude_relays() {
     });
     hear_votes(&mut failure, &mut context, 9, &votes, LogChange::Continued);
     let refute = |log: &mut crate::state::log::Log| log.write(0, b"key", Some(b"value"));
-    context.table.change_log(id(2), refute);
+    context.members.table.change_log(id(2), refute);
     let doubted = |context: &Context| {
-        [2, 3].map(|number| failure.votes.has_any_against(&context.table, id(number)))
+        [2, 3].map(|number| {
+            failure
+                .votes
+                .has_any_against(&context.members.table, id(number))
+        })
     };
     assert_eq!(doubted(&context), [true, true], "its author lives");
-    let now = context.now;
-    context.table.set_state(id(9), now, MemberState::Down);
+    let now = context.env.now;
+    context
+        .members
+        .table
+        .set_state(id(9), now, MemberState::Down);
     assert_eq!(doubted(&context), [false, true]);
 }

@@ -9,7 +9,7 @@ use super::probes::{Inference, PROBE_TURN_PERIOD};
 use super::verdict::{Evidence, Verdict};
 use super::votes::Votes;
 use super::{Failure, SETTLING_INTERVALS, STEADY_INTERVALS};
-use crate::context::{Context, Timer, count};
+use crate::context::{Effects, Env, Members, Timer, count};
 use crate::event::{DownReason, Event};
 use crate::identity::NodeId;
 use crate::membership::ring::Neighbours;
@@ -41,16 +41,16 @@ impl Failure {
     /// - members of datacenters whose bridges are silent;
     /// - members that have lost the observers that could vouch for them;
     /// - members that are down without a vote against them.
-    pub(crate) fn sweep(&mut self, context: &mut Context) {
-        if !self.has_silence_reports() && context.table.down_len() == 0 {
-            return self.tend_probes(context);
+    pub(crate) fn sweep(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        if !self.has_silence_reports() && members.table.down_len() == 0 {
+            return self.tend_probes(env, members, effects);
         }
         let mut in_doubt: Vec<NodeId> = Vec::new();
-        if self.may_be_in_minority(context) {
-            in_doubt.extend(context.table.home(context.own).live());
-            in_doubt.extend(context.table.datacenters().bridges().live());
+        if self.may_be_in_minority(env, members) {
+            in_doubt.extend(members.table.home(env.own_id).live());
+            in_doubt.extend(members.table.datacenters().bridges().live());
         }
-        let evidence = self.evidence(context);
+        let evidence = self.evidence(env, members);
         in_doubt.extend(evidence.members_to_probe_behind_silent_bridges());
         let out_of_reach = evidence.unreachable_members();
         in_doubt.extend(evidence.unvoted_elsewhere());
@@ -58,100 +58,108 @@ impl Failure {
         // The verdict may have been a mistake, made while this node knew few members (F28). Probe
         // only one per round, because a partition can leave many.
         let unvoted: Vec<NodeId> = evidence.unvoted_here().collect();
-        in_doubt.extend(unvoted.get(below(&mut context.rng, unvoted.len())));
+        in_doubt.extend(unvoted.get(below(&mut effects.rng, unvoted.len())));
         for id in in_doubt {
-            self.probe_in_doubt(context, id);
+            self.probe_in_doubt(env, members, effects, id);
         }
         for id in out_of_reach {
-            self.probes.infer_silence(id, context.now);
+            self.probes.infer_silence(id, env.now);
         }
-        self.tend_probes(context);
+        self.tend_probes(env, members, effects);
     }
 
     /// Whether an observed member has recently fallen silent.
-    pub(crate) fn has_anybody_just_fallen_silent(&self, context: &Context) -> bool {
+    pub(crate) fn has_anybody_just_fallen_silent(&self, env: &Env) -> bool {
         let mut observations = self.observations.iter();
-        observations.any(|o| has_just_fallen_silent(context, o))
+        observations.any(|o| has_just_fallen_silent(env, o))
     }
 
     /// Whether a quarter of the observed members of this datacenter have just fallen silent.
-    fn may_be_in_minority(&self, context: &Context) -> bool {
-        let fell_silent = |o: &&Observation| has_just_fallen_silent(context, o);
-        let home = context.table.datacenter_of(context.own);
+    fn may_be_in_minority(&self, env: &Env, members: &Members) -> bool {
+        let fell_silent = |o: &&Observation| has_just_fallen_silent(env, o);
+        let home = members.table.datacenter_of(env.own_id);
         let observations = self.observations.iter();
-        let here = observations.filter(|o| context.table.datacenter_of(o.id) == home);
+        let here = observations.filter(|o| members.table.datacenter_of(o.id) == home);
         let silent = here.clone().filter(fell_silent).count();
         silent > 0 && silent.saturating_mul(4) >= here.count()
     }
 
     /// Returns the number of unanswered pings that establishes silence, by the greater of heartbeat
     /// loss and probe loss.
-    fn required_pings(&self, context: &Context) -> Option<u32> {
-        let by_heartbeats = self.loss_now(context).pings()?;
+    fn required_pings(&self, env: &Env) -> Option<u32> {
+        let by_heartbeats = self.loss_now(env).pings()?;
         Some(by_heartbeats.max(self.answers.pings()?))
     }
 
     /// Schedules the withdrawal of void or lapsed votes, and reviews old silences.
-    fn tend_probes(&mut self, context: &mut Context) {
-        context.stale.own_votes |= self.votes.own.iter().any(|vote| {
+    fn tend_probes(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        effects.stale.own_votes |= self.votes.own.iter().any(|vote| {
             let observation = self.observation(vote.subject);
             observation.is_none_or(|o| o.generation > vote.generation)
         });
-        let lasting = context.intervals(SETTLING_INTERVALS);
-        let enough = self.required_pings(context);
-        let is_gone = |id| !context.table.is_living(id);
-        let has_vote = |id| {
-            self.votes
-                .has_valid_against(context.table.get(id), context.now)
-        };
-        for id in self.probes.renew(context.now, lasting, is_gone, has_vote) {
-            context.ping(id);
+        let lasting = env.intervals(SETTLING_INTERVALS);
+        let enough = self.required_pings(env);
+        let is_gone = |id| !members.table.is_living(id);
+        let has_vote = |id| self.votes.has_valid_against(members.table.get(id), env.now);
+        for id in self.probes.renew(env.now, lasting, is_gone, has_vote) {
+            effects.ping(id);
         }
         self.probes.reopen_doubtful(enough);
         self.answers.decay();
         if self.probes.is_asking() {
-            probe_at_once(context);
+            probe_at_once(env, effects);
         }
     }
 
     /// Probes a member unless it has recently proved that it hears this node. For an observed
     /// member, its observation decides.
-    pub(crate) fn probe_in_doubt(&mut self, context: &mut Context, id: NodeId) {
-        self.probe_unless_heard(context, id, HEARD_INTERVALS);
+    pub(crate) fn probe_in_doubt(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        id: NodeId,
+    ) {
+        self.probe_unless_heard(env, members, effects, id, HEARD_INTERVALS);
     }
 
     /// Probes a member unless it is observed and heard, or has proved within `intervals` that it
     /// hears this node.
-    fn probe_unless_heard(&mut self, context: &mut Context, id: NodeId, intervals: u32) {
-        let lately = Some(context.intervals_ago(intervals));
+    fn probe_unless_heard(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        id: NodeId,
+        intervals: u32,
+    ) {
+        let lately = Some(env.intervals_ago(intervals));
         let has_shown =
             |record: &Record| record.contact == Contact::Hears && record.heard() > lately;
         let is_clear = match self.observation(id) {
-            Some(_) => self.evidence(context).hears(id),
-            None => context.table.get(id).is_some_and(has_shown),
+            Some(_) => self.evidence(env, members).hears(id),
+            None => members.table.get(id).is_some_and(has_shown),
         };
-        if id == context.own || is_clear || !context.table.reaches(context.own, id) {
+        if id == env.own_id || is_clear || !members.table.reaches(env.own_id, id) {
             return;
         }
-        self.probes.ask(id, context.now);
-        probe_at_once(context);
+        self.probes.ask(id, env.now);
+        probe_at_once(env, effects);
     }
 
     /// Sends the next pings to members in doubt.
-    pub(crate) fn on_probe_due(&mut self, context: &mut Context) {
-        let enough = self.required_pings(context);
-        let answer = probe_timeout(context.config.interval);
-        let infer = |id| inference(context, &self.votes, id);
-        let turn = self
-            .probes
-            .turn(context.now, context.own, enough, answer, infer);
+    pub(crate) fn on_probe_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        let enough = self.required_pings(env);
+        let answer = probe_timeout(env.config.interval);
+        let infer = |id| inference(env, members, &self.votes, id);
+        let turn = self.probes.turn(env.now, env.own_id, enough, answer, infer);
         for id in turn.ping {
-            context.ping(id);
+            effects.ping(id);
         }
-        context.stale.verdicts |= turn.found_silent;
+        effects.stale.verdicts |= turn.found_silent;
         if self.probes.is_asking() {
-            let next = context.now.saturating_add(PROBE_TURN_PERIOD);
-            context.timers.set(Timer::Probe, Some(next));
+            let next = env.now.saturating_add(PROBE_TURN_PERIOD);
+            effects.timers.set(Timer::Probe, Some(next));
         }
     }
 
@@ -167,63 +175,74 @@ impl Failure {
     }
 
     /// The observers of a member.
-    pub(crate) fn observers(&self, context: &Context, id: NodeId) -> Neighbours {
-        self.evidence(context).observers(id)
+    pub(crate) fn observers(&self, env: &Env, members: &Members, id: NodeId) -> Neighbours {
+        self.evidence(env, members).observers(id)
     }
 
     /// Collects the inputs of the verdicts.
-    pub(super) fn evidence<'a>(&'a self, context: &'a Context) -> Evidence<'a> {
+    pub(super) fn evidence<'a>(&'a self, env: &'a Env, members: &'a Members) -> Evidence<'a> {
         Evidence {
-            own: context.own,
-            table: &context.table,
+            own: env.own_id,
+            table: &members.table,
             votes: &self.votes,
             observations: &self.observations,
             probes: &self.probes,
-            neighbours: usize::from(context.config.neighbours),
-            now: context.now,
-            settled_before: context.intervals_ago(SETTLING_INTERVALS),
+            neighbours: usize::from(env.config.neighbours),
+            now: env.now,
+            settled_before: env.intervals_ago(SETTLING_INTERVALS),
             recently_down: OnceCell::new(),
-            heard_after: context.intervals_ago(HEARD_INTERVALS),
+            heard_after: env.intervals_ago(HEARD_INTERVALS),
         }
     }
 
     /// Re-evaluates the verdicts. If rate-limited, returns the time until which that is deferred.
-    pub(crate) fn evaluate_verdicts(&mut self, context: &mut Context) -> Option<Instant> {
-        if context.now < self.next_verdicts {
+    pub(crate) fn evaluate_verdicts(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+    ) -> Option<Instant> {
+        if env.now < self.next_verdicts {
             return Some(self.next_verdicts);
         }
-        let verdicts = self.evidence(context).verdicts();
+        let verdicts = self.evidence(env, members).verdicts();
         debug_assert!(
             verdicts.is_sorted_by(|(one, _), (next, _)| one < next),
             "verdicts are sorted and about distinct members"
         );
-        self.act_on(context, &verdicts);
+        self.act_on(env, members, effects, &verdicts);
         let draws = verdicts.len().div_ceil(CONTESTED_PER_EVALUATION).max(1);
-        let pause = part(context.config.interval, MAX_EVALUATIONS_PER_INTERVAL);
+        let pause = part(env.config.interval, MAX_EVALUATIONS_PER_INTERVAL);
         let pause = pause.saturating_mul(u32::try_from(draws).unwrap_or(u32::MAX));
-        self.next_verdicts = context.now.saturating_add(pause);
+        self.next_verdicts = env.now.saturating_add(pause);
         None
     }
 
     /// Applies the verdicts, which are sorted by id.
-    fn act_on(&mut self, context: &mut Context, verdicts: &[(NodeId, Verdict)]) {
+    fn act_on(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        verdicts: &[(NodeId, Verdict)],
+    ) {
         let revivable = core::mem::take(&mut self.revivable);
         let mut has_fallen = false;
         for (id, verdict) in verdicts {
             match verdict {
-                Verdict::Down if has_just_come_up(context, *id) => {}
-                Verdict::Down => has_fallen |= self.mark_down(context, *id),
+                Verdict::Down if has_just_come_up(env, members, *id) => {}
+                Verdict::Down => has_fallen |= self.mark_down(env, members, effects, *id),
                 // This node's evidence may be all that keeps the member up, so refresh it before it
                 // expires.
-                Verdict::Doubtful => self.probe_unless_heard(context, *id, 1),
+                Verdict::Doubtful => self.probe_unless_heard(env, members, effects, *id, 1),
                 Verdict::Cleared => {}
             }
         }
         // When adjacent members die, each verdict puts the next in doubt. Waiting a round for each
         // would take seconds.
         if has_fallen {
-            for id in self.evidence(context).members_that_lost_observers() {
-                self.probe_in_doubt(context, id);
+            for id in self.evidence(env, members).members_that_lost_observers() {
+                self.probe_in_doubt(env, members, effects, id);
             }
         }
         // A member stays down until there is new evidence from it or a voter withdraws its vote.
@@ -232,160 +251,172 @@ impl Failure {
             let at = verdicts.binary_search_by_key(&id, |(subject, _)| *subject);
             let verdict = at.ok().and_then(|at| verdicts.get(at));
             if verdict != Some(&(id, Verdict::Down)) {
-                self.revive(context, id);
+                self.revive(env, members, effects, id);
             }
         }
-        let is_alone = context.table.live_len() <= 1;
-        if is_alone && context.table.down_len() > 0 && !self.isolated {
+        let is_alone = members.table.live_len() <= 1;
+        if is_alone && members.table.down_len() > 0 && !self.isolated {
             self.isolated = true;
-            context.tell(Event::Isolated);
+            effects.emit(Event::Isolated);
         } else if !is_alone && self.isolated {
             self.isolated = false;
-            context.tell(Event::Rejoined);
+            effects.emit(Event::Rejoined);
         }
     }
 
     /// Marks a member down. Returns false if it was not live.
-    fn mark_down(&mut self, context: &mut Context, id: NodeId) -> bool {
-        debug_assert_ne!(id, context.own, "a node never takes itself down");
-        let steady = context.intervals(STEADY_INTERVALS);
-        let Some(record) = context.table.get_mut(id) else {
+    fn mark_down(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        id: NodeId,
+    ) -> bool {
+        debug_assert_ne!(id, env.own_id, "a node never takes itself down");
+        let steady = env.intervals(STEADY_INTERVALS);
+        let Some(record) = members.table.get_mut(id) else {
             debug_assert!(false, "a verdict about a member that is unknown");
             return false;
         };
         if record.condition != MemberState::Live {
             return false;
         }
-        if context.now.saturating_since(record.since) > steady {
+        if env.now.saturating_since(record.since) > steady {
             record.recent_flaps = 0;
         }
-        context.table.set_state(id, context.now, MemberState::Down);
-        count(&mut context.metrics.verdicts);
+        members.table.set_state(id, env.now, MemberState::Down);
+        count(&mut effects.metrics.verdicts);
         self.probes.cancel_probe(id);
-        context.stale.neighbours = true;
+        effects.stale.neighbours = true;
         if let Some(observation) = self.observation_mut(id) {
             observation.end_suspicion();
-            observation.hasten(context.now);
+            observation.hasten(env.now);
         }
-        self.emit_down(context, id);
+        self.emit_down(env, members, effects, id);
         true
     }
 
     /// Emits `MemberDown` if the member was reported as up.
-    fn emit_down(&self, context: &mut Context, id: NodeId) {
-        let record = context.table.get_mut(id);
+    fn emit_down(&self, env: &Env, members: &mut Members, effects: &mut Effects, id: NodeId) {
+        let record = members.table.get_mut(id);
         let Some(record) = record.filter(|record| record.told == Told::Up) else {
             return;
         };
         record.told = Told::Ended;
-        let Some(record) = context.table.get(id) else {
+        let Some(record) = members.table.get(id) else {
             return;
         };
-        let has_votes = self.votes.has_valid_against(Some(record), context.now);
+        let has_votes = self.votes.has_valid_against(Some(record), env.now);
         let event = Event::MemberDown {
             id,
             name: record.display_name(),
             generation: self.reported_generation(record),
-            phi: self.phi(context.now, id),
-            votes: self.count_votes(context, id),
+            phi: self.phi(env.now, id),
+            votes: self.count_votes(env, members, id),
             reason: match has_votes {
                 true => DownReason::Votes,
                 false => DownReason::Silence,
             },
         };
-        context.tell(event);
+        effects.emit(event);
     }
 
     /// Marks a down member up again.
-    fn revive(&mut self, context: &mut Context, id: NodeId) {
-        if !context.table.is_down(id) {
+    fn revive(&mut self, env: &Env, members: &mut Members, effects: &mut Effects, id: NodeId) {
+        if !members.table.is_down(id) {
             return;
         }
-        let is_deserted = context.table.home(id).live().is_empty();
-        let are_many_down = context.table.down_len() >= context.table.live_len();
-        context.table.set_state(id, context.now, MemberState::Live);
-        context.stale.neighbours = true;
+        let is_deserted = members.table.home(id).live().is_empty();
+        let are_many_down = members.table.down_len() >= members.table.live_len();
+        members.table.set_state(id, env.now, MemberState::Live);
+        effects.stale.neighbours = true;
         // When many members are probed for recovery, spend the pings on those with no other
         // evidence.
         self.probes.cancel_probe(id);
-        if let Some(record) = context.table.get_mut(id) {
+        if let Some(record) = members.table.get_mut(id) {
             record.flaps = record.flaps.saturating_add(1);
             record.recent_flaps = record.recent_flaps.saturating_add(1);
         }
-        let damping = damping(context, id);
+        let damping = damping(env, members, id);
         if let Some(observation) = self.observation_mut(id) {
             observation.damp(damping);
         }
-        count(&mut context.metrics.flaps);
-        self.record_unreported(context, id);
+        count(&mut effects.metrics.flaps);
+        self.record_unreported(members, id);
         // A node that had marked so many members down, or a whole datacenter, was probably
         // partitioned and has now reconnected (F45, D11).
         if are_many_down || is_deserted {
-            let table = &context.table;
+            let table = &members.table;
             let datacenter = table.datacenter_of(id);
             let others = table.down();
             for down in
                 others.filter(|down| are_many_down || table.datacenter_of(*down) == datacenter)
             {
-                if context.table.reaches(context.own, down) {
-                    self.probes.ask_again(down, context.now);
+                if members.table.reaches(env.own_id, down) {
+                    self.probes.ask_again(down, env.now);
                 } else {
                     // It was marked down on the bridges' votes, which no longer show its datacenter
                     // as unreachable.
                     self.probes.refuted(down);
                     self.revivable.push(down);
-                    context.stale.verdicts = true;
+                    effects.stale.verdicts = true;
                 }
             }
-            probe_at_once(context);
+            probe_at_once(env, effects);
         }
     }
 
     /// Whether a down member is due for removal: it has been down long enough, and its failure is
     /// certain enough.
-    pub(crate) fn is_removable(&self, context: &Context, down: &Record) -> bool {
+    pub(crate) fn is_removable(&self, env: &Env, members: &Members, down: &Record) -> bool {
         debug_assert_eq!(down.condition, MemberState::Down);
-        context.now.saturating_since(down.since) >= self.kept_for(context, down)
-            && self.evidence(context).may_be_removed(down.id)
+        env.now.saturating_since(down.since) >= self.kept_for(env, members, down)
+            && self.evidence(env, members).may_be_removed(down.id)
     }
 
     /// Whether this node accepts another node's removal of a member (N11). For a live member it
     /// does so only if it finds the member silent or does not communicate with it, and then marks
     /// it down. Otherwise it probes the member.
-    pub(crate) fn accepts_removal(&mut self, context: &mut Context, id: NodeId) -> bool {
-        if !context.table.is_live(id) {
+    pub(crate) fn accepts_removal(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        id: NodeId,
+    ) -> bool {
+        if !members.table.is_live(id) {
             return true;
         }
-        if !context.table.reaches(context.own, id) || self.evidence(context).finds_silent(id) {
-            return self.mark_down(context, id);
+        if !members.table.reaches(env.own_id, id) || self.evidence(env, members).finds_silent(id) {
+            return self.mark_down(env, members, effects, id);
         }
-        self.probe_in_doubt(context, id);
+        self.probe_in_doubt(env, members, effects, id);
         false
     }
 }
 
 /// Schedules the next probe turn immediately.
-fn probe_at_once(context: &mut Context) {
-    let soon = context.at_once();
-    context.timers.advance(Timer::Probe, soon);
+fn probe_at_once(env: &Env, effects: &mut Effects) {
+    let soon = env.next_instant();
+    effects.timers.advance(Timer::Probe, soon);
 }
 
 /// Whether an observed member has recently fallen silent.
-fn has_just_fallen_silent(context: &Context, observation: &Observation) -> bool {
+fn has_just_fallen_silent(env: &Env, observation: &Observation) -> bool {
     let since = observation.silent_since();
-    since.is_some_and(|since| since > context.intervals_ago(SETTLING_INTERVALS))
+    since.is_some_and(|since| since > env.intervals_ago(SETTLING_INTERVALS))
 }
 
 /// Returns what can be inferred about a probed member without its response.
-pub(super) fn inference(context: &Context, votes: &Votes, id: NodeId) -> Inference {
-    let Some(record) = context.table.get(id) else {
+pub(super) fn inference(env: &Env, members: &Members, votes: &Votes, id: NodeId) -> Inference {
+    let Some(record) = members.table.get(id) else {
         return Inference::None;
     };
-    if record.datacenter_id != context.table.datacenter_of(context.own) {
+    if record.datacenter_id != members.table.datacenter_of(env.own_id) {
         return Inference::Elsewhere;
     }
-    let long_ago = context.intervals_ago(REFUTATION_INTERVALS);
-    if record.condition == MemberState::Down || has_just_voted(context, record) {
+    let long_ago = env.intervals_ago(REFUTATION_INTERVALS);
+    if record.condition == MemberState::Down || has_just_voted(env, record) {
         Inference::Independent
     } else if votes.has_valid_against(Some(record), long_ago) {
         Inference::Unrefuted
@@ -395,9 +426,9 @@ pub(super) fn inference(context: &Context, votes: &Votes, id: NodeId) -> Inferen
 }
 
 /// Whether a member has voted recently, by its own clock.
-fn has_just_voted(context: &Context, record: &Record) -> bool {
-    let age = context.age_of(record.log.generation());
-    let lately = millis(context.intervals(SETTLING_INTERVALS));
+fn has_just_voted(env: &Env, record: &Record) -> bool {
+    let age = env.age_of(record.log.generation());
+    let lately = millis(env.intervals(SETTLING_INTERVALS));
     let mut votes = decode_votes(record.log.get(VOTES).unwrap_or_default());
     votes.any(|vote| age.saturating_sub(vote.age) < lately)
 }
@@ -406,20 +437,18 @@ fn has_just_voted(context: &Context, record: &Record) -> bool {
 ///
 /// While a cluster heals, refutations reach some nodes earlier than others. The next round
 /// evaluates the member again.
-fn has_just_come_up(context: &Context, id: NodeId) -> bool {
-    let record = context.table.get(id);
-    record.is_some_and(|record| context.has_just_come_up(record))
+fn has_just_come_up(env: &Env, members: &Members, id: NodeId) -> bool {
+    let record = members.table.get(id);
+    record.is_some_and(|record| env.has_just_come_up(record))
 }
 
 /// Returns the flap damping for a member (F43).
-pub(super) fn damping(context: &Context, id: NodeId) -> Damping {
-    context
+pub(super) fn damping(env: &Env, members: &Members, id: NodeId) -> Damping {
+    members
         .table
         .get(id)
         .map_or(Damping::default(), |record| Damping {
             doublings: u32::from(record.recent_flaps.saturating_sub(1)),
-            until: record
-                .since
-                .saturating_add(context.intervals(STEADY_INTERVALS)),
+            until: record.since.saturating_add(env.intervals(STEADY_INTERVALS)),
         })
 }

@@ -16,7 +16,7 @@ use siphasher::sip::SipHasher24;
 
 use super::Standing;
 use crate::command::{CommandError, Key, MAX_WATCHED, Value};
-use crate::context::Context;
+use crate::context::{Effects, Env, Members};
 use crate::event::Event;
 use crate::identity::NodeId;
 use crate::membership::{MemberState, Record, Table};
@@ -173,8 +173,14 @@ impl Watches {
     ///
     /// # Errors
     /// [`CommandError::TooManyWatched`].
-    pub(crate) fn watch(&mut self, context: &mut Context, key: &Key) -> Result<(), CommandError> {
-        self.track(context, key)?.tells = true;
+    pub(crate) fn watch(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        key: &Key,
+    ) -> Result<(), CommandError> {
+        self.track(env, members, effects, key)?.tells = true;
         Ok(())
     }
 
@@ -184,62 +190,76 @@ impl Watches {
     /// [`CommandError::TooManyWatched`].
     pub(crate) fn begin_wait(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
         key: &Key,
     ) -> Result<(), CommandError> {
-        let watch = self.track(context, key)?;
+        let watch = self.track(env, members, effects, key)?;
         watch.waits = watch.waits.saturating_add(1);
         Ok(())
     }
 
     /// Returns the watch of an attribute, creating it if necessary.
-    fn track(&mut self, context: &mut Context, key: &Key) -> Result<&mut Watch, CommandError> {
+    fn track(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        key: &Key,
+    ) -> Result<&mut Watch, CommandError> {
         let known = self.0.iter().position(|watch| watch.key == *key);
         let at = match known {
             Some(at) => at,
-            None => self.add(context, key.clone())?,
+            None => self.add(env, members, effects, key.clone())?,
         };
         self.0.get_mut(at).ok_or(CommandError::TooManyWatched)
     }
 
     /// Adds a watch and returns its index.
-    fn add(&mut self, context: &mut Context, key: Key) -> Result<usize, CommandError> {
+    fn add(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        key: Key,
+    ) -> Result<usize, CommandError> {
         let at = self.0.len();
         if at >= MAX_WATCHED {
             return Err(CommandError::TooManyWatched);
         }
         // The hash is keyed, so that a peer cannot choose values that collide.
-        let digest = SipHasher24::new_with_keys(context.rng.next_u64(), context.rng.next_u64());
+        let digest = SipHasher24::new_with_keys(effects.rng.next_u64(), effects.rng.next_u64());
         let mut watch = Watch::new(key, digest);
-        for record in counting(&context.table, context.own) {
+        for record in counting(&members.table, env.own_id) {
             watch.look(record.id, Some(record));
         }
         self.0.push(watch);
-        context.table.track_changes();
+        members.table.track_changes();
         Ok(at)
     }
 
     /// Unsubscribes the application from an attribute.
-    pub(crate) fn unwatch(&mut self, context: &mut Context, key: &Key) {
+    pub(crate) fn unwatch(&mut self, members: &mut Members, key: &Key) {
         if let Some(watch) = self.0.iter_mut().find(|watch| watch.key == *key) {
             (watch.tells, watch.told) = (false, None);
         }
-        self.forget_unused(context);
+        self.forget_unused(members);
     }
 
     /// Unregisters a waiter.
-    pub(crate) fn end_wait(&mut self, context: &mut Context, key: &Key) {
+    pub(crate) fn end_wait(&mut self, members: &mut Members, key: &Key) {
         if let Some(watch) = self.0.iter_mut().find(|watch| watch.key == *key) {
             debug_assert!(watch.waits > 0, "each wait ends once");
             watch.waits = watch.waits.saturating_sub(1);
         }
-        self.forget_unused(context);
+        self.forget_unused(members);
     }
 
-    fn forget_unused(&mut self, context: &mut Context) {
+    fn forget_unused(&mut self, members: &mut Members) {
         self.0.retain(|watch| watch.tells || watch.waits > 0);
         if self.0.is_empty() {
-            context.table.stop_tracking();
+            members.table.stop_tracking();
         }
     }
 
@@ -250,15 +270,21 @@ impl Watches {
     }
 
     /// Updates the watches from the table and, if this node is up, emits the resulting events.
-    pub(super) fn review(&mut self, context: &mut Context, standing: Standing) {
+    pub(super) fn review(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        standing: Standing,
+    ) {
         if self.0.is_empty() {
             return;
         }
-        let changed = context.table.take_changes();
+        let changed = members.table.take_changes();
         for watch in &mut self.0 {
             for id in &changed {
-                let record = context.table.get(*id);
-                let record = record.filter(|record| counts(record, context.own));
+                let record = members.table.get(*id);
+                let record = record.filter(|record| counts(record, env.own_id));
                 watch.look(*id, record);
             }
             if !watch.tells || standing != Standing::Up || watch.agreed() == watch.told {
@@ -266,9 +292,9 @@ impl Watches {
             }
             watch.told = watch.agreed();
             let key = watch.key.clone();
-            context.tell(if watch.is_agreed() {
+            effects.emit(if watch.is_agreed() {
                 Event::AgreementReached {
-                    value: own_value(context, &key),
+                    value: own_value(env, members, &key),
                     key,
                 }
             } else {
@@ -279,11 +305,11 @@ impl Watches {
 }
 
 /// Collects the live members' values of an attribute. O(size of all live members' state).
-pub(crate) fn agreement(context: &Context, standing: Standing, key: &Key) -> Agreement {
+pub(crate) fn agreement(env: &Env, members: &Members, standing: Standing, key: &Key) -> Agreement {
     let key = key.as_str().as_bytes();
-    let ours = context.own_log().and_then(|own| own.get(key));
+    let ours = members.own_log(env).and_then(|own| own.get(key));
     let mut by_value: BTreeMap<Option<&[u8]>, Vec<NodeId>> = BTreeMap::new();
-    for record in counting(&context.table, context.own) {
+    for record in counting(&members.table, env.own_id) {
         let value = record.log.get(key);
         by_value.entry(value).or_default().push(record.id);
     }
@@ -312,6 +338,6 @@ fn counts(record: &Record, own: NodeId) -> bool {
 }
 
 /// This node's value of an attribute.
-fn own_value(context: &Context, key: &Key) -> Option<Value> {
-    Value::new(context.own_log()?.get(key.as_str().as_bytes())?).ok()
+fn own_value(env: &Env, members: &Members, key: &Key) -> Option<Value> {
+    Value::new(members.own_log(env)?.get(key.as_str().as_bytes())?).ok()
 }

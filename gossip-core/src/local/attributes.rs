@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::command::{CommandError, Key, Value};
-use crate::context::Context;
+use crate::context::{Effects, Env, Members};
 use crate::event::Event;
 use crate::state::attribute::{LOG_TOMBSTONE_DIVISOR, MEMBERSHIP_SETTINGS};
 use crate::state::log::Log;
@@ -14,36 +14,51 @@ use crate::state::log::Log;
 /// # Errors
 /// As for [`set`], for the first change that is rejected. Nothing is changed.
 pub(crate) fn set_many(
-    context: &mut Context,
+    env: &Env,
+    members: &mut Members,
+    effects: &mut Effects,
     changes: &[(Key, Option<Value>)],
 ) -> Result<(), CommandError> {
     let changes = changes.iter().map(|(key, value)| {
         let value = value.as_ref().map(Value::as_bytes);
         (key.as_str().as_bytes(), value)
     });
-    let Some(mut trial) = context.own_log().cloned() else {
+    let Some(mut trial) = members.own_log(env).cloned() else {
         return Ok(());
     };
     for (key, value) in changes.clone() {
-        check(context, &trial, key, value)?;
-        trial.write(context.age(), key, value);
+        check(env, &trial, key, value)?;
+        trial.write(env.age(), key, value);
     }
     for (key, value) in changes {
-        set(context, key, value)?;
+        set(env, members, effects, key, value)?;
     }
     Ok(())
 }
 
 /// Writes the stored attributes that fit, in their order, and reports the others.
-pub(crate) fn restore(context: &mut Context, stored: Vec<(Key, Value)>) {
+pub(crate) fn restore(
+    env: &Env,
+    members: &mut Members,
+    effects: &mut Effects,
+    stored: Vec<(Key, Value)>,
+) {
     let mut attributes = BTreeMap::new();
     for (key, value) in stored {
-        if set(context, key.as_str().as_bytes(), Some(value.as_bytes())).is_err() {
+        if set(
+            env,
+            members,
+            effects,
+            key.as_str().as_bytes(),
+            Some(value.as_bytes()),
+        )
+        .is_err()
+        {
             attributes.insert(key, value);
         }
     }
     if !attributes.is_empty() {
-        context.tell(Event::AttributesNotRestored { attributes });
+        effects.emit(Event::AttributesNotRestored { attributes });
     }
 }
 
@@ -53,29 +68,26 @@ pub(crate) fn restore(context: &mut Context, stored: Vec<(Key, Value)>) {
 /// [`CommandError`] if the entry does not fit in a datagram or the state is full. Nothing is
 /// changed.
 pub(crate) fn set(
-    context: &mut Context,
+    env: &Env,
+    members: &mut Members,
+    effects: &mut Effects,
     key: &[u8],
     value: Option<&[u8]>,
 ) -> Result<(), CommandError> {
-    let own = context.own_log().filter(|own| own.get(key) != value);
+    let own = members.own_log(env).filter(|own| own.get(key) != value);
     let Some(own) = own else {
         return Ok(());
     };
-    check(context, own, key, value)?;
-    context.write(key, value);
-    collect_early(context);
+    check(env, own, key, value)?;
+    effects.publish(env, members, key, value);
+    collect_early(env, members);
     Ok(())
 }
 
 /// Checks a write against the size limits.
-fn check(
-    context: &Context,
-    own: &Log,
-    key: &[u8],
-    value: Option<&[u8]>,
-) -> Result<(), CommandError> {
+fn check(env: &Env, own: &Log, key: &[u8], value: Option<&[u8]>) -> Result<(), CommandError> {
     let size = key.len().saturating_add(value.map_or(0, <[u8]>::len));
-    let limit = context.entry_limit();
+    let limit = env.max_entry_bytes();
     if size > limit {
         return Err(CommandError::EntryTooLarge { size, limit });
     }
@@ -84,9 +96,9 @@ fn check(
     let exempt = own
         .dead_size()
         .saturating_add(own.size_of(MEMBERSHIP_SETTINGS));
-    let size = own.size_with(context.age(), key, value);
+    let size = own.size_with(env.age(), key, value);
     let size = size.saturating_sub(exempt);
-    let limit = max_state(context);
+    let limit = max_state(env);
     // A write that shrinks the state is allowed even if the state is over its limit.
     if value.is_some() && size > limit && size > own.size().saturating_sub(exempt) {
         return Err(CommandError::StateFull { size, limit });
@@ -94,15 +106,15 @@ fn check(
     Ok(())
 }
 
-fn max_state(context: &Context) -> usize {
-    usize::try_from(context.config.max_state).unwrap_or(usize::MAX)
+fn max_state(env: &Env) -> usize {
+    usize::try_from(env.config.max_state).unwrap_or(usize::MAX)
 }
 
 /// Collects this node's oldest tombstones early if the log exceeds `max_state` (T4a). The most
 /// recent are kept, because a peer below the GC watermark must be sent the whole log.
-fn collect_early(context: &mut Context) {
-    let limit = max_state(context);
-    let Some(own) = context.own_log() else {
+fn collect_early(env: &Env, members: &mut Members) {
+    let limit = max_state(env);
+    let Some(own) = members.own_log(env) else {
         return;
     };
     let least = limit.div_euclid(LOG_TOMBSTONE_DIVISOR);
@@ -111,8 +123,8 @@ fn collect_early(context: &mut Context) {
         // Collect an eighth more than necessary, so that collection happens in batches.
         let bytes = over.saturating_add(limit.div_euclid(8));
         let bytes = bytes.min(dead.saturating_sub(least.div_euclid(2)));
-        let own = context.own;
-        context
+        let own = env.own_id;
+        members
             .table
             .change_log(own, |log| log.collect_earliest(bytes));
     }

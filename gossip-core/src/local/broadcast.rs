@@ -8,8 +8,9 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+use crate::clock_skew::ClockSkew;
 use crate::command::{CommandError, Key, MAX_BROADCASTS, MAX_VALUE, Value};
-use crate::context::Context;
+use crate::context::{Effects, Env, Members};
 use crate::event::Event;
 use crate::identity::{Generation, NodeId};
 use crate::local::attributes;
@@ -70,17 +71,20 @@ impl Broadcasts {
     /// [`CommandError`] if there are too many broadcasts or this one is too large.
     pub(crate) fn write(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
         name: &Key,
         payload: &Value,
     ) -> Result<(), CommandError> {
         if self.expire.len() >= MAX_BROADCASTS {
             return Err(CommandError::TooManyBroadcasts);
         }
-        let ttl = context.config.broadcast_ttl;
-        let [_, latest] = context.range_of_clocks();
+        let ttl = env.config.broadcast_ttl;
+        let [_, latest] = clocks.range(env);
         let body = Body {
-            incarnation_start: self.since(context),
+            incarnation_start: self.since(env),
             until: latest.saturating_add(ttl).as_millis(),
             name: name.as_str(),
             payload: payload.as_bytes(),
@@ -95,42 +99,49 @@ impl Broadcasts {
             });
         }
         let number = self.last.saturating_add(1);
-        attributes::set(context, &broadcast::key(number), Some(&value))?;
+        attributes::set(env, members, effects, &broadcast::key(number), Some(&value))?;
         self.last = number;
-        self.expire.push_back(context.now.saturating_add(ttl));
+        self.expire.push_back(env.now.saturating_add(ttl));
         Ok(())
     }
 
-    fn since(&mut self, context: &Context) -> Generation {
-        *self.since.get_or_insert(context.incarnation_start)
+    fn since(&mut self, env: &Env) -> Generation {
+        *self.since.get_or_insert(env.incarnation_start)
     }
 
     /// Rewrites all broadcasts in order if one was written while the clock was behind, since new
     /// members would consider it expired. Nodes that know them do not deliver them again.
-    pub(crate) fn correct(&self, context: &mut Context) {
+    pub(crate) fn correct(
+        &self,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+    ) {
         if self.expire.is_empty() {
             return;
         }
-        let now = context.clock.wall(context.now).max(context.common_time());
-        let own = || context.table.get(context.own).into_iter().flat_map(held);
-        if !own().any(|(body, _)| seems_old(context, &body, now)) {
+        let now = env
+            .clock
+            .wall(env.now)
+            .max(clocks.cluster_time(env, members));
+        let own = || members.table.get(env.own_id).into_iter().flat_map(held);
+        if !own().any(|(body, _)| seems_old(env, &body, now)) {
             return;
         }
         let mut anew = Vec::new();
         for ((body, broadcast), at) in own().zip(&self.expire) {
-            let until = now
-                .saturating_add(at.saturating_since(context.now))
-                .as_millis();
+            let until = now.saturating_add(at.saturating_since(env.now)).as_millis();
             anew.push((broadcast.number, Body { until, ..body }.encode()));
         }
         // A later expiry time may take one more byte.
-        let most = context.entry_limit();
+        let most = env.max_entry_bytes();
         let fits = |(number, value): &(u64, Vec<u8>)| {
             value.len() <= MAX_VALUE.min(most.saturating_sub(broadcast::key(*number).len()))
         };
         if anew.iter().all(fits) {
             for (number, value) in anew {
-                context.write(&broadcast::key(number), Some(&value));
+                effects.publish(env, members, &broadcast::key(number), Some(&value));
             }
         }
     }
@@ -157,23 +168,31 @@ impl Broadcasts {
     }
 
     /// Expires the broadcasts that are due, with a single entry (B5).
-    pub(crate) fn end(&mut self, context: &mut Context) {
-        let over = self.expire.partition_point(|at| *at <= context.now);
+    pub(crate) fn end(&mut self, env: &Env, members: &mut Members, effects: &mut Effects) {
+        let over = self.expire.partition_point(|at| *at <= env.now);
         if over == 0 {
             return;
         }
         self.expire.drain(..over);
         let left = u64::try_from(self.expire.len()).unwrap_or(u64::MAX);
         let over = BroadcastNumber {
-            incarnation_start: self.since(context),
+            incarnation_start: self.since(env),
             number: self.last.saturating_sub(left),
         };
-        context.write(broadcast::OVER, Some(&over.encode()));
+        effects.publish(env, members, broadcast::OVER, Some(&over.encode()));
     }
 
     /// Delivers the broadcasts in a member's log that follow those in its previous log, `old`.
-    pub(crate) fn tell(&mut self, context: &mut Context, from: NodeId, old: &Log) {
-        let Some(record) = context.table.get(from) else {
+    pub(crate) fn tell(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        from: NodeId,
+        old: &Log,
+    ) {
+        let Some(record) = members.table.get(from) else {
             return;
         };
         let told = self.told(record, old);
@@ -187,34 +206,67 @@ impl Broadcasts {
                     true => ExpiryAuthority::WriterAfter(told),
                     false => ExpiryAuthority::Clocks,
                 };
-                self.deliver(context, from, delivered, judge);
+                self.deliver(env, members, clocks, effects, from, delivered, judge);
             }
-            None if ends_them => self.deliver(context, from, told, ExpiryAuthority::Writer),
-            None => self.deliver(context, from, told, ExpiryAuthority::Clocks),
+            None if ends_them => self.deliver(
+                env,
+                members,
+                clocks,
+                effects,
+                from,
+                told,
+                ExpiryAuthority::Writer,
+            ),
+            None => self.deliver(
+                env,
+                members,
+                clocks,
+                effects,
+                from,
+                told,
+                ExpiryAuthority::Clocks,
+            ),
         }
     }
 
     /// Reconsiders the broadcasts that only the local clock has found expired.
-    pub(crate) fn review_undecided(&mut self, context: &mut Context) {
+    pub(crate) fn review_undecided(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+    ) {
         for (from, told) in core::mem::take(&mut self.undecided) {
-            self.deliver(context, from, told, ExpiryAuthority::Clocks);
+            self.deliver(
+                env,
+                members,
+                clocks,
+                effects,
+                from,
+                told,
+                ExpiryAuthority::Clocks,
+            );
         }
     }
 
     /// Emits a writer's unexpired broadcasts that follow `told`.
     fn deliver(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
         from: NodeId,
         told: BroadcastNumber,
         judge: ExpiryAuthority,
     ) {
-        let Some(record) = context.table.get(from) else {
+        let Some(record) = members.table.get(from) else {
             return;
         };
         let mut has_skipped = false;
         // Under clock skew, delivering an old broadcast is preferred to skipping a new one.
-        let [earliest, _] = context.range_of_clocks();
+        let [earliest, _] = clocks.range(env);
         let news = held(record).filter_map(|(body, broadcast)| {
             let is_up_to = |last: BroadcastNumber| {
                 broadcast.incarnation_start == last.incarnation_start
@@ -226,7 +278,7 @@ impl Broadcasts {
                 ExpiryAuthority::Clocks => true,
                 ExpiryAuthority::WriterAfter(last) => is_up_to(last),
             };
-            let expired = clocks_decide && seems_old(context, &body, earliest);
+            let expired = clocks_decide && seems_old(env, &body, earliest);
             has_skipped |= expired && !known;
             let name = Key::new(broadcast.name).ok()?;
             let payload = Value::new(broadcast.payload).ok()?;
@@ -240,18 +292,18 @@ impl Broadcasts {
         });
         let news: Vec<Event> = news.collect();
         // Once a later broadcast is delivered, the skipped ones would be out of order.
-        if has_skipped && news.is_empty() && !context.knows_peer_clock() {
+        if has_skipped && news.is_empty() && !clocks.knows_peer_clock(env) {
             self.undecided.push((from, told));
         }
         for event in news {
-            context.tell(event);
+            effects.emit(event);
         }
     }
 }
 
 /// Whether a broadcast expired more than `max_clock_skew` before `now`.
-fn seems_old(context: &Context, body: &Body<'_>, now: UnixTime) -> bool {
-    UnixTime::from_millis(body.until).saturating_add(context.config.max_clock_skew) < now
+fn seems_old(env: &Env, body: &Body<'_>, now: UnixTime) -> bool {
+    UnixTime::from_millis(body.until).saturating_add(env.config.max_clock_skew) < now
 }
 
 /// The broadcasts in a member's log, in their writer's order.

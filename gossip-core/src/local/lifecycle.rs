@@ -3,7 +3,8 @@
 use core::time::Duration;
 
 use super::{Local, Standing};
-use crate::context::{Context, Timer, count};
+use crate::clock_skew::ClockSkew;
+use crate::context::{Effects, Env, Members, Timer, count};
 use crate::event::{Event, JoinCause};
 use crate::identity::Generation;
 use crate::membership::MemberState;
@@ -61,15 +62,21 @@ pub(crate) enum LeaveStep {
 impl Local {
     /// Starts the join. A node without seeds, and with none to come, declares itself up
     /// immediately.
-    pub(crate) fn begin_joining(&mut self, context: &mut Context) {
+    pub(crate) fn begin_joining(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+    ) {
         debug_assert_eq!(self.standing, Standing::Joining);
-        if context.config.seeds.is_empty() && !context.config.seeds_to_come {
+        if env.config.seeds.is_empty() && !env.config.seeds_to_come {
             self.joining.cause = JoinCause::NoSeeds;
-            self.announce(context);
+            self.announce(env, members, clocks, effects);
         } else {
-            let at = context.in_intervals(JOIN_IDLE_INTERVALS);
-            context.timers.set(Timer::Announce, Some(at));
-            self.joining.latest = context.in_intervals(MAX_JOIN_INTERVALS);
+            let at = env.in_intervals(JOIN_IDLE_INTERVALS);
+            effects.timers.set(Timer::Announce, Some(at));
+            self.joining.latest = env.in_intervals(MAX_JOIN_INTERVALS);
         }
     }
 
@@ -81,84 +88,102 @@ impl Local {
     }
 
     /// Extends the join timeout because a response delivered new information.
-    pub(crate) fn on_news(&self, context: &mut Context) {
+    pub(crate) fn on_news(&self, env: &Env, effects: &mut Effects) {
         if self.standing == Standing::Joining && !self.joining.asks_again {
-            let at = context.in_intervals(JOIN_IDLE_INTERVALS);
-            let at = at.min(self.joining.latest).max(context.now);
-            context.timers.set(Timer::Announce, Some(at));
+            let at = env.in_intervals(JOIN_IDLE_INTERVALS);
+            let at = at.min(self.joining.latest).max(env.now);
+            effects.timers.set(Timer::Announce, Some(at));
         }
     }
 
     /// Completes the join because the table has been learned.
-    pub(crate) fn on_learned(&mut self, context: &mut Context) {
+    pub(crate) fn on_learned(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+    ) {
         if self.standing == Standing::Joining {
             self.joining.cause = JoinCause::Learned;
-            self.announce(context);
+            self.announce(env, members, clocks, effects);
         }
     }
 
     /// Makes a joining node contact a seed again at `at`, because parts of a response may have been
     /// reordered or lost.
-    pub(crate) fn ask_again_at(&mut self, context: &mut Context, at: Instant) {
+    pub(crate) fn ask_again_at(&mut self, effects: &mut Effects, at: Instant) {
         if self.standing == Standing::Joining {
             self.joining.asks_again = true;
-            context.timers.advance(Timer::Announce, at);
+            effects.timers.advance(Timer::Announce, at);
         }
     }
 
     /// Contacts all seeds, or one in rotation in a large cluster, where many nodes may join at
     /// once.
-    pub(crate) fn ask_seeds(&mut self, context: &mut Context) {
+    pub(crate) fn ask_seeds(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         debug_assert_eq!(self.standing, Standing::Joining);
-        if context.table.is_large() {
-            self.ask_next_seed(context);
+        if members.table.is_large() {
+            self.ask_next_seed(env, effects);
         } else {
-            context.ask_all_seeds();
+            effects.contact_all_seeds(env);
         }
     }
 
-    fn ask_next_seed(&mut self, context: &mut Context) {
+    fn ask_next_seed(&mut self, env: &Env, effects: &mut Effects) {
         self.joining.turn = self.joining.turn.saturating_add(1);
-        context.ask_a_seed(self.joining.turn);
+        effects.contact_seed(env, self.joining.turn);
     }
 
     /// Handles the join timer: contacts a seed again or completes the join.
-    pub(crate) fn on_announce_due(&mut self, context: &mut Context) {
-        if core::mem::take(&mut self.joining.asks_again) && context.now < self.joining.latest {
-            self.ask_next_seed(context);
-            self.on_news(context);
+    pub(crate) fn on_announce_due(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+    ) {
+        if core::mem::take(&mut self.joining.asks_again) && env.now < self.joining.latest {
+            self.ask_next_seed(env, effects);
+            self.on_news(env, effects);
         } else {
-            self.announce(context);
+            self.announce(env, members, clocks, effects);
         }
     }
 
     /// Declares a joining node up, once it knows `Config::expect` members. Does nothing in other
     /// states.
-    pub(crate) fn announce(&mut self, context: &mut Context) {
+    pub(crate) fn announce(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+    ) {
         if self.standing != Standing::Joining {
             return;
         }
-        if awaits_members(context) {
-            let at = context.in_intervals(1);
-            return context.timers.set(Timer::Announce, Some(at));
+        if awaits_members(env, members) {
+            let at = env.in_intervals(1);
+            return effects.timers.set(Timer::Announce, Some(at));
         }
         self.standing = Standing::Up;
         self.joining.is_joined_pending = true;
-        self.up_since = context.common_time();
-        context.timers.set(Timer::Announce, None);
-        self.declare(context);
+        self.up_since = clocks.cluster_time(env, members);
+        effects.timers.set(Timer::Announce, None);
+        self.declare(env, members, effects);
     }
 
     /// Emits `Joined` if it is pending, and returns whether it did. Call it after the verdicts are
     /// evaluated and the members that are up have been reported.
-    pub(crate) fn emit_joined(&mut self, context: &mut Context) -> bool {
+    pub(crate) fn emit_joined(&mut self, members: &Members, effects: &mut Effects) -> bool {
         let tells =
             self.standing == Standing::Up && core::mem::take(&mut self.joining.is_joined_pending);
         if tells {
-            debug_assert!(context.table.live_len() >= 1, "a node counts itself");
-            let members = context.table.live_len().saturating_sub(1);
+            debug_assert!(members.table.live_len() >= 1, "a node counts itself");
+            let members = members.table.live_len().saturating_sub(1);
             let cause = self.joining.cause;
-            context.tell(Event::Joined { members, cause });
+            effects.emit(Event::Joined { members, cause });
         }
         tells
     }
@@ -169,47 +194,58 @@ impl Local {
     }
 
     /// Starts leaving. The caller pushes the latest entry.
-    pub(crate) fn leave(&mut self, context: &mut Context) {
+    pub(crate) fn leave(&mut self, env: &Env, members: &mut Members, effects: &mut Effects) {
         debug_assert!(matches!(self.standing, Standing::Joining | Standing::Up));
         self.standing = Standing::Leaving;
-        context.timers.set(Timer::Announce, None);
-        self.declare(context);
-        schedule_leave_step(context);
+        effects.timers.set(Timer::Announce, None);
+        self.declare(env, members, effects);
+        schedule_leave_step(env, effects);
     }
 
     /// Takes the next step of leaving: declares `Left`, repeats it, and then stops (N5).
     ///
     /// The caller pushes the departure in every mode. Rounds alone would be too slow, and the node
     /// cannot repair a loss once it has stopped.
-    pub(crate) fn on_leave_due(&mut self, context: &mut Context) -> LeaveStep {
+    pub(crate) fn on_leave_due(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+    ) -> LeaveStep {
         debug_assert_eq!(self.standing, Standing::Leaving);
         debug_assert!(self.farewells <= LEAVE_PUSHES);
         if self.farewells == LEAVE_PUSHES {
-            self.fall_silent(context);
-            context.tell(Event::LeaveCompleted);
+            self.fall_silent(effects);
+            effects.emit(Event::LeaveCompleted);
             return LeaveStep::Silent;
         }
         if self.farewells == 0 {
-            context.write(STATUS, Some(Declared::Left.encode()));
-            let (own, now) = (context.own, context.now);
-            context.table.set_state(own, now, MemberState::Left);
+            effects.publish(env, members, STATUS, Some(Declared::Left.encode()));
+            let (own, now) = (env.own_id, env.now);
+            members.table.set_state(own, now, MemberState::Left);
         }
         self.farewells = self.farewells.saturating_add(1);
-        schedule_leave_step(context);
+        schedule_leave_step(env, effects);
         LeaveStep::Push
     }
 
     /// Stops the node permanently.
-    pub(super) fn fall_silent(&mut self, context: &mut Context) {
+    pub(super) fn fall_silent(&mut self, effects: &mut Effects) {
         debug_assert!(!self.has_left());
         self.standing = Standing::Left;
-        context.timers.clear();
+        effects.timers.clear();
     }
 
     /// Refutes a vote against this node by writing one more entry (F19).
-    pub(crate) fn refute(&self, context: &mut Context, vote: &PublishedVote) {
-        debug_assert_eq!(vote.subject, context.own);
-        let (generation, frontier) = context.known(context.own);
+    pub(crate) fn refute(
+        &self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        vote: &PublishedVote,
+    ) {
+        debug_assert_eq!(vote.subject, env.own_id);
+        let (generation, frontier) = members.known(env.own_id);
         let stands = vote.generation == generation && vote.frontier >= frontier;
         if !stands {
             return;
@@ -218,42 +254,42 @@ impl Local {
             // No peer can know more of this log than its writer. The vote is forged, with a
             // frontier that writes might never reach, or refers to an earlier process with the same
             // generation.
-            return request_new_generation(context, vote.generation);
+            return request_new_generation(env, members, effects, vote.generation);
         }
-        count(&mut context.metrics.refutations);
-        self.declare(context);
+        count(&mut effects.metrics.refutations);
+        self.declare(env, members, effects);
     }
 
     /// Refutes this node's removal by writing an entry above its member tombstone (N11).
-    pub(super) fn refute_removal(&self, context: &mut Context) {
-        count(&mut context.metrics.refutations);
-        context
+    pub(super) fn refute_removal(&self, env: &Env, members: &mut Members, effects: &mut Effects) {
+        count(&mut effects.metrics.refutations);
+        members
             .table
-            .change_log(context.own, Log::skip_tombstone_version);
-        self.declare(context);
+            .change_log(env.own_id, Log::skip_tombstone_version);
+        self.declare(env, members, effects);
     }
 
     /// Writes this node's status, even if unchanged, since any new entry refutes a vote.
-    fn declare(&self, context: &mut Context) {
+    fn declare(&self, env: &Env, members: &mut Members, effects: &mut Effects) {
         match self.declared() {
-            Declared::Up => context.write(STATUS, Some(&encode_up(self.up_since))),
-            other => context.write(STATUS, Some(other.encode())),
+            Declared::Up => effects.publish(env, members, STATUS, Some(&encode_up(self.up_since))),
+            other => effects.publish(env, members, STATUS, Some(other.encode())),
         }
     }
 }
 
 /// Whether the node knows fewer members than `Config::expect`.
-pub(super) fn awaits_members(context: &Context) -> bool {
-    let known = context.table.living_len();
-    known < usize::from(context.config.expect)
+pub(super) fn awaits_members(env: &Env, members: &Members) -> bool {
+    let known = members.table.living_len();
+    known < usize::from(env.config.expect)
 }
 
 /// Schedules the next step of leaving, late enough for the update to cross the cluster while this
 /// node still responds.
-fn schedule_leave_step(context: &mut Context) {
-    let step: Duration = part(context.config.interval, 4);
-    let at = context.now.saturating_add(step);
-    context.timers.set(Timer::Leave, Some(at));
+fn schedule_leave_step(env: &Env, effects: &mut Effects) {
+    let step: Duration = part(env.config.interval, 4);
+    let at = env.now.saturating_add(step);
+    effects.timers.set(Timer::Leave, Some(at));
 }
 
 /// Requests a generation above `generation`, because peers hold state under this node's id that
@@ -261,27 +297,32 @@ fn schedule_leave_step(context: &mut Context) {
 ///
 /// The generation is raised once at the end of the input, however many requests there are (N8). A
 /// generation too far in the future is rejected.
-pub(crate) fn request_new_generation(context: &mut Context, generation: Generation) {
-    debug_assert!(generation >= context.generation, "it is outlived already");
-    match context.clock.observe(context.now, generation.stamp()) {
-        Ok(()) => context.stale.generation = true,
+pub(crate) fn request_new_generation(
+    env: &Env,
+    members: &Members,
+    effects: &mut Effects,
+    generation: Generation,
+) {
+    debug_assert!(generation >= env.generation, "it is outlived already");
+    match effects.hlc.observe(&env.clock, env.now, generation.stamp()) {
+        Ok(()) => effects.stale.generation = true,
         Err(refused) => {
-            context.refuse_skew(context.own, Some(context.address), refused.ahead);
+            effects.reject_stamp(env, members, env.own_id, Some(env.address), refused.ahead);
         }
     }
 }
 
 /// Takes a new generation from the clock and rewrites this node's log under it. It is above every
 /// stamp that the clock has seen, unless the clock [was reset](crate::hlc::Clock::begin_anew).
-pub(crate) fn raise_generation(context: &mut Context) {
-    count(&mut context.metrics.outlived);
-    let generation = Generation::new(context.clock.tick(context.now));
-    debug_assert_ne!(generation, context.generation);
-    context.generation = generation;
-    context
+pub(crate) fn raise_generation(env: &mut Env, members: &mut Members, effects: &mut Effects) {
+    count(&mut effects.metrics.outlived);
+    let generation = Generation::new(effects.hlc.tick(&env.clock, env.now));
+    debug_assert_ne!(generation, env.generation);
+    env.generation = generation;
+    members
         .table
-        .replace_log(context.own, |log| log.reissue(generation, 0));
-    context.stale.own_votes = true;
-    context.recent_changes.note(context.own, context.now);
-    context.flush_soon();
+        .replace_log(env.own_id, |log| log.reissue(generation, 0));
+    effects.stale.own_votes = true;
+    members.recent_changes.note(env.own_id, env.now);
+    effects.flush_soon(env);
 }

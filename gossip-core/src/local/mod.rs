@@ -31,8 +31,9 @@ pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
 
+use crate::clock_skew::ClockSkew;
 use crate::command::Key;
-use crate::context::Context;
+use crate::context::{Effects, Env, Members};
 use crate::state::attribute::Declared;
 use crate::time::UnixTime;
 use agreement::Watches;
@@ -113,11 +114,18 @@ impl Local {
     }
 
     /// Expires this node's broadcasts, and corrects for clock skew in their expiry.
-    pub(crate) fn end_broadcasts(&mut self, context: &mut Context) {
+    pub(crate) fn end_broadcasts(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+    ) {
         debug_assert!(!self.has_left());
-        self.broadcasts.end(context);
-        self.broadcasts.correct(context);
-        self.broadcasts.review_undecided(context);
+        self.broadcasts.end(env, members, effects);
+        self.broadcasts.correct(env, members, clocks, effects);
+        self.broadcasts
+            .review_undecided(env, members, clocks, effects);
     }
 
     /// Whether this node is up and all live members agree on an attribute. `None` unless the
@@ -127,8 +135,13 @@ impl Local {
     }
 
     /// Updates the watched attributes and, if this node is up, emits the resulting events.
-    pub(crate) fn review_agreements(&mut self, context: &mut Context) {
+    pub(crate) fn review_agreements(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+    ) {
         debug_assert!(!self.has_left());
-        self.watches.review(context, self.standing);
+        self.watches.review(env, members, effects, self.standing);
     }
 }

@@ -16,7 +16,7 @@
 use core::net::SocketAddr;
 
 use super::{Local, request_new_generation};
-use crate::context::{Context, Outgoing, Receiver, Timer};
+use crate::context::{Effects, Env, Members, Outgoing, Receiver, Timer};
 use crate::event::Event;
 use crate::identity::{Generation, is_reachable};
 use crate::state::attribute::{encode_address, last_address};
@@ -51,23 +51,31 @@ pub(crate) enum NameClaim {
 impl Local {
     /// Handles a delta under this node's name. Another process wrote it if it is ahead of the local
     /// log or has another address.
-    pub(crate) fn on_own_delta(&mut self, context: &mut Context, delta: &Delta<'_>) {
-        debug_assert_eq!(delta.origin, context.own);
-        let says_more = (delta.generation, delta.frontier) > context.known(context.own);
+    pub(crate) fn on_own_delta(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        delta: &Delta<'_>,
+    ) {
+        debug_assert_eq!(delta.origin, env.own_id);
+        let says_more = (delta.generation, delta.frontier) > members.known(env.own_id);
         let address = last_address(delta.entries);
-        let elsewhere = |address: &SocketAddr| *address != context.address;
+        let elsewhere = |address: &SocketAddr| *address != env.address;
         match address.filter(is_reachable).filter(elsewhere) {
-            None if is_own_tombstone(context, delta) => self.refute_removal(context),
-            None if says_more => request_new_generation(context, delta.generation),
+            None if is_own_tombstone(env, members, delta) => {
+                self.refute_removal(env, members, effects)
+            }
+            None if says_more => request_new_generation(env, members, effects, delta.generation),
             None => {}
             // Only one conflict is open at a time, because a datagram can contain many addresses.
             // The next opens when a peer sends that log again.
             Some(address) if self.conflict.is_none_or(|other| other.address == address) => {
                 let rival = Sender {
-                    id: context.own,
+                    id: env.own_id,
                     generation: delta.generation,
                 };
-                let other = self.contest(context, address, rival);
+                let other = self.contest(env, effects, address, rival);
                 other.remembered = other.remembered.max(says_more.then_some(delta.generation));
             }
             Some(_) => {}
@@ -80,25 +88,32 @@ impl Local {
     }
 
     /// Handles a datagram from another node with this name.
-    pub(crate) fn claim_name(&mut self, context: &mut Context, from: SocketAddr, rival: Sender) {
-        self.contest(context, from, rival);
+    pub(crate) fn claim_name(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        from: SocketAddr,
+        rival: Sender,
+    ) {
+        self.contest(env, effects, from, rival);
     }
 
     /// Returns the conflict with the node at `address`. If it is not open yet, sends a claim and
     /// replaces any other conflict.
     fn contest(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        effects: &mut Effects,
         address: SocketAddr,
         rival: Sender,
     ) -> &mut NameConflict {
-        debug_assert_ne!(address, context.address, "a node is not its own rival");
+        debug_assert_ne!(address, env.address, "a node is not its own rival");
         if !self.contests_with(address) {
             self.conflict = None;
             let to = Receiver::Peer(address, rival);
-            context.send(Outgoing::NameClaim { to });
-            let at = context.in_intervals(NAME_CLAIM_TIMEOUT_INTERVALS);
-            context.timers.set(Timer::NameConflict, Some(at));
+            effects.send(Outgoing::NameClaim { to });
+            let at = env.in_intervals(NAME_CLAIM_TIMEOUT_INTERVALS);
+            effects.timers.set(Timer::NameConflict, Some(at));
         }
         self.conflict.get_or_insert(NameConflict {
             address,
@@ -112,25 +127,26 @@ impl Local {
     /// address breaks ties.
     pub(crate) fn on_name_claim(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        effects: &mut Effects,
         from: SocketAddr,
         rival: Sender,
         since: Generation,
     ) -> NameClaim {
-        let [theirs, ours] = [from, context.address].map(encode_address);
-        if (since, theirs) < (context.incarnation_start, ours) {
-            let other = self.contest(context, from, rival);
+        let [theirs, ours] = [from, env.address].map(encode_address);
+        if (since, theirs) < (env.incarnation_start, ours) {
+            let other = self.contest(env, effects, from, rival);
             other.is_unproven = true;
             return NameClaim::Unproven;
         }
         let was_open = self.contests_with(from);
-        let other = self.contest(context, from, rival);
+        let other = self.contest(env, effects, from, rival);
         if !core::mem::replace(&mut other.told, true) {
-            context.tell(Event::NameContested { address: from });
+            effects.emit(Event::NameContested { address: from });
         }
         if was_open {
             let to = Receiver::Peer(from, rival);
-            context.send(Outgoing::NameClaim { to });
+            effects.send(Outgoing::NameClaim { to });
         }
         NameClaim::Answered
     }
@@ -139,7 +155,7 @@ impl Local {
     /// this node stops.
     pub(crate) fn on_rival_proved(
         &mut self,
-        context: &mut Context,
+        effects: &mut Effects,
         from: SocketAddr,
         rival: Sender,
     ) {
@@ -147,29 +163,33 @@ impl Local {
         if self.conflict.as_ref().is_some_and(is_elder) {
             // Lets the older node notify its application.
             let to = Receiver::Peer(from, rival);
-            context.send(Outgoing::NameClaim { to });
-            self.fall_silent(context);
-            context.tell(Event::IdentityConflict { address: from });
+            effects.send(Outgoing::NameClaim { to });
+            self.fall_silent(effects);
+            effects.emit(Event::IdentityConflict { address: from });
         }
     }
 
     /// Closes the conflict after its timeout: the other node has stopped or never existed. Raises
     /// the generation above whatever peers hold of it.
-    pub(crate) fn on_name_conflict_due(&mut self, context: &mut Context) {
+    pub(crate) fn on_name_conflict_due(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) {
         debug_assert!(self.conflict.is_some(), "the timer runs with a conflict");
         let remembered = self.conflict.take().and_then(|other| other.remembered);
-        if let Some(generation) = remembered.filter(|generation| *generation >= context.generation)
-        {
-            request_new_generation(context, generation);
+        if let Some(generation) = remembered.filter(|generation| *generation >= env.generation) {
+            request_new_generation(env, members, effects, generation);
         }
     }
 }
 
 /// Whether a delta is the member tombstone that follows this node's log. A tombstone at any other
 /// version, or at the last possible one, requires a new generation instead.
-fn is_own_tombstone(context: &Context, delta: &Delta<'_>) -> bool {
+fn is_own_tombstone(env: &Env, members: &Members, delta: &Delta<'_>) -> bool {
     let is_next = |log: &Log| log.burial() == delta.frontier && delta.frontier < u64::MAX;
     has_member_tombstone(Entries::new(delta.entries))
-        && delta.generation == context.generation
-        && context.own_log().is_some_and(is_next)
+        && delta.generation == env.generation
+        && members.own_log(env).is_some_and(is_next)
 }

@@ -4,7 +4,7 @@ use core::fmt;
 use core::net::SocketAddr;
 
 use super::{Local, Standing};
-use crate::context::Context;
+use crate::context::{Env, Members};
 
 /// Whether a node has joined its cluster and has the shared map, or why not. See
 /// [`Node::readiness`](crate::Node::readiness).
@@ -99,20 +99,20 @@ pub(super) struct Tracker {
 }
 
 impl Tracker {
-    fn first_seed(&self, context: &Context) -> Option<SocketAddr> {
+    fn first_seed(&self, env: &Env) -> Option<SocketAddr> {
         match self.first_seed {
-            FirstSeed::Configured => context.config.seeds.first().copied(),
+            FirstSeed::Configured => env.config.seeds.first().copied(),
             FirstSeed::Unresolved => None,
             FirstSeed::Resolved(address) => Some(address),
         }
     }
 
-    fn may_start_cluster(&self, context: &Context) -> bool {
-        let config = &context.config;
-        let is_own = |seed| is_same(seed, context.address) || Some(seed) == self.alias;
+    fn may_start_cluster(&self, env: &Env) -> bool {
+        let config = &env.config;
+        let is_own = |seed| is_same(seed, env.address) || Some(seed) == self.alias;
         config.bootstrap
             || (config.seeds.is_empty() && !config.seeds_to_come)
-            || self.first_seed(context).is_some_and(is_own)
+            || self.first_seed(env).is_some_and(is_own)
     }
 }
 
@@ -123,18 +123,18 @@ fn is_same(one: SocketAddr, other: SocketAddr) -> bool {
 
 impl Local {
     /// O(1).
-    pub(crate) fn readiness(&self, context: &Context, map: MapSync) -> Readiness {
-        let is_alone = context.table.live_len() <= 1;
+    pub(crate) fn readiness(&self, env: &Env, members: &Members, map: MapSync) -> Readiness {
+        let is_alone = members.table.live_len() <= 1;
         match self.standing {
             Standing::Left => Readiness::Left,
             Standing::Leaving => Readiness::Leaving,
             _ if self.readiness.was_ready => Readiness::Ready,
-            Standing::Joining if super::lifecycle::awaits_members(context) => {
+            Standing::Joining if super::lifecycle::awaits_members(env, members) => {
                 Readiness::AwaitingMembers
             }
             _ if !self.has_joined() => Readiness::Joining,
-            _ if is_alone && !self.readiness.may_start_cluster(context) => {
-                match context.config.seeds.is_empty() {
+            _ if is_alone && !self.readiness.may_start_cluster(env) => {
+                match env.config.seeds.is_empty() {
                     true => Readiness::SeedsUnresolved,
                     false => Readiness::NoSeedAnswered,
                 }
@@ -149,8 +149,8 @@ impl Local {
 
     /// Latches readiness, so that the failure of other members does not take this node out of
     /// service.
-    pub(crate) fn review_readiness(&mut self, context: &Context, map: MapSync) {
-        self.readiness.was_ready |= self.readiness(context, map).is_ready();
+    pub(crate) fn review_readiness(&mut self, env: &Env, members: &Members, map: MapSync) {
+        self.readiness.was_ready |= self.readiness(env, members, map).is_ready();
     }
 
     /// Records the addresses of the first listed seed.
@@ -158,8 +158,8 @@ impl Local {
     /// DNS rotates its answers, so the lowest address stands for the name: nodes that share a name
     /// then agree on one of them. This node's address family is preferred, because the A and AAAA
     /// records of a name usually belong to the same hosts.
-    pub(crate) fn set_first_seed(&mut self, context: &Context, addresses: &[SocketAddr]) {
-        let rank = |seed: &SocketAddr| (seed.is_ipv4() != context.address.is_ipv4(), *seed);
+    pub(crate) fn set_first_seed(&mut self, env: &Env, addresses: &[SocketAddr]) {
+        let rank = |seed: &SocketAddr| (seed.is_ipv4() != env.address.is_ipv4(), *seed);
         let lowest = addresses.iter().copied().min_by_key(rank);
         self.readiness.first_seed = lowest.map_or(FirstSeed::Unresolved, FirstSeed::Resolved);
     }
@@ -170,19 +170,19 @@ impl Local {
     }
 
     /// A datagram that this node sent has come back from `from`.
-    pub(crate) fn on_own_datagram(&mut self, context: &Context, from: SocketAddr) {
-        let Some(seed) = self.readiness.first_seed(context) else {
+    pub(crate) fn on_own_datagram(&mut self, env: &Env, from: SocketAddr) {
+        let Some(seed) = self.readiness.first_seed(env) else {
             return;
         };
         // A datagram to 127.0.1.1, which Debian assigns to the host name, comes from 127.0.0.1.
         let is_other_loopback = seed.ip().is_loopback()
             && from.ip().is_loopback()
             && seed.port() == from.port()
-            && !context.config.seeds.contains(&from);
+            && !env.config.seeds.contains(&from);
         // The source may be a third address, such as the primary address of the interface. That
         // identifies the seed only if no other one is contacted.
-        let mut seeds = context.config.seeds.iter();
-        let is_only_seed = seeds.all(|other| *other == seed || *other == context.address);
+        let mut seeds = env.config.seeds.iter();
+        let is_only_seed = seeds.all(|other| *other == seed || *other == env.address);
         if is_same(seed, from) || is_other_loopback || is_only_seed {
             self.readiness.alias = Some(seed);
         }

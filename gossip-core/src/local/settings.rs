@@ -8,7 +8,7 @@
 
 use super::{Local, Standing};
 use crate::config::{Config, SettingsDigest};
-use crate::context::{Context, count};
+use crate::context::{Effects, Env, Members, count};
 use crate::event::Event;
 use crate::identity::NodeId;
 use crate::state::attribute::{MEMBERSHIP_SETTINGS, SETTINGS, STATUS, decode_settings};
@@ -22,8 +22,8 @@ pub(crate) struct Mismatch {
 }
 
 /// The first digest in which a member's log differs from this node's.
-pub(crate) fn mismatch(context: &Context, log: &Log) -> Option<Mismatch> {
-    let [theirs, ours] = [log, context.own_log()?].map(|log| {
+pub(crate) fn mismatch(env: &Env, members: &Members, log: &Log) -> Option<Mismatch> {
+    let [theirs, ours] = [log, members.own_log(env)?].map(|log| {
         let published = log.get(SETTINGS).and_then(decode_settings);
         published.map(|(_, digest)| digest)
     });
@@ -33,13 +33,13 @@ pub(crate) fn mismatch(context: &Context, log: &Log) -> Option<Mismatch> {
             return Some(Mismatch { theirs, ours });
         }
     }
-    membership_mismatch(context, log)
+    membership_mismatch(env, members, log)
 }
 
-fn membership_mismatch(context: &Context, log: &Log) -> Option<Mismatch> {
+fn membership_mismatch(env: &Env, members: &Members, log: &Log) -> Option<Mismatch> {
     let theirs = membership_digest(log)?;
-    let ours = membership_digest(context.own_log()?)
-        .unwrap_or_else(|| SettingsDigest::of_membership(&context.config));
+    let ours = membership_digest(members.own_log(env)?)
+        .unwrap_or_else(|| SettingsDigest::of_membership(&env.config));
     (theirs != ours).then_some(Mismatch { theirs, ours })
 }
 
@@ -56,13 +56,20 @@ pub(crate) fn first_membership_entry(config: &Config) -> Option<[u8; 4]> {
 
 impl Local {
     /// Compares the settings of a member whose log has changed from `old`.
-    pub(crate) fn compare_settings(&self, context: &mut Context, id: NodeId, old: &Log) {
+    pub(crate) fn compare_settings(
+        &self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        id: NodeId,
+        old: &Log,
+    ) {
         // The first digest precedes the status in a log, so a partial log with a status has it.
         let complete_mismatch = |log: &Log| {
-            let found = mismatch(context, log)?;
+            let found = mismatch(env, members, log)?;
             log.get(STATUS).map(|_| found)
         };
-        let Some(log) = context.table.get(id).map(|record| &record.log) else {
+        let Some(log) = members.table.get(id).map(|record| &record.log) else {
             debug_assert!(false, "a member that has changed is in the table");
             return;
         };
@@ -70,18 +77,23 @@ impl Local {
             return;
         };
         let is_reported = old.generation() == log.generation() && complete_mismatch(old).is_some();
-        let is_unpublished = context.own_log().and_then(membership_digest).is_none();
+        let is_unpublished = members.own_log(env).and_then(membership_digest).is_none();
         // `Left` must remain the last entry of the log.
         let may_write = matches!(self.standing, Standing::Joining | Standing::Up);
         if is_unpublished
             && may_write
-            && let Some(membership) = membership_mismatch(context, log)
+            && let Some(membership) = membership_mismatch(env, members, log)
         {
-            context.write(MEMBERSHIP_SETTINGS, Some(&membership.ours.to_bytes()));
+            effects.publish(
+                env,
+                members,
+                MEMBERSHIP_SETTINGS,
+                Some(&membership.ours.to_bytes()),
+            );
         }
         if !is_reported {
-            count(&mut context.metrics.settings_differed);
-            context.tell(Event::SettingsDiffer { id, theirs, ours });
+            count(&mut effects.metrics.settings_differed);
+            effects.emit(Event::SettingsDiffer { id, theirs, ours });
         }
     }
 }

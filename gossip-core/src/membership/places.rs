@@ -99,10 +99,11 @@ mod tests {
     #[test]
     fn live_and_departed_members_have_separate_capacity() {
         let mut context = context(|config| config.max_members = 4);
-        let has_capacity_for = |context: &crate::context::Context, held, account| {
+        let has_capacity_for = |context: &crate::context::testing::Context, held, account| {
             context
+                .members
                 .table
-                .has_capacity_for(&context.config, held, account)
+                .has_capacity_for(&context.env.config, held, account)
         };
         for number in 1..=3 {
             assert!(has_capacity_for(&context, None, Account::Living));
@@ -114,7 +115,10 @@ mod tests {
         );
         for number in 1..=3 {
             let id = NodeId::from_u64(number);
-            context.table.set_state(id, at(0), MemberState::Left);
+            context
+                .members
+                .table
+                .set_state(id, at(0), MemberState::Left);
             assert!(has_capacity_for(&context, None, Account::Living));
             assert!(has_capacity_for(&context, None, Account::Gone));
         }
@@ -122,7 +126,10 @@ mod tests {
             context.learn(number);
         }
         assert_eq!(
-            (context.table.living_len(), context.table.gone_len()),
+            (
+                context.members.table.living_len(),
+                context.members.table.gone_len()
+            ),
             (4, 3)
         );
         let left = Some(MemberState::Left);
@@ -141,7 +148,10 @@ mod tests {
             Account::Gone
         ));
         let id = NodeId::from_u64(4);
-        context.table.set_state(id, at(0), MemberState::Removed);
+        context
+            .members
+            .table
+            .set_state(id, at(0), MemberState::Removed);
         assert!(
             !has_capacity_for(&context, None, Account::Gone),
             "four are gone"
@@ -149,10 +159,17 @@ mod tests {
         assert!(has_capacity_for(&context, left, Account::Gone));
         context.learn(7);
         for id in [5, 6, 7].map(NodeId::from_u64) {
-            context.table.set_state(id, at(0), MemberState::Left);
+            context
+                .members
+                .table
+                .set_state(id, at(0), MemberState::Left);
         }
         context.learn(8);
-        assert_eq!(context.table.len(), 9, "eight places, and more for nobody");
+        assert_eq!(
+            context.members.table.len(),
+            9,
+            "eight places, and more for nobody"
+        );
         assert!(!has_capacity_for(&context, None, Account::Living));
     }
 

@@ -28,9 +28,9 @@ use alloc::vec::Vec;
 use super::member::unix_seconds_at;
 use super::removed_addresses::RemovedAddresses;
 use super::{MemberState, Record};
-use crate::context::Context;
+use crate::context::{Effects, Env, Members};
 use crate::event::Event;
-use crate::hlc::Clock;
+use crate::hlc::WallClock;
 use crate::identity::NodeId;
 use crate::rng::chance;
 use crate::state::attribute::{Declared, MEMBER_TOMBSTONE, STATUS};
@@ -70,14 +70,20 @@ impl Removal {
     }
 
     /// Starts an exchange with the removed address at index `at`, if there is one.
-    pub(crate) fn look_for(&mut self, context: &mut Context, at: usize) {
+    pub(crate) fn look_for(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        at: usize,
+    ) {
         let Some((id, address)) = self.sought.get(at) else {
             return;
         };
-        if context.table.is_living(id) {
+        if members.table.is_living(id) {
             self.sought.forget(id);
-        } else if may_return(context, id) {
-            context.begin_exchange(address);
+        } else if may_return(env, members, effects, id) {
+            effects.begin_exchange(env, address);
         }
     }
 
@@ -85,8 +91,8 @@ impl Removal {
     /// rose, in which case the caller must call [`prune_up_to`].
     ///
     /// A value in the future comes from a skewed clock and is ignored.
-    pub(crate) fn raise_prune_time(&mut self, context: &Context, told: u64) -> bool {
-        let second = second(&context.clock, context.now);
+    pub(crate) fn raise_prune_time(&mut self, env: &Env, told: u64) -> bool {
+        let second = second(&env.clock, env.now);
         if self.prune_time > second {
             // This node's clock was ahead when the prune time was set.
             self.prune_time = 0;
@@ -99,21 +105,21 @@ impl Removal {
     }
 
     /// Whether a delta describes a member that left or was removed at or before the prune time.
-    pub(crate) fn is_pruned(&self, context: &Context, delta: &Delta<'_>) -> bool {
+    pub(crate) fn is_pruned(&self, env: &Env, delta: &Delta<'_>) -> bool {
         let last = Entries::new(delta.entries)
             .find(|entry| entry.key == MEMBER_TOMBSTONE || says_left(entry));
         last.is_some_and(|last| {
             let gone = unix_seconds_at(delta.generation, last.age);
-            gone.min(second(&context.clock, context.now)) <= self.prune_time
+            gone.min(second(&env.clock, env.now)) <= self.prune_time
         })
     }
 
     /// The number of records to check in this round.
-    pub(crate) fn records_this_round(context: &Context) -> usize {
-        let total = context.table.len();
+    pub(crate) fn records_this_round(members: &Members) -> usize {
+        let total = members.table.len();
         // If all members are live, only attribute tombstones need collecting, and `max_state`
         // bounds those.
-        let records = match context.table.are_all_live() {
+        let records = match members.table.are_all_live() {
             true => MIN_RECORDS_PER_ROUND,
             false => total
                 .div_ceil(MAX_ROUNDS_PER_PASS)
@@ -123,9 +129,9 @@ impl Removal {
     }
 
     /// Advances to the next record. Returns whether that starts a new pass over the table.
-    pub(crate) fn advance(&mut self, context: &Context) -> bool {
+    pub(crate) fn advance(&mut self, members: &Members) -> bool {
         self.tended = self.tended.saturating_add(1);
-        let is_first = self.tended >= context.table.len();
+        let is_first = self.tended >= members.table.len();
         if is_first {
             self.tended = 0;
         }
@@ -133,14 +139,20 @@ impl Removal {
     }
 
     /// The record to check now.
-    pub(crate) fn current<'a>(&self, context: &'a Context) -> Option<&'a Record> {
-        context.table.record_at(self.tended)
+    pub(crate) fn current<'a>(&self, members: &'a Members) -> Option<&'a Record> {
+        members.table.record_at(self.tended)
     }
 
     /// Removes a member, leaving a tombstone so that it is not resurrected.
-    pub(crate) fn remove(&mut self, context: &mut Context, id: NodeId) {
-        debug_assert_ne!(id, context.own, "a node does not remove itself");
-        let record = context.table.get(id);
+    pub(crate) fn remove(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        id: NodeId,
+    ) {
+        debug_assert_ne!(id, env.own_id, "a node does not remove itself");
+        let record = members.table.get(id);
         debug_assert!(record.is_some(), "only a known member can be removed");
         let Some(record) = record else {
             return;
@@ -155,16 +167,14 @@ impl Removal {
         // All nodes agree on when a member left. For a down member, each uses its own time of
         // removal.
         let left = record.log.entries().find(says_left);
-        let now = context.age_of(generation);
+        let now = env.age_of(generation);
         let age = left.map_or(now, |left| left.age.min(now));
-        context.table.change_log(id, |log| log.bury(age));
-        context.recent_changes.note(id, context.now);
-        context
-            .table
-            .set_state(id, context.now, MemberState::Removed);
-        context.stale.neighbours = true;
-        context.stale.verdicts = true;
-        context.tell(Event::MemberRemoved { id, name });
+        members.table.change_log(id, |log| log.bury(age));
+        members.recent_changes.note(id, env.now);
+        members.table.set_state(id, env.now, MemberState::Removed);
+        effects.stale.neighbours = true;
+        effects.stale.verdicts = true;
+        effects.emit(Event::MemberRemoved { id, name });
     }
 }
 
@@ -173,18 +183,18 @@ impl Removal {
 /// A member that was never heard may be forged to direct traffic at its address. After *n* times
 /// [`UNHEARD_BACKOFF_INTERVALS`] intervals, only one attempt in *n* is made. Attempts never stop, because the member
 /// may be behind a partition that predates this node.
-pub(crate) fn may_return(context: &mut Context, id: NodeId) -> bool {
-    let unheard = context
+pub(crate) fn may_return(env: &Env, members: &Members, effects: &mut Effects, id: NodeId) -> bool {
+    let unheard = members
         .table
         .get(id)
         .filter(|record| record.heard().is_none());
     let Some(record) = unheard else {
         return true;
     };
-    let gone_for = nanos(context.now.saturating_since(record.since));
-    let times = gone_for.div_euclid(nanos(context.intervals(UNHEARD_BACKOFF_INTERVALS)).max(1));
+    let gone_for = nanos(env.now.saturating_since(record.since));
+    let times = gone_for.div_euclid(nanos(env.intervals(UNHEARD_BACKOFF_INTERVALS)).max(1));
     let times = usize::try_from(times).unwrap_or(usize::MAX);
-    chance(&mut context.rng, 1, times.max(1))
+    chance(&mut effects.rng, 1, times.max(1))
 }
 
 /// Whether an entry says that the member has left.
@@ -194,57 +204,58 @@ fn says_left(entry: &Entry<'_>) -> bool {
 }
 
 /// Returns the members that left at or before `prune_time`.
-pub(crate) fn left_up_to(context: &Context, prune_time: u64) -> Vec<NodeId> {
+pub(crate) fn left_up_to(env: &Env, members: &Members, prune_time: u64) -> Vec<NodeId> {
     let has_left =
-        |record: &&Record| record.condition == MemberState::Left && record.id != context.own;
-    let left = context.table.iter().filter(has_left);
-    let over = left.filter(|record| gone(&context.clock, context.now, record) <= prune_time);
+        |record: &&Record| record.condition == MemberState::Left && record.id != env.own_id;
+    let left = members.table.iter().filter(has_left);
+    let over = left.filter(|record| gone(&env.clock, env.now, record) <= prune_time);
     over.map(|record| record.id).collect()
 }
 
 /// Prunes the tombstones created at or before `prune_time`.
-pub(crate) fn prune_up_to(context: &mut Context, prune_time: u64) {
-    let (clock, now) = (&context.clock, context.now);
-    context
+pub(crate) fn prune_up_to(env: &Env, members: &mut Members, prune_time: u64) {
+    let (clock, now) = (&env.clock, env.now);
+    members
         .table
         .prune(|record| gone(clock, now, record) <= prune_time);
-    let table = &context.table;
-    context.recent_changes.retain(|id| table.get(id).is_some());
+    let table = &members.table;
+    members.recent_changes.retain(|id| table.get(id).is_some());
 }
 
 /// Whether a member left at least `remove_after` ago.
-pub(crate) fn has_left_for_long(context: &Context, record: &Record) -> bool {
+pub(crate) fn has_left_for_long(env: &Env, record: &Record) -> bool {
     record.condition == MemberState::Left
-        && record.id != context.own
-        && context.now.saturating_since(record.since) >= context.config.remove_after
+        && record.id != env.own_id
+        && env.now.saturating_since(record.since) >= env.config.remove_after
 }
 
 /// Returns the age up to which a log's attribute tombstones can be collected, if any are older than
 /// `gc_grace`.
-pub(crate) fn collectable(context: &Context, log: &Log) -> Option<u64> {
-    let grace = millis(context.config.gc_grace);
-    let age = context.age_of(log.generation()).checked_sub(grace)?;
+pub(crate) fn collectable(env: &Env, log: &Log) -> Option<u64> {
+    let grace = millis(env.config.gc_grace);
+    let age = env.age_of(log.generation()).checked_sub(grace)?;
     log.has_tombstone(age).then_some(age)
 }
 
 /// Returns the prune time that the limits on departed members require, or 0 if there is none (N15).
-pub(crate) fn due_prune_time(context: &Context) -> u64 {
-    let second = second(&context.clock, context.now);
-    let lingers = second.saturating_sub(context.intervals(MIN_TOMBSTONE_INTERVALS).as_secs());
-    let kept = context.config.forget_after.as_secs();
+pub(crate) fn due_prune_time(env: &Env, members: &Members) -> u64 {
+    let second = second(&env.clock, env.now);
+    let lingers = second.saturating_sub(env.intervals(MIN_TOMBSTONE_INTERVALS).as_secs());
+    let kept = env.config.forget_after.as_secs();
     // Wait a sixteenth longer than necessary, so that tombstones are pruned in batches.
     let latest = second.saturating_sub(kept.saturating_add(kept.div_euclid(16)));
-    let is_overdue = context.table.iter().any(|record| {
-        is_removed(record.condition) && gone(&context.clock, context.now, record) <= latest
-    });
+    let is_overdue = members
+        .table
+        .iter()
+        .any(|record| is_removed(record.condition) && gone(&env.clock, env.now, record) <= latest);
     let overdue = if is_overdue {
         second.saturating_sub(kept)
     } else {
         0
     };
-    let of_removed = excess_prune_time(context, context.config.max_tombstones, is_removed);
+    let of_removed = excess_prune_time(env, members, env.config.max_tombstones, is_removed);
     // Keep half of the capacity free for members that depart in the meantime.
-    let of_gone = excess_prune_time(context, context.config.max_members.div_euclid(2), is_gone);
+    let of_gone = excess_prune_time(env, members, env.config.max_members.div_euclid(2), is_gone);
     overdue.max(of_removed).max(of_gone).min(lingers)
 }
 
@@ -258,9 +269,14 @@ const fn is_gone(condition: MemberState) -> bool {
 
 /// Returns the prune time that drops the oldest matching records if there are more than `max`, or
 /// 0.
-fn excess_prune_time(context: &Context, max: u32, counts: fn(MemberState) -> bool) -> u64 {
+fn excess_prune_time(
+    env: &Env,
+    members: &Members,
+    max: u32,
+    counts: fn(MemberState) -> bool,
+) -> u64 {
     let max = usize::try_from(max).unwrap_or(usize::MAX);
-    let records = context.table.iter();
+    let records = members.table.iter();
     let counted = records.filter(|record| counts(record.condition));
     let count = counted.clone().count();
     if count <= max {
@@ -268,7 +284,7 @@ fn excess_prune_time(context: &Context, max: u32, counts: fn(MemberState) -> boo
     }
     // Drop an eighth more than necessary, so that records are pruned in batches.
     let over = count.saturating_sub(max).saturating_add(max.div_euclid(8));
-    let at = counted.map(|record| gone(&context.clock, context.now, record));
+    let at = counted.map(|record| gone(&env.clock, env.now, record));
     // Another instantiation of `core`'s sort would take 4 kB of flash.
     let at = BinaryHeap::from_iter(at).into_sorted_vec();
     let last = over.min(count).saturating_sub(1);
@@ -276,7 +292,7 @@ fn excess_prune_time(context: &Context, max: u32, counts: fn(MemberState) -> boo
 }
 
 /// The Unix time, in seconds.
-fn second(clock: &Clock, now: Instant) -> u64 {
+fn second(clock: &WallClock, now: Instant) -> u64 {
     clock.wall(now).as_millis().div_euclid(1000)
 }
 
@@ -284,7 +300,7 @@ fn second(clock: &Clock, now: Instant) -> u64 {
 ///
 /// The result is capped at the time when this node learned of it. A later time is forged or comes
 /// from a skewed clock.
-fn gone(clock: &Clock, now: Instant, record: &Record) -> u64 {
+fn gone(clock: &WallClock, now: Instant, record: &Record) -> u64 {
     let ago = now.saturating_since(record.since).as_secs();
     let learned = second(clock, now).saturating_sub(ago);
     let said = record.log.entries().find(says_left);
@@ -299,15 +315,15 @@ mod tests {
     use super::*;
     use crate::config::Config;
     use crate::context::Outgoing;
-    use crate::context::testing::{OWN, WALL, address, at, context, generation, log_of};
+    use crate::context::testing::{Context, OWN, WALL, address, at, context, generation, log_of};
 
     fn wall() -> u64 {
         WALL.as_millis().div_euclid(1000)
     }
 
     fn raise(removal: &mut Removal, context: &mut Context, told: u64) {
-        if removal.raise_prune_time(context, told) {
-            prune_up_to(context, told);
+        if removal.raise_prune_time(&context.env, told) {
+            prune_up_to(&context.env, &mut context.members, told);
         }
     }
 
@@ -316,8 +332,8 @@ mod tests {
         let (mut removal, mut context) = (Removal::default(), context(change));
         for number in 1..=3 {
             let id = context.learn(number);
-            context.now = at(10_000 * u64::from(number));
-            removal.remove(&mut context, id);
+            context.env.now = at(10_000 * u64::from(number));
+            removal.remove(&context.env, &mut context.members, &mut context.effects, id);
         }
         (removal, context)
     }
@@ -325,12 +341,18 @@ mod tests {
     #[test]
     fn tombstones_up_to_the_prune_time_are_pruned_and_not_accepted_again() {
         let (mut removal, mut context) = after_three_removals(|_| {});
-        let hash = context.table.hash();
-        let first = context.table.get(NodeId::from_u64(1)).unwrap().log.clone();
-        context.now = at(40_000);
+        let hash = context.members.table.hash();
+        let first = context
+            .members
+            .table
+            .get(NodeId::from_u64(1))
+            .unwrap()
+            .log
+            .clone();
+        context.env.now = at(40_000);
         raise(&mut removal, &mut context, wall() + 20);
-        assert_eq!(context.table.len(), 2);
-        assert!(context.table.get(NodeId::from_u64(3)).is_some());
+        assert_eq!(context.members.table.len(), 2);
+        assert!(context.members.table.get(NodeId::from_u64(3)).is_some());
         let delta = Delta {
             origin: NodeId::from_u64(1),
             generation: generation(),
@@ -340,13 +362,16 @@ mod tests {
             floor: first.frontier(),
             entries: first.after(0).rest(),
         };
-        assert!(removal.is_pruned(&context, &delta));
+        assert!(removal.is_pruned(&context.env, &delta));
         removal.prune_time = 0;
-        assert!(!removal.is_pruned(&context, &delta));
+        assert!(!removal.is_pruned(&context.env, &delta));
         raise(&mut removal, &mut context, wall() + 40);
-        assert_eq!(context.table.len(), 1);
-        assert_ne!(context.table.hash(), hash);
-        assert_eq!(context.table.hash(), context.table.own_contribution(OWN));
+        assert_eq!(context.members.table.len(), 1);
+        assert_ne!(context.members.table.hash(), hash);
+        assert_eq!(
+            context.members.table.hash(),
+            context.members.table.own_contribution(OWN)
+        );
     }
 
     /// A member that left is pruned by the time in its log, regardless of when this node learned of
@@ -357,16 +382,25 @@ mod tests {
         let mut log = log_of(generation(), 1, Declared::Up);
         log.write(20_000, STATUS, Some(Declared::Left.encode()));
         let id = NodeId::from_u64(1);
-        context.now = at(90_000);
-        context.table.apply(id, context.now, &log.claim_after(0));
-        context.table.set_state(id, context.now, MemberState::Left);
-        assert_eq!(left_up_to(&context, wall() + 19), []);
-        assert_eq!(left_up_to(&context, wall() + 20), [id]);
-        removal.remove(&mut context, id);
-        let record = context.table.get(id).unwrap();
+        context.env.now = at(90_000);
+        context
+            .members
+            .table
+            .apply(id, context.env.now, &log.claim_after(0));
+        context
+            .members
+            .table
+            .set_state(id, context.env.now, MemberState::Left);
+        assert_eq!(left_up_to(&context.env, &context.members, wall() + 19), []);
+        assert_eq!(
+            left_up_to(&context.env, &context.members, wall() + 20),
+            [id]
+        );
+        removal.remove(&context.env, &mut context.members, &mut context.effects, id);
+        let record = context.members.table.get(id).unwrap();
         assert_eq!(record.buried(), Some(wall() + 20), "as at all other nodes");
         raise(&mut removal, &mut context, wall() + 20);
-        assert!(context.table.get(id).is_none());
+        assert!(context.members.table.get(id).is_none());
         let delta = Delta {
             origin: id,
             generation: generation(),
@@ -376,29 +410,32 @@ mod tests {
             floor: 0,
             entries: log.entries().rest(),
         };
-        assert!(removal.is_pruned(&context, &delta));
+        assert!(removal.is_pruned(&context.env, &delta));
         removal.prune_time -= 1;
-        assert!(!removal.is_pruned(&context, &delta));
+        assert!(!removal.is_pruned(&context.env, &delta));
     }
 
     #[test]
     fn a_prune_time_in_the_future_is_ignored() {
         let (mut removal, mut context) = after_three_removals(|_| {});
-        context.now = at(40_000);
+        context.env.now = at(40_000);
         raise(&mut removal, &mut context, wall() + 41);
         raise(&mut removal, &mut context, u64::MAX);
-        assert_eq!((context.table.len(), removal.prune_time), (4, 0));
+        assert_eq!((context.members.table.len(), removal.prune_time), (4, 0));
         // The node's own prune time is also discarded if it was set while the clock was ahead.
         removal.prune_time = wall() + 1_000_000;
         raise(&mut removal, &mut context, wall() + 10);
-        assert_eq!((context.table.len(), removal.prune_time), (3, wall() + 10));
+        assert_eq!(
+            (context.members.table.len(), removal.prune_time),
+            (3, wall() + 10)
+        );
     }
 
     fn prune_due(removal: &mut Removal, context: &mut Context, second: u64) -> usize {
-        context.now = at(second * 1000);
-        let due = due_prune_time(context);
+        context.env.now = at(second * 1000);
+        let due = due_prune_time(&context.env, &context.members);
         raise(removal, context, due);
-        context.table.len()
+        context.members.table.len()
     }
 
     #[test]
@@ -410,8 +447,8 @@ mod tests {
         let (removal, context) = (&mut removal, &mut context);
         assert_eq!(prune_due(removal, context, 179), 4, "160 s and a sixteenth");
         assert_eq!(prune_due(removal, context, 181), 2, "older than 160 s");
-        context.config.max_tombstones = 0;
-        context.config.forget_after = Duration::from_secs(3600);
+        context.env.config.max_tombstones = 0;
+        context.env.config.forget_after = Duration::from_secs(3600);
         assert_eq!(
             prune_due(removal, context, 93),
             2,
@@ -427,24 +464,41 @@ mod tests {
             let (mut removal, mut context) = (Removal::default(), context(|_| {}));
             for number in 1..=members {
                 let id = context.learn(number);
-                context.table.set_state(id, at(0), MemberState::Left);
+                context
+                    .members
+                    .table
+                    .set_state(id, at(0), MemberState::Left);
             }
-            context.now = context.now.saturating_add(context.config.remove_after);
+            context.env.now = context
+                .env
+                .now
+                .saturating_add(context.env.config.remove_after);
             for _ in 0..=MAX_ROUNDS_PER_PASS {
-                for _ in 0..Removal::records_this_round(&context) {
-                    removal.advance(&context);
-                    let Some(record) = removal.current(&context) else {
+                for _ in 0..Removal::records_this_round(&context.members) {
+                    removal.advance(&context.members);
+                    let Some(record) = removal.current(&context.members) else {
                         continue;
                     };
-                    if has_left_for_long(&context, record) {
+                    if has_left_for_long(&context.env, record) {
                         let id = record.id;
-                        removal.remove(&mut context, id);
+                        removal.remove(
+                            &context.env,
+                            &mut context.members,
+                            &mut context.effects,
+                            id,
+                        );
                     }
                 }
             }
             let of = |condition| move |record: &&Record| record.condition == condition;
-            let left = context.table.iter().filter(of(MemberState::Left)).count();
+            let left = context
+                .members
+                .table
+                .iter()
+                .filter(of(MemberState::Left))
+                .count();
             let removed = context
+                .members
                 .table
                 .iter()
                 .filter(of(MemberState::Removed))
@@ -457,27 +511,50 @@ mod tests {
         let (mut removal, mut context) = (Removal::default(), context(|_| {}));
         let (down, left) = (context.learn(7), context.learn(8));
         context
+            .members
             .table
             .get_mut(down)
             .unwrap()
             .record_contact(at(0), crate::membership::Contact::Sends);
-        context.table.set_state(down, at(0), MemberState::Down);
-        context.table.set_state(left, at(0), MemberState::Left);
-        removal.remove(&mut context, down);
-        removal.remove(&mut context, left);
+        context
+            .members
+            .table
+            .set_state(down, at(0), MemberState::Down);
+        context
+            .members
+            .table
+            .set_state(left, at(0), MemberState::Left);
+        removal.remove(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            down,
+        );
+        removal.remove(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            left,
+        );
         assert_eq!(
             removal.sought.len(),
             1,
             "the other one announced its departure"
         );
-        removal.look_for(&mut context, 0);
-        let asked: Vec<_> = context.drain_messages().collect();
+        removal.look_for(&context.env, &context.members, &mut context.effects, 0);
+        let asked: Vec<_> = context.effects.drain_messages().collect();
         assert!(matches!(asked[..], [Outgoing::Syn { to }] if to.address() == Some(address(7))));
 
-        context.table.set_state(down, at(0), MemberState::Live);
-        removal.look_for(&mut context, 0);
+        context
+            .members
+            .table
+            .set_state(down, at(0), MemberState::Live);
+        removal.look_for(&context.env, &context.members, &mut context.effects, 0);
         assert_eq!(
-            (removal.sought.len(), context.drain_messages().count()),
+            (
+                removal.sought.len(),
+                context.effects.drain_messages().count()
+            ),
             (0, 0)
         );
     }
@@ -486,19 +563,22 @@ mod tests {
     fn a_removal_changes_the_table_and_is_news() {
         let (mut removal, mut context) = (Removal::default(), context(|_| {}));
         let id = context.learn(1);
-        let hash = context.table.hash();
-        context.now = at(5_000);
-        removal.remove(&mut context, id);
-        let record = context.table.get(id).unwrap();
+        let hash = context.members.table.hash();
+        context.env.now = at(5_000);
+        removal.remove(&context.env, &mut context.members, &mut context.effects, id);
+        let record = context.members.table.get(id).unwrap();
         assert_eq!(
             (record.condition, record.address()),
             (MemberState::Removed, None)
         );
         assert_eq!(record.buried(), Some(wall() + 5));
-        assert_ne!(context.table.hash(), hash);
-        let news = context.recent_changes.since(context.now, Duration::ZERO);
+        assert_ne!(context.members.table.hash(), hash);
+        let news = context
+            .members
+            .recent_changes
+            .since(context.env.now, Duration::ZERO);
         assert_eq!(news.collect::<Vec<_>>(), [id]);
-        let told: Vec<_> = context.drain_events().collect();
+        let told: Vec<_> = context.effects.drain_events().collect();
         assert!(matches!(told[..], [Event::MemberRemoved { id: told, .. }] if told == id));
     }
 }

@@ -25,54 +25,62 @@ use crate::time::UnixTime;
 impl Node {
     /// Sets the wall clock.
     pub(super) fn set_wall_clock(&mut self, wall: UnixTime) {
-        self.context.set_clock(wall);
+        self.clocks
+            .set_wall_clock(&mut self.env, &self.members, &mut self.effects, wall);
         self.recover_from_skew();
     }
 
     /// Handles a sample of a peer's wall clock.
     pub(super) fn on_peer_clock(&mut self, peer: NodeId, wall: UnixTime) {
-        self.context.note_peer_clock(peer, wall);
+        self.clocks
+            .on_peer_clock(&self.env, &self.members, &mut self.effects, peer, wall);
         #[cfg(feature = "map")]
-        self.shared_map.on_peer_clock(&self.context, peer, wall);
+        self.shared_map
+            .on_peer_clock(&self.env, &self.members, peer, wall);
         self.recover_from_skew();
     }
 
     /// Whether a time differs from the local clock by more than half of `max_clock_skew`.
     pub(super) fn is_skewed(&self, told: UnixTime) -> bool {
-        let context = &self.context;
-        let own = context.clock.wall(context.now).as_millis();
+        let env = &self.env;
+        let own = env.clock.wall(env.now).as_millis();
         let by = Duration::from_millis(own.abs_diff(told.as_millis()));
-        by.saturating_mul(2) > context.config.max_clock_skew
+        by.saturating_mul(2) > env.config.max_clock_skew
     }
 
     /// Repairs the state that others would reject, if the clock was ahead and is now correct.
     fn recover_from_skew(&mut self) {
-        let context = &mut self.context;
-        let now = context.now;
-        if !context.clock.ran_ahead(now) {
+        let (env, members, clocks, effects) = (
+            &self.env,
+            &self.members,
+            &mut self.clocks,
+            &mut self.effects,
+        );
+        let now = env.now;
+        if !effects.hlc.ran_ahead(&env.clock, now) {
             return;
         }
         // A dead member stays live here while peers that reject its generation appear to vouch for
         // it.
-        let silent = self.failure.silent_but_live(context);
-        if !context.clock_agrees(&silent) {
+        let silent = self.failure.silent_but_live(members);
+        if !clocks.agrees(env, members, &silent) {
             return;
         }
-        let limit = context.clock.limit(now);
-        context.clock.begin_anew(now);
+        let limit = env.clock.limit(now);
+        effects.hlc.begin_anew(&env.clock, now);
         self.forget_future(limit);
-        if self.context.generation.stamp() > limit {
+        if self.env.generation.stamp() > limit {
             self.raise_generation();
-            self.context.incarnation_start = self.context.generation;
+            self.env.incarnation_start = self.env.generation;
         }
         #[cfg(feature = "map")]
-        self.shared_map.leave_future(&mut self.context);
+        self.shared_map.leave_future(&self.env, &mut self.effects);
     }
 
     /// Forgets the members whose generations exceed `limit`. Live ones announce themselves again
     /// under a correct generation.
     fn forget_future(&mut self, limit: Stamp) {
-        let (table, own) = (&self.context.table, self.context.own);
+        let (table, own) = (&self.members.table, self.env.own_id);
         let is_future = |record: &Record| record.log.generation().stamp() > limit;
         let future = table
             .iter()
@@ -83,9 +91,9 @@ impl Node {
             self.remove(id);
             self.removal.sought.forget(id);
         }
-        self.context.table.prune(is_future);
-        let table = &self.context.table;
-        self.context
+        self.members.table.prune(is_future);
+        let table = &self.members.table;
+        self.members
             .recent_changes
             .retain(|id| table.get(id).is_some());
     }

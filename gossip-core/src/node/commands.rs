@@ -31,27 +31,43 @@ impl Node {
                 _ => Err(CommandError::Left),
             };
         }
-        let context = &mut self.context;
+        let (env, members, clocks, effects) = (
+            &self.env,
+            &mut self.members,
+            &self.clocks,
+            &mut self.effects,
+        );
         match command {
-            Command::Set { key, value } => {
-                attributes::set(context, key.as_str().as_bytes(), Some(value.as_bytes()))
+            Command::Set { key, value } => attributes::set(
+                env,
+                members,
+                effects,
+                key.as_str().as_bytes(),
+                Some(value.as_bytes()),
+            ),
+            Command::SetMany { changes } => attributes::set_many(env, members, effects, &changes),
+            Command::Unset { key } => {
+                attributes::set(env, members, effects, key.as_str().as_bytes(), None)
             }
-            Command::SetMany { changes } => attributes::set_many(context, &changes),
-            Command::Unset { key } => attributes::set(context, key.as_str().as_bytes(), None),
             #[cfg(feature = "map")]
             Command::Put {
                 key,
                 value,
                 policy,
                 lifetime,
-            } => self.shared_map.put(context, &key, &value, policy, lifetime),
+            } => self.shared_map.put(
+                env, members, clocks, effects, &key, &value, policy, lifetime,
+            ),
             #[cfg(feature = "map")]
-            Command::Add { key, by } => self.shared_map.add(context, &key, by),
+            Command::Add { key, by } => {
+                self.shared_map.add(env, members, clocks, effects, &key, by)
+            }
             #[cfg(feature = "map")]
-            Command::Delete { key } => self.shared_map.delete(context, &key),
+            Command::Delete { key } => self.shared_map.delete(env, members, clocks, effects, &key),
             #[cfg(feature = "map")]
             Command::Resolve { key, value } => {
-                self.shared_map.resolve(context, &key, value.as_ref())
+                self.shared_map
+                    .resolve(env, members, clocks, effects, &key, value.as_ref())
             }
             #[cfg(feature = "map")]
             Command::WatchMap { prefixes } => self.shared_map.watch(prefixes),
@@ -61,9 +77,10 @@ impl Node {
             | Command::Delete { .. }
             | Command::Resolve { .. }
             | Command::WatchMap { .. } => Err(CommandError::NoMap),
-            Command::Broadcast { name, payload } => {
-                self.local.broadcasts.write(context, &name, &payload)
-            }
+            Command::Broadcast { name, payload } => self
+                .local
+                .broadcasts
+                .write(env, members, clocks, effects, &name, &payload),
             #[cfg(feature = "queries")]
             Command::Query {
                 id,
@@ -73,15 +90,23 @@ impl Node {
                 timeout,
             } => {
                 let asking = &mut self.queries.asking;
-                asking.begin(context, id, &targets, (name, payload), timeout)
+                asking.begin(
+                    env,
+                    members,
+                    effects,
+                    id,
+                    &targets,
+                    (name, payload),
+                    timeout,
+                )
             }
             #[cfg(feature = "queries")]
             Command::Answer { token, payload } => self.answer(token, payload),
             #[cfg(not(feature = "queries"))]
             Command::Query { .. } | Command::Answer { .. } => Err(CommandError::NoQueries),
-            Command::Watch { key } => self.local.watches.watch(context, &key),
+            Command::Watch { key } => self.local.watches.watch(env, members, effects, &key),
             Command::Unwatch { key } => {
-                self.local.watches.unwatch(context, &key);
+                self.local.watches.unwatch(members, &key);
                 Ok(())
             }
             Command::Leave => {
@@ -123,23 +148,27 @@ impl Node {
         if matches!(self.local.standing(), Standing::Leaving | Standing::Left) {
             return Err(CommandError::Left);
         }
-        self.local.watches.begin_wait(&mut self.context, key)
+        self.local
+            .watches
+            .begin_wait(&self.env, &mut self.members, &mut self.effects, key)
     }
 
     /// Ends a wait that [`Node::begin_wait`] started.
     pub fn end_wait(&mut self, key: &Key) {
-        self.local.watches.end_wait(&mut self.context, key);
+        self.local.watches.end_wait(&mut self.members, key);
     }
 
     fn leave(&mut self) {
-        self.local.leave(&mut self.context);
+        self.local
+            .leave(&self.env, &mut self.members, &mut self.effects);
         let votes = self.failure.votes();
-        self.push.push_latest(&mut self.context, votes);
+        self.push
+            .push_latest(&self.env, &self.members, &mut self.effects, votes);
     }
 
     /// Removes a member that is down or has left, and stops contacting it.
     fn forget(&mut self, id: NodeId) -> Result<(), CommandError> {
-        match self.context.table.condition(id) {
+        match self.members.table.condition(id) {
             None | Some(MemberState::Removed) => Err(CommandError::UnknownMember(id)),
             Some(MemberState::Live) => Err(CommandError::MemberAlive(id)),
             Some(MemberState::Down | MemberState::Left) => {
@@ -155,32 +184,32 @@ impl Node {
         if !is_reachable(&address) {
             return Err(CommandError::Unreachable(address));
         }
-        let context = &mut self.context;
-        if core::mem::replace(&mut context.address, address) != address {
-            context.write(ADDRESS, Some(&encode_address(address)));
+        let (env, members, effects) = (&mut self.env, &mut self.members, &mut self.effects);
+        if core::mem::replace(&mut env.address, address) != address {
+            effects.publish(env, members, ADDRESS, Some(&encode_address(address)));
         }
         Ok(())
     }
 
     /// Replaces the seeds, and contacts new ones immediately.
     fn set_seeds(&mut self, seeds: Vec<SocketAddr>) {
-        let context = &mut self.context;
+        let (env, members, effects) = (&mut self.env, &self.members, &mut self.effects);
         // DNS servers rotate their answers, so ignore the order.
-        let known = &context.config.seeds;
+        let known = &env.config.seeds;
         let is_known = seeds.iter().all(|seed| known.contains(seed));
         if is_known && known.iter().all(|seed| seeds.contains(seed)) {
             return;
         }
-        let before = core::mem::replace(&mut context.config.seeds, seeds);
-        if context.table.live_len() <= 1 {
-            return context.ask_all_seeds();
+        let before = core::mem::replace(&mut env.config.seeds, seeds);
+        if members.table.live_len() <= 1 {
+            return effects.contact_all_seeds(env);
         }
         // In a large cluster, the rounds alone would take minutes to pick a given seed.
-        let added = context.config.seeds.iter().copied();
-        let added = added.filter(|seed| !before.contains(seed) && !context.table.lives_at(*seed));
-        let added: Vec<_> = added.take(usize::from(context.config.fanout)).collect();
+        let added = env.config.seeds.iter().copied();
+        let added = added.filter(|seed| !before.contains(seed) && !members.table.lives_at(*seed));
+        let added: Vec<_> = added.take(usize::from(env.config.fanout)).collect();
         for seed in added {
-            context.begin_exchange(seed);
+            effects.begin_exchange(env, seed);
         }
     }
 }

@@ -7,11 +7,11 @@ use core::net::SocketAddr;
 
 use super::{Node, Standing};
 use crate::config::Mode;
-use crate::context::paths::PathProbe;
-use crate::context::{Answer, Lengths, News, Outgoing, Planned, Receiver, add, count};
+use crate::context::{Answer, News, Outgoing, PathProbe, Planned, Receiver, add, count};
 use crate::identity::{Generation, NodeId};
 use crate::membership::Region;
 use crate::membership::region::PARTS;
+use crate::path_mtu::Lengths;
 use crate::state::log::Log;
 use crate::state::table_hash::{DIGEST, Salt};
 use crate::sync::filter;
@@ -81,11 +81,11 @@ impl Node {
         now: Instant,
         buffer: &'b mut [u8],
     ) -> Option<Transmit<'b>> {
-        let now = now.max(self.context.now);
+        let now = now.max(self.env.now);
         // A message produces no datagram if its receiver is gone or it has become obsolete.
         loop {
             let message = self.outbox.pop()?;
-            let Some((to, life)) = self.context.locate(message.receiver()) else {
+            let Some((to, life)) = self.members.locate(message.receiver()) else {
                 continue;
             };
             if matches!(message, Outgoing::Syn { .. }) {
@@ -111,12 +111,10 @@ impl Node {
             let buffer = buffer.get_mut(..most)?;
             let payload = self.framing.seal(buffer, len, life, is_liveness_proof)?;
             if is_repeated {
-                let (now, interval) = (self.context.now, self.context.config.interval);
-                self.context
-                    .paths
-                    .note_sent(now, interval, to, payload.len());
+                let (now, interval) = (self.env.now, self.env.config.interval);
+                self.path_mtu.note_sent(now, interval, to, payload.len());
             }
-            let metrics = &mut self.context.metrics;
+            let metrics = &mut self.effects.metrics;
             count(&mut metrics.datagrams_out);
             add(&mut metrics.bytes_out, payload.len());
             if is_liveness {
@@ -129,7 +127,7 @@ impl Node {
     /// The largest datagram that this node sends or accepts, in bytes.
     #[must_use]
     pub fn max_datagram(&self) -> usize {
-        self.context.max_datagram()
+        self.env.max_datagram()
     }
 
     /// The size limits for a message to this address.
@@ -139,7 +137,7 @@ impl Node {
                 fill: *len,
                 most: self.max_datagram(),
             },
-            _ => self.context.lengths(to),
+            _ => self.path_mtu.limits(&self.env, to),
         }
     }
 
@@ -150,9 +148,9 @@ impl Node {
         message: Outgoing,
         space: Space<'_>,
     ) -> Option<Written> {
-        let sender = self.context.sender();
+        let sender = self.env.sender();
         let counter = self.failure.beats();
-        let since = self.context.incarnation_start;
+        let since = self.env.incarnation_start;
         let bare = |message, space| Some(Encoder::new(space, sender, message)?.len());
         let len = match message {
             Outgoing::Heartbeat { .. } => write_heartbeat(space.buffer, sender, counter)?,
@@ -178,12 +176,12 @@ impl Node {
             Outgoing::Answer(answer) => return self.write_answer(answer, space),
             #[cfg(feature = "map")]
             Outgoing::Map(message) => {
-                let written = self.shared_map.write_message(&self.context, message, space);
+                let written = self.shared_map.write_message(&self.env, message, space);
                 return written.map(|(len, rest)| (len, rest.map(Outgoing::Map)));
             }
             #[cfg(feature = "queries")]
             Outgoing::Query(message) => {
-                (self.queries).write_message(&self.context, now, &message, space)?
+                (self.queries).write_message(&self.env, now, &message, space)?
             }
             Outgoing::Push {
                 tree,
@@ -193,7 +191,7 @@ impl Node {
                 let segment = delegation.segment;
                 let told = match self.uses_single_tree() {
                     true => smallvec::SmallVec::new(),
-                    false => self.push.repair.tell(&self.context),
+                    false => self.push.repair.tell(&self.env, &self.members),
                 };
                 let head = PushHead { tree, segment };
                 let len = self.write_push(head, &mut news, &told, space)?;
@@ -211,7 +209,7 @@ impl Node {
 
     /// The header of an exchange step.
     fn head(&self, leg: u8, mode: ModeTag, extent: Extent) -> Message {
-        let hash = self.context.table.hash().to_le_bytes();
+        let hash = self.members.table.hash().to_le_bytes();
         Message::Exchange(ExchangeHead {
             leg,
             mode,
@@ -234,25 +232,27 @@ impl Node {
         first: Option<Item<'_>>,
         space: Space<'_>,
     ) -> Option<usize> {
-        let (address, life) = self.context.locate(to)?;
+        let (address, life) = self.members.locate(to)?;
         let head = self.head(
             FIRST_EXCHANGE_STEP,
-            self.context.config.mode.into(),
+            self.env.config.mode.into(),
             Extent::Whole,
         );
-        let mut encoder = Encoder::new(space, self.context.sender(), head)?;
+        let mut encoder = Encoder::new(space, self.env.sender(), head)?;
         if let Some(first) = &first {
             encoder.item(first);
         }
         if matches!(first, Some(Item::Echo(_))) {
-            self.write_delta(&mut encoder, self.context.own, 0, Cut::Refused);
+            self.write_delta(&mut encoder, self.env.own_id, 0, Cut::Refused);
         }
-        let learns = self.local.standing() == Standing::Joining || self.context.table.len() <= 1;
+        let learns = self.local.standing() == Standing::Joining || self.members.table.len() <= 1;
         let loss = self.failure.measured_loss_share();
-        let news = self.sync.advertising_period(&self.context, now, loss);
-        let recents = || self.context.recent_changes.since(now, news);
+        let news = self
+            .sync
+            .advertising_period(&self.env, &self.members, now, loss);
+        let recents = || self.members.recent_changes.since(now, news);
         let has_news = learns || self.sync.is_behind() || recents().next().is_some();
-        let (table, issued) = (&self.context.table, self.context.now);
+        let (table, issued) = (&self.members.table, self.env.now);
         if has_news && let Some(token) = self.trust.token_for_syn(issued, table, address, life) {
             encoder.item(&Item::Prove(&token.to_le_bytes()));
         }
@@ -271,12 +271,12 @@ impl Node {
         } else if self.is_mass_startup() {
             self.write_planned(&mut encoder, Planned::Filter(Region::ALL), Cut::Refused);
         } else {
-            let pushes = self.context.config.mode == Mode::Push;
+            let pushes = self.env.config.mode == Mode::Push;
             for (n, id) in recents().take(MAX_CHANGES_IN_SYN).enumerate() {
                 // In push mode the peer would not request it.
                 if pushes && n < GIVEN {
-                    let after = self.context.known(id).1.saturating_sub(1);
-                    let after = lowest_equivalent_start(&self.context, id, after);
+                    let after = self.members.known(id).1.saturating_sub(1);
+                    let after = lowest_equivalent_start(&self.members, id, after);
                     self.write_delta(&mut encoder, id, after, Cut::Refused);
                 } else {
                     encoder.item(&Item::Summary(self.summary(self.salt(), id)));
@@ -288,7 +288,7 @@ impl Node {
 
     /// Encodes the local wall clock.
     fn write_clock(&self, encoder: &mut Encoder<'_>) -> bool {
-        let wall = self.context.clock.wall(self.context.now);
+        let wall = self.env.clock.wall(self.env.now);
         encoder.item(&Item::Clock(&wall.to_bytes()))
     }
 
@@ -297,7 +297,7 @@ impl Node {
         answer.sent = answer.sent.saturating_add(1);
         let mut encoder = Encoder::new(
             space,
-            self.context.sender(),
+            self.env.sender(),
             self.head(answer.leg, answer.mode, Extent::Whole),
         )?;
         // Every datagram carries the token, since they may be reordered.
@@ -328,7 +328,7 @@ impl Node {
             (false, sent) if sent >= answer.most => (Extent::Truncated, None),
             (false, _) => (Extent::Part, Some(Outgoing::Answer(answer))),
         };
-        encoder.rewrite_head(self.context.sender(), self.head(leg, mode, extent));
+        encoder.rewrite_head(self.env.sender(), self.head(leg, mode, extent));
         Some((encoder.len(), rest))
     }
 
@@ -351,10 +351,10 @@ impl Node {
                 written(encoder.item(&Item::Summary(self.summary(self.salt(), id))))
             }
             Planned::Burial(id) => {
-                let held = self.context.table.get(id);
+                let held = self.members.table.get(id);
                 held.map_or(EncodeProgress::All, |record| {
                     let mut log = record.log.clone();
-                    log.bury(self.context.age_of(log.generation()));
+                    log.bury(self.env.age_of(log.generation()));
                     write_log(encoder, id, &log, 0, cut)
                 })
             }
@@ -367,7 +367,7 @@ impl Node {
                 frontier: 0,
             }))),
             Planned::Delta { origin, after } => {
-                let after = lowest_equivalent_start(&self.context, origin, after);
+                let after = lowest_equivalent_start(&self.members, origin, after);
                 self.write_delta(encoder, origin, after, cut)
             }
             Planned::Rest { origin, after } => self.write_delta(encoder, origin, after, cut),
@@ -375,7 +375,7 @@ impl Node {
                 let mut digests = [0; DIGEST * PARTS];
                 let salt = self.salt();
                 for (part, digest) in region.parts().zip(digests.as_chunks_mut::<DIGEST>().0) {
-                    *digest = salt.digest(self.context.table.region_hash(part));
+                    *digest = salt.digest(self.members.table.region_hash(part));
                 }
                 written(encoder.item(&Item::Split(Split {
                     region,
@@ -384,7 +384,7 @@ impl Node {
             }
             Planned::Filter(region) => {
                 let room = encoder.room();
-                let bytes = filter::write(&self.context.table, region, self.salt(), room);
+                let bytes = filter::write(&self.members.table, region, self.salt(), room);
                 written(encoder.item(&Item::Filter(&bytes)))
             }
             Planned::List(region) => {
@@ -399,14 +399,14 @@ impl Node {
 
     /// Whether the list of all origins of a region fits.
     fn list_fits(&self, region: Region, encoder: &Encoder<'_>) -> bool {
-        let in_region = self.context.table.region(region).len();
+        let in_region = self.members.table.region(region).len();
         in_region.saturating_add(1).saturating_mul(SUMMARY) <= encoder.room()
     }
 
     /// Encodes a summary of every origin in a region. The caller has checked that the list fits.
     fn write_list(&self, encoder: &mut Encoder<'_>, region: Region) {
         let salt = self.salt();
-        for record in self.context.table.region(region) {
+        for record in self.members.table.region(region) {
             let (generation, frontier) = record.log.known();
             let summary = summary(salt, record.id, generation, frontier);
             let fits = encoder.item(&Item::Summary(summary));
@@ -424,7 +424,7 @@ impl Node {
         after: u64,
         cut: Cut,
     ) -> EncodeProgress {
-        let held = self.context.table.get(origin);
+        let held = self.members.table.get(origin);
         held.map_or(EncodeProgress::All, |record| {
             write_log(encoder, origin, &record.log, after, cut)
         })
@@ -439,11 +439,11 @@ impl Node {
         told: &[NodeId],
         space: Space<'_>,
     ) -> Option<usize> {
-        let mut encoder = Encoder::new(space, self.context.sender(), Message::Push(head))?;
+        let mut encoder = Encoder::new(space, self.env.sender(), Message::Push(head))?;
         while let Some((origin, after)) = news.last() {
             // A log larger than a datagram is pushed only in part. The receiver requests the rest.
             let cut = Cut::of(&encoder);
-            let after = lowest_equivalent_start(&self.context, *origin, *after);
+            let after = lowest_equivalent_start(&self.members, *origin, *after);
             let written = self.write_delta(&mut encoder, *origin, after, cut);
             if matches!(written, EncodeProgress::Nothing) && cut == Cut::Refused {
                 break;
@@ -453,7 +453,7 @@ impl Node {
         if encoder.is_empty() {
             return None;
         }
-        let salt = Salt::of_sender(self.context.own, self.context.generation);
+        let salt = Salt::of_sender(self.env.own_id, self.env.generation);
         for origin in told {
             encoder.item(&Item::Summary(self.summary(salt, *origin)));
         }
@@ -462,19 +462,19 @@ impl Node {
 
     /// The salt for this datagram's truncated hashes.
     fn salt(&self) -> Salt {
-        Salt::of(&self.context.table.hash().to_le_bytes())
+        Salt::of(&self.members.table.hash().to_le_bytes())
     }
 
     /// The summary of an origin's log.
     fn summary(&self, salt: Salt, origin: NodeId) -> Summary {
-        let (generation, frontier) = self.context.known(origin);
+        let (generation, frontier) = self.members.known(origin);
         summary(salt, origin, generation, frontier)
     }
 
     /// The request for an origin: the rest of its partial delta if there is one, otherwise the
     /// entries above its frontier.
     fn wanted(&self, origin: NodeId) -> Item<'static> {
-        match self.sync.resume(&self.context, origin) {
+        match self.sync.resume(&self.members, origin) {
             Some(begun) => Item::Resume(Resume {
                 told: summary(self.salt(), origin, begun.generation, begun.upto),
                 least_frontier: begun.least_frontier,

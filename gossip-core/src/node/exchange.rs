@@ -7,7 +7,7 @@ use alloc::vec;
 use core::net::SocketAddr;
 
 use super::Node;
-use crate::context::{Answer, Context, Outgoing, Planned, count};
+use crate::context::{Answer, Effects, Env, Members, Outgoing, Planned, count};
 use crate::dissemination::{Arrived, note_served};
 use crate::failure::own_votes::LogChange;
 use crate::identity::NodeId;
@@ -46,12 +46,12 @@ impl Node {
         let echo = datagram.found.echo;
         let has_echoed = echo.and_then(|token| self.on_echo(source, token)).is_some();
         if head.leg == FIRST_EXCHANGE_STEP {
-            self.trust.on_syn_received(&self.context.table, source);
+            self.trust.on_syn_received(&self.members.table, source);
             if echo.is_some() && !has_echoed && self.was_already_answered(from, sender) {
                 return;
             }
         } else if head.leg == FIRST_EXCHANGE_STEP + 1 {
-            self.trust.on_syn_answered(&self.context.table, source);
+            self.trust.on_syn_answered(&self.members.table, source);
         }
         if let Some(wall) = datagram
             .found
@@ -72,27 +72,40 @@ impl Node {
         if head.leg == FIRST_EXCHANGE_STEP {
             let (map, items) = (datagram.found.map, datagram.items);
             if self.shared_map.agrees(map) {
-                self.shared_map.on_equal_summary(&self.context, sender.id);
+                self.shared_map
+                    .on_equal_summary(&self.env, &self.members, sender.id);
             } else {
                 let peer = self.map_peer(from, sender);
-                self.shared_map
-                    .on_summary(&mut self.context, peer, head.mode, map, items);
+                self.shared_map.on_summary(
+                    &self.env,
+                    &mut self.effects,
+                    peer,
+                    head.mode,
+                    map,
+                    items,
+                );
             }
         }
         self.raise_prune_time(head.prune_time);
         if !datagram.found.filter && self.agrees(sender, &head) {
-            count(&mut self.context.metrics.exchanges_in_agreement);
+            count(&mut self.effects.metrics.exchanges_in_agreement);
             // A node with the same table as a member has learned it, whichever of them initiated.
-            self.failure.on_learned(self.context.now);
-            return self.local.on_learned(&mut self.context);
+            self.failure.on_learned(self.env.now);
+            return self.local.on_learned(
+                &self.env,
+                &mut self.members,
+                &self.clocks,
+                &mut self.effects,
+            );
         }
         if head.leg == LAST_EXCHANGE_STEP {
-            self.push.repair.asking.on_answer(&self.context, sender.id);
+            self.push.repair.asking.on_answer(&self.env, sender.id);
         }
         if is_answer {
-            self.push.note_acquaintance(&self.context, sender.id);
+            self.push
+                .note_acquaintance(&self.env, &self.members, sender.id);
         }
-        let mut leg = AntiEntropy::begin_step(&self.context, from, sender, head);
+        let mut leg = AntiEntropy::begin_step(&self.members, from, sender, head);
         let is_skewed = datagram
             .found
             .clock
@@ -105,52 +118,75 @@ impl Node {
         for item in datagram.items {
             match item {
                 Item::Delta(delta) => {
-                    let before = leg.before_delta(&self.context, &delta);
+                    let before = leg.before_delta(&self.members, &delta);
                     let taken = self.on_delta(&delta, leg.sent(), room);
-                    leg.applied(&self.context, &delta, before, taken);
+                    leg.applied(&self.env, &self.members, &delta, before, taken);
                 }
                 // `Full` is valid only in a response.
                 Item::Full(_) if head.leg > FIRST_EXCHANGE_STEP => {
-                    self.context.emit_refused(sender.id, from);
+                    self.effects.emit_refused(&self.env, sender.id, from);
                     self.push.on_refused(sender.id);
                 }
-                item => self.sync.on_item(&mut self.context, &mut leg, item),
+                item => {
+                    self.sync
+                        .on_item(&self.env, &self.members, &mut self.effects, &mut leg, item)
+                }
             }
         }
         if leg.only_asks() {
             // If this peer missed a push, others may have too.
-            self.push.repair.asking.note_missed(&self.context);
+            self.push.repair.asking.note_missed(&self.env);
         }
         let loss = self.failure.measured_loss_share();
-        match self.sync.conclude(&mut self.context, &mut leg, loss) {
+        match self.sync.conclude(
+            &self.env,
+            &self.members,
+            &self.path_mtu,
+            &mut self.effects,
+            &mut leg,
+            loss,
+        ) {
             Learned::All => {
                 // Votes are in their author's log, which this node may have rejected.
-                if self.context.known(sender.id).0 == sender.generation {
-                    self.failure.on_learned(self.context.now);
+                if self.members.known(sender.id).0 == sender.generation {
+                    self.failure.on_learned(self.env.now);
                 }
-                self.local.on_learned(&mut self.context);
+                self.local.on_learned(
+                    &self.env,
+                    &mut self.members,
+                    &self.clocks,
+                    &mut self.effects,
+                );
             }
             // Catch-up already requests the rest from other peers.
             Learned::AllSoon if self.sync.is_behind() => {}
             Learned::AllSoon => {
-                let soon = self.context.now.saturating_add(MAX_REORDER_DELAY);
-                self.local.ask_again_at(&mut self.context, soon);
+                let soon = self.env.now.saturating_add(MAX_REORDER_DELAY);
+                self.local.ask_again_at(&mut self.effects, soon);
             }
-            Learned::Part if leg.brings_news() => self.local.on_news(&mut self.context),
+            Learned::Part if leg.brings_news() => self.local.on_news(&self.env, &mut self.effects),
             Learned::Part => {}
         }
         leg.contacted = self.catch_up_address(source);
         if head.leg == FIRST_EXCHANGE_STEP {
             // The SYN may have introduced its sender.
-            self.trust.on_syn_received(&self.context.table, source);
+            self.trust.on_syn_received(&self.members.table, source);
         }
-        let has_caught_up = self.sync.answer(&mut self.context, leg);
-        if has_caught_up && self.context.table.is_large() {
+        let has_caught_up = self
+            .sync
+            .answer(&self.env, &self.members, &mut self.effects, leg);
+        if has_caught_up && self.members.table.is_large() {
             // During a mass join no two tables are equal, so waiting for that would delay the join.
-            self.local.announce(&mut self.context);
+            self.local.announce(
+                &self.env,
+                &mut self.members,
+                &self.clocks,
+                &mut self.effects,
+            );
         }
         let votes = self.failure.votes();
-        self.push.serve_early(&mut self.context, votes);
+        self.push
+            .serve_early(&self.env, &self.members, &mut self.effects, votes);
     }
 
     /// Whether a step needs no response, because its sender is a member with the same table and
@@ -166,14 +202,14 @@ impl Node {
     /// Whether a step is a SYN from a live member with the same table.
     pub(super) fn agrees(&self, sender: Sender, head: &ExchangeHead) -> bool {
         head.leg == FIRST_EXCHANGE_STEP
-            && head.hash == self.context.table.hash().to_le_bytes()
-            && self.failure.is_live(&self.context, sender)
+            && head.hash == self.members.table.hash().to_le_bytes()
+            && self.failure.is_live(&self.members, &self.effects, sender)
     }
 
     /// Whether a repeated SYN only answers a liveness probe, which its sender cannot tell from a
     /// challenge (V4a). A member that is up has already had the response to the original SYN.
     fn was_already_answered(&self, from: SocketAddr, sender: Sender) -> bool {
-        let record = self.context.table.get(sender.id);
+        let record = self.members.table.get(sender.id);
         record.is_some_and(|record| record.declared() == Declared::Up)
             && self.allows(from, sender, Action::Query)
     }
@@ -201,8 +237,8 @@ impl Node {
         let may_tell_addresses = self.allows(from, sender, Action::IntroduceAddress);
         for item in datagram.items {
             let Item::Delta(delta) = item else { continue };
-            let before = self.context.known(delta.origin);
-            let taken = if may_tell_addresses || !has_new_address(&self.context, &delta) {
+            let before = self.members.known(delta.origin);
+            let taken = if may_tell_addresses || !has_new_address(&self.members, &delta) {
                 self.on_delta(&delta, Sent::Alone, room)
             } else if delta.origin == sender.id {
                 self.challenge(from, sender);
@@ -213,14 +249,22 @@ impl Node {
             if taken == DeltaOutcome::Lacks {
                 let known = (delta.generation, delta.frontier);
                 let repair = &mut self.push.repair;
-                repair.note(&mut self.context, delta.origin, known, sender.id);
+                repair.note(
+                    &self.env,
+                    &self.members,
+                    &mut self.effects,
+                    delta.origin,
+                    known,
+                    sender.id,
+                );
                 arrived.serve_later(head, &delta);
             }
-            let is_new = self.context.known(delta.origin) > before;
+            let is_new = self.members.known(delta.origin) > before;
             if is_new && before.1 == 0 {
-                self.sync.on_newcomer(&mut self.context);
+                self.sync
+                    .on_newcomer(&self.env, &self.members, &mut self.effects);
             }
-            if note_served(&mut self.context, head.tree, &delta, is_new) {
+            if note_served(&self.env, &mut self.members, head.tree, &delta, is_new) {
                 arrived.serve(&delta);
             }
         }
@@ -229,52 +273,81 @@ impl Node {
         for item in datagram.items {
             if let Item::Summary(told) = item
                 && is_believed
-                && let Some((origin, generation)) = recognise(&self.context, salt, told)
+                && let Some((origin, generation)) = recognise(&self.members, salt, told)
             {
                 let known = (generation, told.frontier);
                 let repair = &mut self.push.repair;
-                repair.note(&mut self.context, origin, known, sender.id);
+                repair.note(
+                    &self.env,
+                    &self.members,
+                    &mut self.effects,
+                    origin,
+                    known,
+                    sender.id,
+                );
             }
         }
         let votes = self.failure.votes();
-        self.push.serve_early(&mut self.context, votes);
-        self.push.on_push(&mut self.context, votes, head, arrived);
+        self.push
+            .serve_early(&self.env, &self.members, &mut self.effects, votes);
+        self.push.on_push(
+            &self.env,
+            &self.members,
+            &mut self.effects,
+            votes,
+            head,
+            arrived,
+        );
         #[cfg(feature = "map")]
         {
             let peer = self.map_peer(from, sender);
             let votes = self.failure.votes();
             let items = datagram.items;
-            self.shared_map
-                .on_push(&mut self.context, votes, peer, head, items, room);
+            self.shared_map.on_push(
+                &self.env,
+                &self.members,
+                &mut self.effects,
+                votes,
+                peer,
+                head,
+                items,
+                room,
+            );
         }
     }
 
     /// Handles a delta from an exchange step or a push.
     fn on_delta(&mut self, delta: &Delta<'_>, sent: Sent, room: &mut MemoryBudget) -> DeltaOutcome {
-        let context = &mut self.context;
-        if !is_admitted(context, delta) {
-            count(&mut context.metrics.refused_members);
+        let (env, members, effects) = (&self.env, &mut self.members, &mut self.effects);
+        if !is_admitted(env, delta) {
+            count(&mut effects.metrics.refused_members);
             #[cfg(feature = "std")]
-            if context.admits(delta.origin) {
+            if env.admits(delta.origin) {
                 self.note_excluded_advertised(addresses_in(delta));
             }
             return DeltaOutcome::Done;
         }
-        let known = context.known(delta.origin);
-        if delta.origin == context.own {
-            self.local.on_own_delta(context, delta);
+        let known = members.known(delta.origin);
+        if delta.origin == env.own_id {
+            self.local.on_own_delta(env, members, effects, delta);
             return DeltaOutcome::Done;
         }
         if (delta.generation, delta.frontier) <= known {
             return DeltaOutcome::Done;
         }
         let is_burial = has_member_tombstone(Entries::new(delta.entries));
-        if is_burial && !self.failure.accepts_removal(context, delta.origin) {
-            send_member_tombstone(context, delta.origin);
+        if is_burial
+            && !self
+                .failure
+                .accepts_removal(env, members, effects, delta.origin)
+        {
+            send_member_tombstone(effects, delta.origin);
             return DeltaOutcome::Done;
         }
-        let is_pruned = known.1 == 0 && self.removal.is_pruned(context, delta);
-        let (taken, change) = self.sync.accept(context, delta, sent, is_pruned, room);
+        let is_pruned = known.1 == 0 && self.removal.is_pruned(env, delta);
+        let (taken, change) = self
+            .sync
+            .accept(env, members, effects, delta, sent, is_pruned, room);
         if let Some(change) = change {
             self.on_change(&change);
         }
@@ -283,20 +356,21 @@ impl Node {
 
     /// Notifies the components of a change to a member, and then emits the events.
     fn on_change(&mut self, change: &MemberChange) {
-        let context = &mut self.context;
+        let (env, members, effects) = (&self.env, &mut self.members, &mut self.effects);
         let id = change.id;
-        debug_assert_ne!(id, context.own);
-        debug_assert!(context.table.get(id).is_some());
-        context.stale.verdicts |= change.is_new && self.failure.has_silence_reports();
+        debug_assert_ne!(id, env.own_id);
+        debug_assert!(members.table.get(id).is_some());
+        effects.stale.verdicts |= change.is_new && self.failure.has_silence_reports();
         if let Some(address) = change.address_when_removed {
             self.removal.sought.note(id, address);
         }
         if change.restarted {
-            let (generation, _) = context.known(id);
-            self.failure.on_restart(context, id, generation);
+            let (generation, _) = members.known(id);
+            self.failure
+                .on_restart(env, members, effects, id, generation);
             let before = change.old.generation();
-            self.failure.record_restart(context, id, before);
-            if let Some(record) = context.table.get(id) {
+            self.failure.record_restart(members, id, before);
+            if let Some(record) = members.table.get(id) {
                 self.trust.on_restart(record);
             }
         }
@@ -307,39 +381,49 @@ impl Node {
             LogChange::Continued
         };
         let votes = change.old.get(VOTES).unwrap_or_default();
-        let against_own = self
-            .failure
-            .on_votes(context, id, log_change, votes, &change.votes);
+        let against_own =
+            self.failure
+                .on_votes(env, members, effects, id, log_change, votes, &change.votes);
         for vote in against_own {
-            self.local.refute(context, &vote);
+            self.local.refute(env, members, effects, &vote);
         }
         if change.was != MemberState::Removed {
-            self.failure.on_progress(context, id);
+            self.failure.on_progress(members, effects, id);
         }
         #[cfg(feature = "queries")]
-        self.queries.asking.review(context, Some(id));
-        let record = context.table.get(id);
+        self.queries.asking.review(env, members, effects, Some(id));
+        let record = members.table.get(id);
         let told = record.map(|record| self.failure.reported_generation(record));
-        let attributes = emit_status(context, change, told.unwrap_or_default());
-        self.failure.record_unreported(context, id);
+        let attributes = emit_status(env, members, effects, change, told.unwrap_or_default());
+        self.failure.record_unreported(members, id);
         self.introduce(Some(id));
         if attributes == Attributes::Told {
-            emit_attributes(&mut self.context, id, &change.old);
+            emit_attributes(&self.members, &mut self.effects, id, &change.old);
         }
         if !change.is_removed {
-            self.local
-                .compare_settings(&mut self.context, id, &change.old);
+            self.local.compare_settings(
+                &self.env,
+                &mut self.members,
+                &mut self.effects,
+                id,
+                &change.old,
+            );
         }
-        self.local
-            .broadcasts
-            .tell(&mut self.context, id, &change.old);
+        self.local.broadcasts.tell(
+            &self.env,
+            &self.members,
+            &self.clocks,
+            &mut self.effects,
+            id,
+            &change.old,
+        );
     }
 }
 
 /// Sends a member its tombstone. If it is alive, it refutes the removal (N11).
-fn send_member_tombstone(context: &mut Context, id: NodeId) {
+fn send_member_tombstone(effects: &mut Effects, id: NodeId) {
     let burial = Answer::unasked(id, LAST_EXCHANGE_STEP, vec![Planned::Burial(id)], 1);
-    context.send(Outgoing::Answer(burial));
+    effects.send(Outgoing::Answer(burial));
 }
 
 /// All addresses in a delta.
@@ -349,15 +433,15 @@ fn addresses_in(delta: &Delta<'_>) -> impl Iterator<Item = SocketAddr> {
 }
 
 /// Whether a delta contains an address other than the member's known one.
-fn has_new_address(context: &Context, delta: &Delta<'_>) -> bool {
-    let known = context.table.get(delta.origin).and_then(Record::address);
+fn has_new_address(members: &Members, delta: &Delta<'_>) -> bool {
+    let known = members.table.get(delta.origin).and_then(Record::address);
     addresses_in(delta).any(|address| known != Some(address))
 }
 
 /// Whether the admission list allows a delta's member and its addresses.
-fn is_admitted(context: &Context, delta: &Delta<'_>) -> bool {
-    let admit = &context.config.admit;
-    context.admits(delta.origin)
+fn is_admitted(env: &Env, delta: &Delta<'_>) -> bool {
+    let admit = &env.config.admit;
+    env.admits(delta.origin)
         && (admit.admits_all_addresses()
-            || addresses_in(delta).all(|at| at == context.address || admit.admits_address(at)))
+            || addresses_in(delta).all(|at| at == env.address || admit.admits_address(at)))
 }

@@ -82,16 +82,13 @@ impl Node {
     /// The likely cause is a misconfigured node. After the first report, only another IP address is
     /// reported, at most once per `MISMATCH_REPORT_INTERVALS` intervals.
     pub(super) fn emit_encryption_mismatch(&mut self, address: SocketAddr) {
-        let (now, quiet) = (
-            self.context.now,
-            self.context.intervals(MISMATCH_REPORT_INTERVALS),
-        );
+        let (now, quiet) = (self.env.now, self.env.intervals(MISMATCH_REPORT_INTERVALS));
         let is_due = self.keys.mismatch.is_none_or(|(told, at)| {
             told.ip() != address.ip() && now.saturating_since(at) >= quiet
         });
         if is_due {
             self.keys.mismatch = Some((address, now));
-            self.context.tell(Event::EncryptionMismatch { address });
+            self.effects.emit(Event::EncryptionMismatch { address });
         }
     }
 
@@ -125,7 +122,7 @@ impl Node {
                 self.take(from, datagram, room, Weight::Contents);
             }
             Some(Arrival::Unnumbered) => self.take(from, datagram, room, Weight::Repeatable),
-            Some(Arrival::Replay) => count(&mut self.context.metrics.dropped.replayed),
+            Some(Arrival::Replay) => count(&mut self.effects.metrics.dropped.replayed),
         }
     }
 
@@ -137,24 +134,24 @@ impl Node {
             Message::Exchange(head) => self.ends_here(datagram, &head),
             _ => false,
         };
-        let context = &mut self.context;
+        let (env, effects) = (&self.env, &mut self.effects);
         let sender = datagram.sender;
-        if sender == context.sender() {
-            return count(&mut context.metrics.dropped.own);
+        if sender == env.sender() {
+            return count(&mut effects.metrics.dropped.own);
         }
         if to == Addressee::ANYBODY {
             self.local.on_answer();
         } else {
-            count(&mut context.metrics.dropped.misdirected);
+            count(&mut effects.metrics.dropped.misdirected);
         }
         if says_nothing {
-            return count(&mut context.metrics.exchanges_in_agreement);
+            return count(&mut effects.metrics.exchanges_in_agreement);
         }
         let to = Receiver::Repeater(from, sender);
         match datagram.message {
             // The response reveals only this node's generation.
             Message::Ping { token } | Message::PathProbe { token } => {
-                context.send(Outgoing::Pong { to, token });
+                effects.send(Outgoing::Pong { to, token });
             }
             // These are shorter than a ping, so a challenge would amplify.
             Message::Heartbeat { .. } | Message::Pong { .. } => {}
@@ -179,7 +176,7 @@ impl Node {
             Message::Pong { token } => Some(token),
             _ => datagram.found.echo,
         };
-        let (now, table) = (self.context.now, &self.context.table);
+        let (now, table) = (self.env.now, &self.members.table);
         let source = Source {
             address: from,
             sender: datagram.sender,
@@ -197,7 +194,7 @@ impl Node {
 
     /// Starts a sender's replay window at this sequence number, if it is a member by now.
     fn count_from(&mut self, sender: Sender, sequence: u64) {
-        if let Some(arrived) = self.context.table.arrived(sender.id, sender.generation) {
+        if let Some(arrived) = self.members.table.arrived(sender.id, sender.generation) {
             arrived.confirm(sequence);
         }
     }
@@ -215,8 +212,8 @@ impl Node {
     ) -> Option<Arrival> {
         let may_be_forgotten = self.may_be_forgotten(datagram.sender);
         let sender = datagram.sender;
-        let context = &mut self.context;
-        let arrived = context.table.arrived(sender.id, sender.generation)?;
+        let members = &mut self.members;
+        let arrived = members.table.arrived(sender.id, sender.generation)?;
         let arrival = match arrived.is_new() && may_be_forgotten {
             true => Arrival::Leap,
             false => arrived.note(sequence),
@@ -226,15 +223,15 @@ impl Node {
         }
         // The ping goes to the member's published address. Its datagrams, including the response,
         // may come from another one.
-        let home = context.table.get(sender.id).and_then(Record::address);
+        let home = members.table.get(sender.id).and_then(Record::address);
         if self.echoes(from, datagram) {
             self.count_from(sender, sequence);
             return Some(Arrival::New);
         }
         if let Some(home) = home {
-            let token = self.trust.token(self.context.now, home);
+            let token = self.trust.token(self.env.now, home);
             let to = Receiver::Peer(home, sender);
-            self.context.send(Outgoing::Challenge { to, token });
+            self.effects.send(Outgoing::Challenge { to, token });
         }
         Some(Arrival::Leap)
     }

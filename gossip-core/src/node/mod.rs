@@ -66,17 +66,19 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use siphasher::sip::SipHasher13;
 
+use crate::clock_skew::ClockSkew;
 use crate::command::{CommandError, Key, Value};
 use crate::config::{Config, ConfigError, Setting, SettingsDigest};
-use crate::context::{Context, Parts, Timer, add, count};
+use crate::context::{Effects, Env, Members, Timer, add, count};
 use crate::dissemination::Push;
 use crate::event::Event;
 use crate::failure::Failure;
-use crate::hlc::Clock;
+use crate::hlc::{HybridClock, WallClock};
 use crate::identity::{Generation, Identity};
 use crate::local::{LeaveStep, Local, attributes, settings};
 use crate::membership::Table;
 use crate::membership::removal::Removal;
+use crate::path_mtu::PathMtu;
 #[cfg(feature = "queries")]
 use crate::query::Queries;
 use crate::rng::duration_below;
@@ -127,7 +129,11 @@ pub use view::{Member, Status, Vote};
 /// `now` counts as the latest one seen. The same seed and inputs produce the same outputs.
 #[derive(Debug)]
 pub struct Node {
-    context: Context,
+    env: Env,
+    members: Members,
+    effects: Effects,
+    clocks: ClockSkew,
+    path_mtu: PathMtu,
     failure: Failure,
     sync: AntiEntropy,
     push: Push,
@@ -183,10 +189,11 @@ impl Node {
         let mut secrets = ChaCha8Rng::from_seed(seed);
         secrets.set_stream(1);
         let secret = SipHasher13::new_with_keys(secrets.next_u64(), secrets.next_u64());
-        let mut clock = Clock::new(now, wall, config.max_clock_skew);
+        let clock = WallClock::new(now, wall, config.max_clock_skew);
+        let mut hlc = HybridClock::default();
         let own = identity.id();
         let [a, b, ..] = rng.next_u32().to_le_bytes();
-        let generation = Generation::new(clock.start(now, u16::from_le_bytes([a, b])));
+        let generation = Generation::new(hlc.start(&clock, now, u16::from_le_bytes([a, b])));
         let mut table = empty_table(&config, &mut rng);
         table.ensure(own, now);
         let log = first_log(&config, &identity, generation);
@@ -215,26 +222,30 @@ impl Node {
             rejections: rejections::Rejections::default(),
             #[cfg(feature = "store")]
             stored: None,
-            context: Context::new(Parts {
+            env: Env {
                 config,
-                own,
+                own_id: own,
                 generation,
+                incarnation_start: generation,
                 address: identity.address(),
                 now,
                 clock,
-                rng,
-                table,
-            }),
+            },
+            members: Members::new(table),
+            effects: Effects::new(rng, hlc),
+            clocks: ClockSkew::default(),
+            path_mtu: PathMtu::default(),
         };
-        let context = &mut node.context;
-        set_first_attributes(context)?;
-        attributes::restore(context, stored);
-        let phase = duration_below(&mut context.rng, context.config.interval);
+        let (env, members, effects) = (&mut node.env, &mut node.members, &mut node.effects);
+        set_first_attributes(env, members, effects)?;
+        attributes::restore(env, members, effects, stored);
+        let phase = duration_below(&mut effects.rng, env.config.interval);
         let first = now.saturating_add(phase);
-        context.timers.set(Timer::Heartbeat, Some(first));
+        effects.timers.set(Timer::Heartbeat, Some(first));
         #[cfg(feature = "encryption")]
-        node.keys.add_generation(context.sender());
-        node.local.begin_joining(context);
+        node.keys.add_generation(env.sender());
+        node.local
+            .begin_joining(env, members, &node.clocks, effects);
         node.on_round();
         node.settle();
         node.apply_effects();
@@ -252,16 +263,16 @@ impl Node {
         if from.ip().to_canonical().is_ipv4() {
             from.set_ip(from.ip().to_canonical());
         }
-        let metrics = &mut self.context.metrics;
+        let metrics = &mut self.effects.metrics;
         count(&mut metrics.datagrams_in);
         add(&mut metrics.bytes_in, datagram.len());
         if self.local.has_left() {
             return;
         }
-        if !self.context.config.admit.admits_address(from) {
+        if !self.env.config.admit.admits_address(from) {
             #[cfg(feature = "std")]
             self.note_excluded_source(from, datagram);
-            return count(&mut self.context.metrics.dropped.stranger);
+            return count(&mut self.effects.metrics.dropped.stranger);
         }
         let max = self.max_datagram();
         #[cfg(not(feature = "encryption"))]
@@ -286,18 +297,19 @@ impl Node {
     pub fn handle_timeout(&mut self, now: Instant) {
         self.advance(now);
         for timer in Timer::ALL {
-            let now = self.context.now;
-            if self.context.timers.take_due(timer, now) {
+            let now = self.env.now;
+            if self.effects.timers.take_due(timer, now) {
                 self.on_timer(timer);
             }
         }
         #[cfg(feature = "map")]
         if !self.local.has_left() {
-            self.shared_map.work(&mut self.context);
+            self.shared_map
+                .work(&self.env, &self.members, &mut self.effects);
         }
         self.settle();
         self.apply_effects();
-        let now = self.context.now;
+        let now = self.env.now;
         debug_assert!(
             self.poll_timeout()
                 .is_none_or(|due| due > now || now == Instant::from_nanos(u64::MAX))
@@ -306,32 +318,37 @@ impl Node {
 
     /// Dispatches an expired timer.
     fn on_timer(&mut self, timer: Timer) {
-        let context = &mut self.context;
+        let (env, members, clocks, effects) = (
+            &self.env,
+            &mut self.members,
+            &self.clocks,
+            &mut self.effects,
+        );
         match timer {
             Timer::Round => self.on_round(),
             Timer::Heartbeat => self.on_heartbeat_due(),
-            Timer::Observation => self.failure.on_observations_due(context),
-            Timer::Verdicts => context.stale.verdicts = true,
-            Timer::OwnVotes => context.stale.own_votes = true,
-            Timer::Probe => self.failure.on_probe_due(context),
+            Timer::Observation => self.failure.on_observations_due(env, members, effects),
+            Timer::Verdicts => effects.stale.verdicts = true,
+            Timer::OwnVotes => effects.stale.own_votes = true,
+            Timer::Probe => self.failure.on_probe_due(env, members, effects),
             Timer::Flush => self.flush(),
-            Timer::Announce => self.local.on_announce_due(context),
-            Timer::NameConflict => self.local.on_name_conflict_due(context),
+            Timer::Announce => self.local.on_announce_due(env, members, clocks, effects),
+            Timer::NameConflict => self.local.on_name_conflict_due(env, members, effects),
             Timer::Leave => self.on_leave_due(),
-            Timer::CatchUp => self.sync.on_catch_up_due(context),
-            Timer::Healing => self.sync.on_healing_due(context),
-            Timer::Missing => self.push.repair.on_due(context),
-            Timer::Relocation => self.sync.relocations.on_due(context),
+            Timer::CatchUp => self.sync.on_catch_up_due(env, members, effects),
+            Timer::Healing => self.sync.on_healing_due(env, members, effects),
+            Timer::Missing => self.push.repair.on_due(env, members, effects),
+            Timer::Relocation => self.sync.relocations.on_due(env, effects),
             #[cfg(feature = "map")]
-            Timer::TellRuns => self.shared_map.on_tell_runs_due(context),
+            Timer::TellRuns => self.shared_map.on_tell_runs_due(env, members, effects),
             #[cfg(feature = "map")]
-            Timer::Gap => self.shared_map.on_gap_due(context),
+            Timer::Gap => self.shared_map.on_gap_due(env, members, effects),
             #[cfg(feature = "map")]
-            Timer::Repair => self.shared_map.on_repair_due(context),
+            Timer::Repair => self.shared_map.on_repair_due(env, members, effects),
             #[cfg(not(feature = "map"))]
             Timer::Gap | Timer::TellRuns | Timer::Repair => {}
             #[cfg(feature = "queries")]
-            Timer::Query => self.queries.asking.on_due(context),
+            Timer::Query => self.queries.asking.on_due(env, effects),
             #[cfg(not(feature = "queries"))]
             Timer::Query => {}
         }
@@ -340,28 +357,40 @@ impl Node {
     /// Whether pushes may use one tree and omit summaries (P8g): the cluster is churning, there is
     /// no loss, and no recent failure that a single tree might pass through.
     fn uses_single_tree(&self) -> bool {
-        self.context.churns()
+        self.members.is_churning(&self.env)
             && self.failure.measures_no_loss()
-            && !self.failure.has_anybody_just_fallen_silent(&self.context)
+            && !self.failure.has_anybody_just_fallen_silent(&self.env)
     }
 
     /// Pushes this node's new writes and forwards queued updates.
     fn flush(&mut self) {
         let uses_single_tree = self.uses_single_tree();
         let votes = self.failure.votes();
-        self.push.flush(&mut self.context, votes, uses_single_tree);
+        self.push.flush(
+            &self.env,
+            &self.members,
+            &mut self.effects,
+            votes,
+            uses_single_tree,
+        );
         // This must come last, because it re-arms the timer if writes remain.
         #[cfg(feature = "map")]
-        self.shared_map.flush(&mut self.context, votes);
+        self.shared_map
+            .flush(&self.env, &self.members, &mut self.effects, votes);
     }
 
     /// The next step of leaving is due.
     fn on_leave_due(&mut self) {
-        if self.local.on_leave_due(&mut self.context) == LeaveStep::Silent {
+        if self
+            .local
+            .on_leave_due(&self.env, &mut self.members, &mut self.effects)
+            == LeaveStep::Silent
+        {
             return;
         }
         let votes = self.failure.votes();
-        self.push.push_latest(&mut self.context, votes);
+        self.push
+            .push_latest(&self.env, &self.members, &mut self.effects, votes);
         self.on_round();
     }
 
@@ -379,9 +408,9 @@ impl Node {
     /// When to call [`Node::handle_timeout`] next. `None` once the node has left.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let next = self.context.timers.next();
+        let next = self.effects.timers.next();
         #[cfg(feature = "map")]
-        if let Some(step) = self.shared_map.work_due(self.context.now) {
+        if let Some(step) = self.shared_map.work_due(self.env.now) {
             return next.map(|next| next.min(step));
         }
         next
@@ -392,15 +421,15 @@ impl Node {
     /// A deadline missed by more than an interval means that the host was suspended or overloaded,
     /// and that time must not count as the neighbours' silence.
     fn advance(&mut self, now: Instant) {
-        let context = &mut self.context;
-        context.now = context.now.max(now);
-        let next = context.timers.next();
-        let gap = next.map_or(Duration::ZERO, |due| context.now.saturating_since(due));
-        if gap > context.config.interval {
-            count(&mut context.metrics.pauses);
+        let (env, members, effects) = (&mut self.env, &mut self.members, &mut self.effects);
+        env.now = env.now.max(now);
+        let next = effects.timers.next();
+        let gap = next.map_or(Duration::ZERO, |due| env.now.saturating_since(due));
+        if gap > env.config.interval {
+            count(&mut effects.metrics.pauses);
             // Timers that were missed are due now. They must not count as a second pause.
-            context.timers.postpone(context.now);
-            self.failure.on_pause(context, gap);
+            effects.timers.postpone(env.now);
+            self.failure.on_pause(env, members, effects, gap);
             #[cfg(feature = "queries")]
             self.queries.answering.on_pause(gap);
         }
@@ -415,15 +444,19 @@ fn empty_table(config: &Config, rng: &mut ChaCha8Rng) -> Table {
 }
 
 /// Writes the attributes with which a node starts.
-fn set_first_attributes(context: &mut Context) -> Result<(), ConfigError> {
-    let attributes = core::mem::take(&mut context.config.attributes).into_iter();
+fn set_first_attributes(
+    env: &mut Env,
+    members: &mut Members,
+    effects: &mut Effects,
+) -> Result<(), ConfigError> {
+    let attributes = core::mem::take(&mut env.config.attributes).into_iter();
     let changes: Vec<_> = attributes.map(|(key, value)| (key, Some(value))).collect();
     let refuse = |field, size, allowed| ConfigError {
         field,
         value: Setting::Whole(u64::try_from(size).unwrap_or(u64::MAX)),
         allowed,
     };
-    attributes::set_many(context, &changes).map_err(|error| match error {
+    attributes::set_many(env, members, effects, &changes).map_err(|error| match error {
         CommandError::EntryTooLarge { size, .. } => refuse(
             "size of an attribute",
             size,

@@ -41,10 +41,10 @@ impl Node {
     /// Keeps a member's request until it has validated `address` (Q5).
     fn defer_question(&mut self, address: SocketAddr, sender: Sender, said: QueryRequest<'_>) {
         let Sender { id, generation } = sender;
-        if self.context.table.is_live_under(id, generation) {
+        if self.members.table.is_live_under(id, generation) {
             // A duplicate must not outlast the record of its original (Q4).
             let latest = self.queries.answering.deadline(sender, said.ticket);
-            let (now, source) = (self.context.now, Source { address, sender });
+            let (now, source) = (self.env.now, Source { address, sender });
             self.queries.deferred.push(now, source, said, latest);
         }
     }
@@ -52,7 +52,7 @@ impl Node {
     /// Handles the requests that waited for the validation of `address`. Returns whether there were
     /// any.
     pub(super) fn release_questions(&mut self, address: SocketAddr, sender: Sender) -> bool {
-        let (now, source) = (self.context.now, Source { address, sender });
+        let (now, source) = (self.env.now, Source { address, sender });
         let mut released = false;
         while let Some(request) = self.queries.deferred.take(now, source) {
             if self.local.standing() == Standing::Up && self.allows(address, sender, Action::Query)
@@ -67,7 +67,8 @@ impl Node {
     fn accept_question(&mut self, from: SocketAddr, asker: Sender, said: QueryRequest<'_>) {
         self.queries.deferred.remove(asker, said.ticket);
         let answering = &mut self.queries.answering;
-        if let Some(reply) = answering.on_question(&mut self.context, from, asker, said) {
+        if let Some(reply) = answering.on_question(&self.env, &mut self.effects, from, asker, said)
+        {
             self.reply(reply);
         }
     }
@@ -75,7 +76,7 @@ impl Node {
     /// Handles a response to one of this node's queries.
     pub(super) fn on_query_answer(&mut self, from: NodeId, ticket: Ticket, payload: &[u8]) {
         let asking = &mut self.queries.asking;
-        asking.on_answer(&mut self.context, from, ticket, payload);
+        asking.on_answer(&self.env, &mut self.effects, from, ticket, payload);
     }
 
     /// Sends the application's response to a request.
@@ -88,7 +89,7 @@ impl Node {
         payload: Value,
     ) -> Result<(), CommandError> {
         let answering = &mut self.queries.answering;
-        let reply = answering.answer(&self.context, token, payload)?;
+        let reply = answering.answer(&self.env, token, payload)?;
         self.reply(reply);
         Ok(())
     }
@@ -119,6 +120,6 @@ impl Node {
         }: Reply,
     ) {
         let answer = QueryOutgoing::Answer { to, asker, ticket };
-        self.context.send(Outgoing::Query(answer));
+        self.effects.send(Outgoing::Query(answer));
     }
 }

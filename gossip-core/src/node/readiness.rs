@@ -38,7 +38,8 @@ impl Node {
     /// ```
     #[must_use]
     pub fn readiness(&self) -> Readiness {
-        self.local.readiness(&self.context, self.map_sync())
+        self.local
+            .readiness(&self.env, &self.members, self.map_sync())
     }
 
     /// Replaces the seeds with the addresses of a list, like [`Command::SetSeeds`], and records
@@ -56,16 +57,17 @@ impl Node {
     pub(crate) fn set_seed_order(&mut self, list: &SeedList) {
         let first = list.first();
         let has_names = !list.names().is_empty();
-        self.context.config.seeds_to_come |= has_names;
+        self.env.config.seeds_to_come |= has_names;
         if has_names || !first.is_empty() {
-            self.local.set_first_seed(&self.context, first);
+            self.local.set_first_seed(&self.env, first);
         } else {
             self.local.clear_first_seed();
         }
     }
 
     pub(super) fn review_readiness(&mut self) {
-        self.local.review_readiness(&self.context, self.map_sync());
+        self.local
+            .review_readiness(&self.env, &self.members, self.map_sync());
     }
 
     #[cfg(feature = "map")]

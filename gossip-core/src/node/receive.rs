@@ -30,9 +30,9 @@ impl Node {
             self.emit_encryption_mismatch(from);
         }
         if let Refused::Version(version) = refused {
-            self.context.emit_version_mismatch(from, version);
+            self.effects.emit_version_mismatch(&self.env, from, version);
         }
-        let dropped = &mut self.context.metrics.dropped;
+        let dropped = &mut self.effects.metrics.dropped;
         count(match refused {
             Refused::Length => &mut dropped.length,
             Refused::Version(_) => &mut dropped.version,
@@ -48,28 +48,28 @@ impl Node {
 
     /// Handles a valid frame of this cluster.
     pub(super) fn on_frame(&mut self, from: SocketAddr, opened: Opened<'_>) {
-        let table = &self.context.table;
+        let table = &self.members.table;
         let read = Datagram::read(opened.body, |short| match short {
             Short::Hint(hint) => self.failure.recognise(table, hint),
             #[cfg(feature = "queries")]
             Short::Ticket(ticket) => self.queries.asking.recognise(table, ticket),
         });
-        let dropped = &mut self.context.metrics.dropped;
+        let dropped = &mut self.effects.metrics.dropped;
         let datagram = match read {
             Ok(datagram) => datagram,
             Err(DecodeError::Unknown) => return count(&mut dropped.unknown),
             Err(DecodeError::Unrecognised) => return count(&mut dropped.unrecognised),
             Err(DecodeError::Malformed) => return count(&mut dropped.malformed),
         };
-        if !self.context.admits(datagram.sender.id) {
+        if !self.env.admits(datagram.sender.id) {
             #[cfg(feature = "std")]
             self.note_rejected(super::RejectReason::NameNotAdmitted, from);
-            return count(&mut self.context.metrics.dropped.stranger);
+            return count(&mut self.effects.metrics.dropped.stranger);
         }
-        if datagram.sender == self.context.sender() {
-            self.local.on_own_datagram(&self.context, from);
+        if datagram.sender == self.env.sender() {
+            self.local.on_own_datagram(&self.env, from);
         }
-        let skipped = &mut self.context.metrics.items_skipped;
+        let skipped = &mut self.effects.metrics.items_skipped;
         *skipped = skipped.saturating_add(datagram.found.skipped);
         let room = MemoryBudget::of(opened.body.len());
         #[cfg(feature = "encryption")]
@@ -87,7 +87,7 @@ impl Node {
         room: MemoryBudget,
         weight: Weight,
     ) {
-        if datagram.sender.id == self.context.own {
+        if datagram.sender.id == self.env.own_id {
             return self.on_own_id(from, datagram);
         }
         if weight == Weight::Full {
@@ -100,14 +100,15 @@ impl Node {
     /// Records a datagram as evidence that its sender is alive.
     fn on_liveness(&mut self, datagram: &Datagram<'_>) {
         let sender = datagram.sender;
-        let context = &mut self.context;
-        self.failure.on_liveness(context, sender, sign_of(datagram));
-        self.sync.relocations.on_liveness(context, sender);
-        if self.sync.begin_healing(context, sender) {
-            self.failure.ping_silent(context);
+        let (env, members, effects) = (&self.env, &mut self.members, &mut self.effects);
+        self.failure
+            .on_liveness(env, members, effects, sender, sign_of(datagram));
+        self.sync.relocations.on_liveness(env, members, sender);
+        if self.sync.begin_healing(env, members, effects, sender) {
+            self.failure.ping_silent(effects);
         }
         if let Some(counter) = datagram.beat() {
-            self.failure.on_heartbeat(context, sender, counter);
+            self.failure.on_heartbeat(env, effects, sender, counter);
         }
     }
 
@@ -130,7 +131,7 @@ impl Node {
             // A heartbeat is only evidence of liveness.
             Message::Heartbeat { .. } => {}
             Message::Ping { token } => self.on_ping(source, to, token),
-            Message::PathProbe { token } => self.context.send(Outgoing::Pong { to, token }),
+            Message::PathProbe { token } => self.effects.send(Outgoing::Pong { to, token }),
             Message::Pong { token } => self.on_pong(source, token),
             // A name claim matters only if it carries this node's own id.
             Message::NameClaim { .. } => {}
@@ -145,26 +146,38 @@ impl Node {
             Message::MapPull => {
                 let peer = self.map_peer(from, sender);
                 self.shared_map
-                    .on_pull(&mut self.context, peer, datagram.items);
+                    .on_pull(&self.env, &mut self.effects, peer, datagram.items);
             }
             #[cfg(feature = "map")]
             Message::MapChunk => {
                 let peer = self.map_peer(from, sender);
-                self.shared_map
-                    .on_chunk(&mut self.context, peer, datagram.items);
+                self.shared_map.on_chunk(
+                    &self.env,
+                    &self.members,
+                    &mut self.effects,
+                    peer,
+                    datagram.items,
+                );
             }
             #[cfg(feature = "map")]
             Message::MapWant => {
                 let peer = self.map_peer(from, sender);
                 self.shared_map
-                    .on_want(&mut self.context, peer, datagram.items);
+                    .on_want(&self.env, &mut self.effects, peer, datagram.items);
             }
             #[cfg(feature = "map")]
             Message::MapRuns => {
                 let peer = self.map_peer(from, sender);
                 let (votes, items) = (self.failure.votes(), datagram.items);
-                self.shared_map
-                    .on_runs(&mut self.context, votes, peer, items, &mut room);
+                self.shared_map.on_runs(
+                    &self.env,
+                    &self.members,
+                    &mut self.effects,
+                    votes,
+                    peer,
+                    items,
+                    &mut room,
+                );
             }
             #[cfg(not(feature = "map"))]
             Message::MapPull | Message::MapChunk | Message::MapWant | Message::MapRuns => {}
@@ -181,52 +194,52 @@ impl Node {
 
     /// Handles a datagram with this node's id: its own, or one from another node with its name.
     fn on_own_id(&mut self, from: SocketAddr, datagram: Datagram<'_>) {
-        let context = &mut self.context;
+        let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
         let rival = datagram.sender;
         let to = Receiver::Peer(from, rival);
         let source = Source {
             address: from,
             sender: rival,
         };
-        if datagram.sender.generation == context.generation || from == context.address {
+        if datagram.sender.generation == env.generation || from == env.address {
             // This node's own datagram, looped back or delayed.
-            return count(&mut context.metrics.dropped.own);
+            return count(&mut effects.metrics.dropped.own);
         }
         match datagram.message {
             Message::NameClaim { since } => {
-                if self.local.on_name_claim(context, from, rival, since) == NameClaim::Unproven {
-                    let token = self.trust.challenge(context.now, source);
-                    context.send(Outgoing::Challenge { to, token });
+                if self.local.on_name_claim(env, effects, from, rival, since) == NameClaim::Unproven
+                {
+                    let token = self.trust.challenge(env.now, source);
+                    effects.send(Outgoing::Challenge { to, token });
                 }
             }
-            Message::Ping { token } => context.send(Outgoing::Pong { to, token }),
+            Message::Ping { token } => effects.send(Outgoing::Pong { to, token }),
             Message::Pong { token } => {
-                let echoed =
-                    (self.trust).echoed_address(context.now, &context.table, source, token);
-                if let Some(from) = echoed.filter(|address| *address != context.address) {
+                let echoed = (self.trust).echoed_address(env.now, &members.table, source, token);
+                if let Some(from) = echoed.filter(|address| *address != env.address) {
                     // With encryption, a duplicate node's first message is answered by a ping, so
                     // its pong is the first authentic sign of it.
                     match self.local.contests_with(from) {
-                        true => self.local.on_rival_proved(context, from, rival),
-                        false => self.local.claim_name(context, from, rival),
+                        true => self.local.on_rival_proved(effects, from, rival),
+                        false => self.local.claim_name(env, effects, from, rival),
                     }
                 }
             }
             // Answer only messages larger than the claim, to prevent amplification. Any live node
             // sends such messages.
             Message::Exchange(_) | Message::Push(_) => {
-                count(&mut context.metrics.dropped.own);
-                self.local.claim_name(context, from, rival);
+                count(&mut effects.metrics.dropped.own);
+                self.local.claim_name(env, effects, from, rival);
             }
             Message::Heartbeat { .. }
             | Message::PathProbe { .. }
             | Message::MapPull
             | Message::MapChunk
             | Message::MapWant
-            | Message::MapRuns => count(&mut context.metrics.dropped.own),
+            | Message::MapRuns => count(&mut effects.metrics.dropped.own),
             #[cfg(feature = "queries")]
             Message::Ask { .. } | Message::Answer { .. } => {
-                count(&mut context.metrics.dropped.own);
+                count(&mut effects.metrics.dropped.own);
             }
         }
         self.settle();

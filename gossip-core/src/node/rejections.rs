@@ -108,12 +108,12 @@ impl Node {
             reason: entry.reason,
             address: entry.address,
             datagrams: entry.datagrams,
-            age: self.context.now.saturating_since(entry.last),
+            age: self.env.now.saturating_since(entry.last),
         })
     }
 
     pub(super) fn note_rejected(&mut self, reason: RejectReason, address: SocketAddr) {
-        self.rejections.record(self.context.now, reason, address);
+        self.rejections.record(self.env.now, reason, address);
     }
 
     /// Records a datagram from an address that is not admitted.
@@ -125,7 +125,7 @@ impl Node {
 
     /// Records the first of a member's advertised addresses that is not admitted.
     pub(super) fn note_excluded_advertised(&mut self, mut all: impl Iterator<Item = SocketAddr>) {
-        if let Some(address) = all.find(|one| !self.context.config.admit.admits_address(*one)) {
+        if let Some(address) = all.find(|one| !self.env.config.admit.admits_address(*one)) {
             self.note_rejected(RejectReason::AdvertisedNotAdmitted, address);
         }
     }

@@ -22,18 +22,18 @@ impl Node {
     pub(super) fn settle(&mut self) {
         #[cfg(feature = "queries")]
         if matches!(self.local.standing(), Standing::Leaving | Standing::Left) {
-            self.queries.asking.end(&mut self.context);
+            self.queries.asking.end(&self.env, &mut self.effects);
         }
         if self.local.has_left() {
             // Work that was due together with the last step of leaving would set timers again.
-            self.context.stale = Stale::default();
-            debug_assert_eq!(self.context.timers.next(), None);
+            self.effects.stale = Stale::default();
+            debug_assert_eq!(self.effects.timers.next(), None);
             return;
         }
-        let now = self.context.now;
+        let now = self.env.now;
         // An input may arrive after a vote takes effect but before its timer is handled.
-        self.context.stale.verdicts |= self.context.timers.take_due(Timer::Verdicts, now);
-        if take(&mut self.context.stale.generation) {
+        self.effects.stale.verdicts |= self.effects.timers.take_due(Timer::Verdicts, now);
+        if take(&mut self.effects.stale.generation) {
             self.raise_generation();
         }
         let mut deferred = None;
@@ -45,25 +45,30 @@ impl Node {
                 deadlines,
                 verdicts,
                 own_votes,
-            } = take(&mut self.context.stale);
+            } = take(&mut self.effects.stale);
             debug_assert!(!generation, "no derivation tells of a greater generation");
-            let neighbours = neighbours | self.context.table.take_regrouped();
+            let neighbours = neighbours | self.members.table.take_regrouped();
             if neighbours {
-                self.failure.refresh_neighbours(&mut self.context);
+                self.failure
+                    .refresh_neighbours(&self.env, &self.members, &mut self.effects);
                 #[cfg(feature = "queries")]
-                self.queries.asking.review(&mut self.context, None);
+                self.queries
+                    .asking
+                    .review(&self.env, &self.members, &mut self.effects, None);
             }
             if verdicts {
                 deferred = self
                     .failure
-                    .evaluate_verdicts(&mut self.context)
+                    .evaluate_verdicts(&self.env, &mut self.members, &mut self.effects)
                     .or(deferred);
             }
             if own_votes {
-                self.failure.publish_votes(&mut self.context);
+                self.failure
+                    .publish_votes(&self.env, &mut self.members, &mut self.effects);
             }
             if deadlines {
-                self.failure.schedule_observations(&mut self.context);
+                self.failure
+                    .schedule_observations(&self.env, &mut self.effects);
             }
             is_settled = !(neighbours || deadlines || verdicts || own_votes);
             if is_settled {
@@ -72,22 +77,24 @@ impl Node {
         }
         debug_assert!(is_settled, "derivations never end");
         // Deferred verdicts stay stale, so that every later input retries them.
-        self.context.stale.verdicts |= deferred.is_some();
+        self.effects.stale.verdicts |= deferred.is_some();
         if deferred.is_none() {
             self.introduce(None);
         }
         let introduces_at = self.failure.next_introductions();
         let is_told = deferred.is_none() && introduces_at.is_none();
-        if is_told && self.local.emit_joined(&mut self.context) {
+        if is_told && self.local.emit_joined(&self.members, &mut self.effects) {
             #[cfg(feature = "map")]
-            self.shared_map.on_joined(&mut self.context);
+            self.shared_map
+                .on_joined(&self.env, &self.members, &mut self.effects);
         }
         let vote_counts_at = self.failure.next_effective_vote(now);
         let next = deferred.into_iter().chain(vote_counts_at);
         let introduces_at = introduces_at.filter(|at| *at > now);
         let next = next.chain(introduces_at).min();
-        self.context.timers.set(Timer::Verdicts, next);
-        self.local.review_agreements(&mut self.context);
+        self.effects.timers.set(Timer::Verdicts, next);
+        self.local
+            .review_agreements(&self.env, &mut self.members, &mut self.effects);
         self.review_readiness();
     }
 
@@ -97,34 +104,42 @@ impl Node {
         if self.local.standing() == Standing::Joining {
             return;
         }
-        let context = &mut self.context;
-        for id in self.failure.ready_to_report(context, one) {
-            if self.failure.introduce(context, id) == Acquaintance::New {
-                emit_attributes(context, id, &Log::new(Generation::ZERO));
+        let (env, members, clocks, effects) = (
+            &self.env,
+            &mut self.members,
+            &self.clocks,
+            &mut self.effects,
+        );
+        for id in self
+            .failure
+            .ready_to_report(env, members, clocks, effects, one)
+        {
+            if self.failure.introduce(env, members, effects, id) == Acquaintance::New {
+                emit_attributes(members, effects, id, &Log::new(Generation::ZERO));
             }
         }
     }
 
     /// Raises this node's generation and resets the components that depend on it.
     pub(super) fn raise_generation(&mut self) {
-        raise_generation(&mut self.context);
+        raise_generation(&mut self.env, &mut self.members, &mut self.effects);
         #[cfg(feature = "encryption")]
-        self.keys.add_generation(self.context.sender());
+        self.keys.add_generation(self.env.sender());
         self.push.begin_anew();
         #[cfg(feature = "map")]
-        self.shared_map.reopen(self.context.generation);
+        self.shared_map.reopen(self.env.generation);
     }
 
     /// Moves the recorded messages and events to their queues, in order.
     pub(super) fn apply_effects(&mut self) {
-        for message in self.context.drain_messages() {
+        for message in self.effects.drain_messages() {
             self.outbox.push(message);
         }
-        for event in self.context.drain_events() {
+        for event in self.effects.drain_events() {
             self.events.push(event);
         }
-        self.context.release_lists();
+        self.effects.release_lists();
         #[cfg(feature = "map")]
-        self.shared_map.schedule_work(self.context.now);
+        self.shared_map.schedule_work(self.env.now);
     }
 }

@@ -164,14 +164,14 @@ impl Node {
         let mut node =
             Self::with_stored_attributes(config, identity, seed, now, begins, attributes)?;
         // Stored members delay the join, but they are not seeds: readiness does not wait for them.
-        node.context.config.seeds_to_come = seeds_to_come;
-        node.context.clock.set(now, wall);
-        node.context.clock.resume(stored.stamp);
+        node.env.config.seeds_to_come = seeds_to_come;
+        node.env.clock.set(now, wall);
+        node.effects.hlc.resume(stored.stamp);
         #[cfg(feature = "map")]
         node.shared_map.restore(replica, stored.addresses.len())?;
         // The list of addresses is bounded, so shuffle to give each node a different sample.
         for at in 0..known.len() {
-            let other = below(&mut node.context.rng, known.len());
+            let other = below(&mut node.effects.rng, known.len());
             known.swap(at, other);
         }
         for (id, address) in known {
@@ -194,7 +194,7 @@ impl Node {
         self.shared_map.poll_store(&mut batch);
         self.store_attributes(&mut stored, &mut batch);
         self.store_addresses(&mut stored, &mut batch);
-        let stamp = self.context.clock.next(self.context.now);
+        let stamp = self.effects.hlc.next(&self.env.clock, self.env.now);
         let is_late = stamp.time() >= stored.stamp.time().saturating_add(STAMP_STORE_PERIOD);
         if !batch.is_empty() || is_late {
             stored.stamp = stamp;
@@ -203,8 +203,8 @@ impl Node {
         if !stored.is_marked && !batch.is_empty() {
             stored.is_marked = true;
             let mut owner = alloc::vec![FORMAT];
-            let name = self.context.name_of(self.context.own);
-            codec::append(&mut owner, &(name.as_str(), &*self.context.config.cluster));
+            let name = self.members.name_of(self.env.own_id);
+            codec::append(&mut owner, &(name.as_str(), &*self.env.config.cluster));
             batch.put(RecordKey::Format, &owner);
         }
         self.stored = Some(stored);
@@ -212,7 +212,7 @@ impl Node {
     }
 
     fn store_attributes(&self, stored: &mut Stored, batch: &mut StoreBatch) {
-        let Some(log) = self.context.own_log() else {
+        let Some(log) = self.members.own_log(&self.env) else {
             return;
         };
         if stored.known.replace(log.known()) == Some(log.known()) {
@@ -237,14 +237,14 @@ impl Node {
     /// have shut down gracefully. So is a limited number not seen since the start, since this node
     /// may be the first one back.
     fn store_addresses(&self, stored: &mut Stored, batch: &mut StoreBatch) {
-        let (now, table) = (self.context.now, &self.context.table);
+        let (now, table) = (self.env.now, &self.members.table);
         if let Some((at, members)) = stored.looked {
             // Store new members promptly, because all nodes may be killed just after they have met.
             let wait = match table.len() == members {
                 true => ADDRESS_SCAN_INTERVALS,
                 false => u32::from(table.is_large()),
             };
-            if now.saturating_since(at) < self.context.intervals(wait) {
+            if now.saturating_since(at) < self.env.intervals(wait) {
                 return;
             }
         }

@@ -201,7 +201,7 @@ fn push(node: &mut Node, now: Instant, delta: Delta<'_>) {
         address: from,
         sender: life,
     };
-    let table = &mut node.context.table;
+    let table = &mut node.members.table;
     assert!(node.trust.on_echo(now, table, source, token).is_some());
     node.handle_datagram(now, from, &push_of(delta));
 }

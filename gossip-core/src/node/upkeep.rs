@@ -30,30 +30,43 @@ impl Node {
     /// Runs a round: starts its exchanges and does all periodic maintenance.
     pub(super) fn on_round(&mut self) {
         let next = self.next_round();
-        self.context.timers.set(Timer::Round, Some(next));
+        self.effects.timers.set(Timer::Round, Some(next));
         if self.has_become_idle() {
             self.trim();
         }
         self.sync.begin_round();
         self.start_exchanges();
-        let enough = self.failure.loss_now(&self.context).pings();
-        self.context.search_paths(enough);
-        self.local.end_broadcasts(&mut self.context);
+        let enough = self.failure.loss_now(&self.env).pings();
+        self.path_mtu
+            .on_interval(&self.env, &mut self.effects, enough);
+        self.local.end_broadcasts(
+            &self.env,
+            &mut self.members,
+            &self.clocks,
+            &mut self.effects,
+        );
         #[cfg(feature = "queries")]
-        self.queries.answering.forget(&self.context);
+        self.queries.answering.forget(&self.env);
         #[cfg(feature = "queries")]
-        self.queries.deferred.expire(self.context.now);
+        self.queries.deferred.expire(self.env.now);
         self.tend();
         #[cfg(feature = "map")]
-        self.shared_map.tend(&mut self.context, enough);
-        self.failure.sweep(&mut self.context);
+        self.shared_map.tend(
+            &self.env,
+            &self.members,
+            &self.clocks,
+            &mut self.effects,
+            enough,
+        );
+        self.failure
+            .sweep(&self.env, &self.members, &mut self.effects);
         // Verdicts also depend on time: evidence expires, and down observers are replaced.
-        self.context.stale.verdicts |= self.failure.has_silence_reports();
+        self.effects.stale.verdicts |= self.failure.has_silence_reports();
     }
 
     /// Whether this is one of the first two or three idle rounds.
     fn has_become_idle(&self) -> bool {
-        let changes = |intervals| self.context.changed_within(intervals);
+        let changes = |intervals| self.members.changed_within(&self.env, intervals);
         changes(IDLE_AFTER_INTERVALS + 2).next().is_some()
             && changes(IDLE_AFTER_INTERVALS).next().is_none()
     }
@@ -64,19 +77,20 @@ impl Node {
             .failure
             .neighbours()
             .saturating_add(IDLE_ROUND_MESSAGES);
-        self.context.trim(messages);
+        self.effects.trim(messages);
+        self.members.table.trim();
         self.outbox.trim(messages);
         self.events.trim();
         self.failure.trim();
-        self.trust.trim(&self.context.table);
+        self.trust.trim(&self.members.table);
     }
 
     /// Returns when the next round is due. Rounds are faster for a joining node that has found no
     /// member, since it may have started before its seeds (N2a), and during a mass startup (N2b).
     fn next_round(&mut self) -> Instant {
-        let next = self.context.next_interval();
-        let context = &self.context;
-        let is_alone = self.local.standing() == Standing::Joining && context.table.live_len() <= 1;
+        let next = self.effects.next_interval(&self.env);
+        let (env, members) = (&self.env, &self.members);
+        let is_alone = self.local.standing() == Standing::Joining && members.table.live_len() <= 1;
         let parts = if is_alone {
             self.sync.haste()
         } else if self.is_mass_startup() {
@@ -84,20 +98,20 @@ impl Node {
         } else {
             return next;
         };
-        let whole = next.saturating_since(context.now);
-        context.now.saturating_add(part(whole, parts))
+        let whole = next.saturating_since(env.now);
+        env.now.saturating_add(part(whole, parts))
     }
 
     /// Whether this is a mass startup (N2b): the node has just started, and more logs change than a
     /// SYN can advertise. Pushes reach only known members, so it must pull. A table that exceeds
     /// one step is left to catch-up instead.
     pub(super) fn is_mass_startup(&self) -> bool {
-        let context = &self.context;
+        let (env, members) = (&self.env, &self.members);
         self.failure.beats() < STARTUP_INTERVALS
-            && context.config.mode != Mode::Push
-            && !context.table.is_large()
-            && context.table.state_bytes() <= leg::capacity(context)
-            && context.changes_much()
+            && env.config.mode != Mode::Push
+            && !members.table.is_large()
+            && members.table.state_bytes() <= leg::capacity(env)
+            && members.has_many_changes(env)
     }
 
     /// Returns the number of random members to contact in a round (E18a).
@@ -106,12 +120,12 @@ impl Node {
     /// in those exchanges. That does not suffice under loss, or in push or pull mode. If the ring
     /// suffices, it contacts none, and a heartbeat starts the exchange instead (E18b).
     fn fanout(&self) -> usize {
-        let has_news = self.sync.has_news(&self.context);
+        let has_news = self.sync.has_news(&self.env, &self.members);
         #[cfg(feature = "map")]
         let has_news = has_news || self.shared_map.has_news() || self.shared_map.needs_clocks();
         let is_lossy = self.failure.measured_loss_share() > 0.0;
-        if has_news || is_lossy || self.context.config.mode != Mode::PushPull {
-            usize::from(self.context.config.fanout)
+        if has_news || is_lossy || self.env.config.mode != Mode::PushPull {
+            usize::from(self.env.config.fanout)
         } else {
             usize::from(!self.is_ring_enough())
         }
@@ -125,7 +139,7 @@ impl Node {
     /// - updates are not pushed, since they then spread by exchanges;
     /// - there are too few neighbours to check the local clock.
     fn is_ring_enough(&self) -> bool {
-        let config = &self.context.config;
+        let config = &self.env.config;
         self.local.standing() == Standing::Up
             && !self.failure.has_silence_reports()
             && config.dissemination == Dissemination::Eager
@@ -135,17 +149,18 @@ impl Node {
     /// Sends this interval's heartbeats. If the round contacts no member, one of them is a SYN.
     pub(super) fn on_heartbeat_due(&mut self) {
         let met = match self.fanout() {
-            0 => self.failure.idle_exchange_peer(&self.context),
+            0 => self.failure.idle_exchange_peer(&self.env, &self.members),
             _ => None,
         };
-        self.failure.on_heartbeat_due(&mut self.context, met);
+        self.failure
+            .on_heartbeat_due(&self.env, &self.members, &mut self.effects, met);
     }
 
     /// Starts exchanges with this round's peers.
     fn start_exchanges(&mut self) {
         let fanout = self.fanout();
         let awaits_others = self.awaits_others();
-        let context = &mut self.context;
+        let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
         let Peers {
             live,
             down,
@@ -154,35 +169,37 @@ impl Node {
             seeds,
             removed,
         } = choose(
-            &context.table,
-            context.own,
-            context.config.seeds.len(),
+            &members.table,
+            env.own_id,
+            env.config.seeds.len(),
             self.removal.sought.len(),
             fanout,
-            &mut context.rng,
+            &mut effects.rng,
         );
-        let down = down.filter(|id| may_return(context, *id));
-        let down_remote = down_remote.filter(|id| may_return(context, *id));
+        let down = down.filter(|id| may_return(env, members, effects, *id));
+        let down_remote = down_remote.filter(|id| may_return(env, members, effects, *id));
         let here = live.into_iter().chain(down);
         for id in here.chain(live_remote).chain(down_remote) {
-            context.begin_exchange_with(id);
+            effects.begin_exchange_with(env, members, id);
         }
         if let Some(id) = down_remote {
             // With an equal table it would not answer the SYN, and it may never initiate an
             // exchange.
-            context.ping(id);
+            effects.ping(id);
         }
         match seeds {
             // A joining node keeps asking seeds until it has learned the table.
-            _ if self.local.standing() == Standing::Joining => self.local.ask_seeds(context),
-            Seeds::All => context.ask_all_seeds(),
+            _ if self.local.standing() == Standing::Joining => {
+                self.local.ask_seeds(env, members, effects)
+            }
+            Seeds::All => effects.contact_all_seeds(env),
             Seeds::One(index) => {
-                debug_assert!(index < context.config.seeds.len());
+                debug_assert!(index < env.config.seeds.len());
                 // Contacting seeds merges separate clusters. A live seed is already in this one,
                 // and the ring reaches it.
-                let is_apart = |seed: &&SocketAddr| fanout > 0 || !context.table.lives_at(**seed);
-                if let Some(seed) = context.config.seeds.get(index).filter(is_apart) {
-                    context.begin_exchange(*seed);
+                let is_apart = |seed: &&SocketAddr| fanout > 0 || !members.table.lives_at(**seed);
+                if let Some(seed) = env.config.seeds.get(index).filter(is_apart) {
+                    effects.begin_exchange(env, *seed);
                 }
             }
             Seeds::None => {}
@@ -190,10 +207,10 @@ impl Node {
         if cfg!(feature = "store") && awaits_others {
             // These addresses come from the store.
             for at in 0..self.removal.sought.len() {
-                self.removal.look_for(context, at);
+                self.removal.look_for(env, members, effects, at);
             }
         } else if let Some(at) = removed {
-            self.removal.look_for(context, at);
+            self.removal.look_for(env, members, effects, at);
         }
     }
 
@@ -206,52 +223,54 @@ impl Node {
     /// Checks the next few records: removes members that are due, and collects old attribute
     /// tombstones of the others.
     fn tend(&mut self) {
-        for _ in 0..Removal::records_this_round(&self.context) {
-            if self.removal.advance(&self.context) && !self.context.table.are_all_live() {
+        for _ in 0..Removal::records_this_round(&self.members) {
+            if self.removal.advance(&self.members) && !self.members.table.are_all_live() {
                 self.prune();
             }
-            let Some(record) = self.removal.current(&self.context) else {
+            let Some(record) = self.removal.current(&self.members) else {
                 continue;
             };
             let id = record.id;
             let is_due = match record.condition {
-                MemberState::Down => self.failure.is_removable(&self.context, record),
-                _ => removal::has_left_for_long(&self.context, record),
+                MemberState::Down => self.failure.is_removable(&self.env, &self.members, record),
+                _ => removal::has_left_for_long(&self.env, record),
             };
             if is_due {
                 self.remove(id);
-            } else if let Some(age) = removal::collectable(&self.context, &record.log) {
-                self.context.table.change_log(id, |log| log.collect(age));
+            } else if let Some(age) = removal::collectable(&self.env, &record.log) {
+                self.members.table.change_log(id, |log| log.collect(age));
             }
         }
     }
 
     /// Prunes expired and excess member tombstones, at the start of each pass over the table.
     fn prune(&mut self) {
-        self.raise_prune_time(due_prune_time(&self.context));
+        self.raise_prune_time(due_prune_time(&self.env, &self.members));
         // Peers may have reintroduced some since the last pass.
         self.prune_up_to(self.removal.prune_time());
     }
 
     /// Raises the prune time to `told` if that is greater, and prunes accordingly.
     pub(super) fn raise_prune_time(&mut self, told: u64) {
-        if self.removal.raise_prune_time(&self.context, told) {
+        if self.removal.raise_prune_time(&self.env, told) {
             self.prune_up_to(told);
         }
     }
 
     /// Prunes the members that left or were removed at or before `prune_time`.
     fn prune_up_to(&mut self, prune_time: u64) {
-        for id in removal::left_up_to(&self.context, prune_time) {
+        for id in removal::left_up_to(&self.env, &self.members, prune_time) {
             self.remove(id);
         }
-        removal::prune_up_to(&mut self.context, prune_time);
+        removal::prune_up_to(&self.env, &mut self.members, prune_time);
     }
 
     /// Removes a member that is down, has left, or has a generation from a skewed clock.
     pub(super) fn remove(&mut self, id: NodeId) {
-        self.failure.withdraw_all_votes_of(&self.context, id);
-        self.removal.remove(&mut self.context, id);
+        self.failure
+            .withdraw_all_votes_of(&self.env, &self.members, id);
+        self.removal
+            .remove(&self.env, &mut self.members, &mut self.effects, id);
         self.sync.discard(id);
     }
 }

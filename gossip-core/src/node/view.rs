@@ -144,7 +144,7 @@ impl<'a> Member<'a> {
     /// Whether the member has not been reported as up. Its log alone is no evidence, since it still
     /// says `Up` after a crash.
     fn is_unproven(&self) -> bool {
-        self.record.told != Told::Up && self.record.id != self.node.context.own
+        self.record.told != Told::Up && self.record.id != self.node.env.own_id
     }
 
     /// When the member's current incarnation joined the cluster. `None` unless it declares itself
@@ -163,7 +163,7 @@ impl<'a> Member<'a> {
     /// datacenters. Meaningless with a single datacenter.
     #[must_use]
     pub fn is_bridge(&self) -> bool {
-        let bridges = self.node.context.table.datacenters().bridges();
+        let bridges = self.node.members.table.datacenters().bridges();
         bridges.contains(Liveness::Live, self.record.id)
     }
 
@@ -177,7 +177,7 @@ impl<'a> Member<'a> {
     /// no heartbeats to this node.
     #[must_use]
     pub fn heartbeat(&self) -> Option<u64> {
-        if self.record.id == self.node.context.own {
+        if self.record.id == self.node.env.own_id {
             return Some(self.node.failure.beats());
         }
         self.node.failure.observation(self.record.id)?.counter()
@@ -188,7 +188,7 @@ impl<'a> Member<'a> {
     #[must_use]
     pub fn heartbeats(&self) -> Option<Heartbeats> {
         let node = self.node;
-        node.failure.heartbeats(node.context.now, self.record.id)
+        node.failure.heartbeats(node.env.now, self.record.id)
     }
 
     /// The size of the member's state in bytes, as counted for `max_state`. O(1).
@@ -215,7 +215,8 @@ impl<'a> Member<'a> {
     /// [`settings`](Self::settings), this covers `max_members` and `admit`.
     #[must_use]
     pub fn settings_differ(&self) -> bool {
-        crate::local::settings::mismatch(&self.node.context, &self.record.log).is_some()
+        crate::local::settings::mismatch(&self.node.env, &self.node.members, &self.record.log)
+            .is_some()
     }
 
     /// The member's attributes, in the order in which they were written. O(size of its state).
@@ -266,13 +267,13 @@ impl Node {
     /// This node's id.
     #[must_use]
     pub const fn id(&self) -> NodeId {
-        self.context.own
+        self.env.own_id
     }
 
     /// This node's generation. It is raised if peers know a greater one.
     #[must_use]
     pub const fn generation(&self) -> Generation {
-        self.context.generation
+        self.env.generation
     }
 
     /// This node's lifecycle state.
@@ -292,12 +293,12 @@ impl Node {
     /// The current seeds.
     #[must_use]
     pub fn seeds(&self) -> &[SocketAddr] {
-        &self.context.config.seeds
+        &self.env.config.seeds
     }
 
     /// All members in id order, including this node and excluding removed members.
     pub fn members(&self) -> impl Iterator<Item = Member<'_>> {
-        self.context
+        self.members
             .table
             .iter()
             .filter(|record| record.condition != MemberState::Removed)
@@ -307,7 +308,7 @@ impl Node {
     /// One member. O(1).
     #[must_use]
     pub fn member(&self, id: NodeId) -> Option<Member<'_>> {
-        let record = self.context.table.get(id)?;
+        let record = self.members.table.get(id)?;
         (record.condition != MemberState::Removed).then_some(Member { node: self, record })
     }
 
@@ -318,12 +319,12 @@ impl Node {
     /// [`Node::handle_timeout`] first.
     #[must_use]
     pub fn phi(&self, id: NodeId) -> Option<f64> {
-        self.failure.phi(self.context.now, id)
+        self.failure.phi(self.env.now, id)
     }
 
     /// The valid votes against a member, including that of this node.
     pub fn votes(&self, id: NodeId) -> impl Iterator<Item = Vote> + '_ {
-        let record = self.context.table.get(id);
+        let record = self.members.table.get(id);
         let generation = record.map_or(Generation::ZERO, |record| record.log.generation());
         let vote = move |observer| Vote {
             observer,
@@ -333,8 +334,8 @@ impl Node {
         let own = self
             .failure
             .observes_silence(id)
-            .then(|| vote(self.context.own));
-        let others = self.failure.votes().valid_against(record, self.context.now);
+            .then(|| vote(self.env.own_id));
+        let others = self.failure.votes().valid_against(record, self.env.now);
         own.into_iter()
             .chain(others.map(move |cast| vote(cast.observer)))
     }
@@ -344,7 +345,10 @@ impl Node {
     #[must_use]
     pub fn observers(&self, id: NodeId) -> Vec<NodeId> {
         match self.member(id) {
-            Some(_) => self.failure.observers(&self.context, id).to_vec(),
+            Some(_) => self
+                .failure
+                .observers(&self.env, &self.members, id)
+                .to_vec(),
             None => Vec::new(),
         }
     }
@@ -352,7 +356,7 @@ impl Node {
     /// The 128-bit hash of the member table. Nodes with equal tables have equal hashes.
     #[must_use]
     pub const fn table_hash(&self) -> u128 {
-        self.context.table.hash()
+        self.members.table.hash()
     }
 
     /// Counters and gauges.
@@ -363,13 +367,13 @@ impl Node {
             staging_dropped: self.sync.dropped(),
             outbox_dropped: self.outbox.dropped(),
             events_lost: self.events.lost(),
-            index_collisions: self.context.table.collisions(),
-            members: gauge(self.context.table.len()),
-            live: gauge(self.context.table.live_len()),
-            down: gauge(self.context.table.down_len()),
-            state_bytes: gauge(self.context.table.state_bytes()),
-            clock_ahead_ms: self.context.clock_ahead(),
-            narrow_paths: gauge(self.context.paths.narrow()),
+            index_collisions: self.members.table.collisions(),
+            members: gauge(self.members.table.len()),
+            live: gauge(self.members.table.live_len()),
+            down: gauge(self.members.table.down_len()),
+            state_bytes: gauge(self.members.table.state_bytes()),
+            clock_ahead_ms: self.clocks.millis_ahead(&self.env, &self.members),
+            narrow_paths: gauge(self.path_mtu.narrow()),
             #[cfg(feature = "map")]
             map_bytes: gauge(self.shared_map.live_bytes()),
             #[cfg(feature = "map")]
@@ -380,14 +384,14 @@ impl Node {
             map_overflow_peers: gauge(self.shared_map.overflow_peers()),
             #[cfg(feature = "map")]
             map_tombstones_collected: self.shared_map.map().collected(),
-            ..self.context.metrics
+            ..self.effects.metrics
         }
     }
 
     /// The live members' values of an attribute. O(size of all live members' state).
     #[must_use]
     pub fn agreement(&self, key: &Key) -> Agreement {
-        agreement(&self.context, self.local.standing(), key)
+        agreement(&self.env, &self.members, self.local.standing(), key)
     }
 
     /// Whether all live members publish the same value of an attribute, or none publishes any.

@@ -5,11 +5,10 @@
 
 use std::borrow::ToOwned;
 use std::collections::BTreeSet;
-use std::format;
 use std::string::{String, ToString};
 use std::time::Duration;
 use std::vec::Vec;
-use std::{eprintln, vec};
+use std::{eprintln, format, vec};
 
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;

@@ -10,7 +10,7 @@ use core::time::Duration;
 
 use super::{AnswerToken, MAX_QUERY_TIMEOUT};
 use crate::command::{CommandError, Key, Value};
-use crate::context::{Context, count};
+use crate::context::{Effects, Env, count};
 use crate::event::Event;
 use crate::time::Instant;
 use crate::wire::message::{Sender, Ticket};
@@ -81,7 +81,8 @@ impl Answering {
     /// any.
     pub(crate) fn on_question(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        effects: &mut Effects,
         address: SocketAddr,
         asker: Sender,
         said: QueryRequest<'_>,
@@ -91,9 +92,9 @@ impl Answering {
             (question.asker, question.address) = (asker, address);
             return question.reply();
         }
-        self.forget(context);
+        self.forget(env);
         if self.questions.len() >= MAX_REMEMBERED_REQUESTS {
-            count(&mut context.metrics.questions_refused);
+            count(&mut effects.metrics.questions_refused);
             return None;
         }
         let payload = Value::new(said.payload).ok()?;
@@ -103,11 +104,11 @@ impl Answering {
             address,
             ticket: said.ticket,
             size: said.name.as_str().len().saturating_add(said.payload.len()),
-            until: context.now.saturating_add(left),
+            until: env.now.saturating_add(left),
             answer: Answer::Awaited,
             is_held: false,
         });
-        context.tell(Event::Query {
+        effects.emit(Event::Query {
             from: asker.id,
             token: AnswerToken {
                 asker: asker.id,
@@ -126,17 +127,17 @@ impl Answering {
     /// [`CommandError::EntryTooLarge`] if the answer does not fit a datagram.
     pub(crate) fn answer(
         &mut self,
-        context: &Context,
+        env: &Env,
         token: AnswerToken,
         payload: Value,
     ) -> Result<Reply, CommandError> {
-        let (size, limit) = (payload.as_bytes().len(), context.entry_limit());
+        let (size, limit) = (payload.as_bytes().len(), env.max_entry_bytes());
         if size > limit {
             return Err(CommandError::EntryTooLarge { size, limit });
         }
         let is_open = |question: &&mut Question| {
             let is_meant = question.asker.id == token.asker && question.ticket == token.ticket;
-            is_meant && question.answer == Answer::Awaited && context.now < question.until
+            is_meant && question.answer == Answer::Awaited && env.now < question.until
         };
         let question = self.questions.iter_mut().find(is_open);
         let question = question.ok_or(CommandError::QuestionOver)?;
@@ -207,8 +208,8 @@ impl Answering {
     }
 
     /// Drops expired answers, and forgets requests whose duplicates can no longer arrive.
-    pub(crate) fn forget(&mut self, context: &Context) {
-        let (now, lingers) = (context.now, context.intervals(REQUEST_LINGER_INTERVALS));
+    pub(crate) fn forget(&mut self, env: &Env) {
+        let (now, lingers) = (env.now, env.intervals(REQUEST_LINGER_INTERVALS));
         self.questions
             .retain(|question| now < question.until.saturating_add(lingers));
         for question in &mut self.questions {

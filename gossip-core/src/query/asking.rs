@@ -12,7 +12,7 @@ use rand_core::Rng;
 
 use super::{MAX_QUERIES, MAX_QUERY_TIMEOUT, QueryId, Targets};
 use crate::command::{CommandError, Key, Value};
-use crate::context::{Context, Outgoing, QueryOutgoing, Timer};
+use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, Timer};
 use crate::event::Event;
 use crate::identity::NodeId;
 use crate::membership::{MemberState, Record, Table, Told};
@@ -80,7 +80,9 @@ impl Asking {
     /// a datagram.
     pub(crate) fn begin(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
         id: QueryId,
         targets: &Targets,
         (name, payload): (Key, Value),
@@ -93,30 +95,30 @@ impl Asking {
             return Err(CommandError::TooManyQueries);
         }
         let size = name.as_str().len().saturating_add(payload.as_bytes().len());
-        let limit = context.entry_limit();
+        let limit = env.max_entry_bytes();
         if size > limit {
             return Err(CommandError::EntryTooLarge { size, limit });
         }
-        let secret = self.new_secret(context);
-        let targets = choose(context, targets);
+        let secret = self.new_secret(effects);
+        let targets = choose(env, members, targets);
         let awaited = targets.iter().filter(|target| target.is_awaited()).count();
         self.open.push(Query {
             id,
             secret,
             name,
             payload,
-            until: context.now.saturating_add(timeout.min(MAX_QUERY_TIMEOUT)),
+            until: env.now.saturating_add(timeout.min(MAX_QUERY_TIMEOUT)),
             targets,
             awaited,
         });
-        self.on_due(context);
+        self.on_due(env, effects);
         Ok(())
     }
 
     /// Draws a secret that no open query uses.
-    fn new_secret(&self, context: &mut Context) -> [u8; 4] {
+    fn new_secret(&self, effects: &mut Effects) -> [u8; 4] {
         loop {
-            let secret = context.rng.next_u32().to_le_bytes();
+            let secret = effects.rng.next_u32().to_le_bytes();
             if self.open.iter().all(|query| query.secret != secret) {
                 return secret;
             }
@@ -124,11 +126,11 @@ impl Asking {
     }
 
     /// Ends finished queries, sends the requests that are due, and sets the timer.
-    pub(crate) fn on_due(&mut self, context: &mut Context) {
-        self.end_where(context, |query, now| {
+    pub(crate) fn on_due(&mut self, env: &Env, effects: &mut Effects) {
+        self.end_where(env, effects, |query, now| {
             query.awaited == 0 || query.until <= now
         });
-        let now = context.now;
+        let now = env.now;
         let mut left = if self.pauses_until <= now {
             MAX_REQUESTS_PER_PAUSE
         } else {
@@ -147,7 +149,7 @@ impl Asking {
                     (*times, *at) = (times.saturating_add(1), now);
                     due = now.saturating_add(self.rtt.timeout_after(*times));
                     let (to, ticket) = (target.id, ticket(place, secret));
-                    context.send(Outgoing::Query(QueryOutgoing::Ask { to, ticket }));
+                    effects.send(Outgoing::Query(QueryOutgoing::Ask { to, ticket }));
                 }
                 next = Some(next.map_or(due, |next| next.min(due)));
             }
@@ -158,7 +160,7 @@ impl Asking {
         let next = next.map(|next| next.max(self.pauses_until));
         let ends = self.open.iter().map(|query| query.until);
         let next = ends.chain(next).min();
-        context.timers.set(Timer::Query, next);
+        effects.timers.set(Timer::Query, next);
     }
 
     /// The target that holds a ticket, while its query is open.
@@ -175,7 +177,8 @@ impl Asking {
     /// Handles an answer. Emits it if the ticket is this member's and it has not answered yet.
     pub(crate) fn on_answer(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        effects: &mut Effects,
         from: NodeId,
         ticket: Ticket,
         payload: &[u8],
@@ -199,50 +202,61 @@ impl Asking {
                 query.awaited = query.awaited.saturating_sub(1);
                 // The RTT of a retransmitted request is ambiguous (Karn and Partridge 1987).
                 if times == 1 {
-                    self.rtt.note(context.now.saturating_since(at));
+                    self.rtt.note(env.now.saturating_since(at));
                 }
             }
         }
-        context.tell(Event::Answer {
+        effects.emit(Event::Answer {
             query: query.id,
             from,
             payload,
         });
         if query.awaited == 0 {
-            self.end_where(context, |query, _| query.awaited == 0);
+            self.end_where(env, effects, |query, _| query.awaited == 0);
         }
     }
 
     /// Stops waiting for targets that are gone. Checks only `one` if given, otherwise all.
-    pub(crate) fn review(&mut self, context: &mut Context, one: Option<NodeId>) {
+    pub(crate) fn review(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        one: Option<NodeId>,
+    ) {
         for query in &mut self.open {
             for target in &mut query.targets {
                 let is_meant = one.is_none_or(|one| one == target.id);
-                if is_meant && target.is_awaited() && has_gone(context.table.get(target.id)) {
+                if is_meant && target.is_awaited() && has_gone(members.table.get(target.id)) {
                     target.state = TargetState::Gone;
                     query.awaited = query.awaited.saturating_sub(1);
                 }
             }
         }
-        self.end_where(context, |query, _| query.awaited == 0);
+        self.end_where(env, effects, |query, _| query.awaited == 0);
     }
 
     /// Ends all queries, because this node is leaving.
-    pub(crate) fn end(&mut self, context: &mut Context) {
-        self.end_where(context, |_, _| true);
+    pub(crate) fn end(&mut self, env: &Env, effects: &mut Effects) {
+        self.end_where(env, effects, |_, _| true);
     }
 
     /// Ends the matching queries and emits `QueryDone` for each.
-    fn end_where(&mut self, context: &mut Context, is_over: impl Fn(&Query, Instant) -> bool) {
+    fn end_where(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        is_over: impl Fn(&Query, Instant) -> bool,
+    ) {
         if self.open.is_empty() {
             return;
         }
-        let now = context.now;
+        let now = env.now;
         for query in self.open.extract_if(.., |query| is_over(query, now)) {
             let has_answered = |target: &&Target| target.state == TargetState::Answered;
             let answered = query.targets.iter().filter(has_answered).count();
             let missing = query.targets.iter().filter(|target| !has_answered(target));
-            context.tell(Event::QueryDone {
+            effects.emit(Event::QueryDone {
                 query: query.id,
                 answered,
                 missing: missing.map(|target| target.id).collect(),
@@ -250,7 +264,7 @@ impl Asking {
         }
         if self.open.is_empty() {
             take(&mut self.open);
-            context.timers.set(Timer::Query, None);
+            effects.timers.set(Timer::Query, None);
         }
     }
 
@@ -287,8 +301,8 @@ fn parts(Ticket([a, b, c, d, e, f]): Ticket) -> (usize, [u8; 4]) {
 }
 
 /// Resolves the targets of a query.
-fn choose(context: &Context, targets: &Targets) -> Vec<Target> {
-    let (own, table) = (context.own, &context.table);
+fn choose(env: &Env, members: &Members, targets: &Targets) -> Vec<Target> {
+    let (own, table) = (env.own_id, &members.table);
     // Match the views, so that no member is awaited that was never reported as up.
     let is_up = |record: &Record| {
         record.id != own

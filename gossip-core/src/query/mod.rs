@@ -34,7 +34,7 @@ use core::time::Duration;
 
 use crate::command::{Key, Value};
 #[cfg(feature = "queries")]
-use crate::context::{Context, QueryOutgoing};
+use crate::context::{Env, QueryOutgoing};
 use crate::identity::NodeId;
 #[cfg(feature = "queries")]
 use crate::time::Instant;
@@ -168,12 +168,12 @@ impl Queries {
     /// Encodes a request or an answer. `None` if it is obsolete or does not fit.
     pub(crate) fn write_message(
         &self,
-        context: &Context,
+        env: &Env,
         now: Instant,
         message: &QueryOutgoing,
         space: Space<'_>,
     ) -> Option<usize> {
-        let (sender, space) = (context.sender(), Space::all(space.buffer));
+        let (sender, space) = (env.sender(), Space::all(space.buffer));
         match message {
             QueryOutgoing::Ask { ticket, .. } => {
                 let (name, payload, left) = self.asking.question(now, *ticket)?;

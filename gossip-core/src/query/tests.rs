@@ -8,8 +8,8 @@ use super::answering::{Answering, QueryRequest, Reply};
 use super::asking::Asking;
 use super::{AnswerToken, MAX_QUERIES, QueryId, Targets};
 use crate::command::{CommandError, Key, MAX_VALUE, Value};
-use crate::context::testing::{address, at, context, generation, log_of};
-use crate::context::{Context, Outgoing, QueryOutgoing, Timer};
+use crate::context::testing::{Context, address, at, context, generation, log_of};
+use crate::context::{Outgoing, QueryOutgoing, Timer};
 use crate::event::Event;
 use crate::identity::NodeId;
 use crate::membership::MemberState;
@@ -33,29 +33,45 @@ fn begin(
     targets: &Targets,
 ) -> Result<(), CommandError> {
     let said = (key("who"), value(""));
-    asking.begin(context, QueryId(id), targets, said, 2 * SECOND)
+    asking.begin(
+        &context.env,
+        &context.members,
+        &mut context.effects,
+        QueryId(id),
+        targets,
+        said,
+        2 * SECOND,
+    )
 }
 
 /// Drains the queued requests, as targets with their tickets.
 fn asked(context: &mut Context) -> Vec<(NodeId, Ticket)> {
-    let asked = context.drain_messages().map(|message| match message {
-        Outgoing::Query(QueryOutgoing::Ask { to, ticket }) => (to, ticket),
-        other => panic!("{other:?}"),
-    });
+    let asked = context
+        .effects
+        .drain_messages()
+        .map(|message| match message {
+            Outgoing::Query(QueryOutgoing::Ask { to, ticket }) => (to, ticket),
+            other => panic!("{other:?}"),
+        });
     asked.collect()
 }
 
 /// Advances to the next deadline and returns the requests sent.
 fn wake(asking: &mut Asking, context: &mut Context) -> Vec<(NodeId, Ticket)> {
-    context.now = context.timers.next().expect("something is due");
-    assert!(context.timers.take_due(Timer::Query, context.now));
-    asking.on_due(context);
+    context.env.now = context.effects.timers.next().expect("something is due");
+    assert!(
+        context
+            .effects
+            .timers
+            .take_due(Timer::Query, context.env.now)
+    );
+    asking.on_due(&context.env, &mut context.effects);
     asked(context)
 }
 
 /// Drains the emitted events, in an abbreviated form.
 fn told(context: &mut Context) -> Vec<String> {
-    let told = context.drain_events().map(|event| match event {
+    let told = context.effects.drain_events().map(|event| match event {
         Event::Answer { query, from, .. } => std::format!("{} {}", query.0, from.as_u64()),
         Event::QueryDone {
             query,
@@ -79,27 +95,35 @@ fn requests_are_paced_and_retransmitted() {
     let mut asking = Asking::default();
     begin(&mut asking, &mut context, 1, &Targets::All).unwrap();
     let mut first = asked(&mut context);
-    assert_eq!((first.len(), context.now), (40, at(0)));
+    assert_eq!((first.len(), context.env.now), (40, at(0)));
     first.extend(wake(&mut asking, &mut context));
     first.extend(wake(&mut asking, &mut context));
-    assert_eq!((first.len(), context.now), (100, at(4)));
+    assert_eq!((first.len(), context.env.now), (100, at(4)));
     for (id, ticket) in &first[1..] {
-        asking.on_answer(&mut context, *id, *ticket, b"");
+        asking.on_answer(&context.env, &mut context.effects, *id, *ticket, b"");
     }
     assert_eq!(told(&mut context).len(), 99);
     // All but one have answered within 4 ms, so the last one times out soon.
     let (silent, ticket) = first[0];
-    context.timers.set(Timer::Query, Some(at(4)));
+    context.effects.timers.set(Timer::Query, Some(at(4)));
     assert_eq!(wake(&mut asking, &mut context), []);
     let mut again = Vec::new();
-    while context.timers.next().is_some_and(|next| next < at(2000)) {
+    while context
+        .effects
+        .timers
+        .next()
+        .is_some_and(|next| next < at(2000))
+    {
         assert_eq!(wake(&mut asking, &mut context), [(silent, ticket)]);
-        again.push(context.now);
+        again.push(context.env.now);
     }
     assert_eq!(again, [50, 150, 350, 750, 1550].map(at));
     assert_eq!(wake(&mut asking, &mut context), []);
     assert_eq!(told(&mut context), ["1 done 99 [1]"]);
-    assert_eq!((context.now, context.timers.next()), (at(2000), None));
+    assert_eq!(
+        (context.env.now, context.effects.timers.next()),
+        (at(2000), None)
+    );
 }
 
 #[test]
@@ -115,20 +139,20 @@ fn an_answer_counts_once_and_only_from_its_target() {
     let forged = Ticket([a, b, 0, 0, 0, !f]);
     let beyond = Ticket([9, first.0[1], first.0[2], first.0[3], first.0[4], f]);
     for (from, ticket) in [(one, forged), (one, beyond), (other, first), (one, second)] {
-        asking.on_answer(&mut context, from, ticket, b"");
+        asking.on_answer(&context.env, &mut context.effects, from, ticket, b"");
     }
     assert!(told(&mut context).is_empty());
-    let life = asking.recognise(&context.table, second).unwrap();
+    let life = asking.recognise(&context.members.table, second).unwrap();
     assert_eq!((life.id, life.generation), (other, generation()));
-    assert_eq!(asking.recognise(&context.table, forged), None);
-    assert_eq!(asking.recognise(&context.table, beyond), None);
+    assert_eq!(asking.recognise(&context.members.table, forged), None);
+    assert_eq!(asking.recognise(&context.members.table, beyond), None);
     for _ in 0..2 {
-        asking.on_answer(&mut context, one, first, b"");
+        asking.on_answer(&context.env, &mut context.effects, one, first, b"");
     }
-    asking.on_answer(&mut context, other, second, b"");
-    asking.on_answer(&mut context, other, second, b"");
+    asking.on_answer(&context.env, &mut context.effects, other, second, b"");
+    asking.on_answer(&context.env, &mut context.effects, other, second, b"");
     assert_eq!(told(&mut context), ["7 1", "7 2", "7 done 2 []"]);
-    assert_eq!(asking.recognise(&context.table, second), None);
+    assert_eq!(asking.recognise(&context.members.table, second), None);
 }
 
 #[test]
@@ -138,43 +162,59 @@ fn departed_targets_are_not_awaited_but_restarted_ones_are() {
     let mut asking = Asking::default();
     begin(&mut asking, &mut context, 1, &Targets::All).unwrap();
     let tickets = asked(&mut context);
-    let now = context.now;
-    context.table.set_state(down, now, MemberState::Down);
+    let now = context.env.now;
+    context
+        .members
+        .table
+        .set_state(down, now, MemberState::Down);
     for (id, declared) in [(leaving, Declared::Leaving), (again, Declared::Joining)] {
         let number = u16::try_from(id.as_u64()).unwrap();
         let log = log_of(generation(), number, declared);
-        context.table.change_log(id, |held| *held = log);
+        context.members.table.change_log(id, |held| *held = log);
     }
-    asking.review(&mut context, Some(again));
-    asking.review(&mut context, Some(leaving));
+    asking.review(
+        &context.env,
+        &context.members,
+        &mut context.effects,
+        Some(again),
+    );
+    asking.review(
+        &context.env,
+        &context.members,
+        &mut context.effects,
+        Some(leaving),
+    );
     assert!(told(&mut context).is_empty());
-    asking.review(&mut context, None);
+    asking.review(&context.env, &context.members, &mut context.effects, None);
     assert!(told(&mut context).is_empty());
     // An answer that was already in flight still counts.
-    asking.on_answer(&mut context, down, tickets[0].1, b"");
-    asking.on_answer(&mut context, again, tickets[2].1, b"");
+    asking.on_answer(&context.env, &mut context.effects, down, tickets[0].1, b"");
+    asking.on_answer(&context.env, &mut context.effects, again, tickets[2].1, b"");
     assert_eq!(told(&mut context), ["1 1", "1 3", "1 done 2 [2]"]);
-    assert_eq!(context.timers.next(), None);
+    assert_eq!(context.effects.timers.next(), None);
 }
 
 #[test]
 fn targets_that_are_not_up_are_missing_immediately() {
     let mut context = context(|_| ());
     let [one, other, down] = [1, 2, 3].map(|number| context.learn(number));
-    let now = context.now;
-    context.table.set_state(down, now, MemberState::Down);
+    let now = context.env.now;
+    context
+        .members
+        .table
+        .set_state(down, now, MemberState::Down);
     let shows = |log: &mut crate::state::log::Log| log.write(0, b"role", Some(b"db"));
-    context.table.change_log(other, shows);
-    context.table.change_log(down, shows);
+    context.members.table.change_log(other, shows);
+    context.members.table.change_log(down, shows);
     let mut asking = Asking::default();
-    let own = context.own;
+    let own = context.env.own_id;
     let list = [other, own, down, NodeId::from_u64(9), other].to_vec();
     begin(&mut asking, &mut context, 1, &Targets::Members(list)).unwrap();
     let [(to, ticket)] = asked(&mut context)[..] else {
         panic!("one is asked");
     };
     assert_eq!(to, other);
-    asking.on_answer(&mut context, other, ticket, b"");
+    asking.on_answer(&context.env, &mut context.effects, other, ticket, b"");
     assert_eq!(told(&mut context), ["1 2", "1 done 1 [3, 9, 60000]"]);
     let showing = |text| Targets::Showing {
         key: key("role"),
@@ -185,11 +225,11 @@ fn targets_that_are_not_up_are_missing_immediately() {
     begin(&mut asking, &mut context, 3, &only).unwrap();
     begin(&mut asking, &mut context, 4, &showing("web")).unwrap();
     assert_eq!(told(&mut context), ["4 done 0 []"], "nobody is asked");
-    context.now = at(2);
-    asking.on_due(&mut context);
+    context.env.now = at(2);
+    asking.on_due(&context.env, &mut context.effects);
     let asked: Vec<NodeId> = asked(&mut context).iter().map(|(to, _)| *to).collect();
     assert_eq!(asked, [other, one]);
-    asking.end(&mut context);
+    asking.end(&context.env, &mut context.effects);
     assert_eq!(
         told(&mut context),
         ["2 done 0 [2]", "3 done 0 [1, 3]"],
@@ -230,12 +270,18 @@ fn ask(
         name: key("who"),
         payload,
     };
-    answering.on_question(context, address(ASKER), asker, said)
+    answering.on_question(
+        &context.env,
+        &mut context.effects,
+        address(ASKER),
+        asker,
+        said,
+    )
 }
 
 /// Drains the tokens of the emitted `Query` events.
 fn questions(context: &mut Context) -> Vec<AnswerToken> {
-    let told = context.drain_events().map(|event| match event {
+    let told = context.effects.drain_events().map(|event| match event {
         Event::Query { token, .. } => token,
         other => panic!("{other:?}"),
     });
@@ -251,23 +297,23 @@ fn a_request_is_emitted_once_and_its_answer_cached() {
     let [token] = questions(&mut context)[..] else {
         panic!("it is told once");
     };
-    let reply = answering.answer(&context, token, value("me")).unwrap();
+    let reply = answering.answer(&context.env, token, value("me")).unwrap();
     assert!(reply.is_short);
     let said = |answering: &Answering| {
         let given = answering.given(reply.asker, reply.ticket);
         given.map(|given| given.as_bytes().to_vec())
     };
     assert_eq!(said(&answering), Some(b"me".to_vec()));
-    let again = answering.answer(&context, token, value("you"));
+    let again = answering.answer(&context.env, token, value("you"));
     assert_eq!(again, Err(CommandError::QuestionOver));
     assert_eq!(ask(&mut answering, &mut context, 1, b""), Some(reply));
-    context.now = at(2000);
-    answering.forget(&context);
+    context.env.now = at(2000);
+    answering.forget(&context.env);
     assert_eq!(ask(&mut answering, &mut context, 1, b""), None);
     assert_eq!(said(&answering), None);
     assert!(questions(&mut context).is_empty(), "it is a late copy");
-    context.now = at(12_000);
-    answering.forget(&context);
+    context.env.now = at(12_000);
+    answering.forget(&context.env);
     assert_eq!(ask(&mut answering, &mut context, 1, b""), None);
     assert_eq!(
         questions(&mut context).len(),
@@ -285,10 +331,10 @@ fn a_long_answer_waits_for_address_validation() {
     let tokens = questions(&mut context);
     // Five bytes are asked: a name of three and a payload of two.
     let short = answering
-        .answer(&context, tokens[0], value("12345"))
+        .answer(&context.env, tokens[0], value("12345"))
         .unwrap();
     let long = answering
-        .answer(&context, tokens[1], value("123456"))
+        .answer(&context.env, tokens[1], value("123456"))
         .unwrap();
     assert!(short.is_short && !long.is_short);
     answering.hold(&long);
@@ -307,7 +353,11 @@ fn remembered_requests_are_bounded() {
     for number in 0..70 {
         ask(&mut answering, &mut context, number, b"");
         let token = questions(&mut context)[0];
-        replies.push(answering.answer(&context, token, value(&answer)).unwrap());
+        replies.push(
+            answering
+                .answer(&context.env, token, value(&answer))
+                .unwrap(),
+        );
     }
     let kept = |reply: &&Reply| answering.given(reply.asker, reply.ticket).is_some();
     assert_eq!(replies.iter().filter(kept).count(), 64);
@@ -323,8 +373,14 @@ fn remembered_requests_are_bounded() {
             name: key("who"),
             payload: b"",
         };
-        answering.on_question(&mut context, address(1), asker(number), said);
+        answering.on_question(
+            &context.env,
+            &mut context.effects,
+            address(1),
+            asker(number),
+            said,
+        );
     }
     assert_eq!(questions(&mut context).len(), 1024 - 70);
-    assert_eq!(context.metrics.questions_refused, 70 - 24);
+    assert_eq!(context.effects.metrics.questions_refused, 70 - 24);
 }

@@ -5,7 +5,7 @@
 
 use alloc::collections::BTreeSet;
 
-use crate::context::Context;
+use crate::context::{Env, Members};
 use crate::identity::NodeId;
 use crate::membership::MemberState;
 use crate::time::UnixTime;
@@ -26,21 +26,33 @@ impl ClockQuorum {
         self.confirmed
     }
 
-    pub(super) fn on_peer_clock(&mut self, context: &Context, peer: NodeId, wall: UnixTime) {
-        if self.target.is_some_and(|target| wall >= target) && is_member(context, peer) {
+    pub(super) fn on_peer_clock(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        peer: NodeId,
+        wall: UnixTime,
+    ) {
+        if self.target.is_some_and(|target| wall >= target) && is_member(env, members, peer) {
             self.passed.insert(peer);
         }
     }
 
     /// Confirms the target once `majority` clocks, the local one included, have passed it. `now` is
     /// the local time, which becomes the next target.
-    pub(super) fn on_round(&mut self, context: &Context, now: UnixTime, majority: usize) {
+    pub(super) fn on_round(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        now: UnixTime,
+        majority: usize,
+    ) {
         // A time in the future came from a clock that has been set back since.
         self.confirmed = self.confirmed.map(|time| time.min(now));
         let target = self.target.map_or(now, |target| target.min(now));
         self.target = Some(target);
         if self.passed.len().saturating_add(1) >= majority {
-            self.passed.retain(|peer| is_member(context, *peer));
+            self.passed.retain(|peer| is_member(env, members, *peer));
         }
         if self.passed.len().saturating_add(1) >= majority {
             (self.confirmed, self.target) = (Some(target), Some(now));
@@ -49,7 +61,7 @@ impl ClockQuorum {
     }
 }
 
-fn is_member(context: &Context, id: NodeId) -> bool {
-    let condition = context.table.condition(id);
-    id != context.own && matches!(condition, Some(MemberState::Live | MemberState::Down))
+fn is_member(env: &Env, members: &Members, id: NodeId) -> bool {
+    let condition = members.table.condition(id);
+    id != env.own_id && matches!(condition, Some(MemberState::Live | MemberState::Down))
 }

@@ -8,8 +8,9 @@ use super::limits::{max_map, used_bytes};
 use super::machine::SharedMap;
 use super::replica::{DroppedValue, MapChange, OwnLog, Put};
 use super::upkeep::keep_own_log_open;
+use crate::clock_skew::ClockSkew;
 use crate::command::{CommandError, Key, MAX_WATCHED, Policy, Value};
-use crate::context::{Context, count};
+use crate::context::{Effects, Env, Members, count};
 use crate::event::Event;
 use crate::hlc::Stamp;
 use crate::time::millis;
@@ -49,7 +50,10 @@ impl SharedMap {
 
     pub(crate) fn put(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
         key: &Key,
         value: &Value,
         policy: Policy,
@@ -62,13 +66,24 @@ impl SharedMap {
             policy,
             lifetime,
         };
-        self.write(context, key, put, sibling_rule(policy))
+        self.write(
+            env,
+            members,
+            clocks,
+            effects,
+            key,
+            put,
+            sibling_rule(policy),
+        )
     }
 
     /// Adds to a counter.
     pub(crate) fn add(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
         key: &Key,
         by: i64,
     ) -> Result<(), CommandError> {
@@ -78,20 +93,38 @@ impl SharedMap {
         }
         let total = self.map.counted_here(name).saturating_add(by).to_string();
         let put = Put::value(total.as_bytes(), Policy::Merge);
-        self.write(context, key, put, Siblings::Keep)
+        self.write(env, members, clocks, effects, key, put, Siblings::Keep)
     }
 
-    pub(crate) fn delete(&mut self, context: &mut Context, key: &Key) -> Result<(), CommandError> {
+    pub(crate) fn delete(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        key: &Key,
+    ) -> Result<(), CommandError> {
         let Some(policy) = self.policy_of(key) else {
             return Ok(());
         };
-        self.write(context, key, Put::delete(policy), sibling_rule(policy))
+        self.write(
+            env,
+            members,
+            clocks,
+            effects,
+            key,
+            Put::delete(policy),
+            sibling_rule(policy),
+        )
     }
 
     /// Replaces all siblings.
     pub(crate) fn resolve(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
         key: &Key,
         value: Option<&Value>,
     ) -> Result<(), CommandError> {
@@ -99,7 +132,7 @@ impl SharedMap {
             value: value.map(Value::as_bytes),
             ..Put::delete(self.policy_of(key).unwrap_or_default())
         };
-        self.write(context, key, put, Siblings::Replace)
+        self.write(env, members, clocks, effects, key, put, Siblings::Replace)
     }
 
     /// The policy of a key's value, falling back to a hidden value: the clock that hides it may be
@@ -114,12 +147,12 @@ impl SharedMap {
     /// the size of the write.
     fn check_capacity(
         &self,
-        context: &Context,
+        env: &Env,
         (stamp, key, put): (Stamp, &Key, Put<'_>),
         others: Siblings,
         max_bytes: usize,
     ) -> Result<(), CommandError> {
-        let (used, limit) = (used_bytes(context, &self.map), max_map(context));
+        let (used, limit) = (used_bytes(env, &self.map), max_map(env));
         let size = used.saturating_add(max_bytes);
         let Some(value) = put.value.filter(|_| size > limit) else {
             return Ok(());
@@ -146,31 +179,34 @@ impl SharedMap {
 
     fn write(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
         key: &Key,
         put: Put<'_>,
         others: Siblings,
     ) -> Result<(), CommandError> {
-        if let Some(ahead) = context.stamp_is_refused() {
+        if let Some(ahead) = clocks.next_stamp_excess(env, members, effects) {
             return Err(CommandError::ClockAhead { ahead });
         }
-        let next = context.clock.next(context.now);
+        let next = effects.hlc.next(&env.clock, env.now);
         let (siblings, size) = self.map.weigh(next, key, put.value);
         if siblings > 1 && others == Siblings::Refuse {
             return Err(CommandError::Unresolved { siblings });
         }
-        self.check_capacity(context, (next, key, put), others, size)?;
-        keep_own_log_open(context, &mut self.map, OwnLog::Sound);
+        self.check_capacity(env, (next, key, put), others, size)?;
+        keep_own_log_open(env, effects, &mut self.map, OwnLog::Sound);
         debug_assert!(!self.map.is_outdated(), "other nodes accept the own log");
-        let stamp = context.clock.tick(context.now);
+        let stamp = effects.hlc.tick(&env.clock, env.now);
         if others == Siblings::Keep {
             self.map.put_beside(stamp, key, put);
         } else {
             self.map.put(stamp, key, put);
         }
-        self.reclaim.enforce_limit(context, &mut self.map);
-        context.flush_soon();
-        self.emit_changes(context);
+        self.reclaim.enforce_limit(env, &mut self.map);
+        effects.flush_soon(env);
+        self.emit_changes(effects);
         Ok(())
     }
 
@@ -195,7 +231,7 @@ impl SharedMap {
     }
 
     /// Emits events for the replica's queued changes.
-    pub(super) fn emit_changes(&mut self, context: &mut Context) {
+    pub(super) fn emit_changes(&mut self, effects: &mut Effects) {
         while let Some(change) = self.map.poll_change() {
             if !self.is_watched(&change) {
                 continue;
@@ -209,7 +245,7 @@ impl SharedMap {
                     stamp: changed.stamp,
                 },
                 MapChange::Conflict(conflict) => {
-                    count(&mut context.metrics.map_conflicts);
+                    count(&mut effects.metrics.map_conflicts);
                     Event::Conflict {
                         key: conflict.key,
                         standing: conflict.standing,
@@ -222,7 +258,7 @@ impl SharedMap {
                 }
                 MapChange::Lagged => Event::MapLagged,
             };
-            context.tell(event);
+            effects.emit(event);
         }
     }
 }

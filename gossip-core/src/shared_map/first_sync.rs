@@ -12,7 +12,7 @@
 use alloc::vec::Vec;
 
 use super::replica::Map;
-use crate::context::Context;
+use crate::context::{Effects, Env, Members};
 use crate::identity::NodeId;
 use crate::local::readiness::MapSync;
 use crate::membership::{MemberState, Record, Table};
@@ -62,10 +62,10 @@ impl FirstSync {
     /// Handles a peer with the same map digest. That confirms the sync if the peer is older, since
     /// a younger one may not have the map yet. The oldest member has to rely on any member that is
     /// up.
-    pub(super) fn on_equal_summary(&mut self, context: &Context, peer: NodeId) {
+    pub(super) fn on_equal_summary(&mut self, env: &Env, members: &Members, peer: NodeId) {
         if matches!(self, Self::Unconfirmed(QUIET_ROUNDS..)) {
-            let (own, other) = (age(&context.table, context.own), age(&context.table, peer));
-            if other < own || (other.0 != NOT_UP && is_oldest(context)) {
+            let (own, other) = (age(&members.table, env.own_id), age(&members.table, peer));
+            if other < own || (other.0 != NOT_UP && is_oldest(env, members)) {
                 *self = Self::Done;
             }
         }
@@ -92,10 +92,10 @@ impl FirstSync {
     }
 
     /// Ends the sync if the map has become synced. Returns whether to emit `MapSynced` now.
-    pub(super) fn ends(&mut self, context: &Context, map: &Map) -> bool {
+    pub(super) fn ends(&mut self, members: &Members, map: &Map) -> bool {
         let ends = matches!(self, Self::Asking(..)) && map.is_synced();
         if ends {
-            *self = match context.table.live_len() {
+            *self = match members.table.live_len() {
                 ..=1 => Self::Unconfirmed(0),
                 _ => Self::Done,
             };
@@ -105,9 +105,15 @@ impl FirstSync {
 
     /// The member to request a delta from in this round. Declares the map synced if this node is
     /// the oldest or the sync has timed out.
-    pub(super) fn next(&mut self, context: &mut Context, map: &mut Map) -> Option<NodeId> {
+    pub(super) fn next(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        map: &mut Map,
+    ) -> Option<NodeId> {
         if let Self::Unconfirmed(rounds) = *self {
-            *self = match context.table.live_len() {
+            *self = match members.table.live_len() {
                 ..=1 => Self::Unconfirmed(0),
                 _ if rounds >= MAX_FIRST_SYNC_ROUNDS => Self::Done,
                 _ => Self::Unconfirmed(rounds.saturating_add(1)),
@@ -116,23 +122,23 @@ impl FirstSync {
         let (Self::Asking(rounds, asked), false) = (self, map.is_synced()) else {
             return None;
         };
-        if *rounds >= MAX_FIRST_SYNC_ROUNDS || is_oldest(context) {
+        if *rounds >= MAX_FIRST_SYNC_ROUNDS || is_oldest(env, members) {
             map.set_synced();
             return None;
         }
         *rounds = rounds.saturating_add(1);
         let again = asked.take();
-        let whom = again.or_else(|| whom_to_ask(context))?;
+        let whom = again.or_else(|| whom_to_ask(env, members, effects))?;
         *asked = again.is_none().then_some(whom);
         Some(whom)
     }
 }
 
 /// Whether no other member has been up for longer.
-fn is_oldest(context: &Context) -> bool {
-    let own = age(&context.table, context.own);
-    let mut others = context.table.iter().map(|record| record.id);
-    !others.any(|id| age(&context.table, id) < own)
+fn is_oldest(env: &Env, members: &Members) -> bool {
+    let own = age(&members.table, env.own_id);
+    let mut others = members.table.iter().map(|record| record.id);
+    !others.any(|id| age(&members.table, id) < own)
 }
 
 /// The sort key that puts the oldest member first, and members that are not up last.
@@ -146,9 +152,9 @@ fn age(table: &Table, id: NodeId) -> (UnixTime, NodeId) {
 /// Picks a random exchange peer from the older half of those older than this node, or from all if
 /// none is older. The synced state thus spreads in at most `log2(members)` steps, each of at most
 /// two rounds.
-fn whom_to_ask(context: &mut Context) -> Option<NodeId> {
-    let (table, own) = (&context.table, context.own);
-    let (rng, bridges) = (&mut context.rng, table.datacenters());
+fn whom_to_ask(env: &Env, members: &Members, effects: &mut Effects) -> Option<NodeId> {
+    let (table, own) = (&members.table, env.own_id);
+    let (rng, bridges) = (&mut effects.rng, table.datacenters());
     let is_bridge = bridges.bridges_of(table.datacenter_of(own)).contains(&own);
     let abroad = bridges.bridges().live().iter().filter(|_| is_bridge);
     let reached = table.home(own).live().iter().chain(abroad).copied();
@@ -167,7 +173,7 @@ fn whom_to_ask(context: &mut Context) -> Option<NodeId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::context::testing::context;
+    use crate::context::testing::{Context, context};
     use crate::identity::Generation;
     use crate::shared_map::replica::Origin;
 
@@ -176,32 +182,61 @@ mod tests {
         let mut context = context(|_| ());
         let older = context.learn(1);
         assert!(
-            older < context.own,
+            older < context.env.own_id,
             "of two with the same age the smaller id counts as older"
         );
-        let (id, generation) = (context.own, Generation::ZERO);
+        let (id, generation) = (context.env.own_id, Generation::ZERO);
         let mut map = Map::new(Origin { id, generation }, "", 0);
         let mut first_sync = FirstSync::Joining;
-        assert_eq!(first_sync.next(&mut context, &mut map), None);
+        assert_eq!(
+            first_sync.next(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                &mut map
+            ),
+            None
+        );
         first_sync.begin();
         for _ in 0..MAX_FIRST_SYNC_ROUNDS {
-            let asked = first_sync.next(&mut context, &mut map);
+            let asked = first_sync.next(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                &mut map,
+            );
             assert_eq!(asked, Some(older));
-            assert!(!first_sync.ends(&context, &map));
+            assert!(!first_sync.ends(&context.members, &map));
         }
-        assert_eq!(first_sync.next(&mut context, &mut map), None);
-        assert!(first_sync.ends(&context, &map) && first_sync.is_done());
-        assert!(!first_sync.ends(&context, &map), "it is told once");
+        assert_eq!(
+            first_sync.next(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                &mut map
+            ),
+            None
+        );
+        assert!(first_sync.ends(&context.members, &map) && first_sync.is_done());
+        assert!(!first_sync.ends(&context.members, &map), "it is told once");
     }
 
     /// A node whose sync has ended while it was alone.
     fn synced_alone() -> (Context, Map, FirstSync) {
         let mut context = context(|_| ());
-        let (id, generation) = (context.own, Generation::ZERO);
+        let (id, generation) = (context.env.own_id, Generation::ZERO);
         let mut map = Map::new(Origin { id, generation }, "", 0);
         let mut first_sync = FirstSync::Asking(0, None);
-        assert_eq!(first_sync.next(&mut context, &mut map), None);
-        assert!(first_sync.ends(&context, &map) && first_sync.is_done());
+        assert_eq!(
+            first_sync.next(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                &mut map
+            ),
+            None
+        );
+        assert!(first_sync.ends(&context.members, &map) && first_sync.is_done());
         (context, map, first_sync)
     }
 
@@ -209,32 +244,61 @@ mod tests {
     fn a_sync_that_ended_alone_is_confirmed_thirty_rounds_after_a_member_is_found() {
         let (mut context, mut map, mut first_sync) = synced_alone();
         for _ in 0..2 * MAX_FIRST_SYNC_ROUNDS {
-            assert_eq!(first_sync.next(&mut context, &mut map), None);
+            assert_eq!(
+                first_sync.next(
+                    &context.env,
+                    &context.members,
+                    &mut context.effects,
+                    &mut map
+                ),
+                None
+            );
         }
         context.learn(1);
         for _ in 0..=MAX_FIRST_SYNC_ROUNDS {
             assert_eq!(first_sync.progress(&map), MapSync::Unconfirmed);
-            assert_eq!(first_sync.next(&mut context, &mut map), None);
+            assert_eq!(
+                first_sync.next(
+                    &context.env,
+                    &context.members,
+                    &mut context.effects,
+                    &mut map
+                ),
+                None
+            );
         }
         assert_eq!(first_sync.progress(&map), MapSync::Confirmed);
-        assert!(!first_sync.ends(&context, &map), "the event fires once");
+        assert!(
+            !first_sync.ends(&context.members, &map),
+            "the event fires once"
+        );
     }
 
     #[test]
     fn only_an_older_member_with_the_same_map_confirms_a_sync_that_ended_alone() {
         let (mut context, mut map, mut first_sync) = synced_alone();
         let (older, younger) = (context.learn(1), context.learn(u16::MAX));
-        assert!(older < context.own && context.own < younger);
-        first_sync.next(&mut context, &mut map);
+        assert!(older < context.env.own_id && context.env.own_id < younger);
+        first_sync.next(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            &mut map,
+        );
         first_sync.on_transfer();
         for _ in 0..QUIET_ROUNDS {
-            first_sync.on_equal_summary(&context, older);
+            first_sync.on_equal_summary(&context.env, &context.members, older);
             assert_eq!(first_sync.progress(&map), MapSync::Unconfirmed);
-            first_sync.next(&mut context, &mut map);
+            first_sync.next(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                &mut map,
+            );
         }
-        first_sync.on_equal_summary(&context, younger);
+        first_sync.on_equal_summary(&context.env, &context.members, younger);
         assert_eq!(first_sync.progress(&map), MapSync::Unconfirmed);
-        first_sync.on_equal_summary(&context, older);
+        first_sync.on_equal_summary(&context.env, &context.members, older);
         assert_eq!(first_sync.progress(&map), MapSync::Confirmed);
     }
 
@@ -242,10 +306,19 @@ mod tests {
     fn each_member_of_the_older_half_is_asked_twice_in_a_row() {
         let mut context = context(|_| ());
         let older: Vec<NodeId> = (1..=10).map(|number| context.learn(number)).collect();
-        let (id, generation) = (context.own, Generation::ZERO);
+        let (id, generation) = (context.env.own_id, Generation::ZERO);
         let mut map = Map::new(Origin { id, generation }, "", 0);
         let mut first_sync = FirstSync::Asking(0, None);
-        let mut next = || first_sync.next(&mut context, &mut map).unwrap();
+        let mut next = || {
+            first_sync
+                .next(
+                    &context.env,
+                    &context.members,
+                    &mut context.effects,
+                    &mut map,
+                )
+                .unwrap()
+        };
         for _ in 0..MAX_FIRST_SYNC_ROUNDS / 2 {
             let (first, second) = (next(), next());
             assert_eq!(first, second);

@@ -19,9 +19,12 @@ use super::replica::{
 use super::sending::{Peer, Sending, summary_of};
 use super::stepping::{Stepping, settle_allocator};
 use super::upkeep::{Upkeep, keep_own_log_open};
+use crate::clock_skew::ClockSkew;
 use crate::command::Key;
 use crate::config::{Config, Mode};
-use crate::context::{Context, MapOutgoing, Outgoing, Receiver, SharedRun, Timer, count};
+use crate::context::{
+    Effects, Env, MapOutgoing, Members, Outgoing, Receiver, SharedRun, Timer, count,
+};
 use crate::dissemination::served;
 use crate::event::Event;
 use crate::failure::votes::Votes;
@@ -86,8 +89,8 @@ impl SharedMap {
     }
 
     /// A peer's summary equals this node's.
-    pub(crate) fn on_equal_summary(&mut self, context: &Context, peer: NodeId) {
-        self.first_sync.on_equal_summary(context, peer);
+    pub(crate) fn on_equal_summary(&mut self, env: &Env, members: &Members, peer: NodeId) {
+        self.first_sync.on_equal_summary(env, members, peer);
     }
 
     /// The number of peers whose writes do not fit into the map.
@@ -130,14 +133,20 @@ impl SharedMap {
     }
 
     /// Handles the correction of a wall clock that was ahead.
-    pub(crate) fn leave_future(&mut self, context: &mut Context) {
-        let now = Generation::new(context.clock.tick(context.now));
-        self.map.leave_future(context.clock.limit(context.now), now);
+    pub(crate) fn leave_future(&mut self, env: &Env, effects: &mut Effects) {
+        let now = Generation::new(effects.hlc.tick(&env.clock, env.now));
+        self.map.leave_future(env.clock.limit(env.now), now);
     }
 
     /// Handles a peer's advertised wall clock.
-    pub(crate) fn on_peer_clock(&mut self, context: &Context, peer: NodeId, wall: UnixTime) {
-        self.reclaim.quorum.on_peer_clock(context, peer, wall);
+    pub(crate) fn on_peer_clock(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        peer: NodeId,
+        wall: UnixTime,
+    ) {
+        self.reclaim.quorum.on_peer_clock(env, members, peer, wall);
     }
 
     /// Whether freeing expired values waits for the clocks of more peers.
@@ -146,66 +155,80 @@ impl SharedMap {
     }
 
     /// Starts the initial sync once this node has joined.
-    pub(crate) fn on_joined(&mut self, context: &mut Context) {
+    pub(crate) fn on_joined(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.first_sync.begin();
-        self.continue_first_sync(context);
+        self.continue_first_sync(env, members, effects);
     }
 
     /// Requests the initial sync from a member, unless the map is synced or a delta is in progress.
-    fn continue_first_sync(&mut self, context: &mut Context) {
+    fn continue_first_sync(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         if self.overflow_peers() > 0 {
             self.first_sync.extend();
         }
         if self.receiving.is_busy() || self.map.is_busy() {
             self.first_sync.on_transfer();
-        } else if let Some(member) = self.first_sync.next(context, &mut self.map) {
-            self.ask_for_delta(context, member);
+        } else if let Some(member) = self.first_sync.next(env, members, effects, &mut self.map) {
+            self.ask_for_delta(env, members, effects, member);
         }
-        self.emit_synced(context);
+        self.emit_synced(members, effects);
     }
 
     /// Asks a member for a delta, if its address is known.
-    fn ask_for_delta(&mut self, context: &mut Context, member: NodeId) {
+    fn ask_for_delta(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        member: NodeId,
+    ) {
         if !self.map.is_busy()
-            && let Some((to, Some(life))) = context.locate(Receiver::Member(member))
+            && let Some((to, Some(life))) = members.locate(Receiver::Member(member))
         {
             let recent = self.sending.recent(&self.map, MAX_PULL_FRONTIERS);
-            self.receiving.ask(context, to, life.into(), recent);
+            self.receiving.ask(env, effects, to, life.into(), recent);
         }
     }
 
     /// Emits `MapSynced` once the initial sync completes.
-    fn emit_synced(&mut self, context: &mut Context) {
-        if self.first_sync.ends(context, &self.map) {
-            context.tell(Event::MapSynced);
+    fn emit_synced(&mut self, members: &Members, effects: &mut Effects) {
+        if self.first_sync.ends(members, &self.map) {
+            effects.emit(Event::MapSynced);
         }
     }
 
     /// Runs one round: resumes a stalled delta, expires values and collects garbage. `enough` is as
     /// in [`Receiving::resume_stalled`].
-    pub(crate) fn tend(&mut self, context: &mut Context, enough: Option<u32>) {
+    pub(crate) fn tend(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        enough: Option<u32>,
+    ) {
         self.sending.begin_round(&self.map);
         self.repair.begin_round(&mut self.map);
         if !self.map.is_busy() {
-            self.receiving.resume_stalled(context, enough);
+            self.receiving.resume_stalled(env, members, effects, enough);
         }
-        self.receiving.overflow.on_round(context.now);
+        self.receiving.overflow.on_round(env.now);
         self.sending.sessions.follow_deaths(&self.map);
-        self.reclaim.on_round(context, &mut self.map);
+        self.reclaim
+            .on_round(env, members, clocks, effects, &mut self.map);
         if self.map.logs() > 0 && !self.map.is_busy() {
-            self.upkeep.tend_logs(context, &mut self.map);
+            self.upkeep.tend_logs(env, members, effects, &mut self.map);
         }
         if self.map.has_unpushed() {
-            context.flush_soon();
+            effects.flush_soon(env);
         }
-        self.emit_changes(context);
-        self.continue_first_sync(context);
+        self.emit_changes(effects);
+        self.continue_first_sync(env, members, effects);
     }
 
     /// Handles the retransmission timeout of the delta in progress.
-    pub(crate) fn on_gap_due(&mut self, context: &mut Context) {
+    pub(crate) fn on_gap_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.receiving
-            .on_gap_due(context, self.repair.asking.patience());
+            .on_gap_due(env, members, effects, self.repair.asking.patience());
     }
 }
 
@@ -232,40 +255,40 @@ impl SharedMap {
     }
 
     /// Does the next step, if one is due.
-    pub(crate) fn work(&mut self, context: &mut Context) {
+    pub(crate) fn work(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         if !self.has_work() {
             self.stepping = Stepping::default();
             return;
         }
-        if !self.stepping.is_due(context.now) {
+        if !self.stepping.is_due(env.now) {
             return;
         }
         if self.receiving.has_work() {
             self.receiving.work();
         } else if self.map.has_work() {
-            self.work_on_map(context);
+            self.work_on_map(env, effects);
         } else if self.reclaim.has_work() {
             // This precedes building live sets, which mass collection would keep invalidating.
             self.sending.sessions.follow_deaths(&self.map);
-            self.reclaim.step(context, &mut self.map);
+            self.reclaim.step(env, effects, &mut self.map);
         } else {
             self.sending.sessions.work(&self.map);
         }
         settle_allocator();
-        self.sending.resume(context, &self.map);
+        self.sending.resume(effects, &self.map);
         if self.map.has_unpushed() {
-            context.flush_soon();
+            effects.flush_soon(env);
         }
-        self.emit_changes(context);
-        self.emit_synced(context);
+        self.emit_changes(effects);
+        self.emit_synced(members, effects);
     }
 
-    fn work_on_map(&mut self, context: &mut Context) {
+    fn work_on_map(&mut self, env: &Env, effects: &mut Effects) {
         let was_busy = self.map.is_busy();
-        self.receiving.merge(context, &mut self.map);
+        self.receiving.merge(env, effects, &mut self.map);
         if was_busy && !self.map.is_busy() {
             self.repair.runs.release_all(&mut self.map);
-            self.reclaim.step(context, &mut self.map);
+            self.reclaim.step(env, effects, &mut self.map);
         }
     }
 
@@ -279,30 +302,36 @@ impl SharedMap {
 /// Eager push and its repair.
 impl SharedMap {
     /// Pushes the new local writes, and the batches that are waiting to be forwarded.
-    pub(crate) fn flush(&mut self, context: &mut Context, votes: &Votes) {
-        if !context.is_eager() {
+    pub(crate) fn flush(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+    ) {
+        if !env.is_eager() {
             return self.map.drop_unpushed();
         }
-        let runs = self.take_written(context);
+        let runs = self.take_written(env, effects);
         if !runs.is_empty() {
-            let trees = context.config.push_trees;
+            let trees = env.config.push_trees;
             let trees = if self.repair.is_lossy() { trees } else { 1 };
-            self.pushing.begin(context, &runs, trees);
+            self.pushing.begin(env, members, effects, &runs, trees);
         }
-        self.pushing.pass_on(context, votes);
+        self.pushing.pass_on(env, members, effects, votes);
         if self.map.has_unpushed() {
-            let next = context.now.saturating_add(FLUSH_PACE);
-            context.timers.advance(Timer::Flush, next);
+            let next = env.now.saturating_add(FLUSH_PACE);
+            effects.timers.advance(Timer::Flush, next);
         }
     }
 
     /// Takes the unpushed local writes, as batches that each fit a datagram.
-    fn take_written(&mut self, context: &mut Context) -> Vec<SharedRun> {
-        let (usual, most) = (context.entries_limit(), context.entry_limit());
+    fn take_written(&mut self, env: &Env, effects: &mut Effects) -> Vec<SharedRun> {
+        let (usual, most) = (env.max_batch_bytes(), env.max_entry_bytes());
         let mut runs = Vec::new();
         while runs.len() < MAX_BATCHES_PER_FLUSH {
             let Some(run) = self.map.poll_push(usual, most, &mut self.buffer) else {
-                context.metrics.map_pushes_skipped = self.map.skipped_pushes();
+                effects.metrics.map_pushes_skipped = self.map.skipped_pushes();
                 break;
             };
             let writes = self.repair.runs.keep_own(&run);
@@ -314,7 +343,9 @@ impl SharedMap {
     /// Handles batches that arrive through a push tree.
     pub(crate) fn on_push(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
         votes: &Votes,
         peer: Peer,
         head: PushHead,
@@ -325,66 +356,76 @@ impl SharedMap {
             match item {
                 Item::MapRun(run) => {
                     let tree = Some(head.tree);
-                    let taken = self.on_run(context, peer, &run, tree, room);
-                    if taken.is_first && context.is_eager() {
-                        self.serve(context, votes, head, &run);
+                    let taken = self.on_run(env, members, effects, peer, &run, tree, room);
+                    if taken.is_first && env.is_eager() {
+                        self.serve(env, members, effects, votes, head, &run);
                     }
                 }
                 Item::MapTold(told) => {
                     let by = peer.origin.id;
-                    self.repair.note_told(context, &self.map, told, by);
+                    self.repair.note_told(env, effects, &self.map, told, by);
                 }
                 _ => {}
             }
         }
-        self.pushing.pass_on_when_due(context, votes);
-        self.emit_changes(context);
+        self.pushing.pass_on_when_due(env, members, effects, votes);
+        self.emit_changes(effects);
     }
 
     /// Handles the response to a repair request. Forwards the batches that are still fresh (M10f).
     pub(crate) fn on_runs(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
         votes: &Votes,
         peer: Peer,
         items: Items<'_>,
         room: &mut MemoryBudget,
     ) {
-        self.repair.asking.on_answer(context, peer.origin.id);
-        let segment = served(context, PRIMARY_TREE).filter(|_| context.is_eager());
+        self.repair.asking.on_answer(env, peer.origin.id);
+        let segment = served(env, members, PRIMARY_TREE).filter(|_| env.is_eager());
         let head = segment.map(|segment| PushHead {
             tree: PRIMARY_TREE,
             segment,
         });
         for item in items {
             let Item::MapRun(run) = item else { continue };
-            let taken = self.on_run(context, peer, &run, None, room);
+            let taken = self.on_run(env, members, effects, peer, &run, None, room);
             if taken.pushed == Pushed::Applied {
-                self.repair.on_response_progress(context, run.origin);
+                self.repair.on_response_progress(env, run.origin);
             }
-            let goes_on = head.filter(|_| taken.is_new && is_fresh(context, &run));
+            let goes_on = head.filter(|_| taken.is_new && is_fresh(env, &run));
             if let Some(head) = goes_on {
                 self.repair
                     .runs
                     .note_served(run.origin, run.upto, PRIMARY_TREE);
-                self.serve(context, votes, head, &run);
+                self.serve(env, members, effects, votes, head, &run);
             }
         }
-        self.pushing.pass_on_when_due(context, votes);
-        self.emit_changes(context);
+        self.pushing.pass_on_when_due(env, members, effects, votes);
+        self.emit_changes(effects);
     }
 
     /// Queues a batch for forwarding to the members of a segment.
-    fn serve(&mut self, context: &mut Context, votes: &Votes, head: PushHead, run: &Run<'_>) {
+    fn serve(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+        head: PushHead,
+        run: &Run<'_>,
+    ) {
         if let Some(writes) = self.repair.runs.share(run.origin, run.upto) {
             let run = SharedRun::new(run.origin, run.after, run.upto, writes);
-            self.pushing.serve(context, votes, head, run);
+            self.pushing.serve(env, members, effects, votes, head, run);
         }
     }
 
     /// Advertises the latest frontiers after a pause in new batches (M10e).
-    pub(crate) fn on_tell_runs_due(&mut self, context: &mut Context) {
-        self.pushing.tell(context, &self.repair.runs);
+    pub(crate) fn on_tell_runs_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        self.pushing.tell(env, members, effects, &self.repair.runs);
     }
 
     /// Applies a received batch, or buffers it if it is early.
@@ -393,7 +434,9 @@ impl SharedMap {
     /// spread to all the nodes that it serves.
     fn on_run(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
         peer: Peer,
         run: &Run<'_>,
         tree: Option<u8>,
@@ -406,22 +449,23 @@ impl SharedMap {
         };
         let size = self.map.bytes().saturating_add(run.writes.len());
         // Deletes free space, so they are accepted at any size.
-        let is_too_large = size > max_bytes_with_pushes(context) && has_values(run);
+        let is_too_large = size > max_bytes_with_pushes(env) && has_values(run);
         if is_too_large || !room.take(run.overhead()) {
-            count(&mut context.metrics.refused_state);
+            count(&mut effects.metrics.refused_state);
             return REFUSED;
         }
         let taken = self.repair.runs.take(&mut self.map, run, tree);
-        self.reclaim.enforce_limit(context, &mut self.map);
+        self.reclaim.enforce_limit(env, &mut self.map);
         match taken.pushed {
-            Pushed::Own => keep_own_log_open(context, &mut self.map, OwnLog::Contested),
-            Pushed::Applied => observe(context, run),
+            Pushed::Own => keep_own_log_open(env, effects, &mut self.map, OwnLog::Contested),
+            Pushed::Applied => observe(env, members, effects, run),
             Pushed::Early(origin, _) => {
-                observe(context, run);
+                observe(env, members, effects, run);
                 if taken.is_new {
-                    count(&mut context.metrics.map_runs_held_back);
+                    count(&mut effects.metrics.map_runs_held_back);
                 }
-                self.repair.note_missing(context, origin, peer.origin.id);
+                self.repair
+                    .note_missing(env, effects, origin, peer.origin.id);
             }
             Pushed::Known | Pushed::Refused => {}
         }
@@ -429,16 +473,22 @@ impl SharedMap {
     }
 
     /// Handles a peer's repair request.
-    pub(crate) fn on_want(&mut self, context: &mut Context, peer: Peer, items: Items<'_>) {
+    pub(crate) fn on_want(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        peer: Peer,
+        items: Items<'_>,
+    ) {
         if let Some(wanted) = read_wanted(items.bytes()) {
-            self.repair.on_want(context, peer.receiver(), wanted);
+            self.repair.on_want(env, effects, peer.receiver(), wanted);
         }
     }
 
     /// Handles the repair timer.
-    pub(crate) fn on_repair_due(&mut self, context: &mut Context) {
-        if let Some(member) = self.repair.on_due(context, &self.map) {
-            self.ask_for_delta(context, member);
+    pub(crate) fn on_repair_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        if let Some(member) = self.repair.on_due(env, members, effects, &self.map) {
+            self.ask_for_delta(env, members, effects, member);
         }
     }
 }
@@ -463,7 +513,8 @@ impl SharedMap {
     /// Handles the map digest in a SYN.
     pub(crate) fn on_summary(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        effects: &mut Effects,
         peer: Peer,
         mode: ModeTag,
         told: Option<MapSummary>,
@@ -486,22 +537,29 @@ impl SharedMap {
         let pull = summary_of(told).to_pull(may_give);
         // Send only one datagram: several nodes may answer the peer, and it continues with just
         // one.
-        self.answer_pull(context, peer, &pull, &frontiers, Some(1), may_ask);
+        self.answer_pull(env, effects, peer, &pull, &frontiers, Some(1), may_ask);
     }
 
     /// Handles a delta request.
-    pub(crate) fn on_pull(&mut self, context: &mut Context, peer: Peer, items: Items<'_>) {
+    pub(crate) fn on_pull(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        peer: Peer,
+        items: Items<'_>,
+    ) {
         let Some((pull, told)) = read_pull(items.bytes()) else {
             return;
         };
         let told: SmallVec<[VectorItem; 64]> = told.collect();
-        let may_ask = context.config.mode == Mode::PushPull || pull.ask == Ask::Nothing;
-        self.answer_pull(context, peer, &pull, &told, None, may_ask);
+        let may_ask = env.config.mode == Mode::PushPull || pull.ask == Ask::Nothing;
+        self.answer_pull(env, effects, peer, &pull, &told, None, may_ask);
     }
 
     fn answer_pull(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        effects: &mut Effects,
         peer: Peer,
         pull: &Pull,
         told: &[VectorItem],
@@ -511,24 +569,24 @@ impl SharedMap {
         // Small gaps are requested by version range, which recovers quickly from a lost datagram.
         for told in told {
             self.repair
-                .note_told(context, &self.map, *told, peer.origin.id);
+                .note_told(env, effects, &self.map, *told, peer.origin.id);
         }
         let may_ask = may_ask && !self.map.is_busy();
-        let may_ask = may_ask && !self.receiving.avoids(context, peer.origin);
+        let may_ask = may_ask && !self.receiving.avoids(env, peer.origin);
         let sessions = &mut self.sending.sessions;
         let reply = sessions.on_pull(&self.map, peer.origin, pull, told.iter().copied());
         if let Some(number) = reply.serve {
-            let window = window
-                .unwrap_or_else(|| self.sending.window(context.now, peer.origin, reply.goes_on));
-            self.give(context, peer, number, pull, window);
+            let window =
+                window.unwrap_or_else(|| self.sending.window(env.now, peer.origin, reply.goes_on));
+            self.give(env, effects, peer, number, pull, window);
         }
         let is_table = (told.iter()).any(|item| matches!(item, VectorItem::Complete(..)));
         if let Some(differs) = reply.ask {
             if may_ask {
-                self.receiving.ask_back(context, peer, differs);
+                self.receiving.ask_back(env, effects, peer, differs);
             }
         } else if reply.unexplained && !is_table && !peer.awaits_vector {
-            context.send(Outgoing::Map(MapOutgoing::Vector {
+            effects.send(Outgoing::Map(MapOutgoing::Vector {
                 to: peer.receiver(),
                 after: None,
                 ask: may_ask && !self.receiving.is_busy(),
@@ -538,7 +596,15 @@ impl SharedMap {
 
     /// Sends a peer what it lacks, in at most `window` datagrams: batches if it missed only recent
     /// writes, otherwise a delta.
-    fn give(&self, context: &mut Context, peer: Peer, number: u32, pull: &Pull, window: u32) {
+    fn give(
+        &self,
+        env: &Env,
+        effects: &mut Effects,
+        peer: Peer,
+        number: u32,
+        pull: &Pull,
+        window: u32,
+    ) {
         let session = (peer.origin, number);
         // Only a delta can mark its receiver as synced.
         let is_delta = pull.ask == Ask::Delta && self.map.is_synced();
@@ -546,13 +612,13 @@ impl SharedMap {
             .then(|| self.sending.sessions.lacking(&self.map, session))
             .flatten();
         let datagrams = usize::try_from(window).unwrap_or(usize::MAX);
-        let bytes = context.entries_limit().saturating_mul(datagrams);
+        let bytes = env.max_batch_bytes().saturating_mul(datagrams);
         let is_served = lacking.is_some_and(|lacking| {
             let to = peer.receiver();
-            self.repair.give(context, &self.map, to, &lacking, bytes)
+            self.repair.give(effects, &self.map, to, &lacking, bytes)
         });
         if !is_served {
-            context.send(Outgoing::Map(MapOutgoing::Chunks {
+            effects.send(Outgoing::Map(MapOutgoing::Chunks {
                 to: peer.receiver(),
                 session,
                 left: window,
@@ -561,39 +627,46 @@ impl SharedMap {
     }
 
     /// Handles a chunk of a delta.
-    pub(crate) fn on_chunk(&mut self, context: &mut Context, peer: Peer, items: Items<'_>) {
+    pub(crate) fn on_chunk(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        peer: Peer,
+        items: Items<'_>,
+    ) {
         if self.map.is_busy() || self.sending.sessions.is_rebuilding() {
             return;
         }
         let before = self.map.latest_position();
         self.receiving
-            .on_chunk(context, &mut self.map, peer, items.bytes());
-        self.receiving.watch(context, self.repair.asking.patience());
+            .on_chunk(env, members, effects, &mut self.map, peer, items.bytes());
+        self.receiving.watch(effects, self.repair.asking.patience());
         if self.map.latest_position() != before && !self.map.is_busy() {
             self.repair.runs.release_all(&mut self.map);
-            self.reclaim.enforce_limit(context, &mut self.map);
+            self.reclaim.enforce_limit(env, &mut self.map);
         }
-        self.emit_changes(context);
-        self.emit_synced(context);
+        self.emit_changes(effects);
+        self.emit_synced(members, effects);
     }
 }
 
 /// Whether a batch was written within the last interval by this node's clock, so that other nodes
 /// probably lack it too.
-fn is_fresh(context: &Context, run: &Run<'_>) -> bool {
+fn is_fresh(env: &Env, run: &Run<'_>) -> bool {
     let latest = stamps(run).max().unwrap_or_default();
     let written = latest.time().as_millis();
-    let now = context.clock.wall(context.now).as_millis();
-    latest <= context.clock.limit(context.now)
-        && u128::from(now.saturating_sub(written)) <= context.config.interval.as_millis()
+    let now = env.clock.wall(env.now).as_millis();
+    latest <= env.clock.limit(env.now)
+        && u128::from(now.saturating_sub(written)) <= env.config.interval.as_millis()
 }
 
 /// Advances the clock past a batch's stamps. Future stamps are reported instead.
-fn observe(context: &mut Context, run: &Run<'_>) {
+fn observe(env: &Env, members: &Members, effects: &mut Effects, run: &Run<'_>) {
     let stamps = stamps(run).chain([run.origin.generation.stamp()]);
-    let refused = stamps.filter(|stamp| context.clock.observe(context.now, *stamp).is_err());
+    let refused = stamps.filter(|stamp| effects.hlc.observe(&env.clock, env.now, *stamp).is_err());
     if let Some(latest) = refused.max() {
-        refuse_stamp(context, run.origin.id, latest);
+        refuse_stamp(env, members, effects, run.origin.id, latest);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use crate::context::Context;
+use crate::context::{Effects, Env};
 use crate::event::Event;
 use crate::identity::NodeId;
 use crate::time::Instant;
@@ -28,16 +28,16 @@ impl Overflow {
         self.peers.len()
     }
 
-    pub(super) fn on_refused(&mut self, context: &mut Context, id: NodeId) {
+    pub(super) fn on_refused(&mut self, env: &Env, effects: &mut Effects, id: NodeId) {
         self.on_applied(id);
         if self.peers.len() >= MAX_TRACKED_PEERS {
             self.peers.remove(0);
         }
-        let until = context.in_intervals(OVERFLOW_REPORT_INTERVALS);
+        let until = env.in_intervals(OVERFLOW_REPORT_INTERVALS);
         self.peers.push((id, until));
-        if context.now >= self.next_event {
+        if env.now >= self.next_event {
             self.next_event = until;
-            context.tell(Event::MapOverflow { id });
+            effects.emit(Event::MapOverflow { id });
         }
     }
 

@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::replica::{RecentRuns, VectorItem};
-use crate::context::{Context, MapOutgoing, Outgoing, SharedRun, Timer};
+use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, SharedRun, Timer};
 use crate::dissemination::relay::Relay;
 use crate::dissemination::{hand_on, hand_over, listener, split};
 use crate::failure::votes::Votes;
@@ -44,60 +44,81 @@ pub(super) struct Pushing {
 
 impl Pushing {
     /// Pushes locally written batches down the first `trees` trees.
-    pub(super) fn begin(&mut self, context: &mut Context, runs: &[SharedRun], trees: u8) {
-        self.schedule_advertisement(context, runs.len());
+    pub(super) fn begin(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        runs: &[SharedRun],
+        trees: u8,
+    ) {
+        self.schedule_advertisement(env, effects, runs.len());
         // The trees of other datacenters start at their bridges. Several bridges receive the
         // batches in case a datagram is lost, and each batch is forwarded once.
-        let bridges = hand_over(context).map(|(_, delegation)| delegation);
-        send(context, PRIMARY_TREE, bridges, runs);
+        let bridges = hand_over(env, members, effects).map(|(_, delegation)| delegation);
+        send(effects, PRIMARY_TREE, bridges, runs);
         for tree in 0..trees {
             let runs = runs.iter().cloned();
-            self.relay.add(context.now, tree, Segment::ALL, runs);
+            self.relay.add(env.now, tree, Segment::ALL, runs);
         }
     }
 
     /// Queues a batch for the members of a segment, coalescing it with others that arrive shortly.
     pub(super) fn serve(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
         votes: &Votes,
         head: PushHead,
         run: SharedRun,
     ) {
-        self.schedule_advertisement(context, 1);
-        let beyond = hand_on(context, run.run().origin.id, head.tree);
+        self.schedule_advertisement(env, effects, 1);
+        let beyond = hand_on(env, members, effects, run.run().origin.id, head.tree);
         send(
-            context,
+            effects,
             head.tree,
             beyond.into_iter(),
             core::slice::from_ref(&run),
         );
-        let live = context.table.home(context.own).live();
-        if head.segment.is_empty_but_for(context.own, live) {
+        let live = members.table.home(env.own_id).live();
+        if head.segment.is_empty_but_for(env.own_id, live) {
             return;
         }
         let (tree, segment) = (head.tree, head.segment);
-        if self.relay.add(context.now, tree, segment, [run]) >= MAX_COALESCED_BATCHES {
-            self.pass_on(context, votes);
+        if self.relay.add(env.now, tree, segment, [run]) >= MAX_COALESCED_BATCHES {
+            self.pass_on(env, members, effects, votes);
         }
     }
 
     /// Forwards the queued batches if they are due, and otherwise sets the timer.
-    pub(super) fn pass_on_when_due(&mut self, context: &mut Context, votes: &Votes) {
+    pub(super) fn pass_on_when_due(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+    ) {
         match self.relay.due() {
-            Some(due) if due > context.now => context.timers.advance(Timer::Flush, due),
-            Some(_) => self.pass_on(context, votes),
+            Some(due) if due > env.now => effects.timers.advance(Timer::Flush, due),
+            Some(_) => self.pass_on(env, members, effects, votes),
             None => {}
         }
     }
 
     /// Forwards all queued batches.
-    pub(super) fn pass_on(&mut self, context: &mut Context, votes: &Votes) {
-        let now = context.now;
+    pub(super) fn pass_on(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+    ) {
+        let now = env.now;
         while let Some(batch) = self.relay.take(now) {
             let tree = batch.tree;
-            let Division { delegations, own } = split(context, votes, tree, batch.segment);
-            send(context, tree, delegations.into_iter(), &batch.news);
+            let Division { delegations, own } = split(env, members, votes, tree, batch.segment);
+            send(effects, tree, delegations.into_iter(), &batch.news);
             if let Some(segment) = own {
                 self.relay.add(now, tree, segment, batch.news);
             }
@@ -105,14 +126,20 @@ impl Pushing {
     }
 
     /// Counts new batches and restarts the idle advertisement timer.
-    fn schedule_advertisement(&mut self, context: &mut Context, runs: usize) {
+    fn schedule_advertisement(&mut self, env: &Env, effects: &mut Effects, runs: usize) {
         self.unadvertised = self.unadvertised.saturating_add(runs);
-        let at = context.now.saturating_add(IDLE_ADVERTISE_DELAY);
-        context.timers.set(Timer::TellRuns, Some(at));
+        let at = env.now.saturating_add(IDLE_ADVERTISE_DELAY);
+        effects.timers.set(Timer::TellRuns, Some(at));
     }
 
     /// Advertises the frontiers of the latest batches to one other node (M10e).
-    pub(super) fn tell(&mut self, context: &mut Context, runs: &RecentRuns) {
+    pub(super) fn tell(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        runs: &RecentRuns,
+    ) {
         let unadvertised = core::mem::take(&mut self.unadvertised).min(MAX_IDLE_ADVERTISED_BATCHES);
         let mut told: Vec<VectorItem> = Vec::new();
         for (origin, upto) in runs.latest().take(unadvertised) {
@@ -120,15 +147,15 @@ impl Pushing {
                 told.push(VectorItem::Frontier(origin, upto));
             }
         }
-        if let Some(to) = listener(context).filter(|_| !told.is_empty()) {
-            context.send(Outgoing::Map(MapOutgoing::Told { to, told }));
+        if let Some(to) = listener(env, members).filter(|_| !told.is_empty()) {
+            effects.send(Outgoing::Map(MapOutgoing::Told { to, told }));
         }
     }
 }
 
 /// Sends batches to the delegates of segments.
 fn send(
-    context: &mut Context,
+    effects: &mut Effects,
     tree: u8,
     delegations: impl Iterator<Item = Delegation>,
     runs: &[SharedRun],
@@ -140,7 +167,7 @@ fn send(
     // Several messages share them.
     let runs: Arc<[SharedRun]> = runs.into();
     for delegation in delegations {
-        context.send(Outgoing::Map(MapOutgoing::Push {
+        effects.send(Outgoing::Map(MapOutgoing::Push {
             tree,
             delegation,
             runs: Arc::clone(&runs),

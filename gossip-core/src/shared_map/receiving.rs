@@ -12,7 +12,7 @@ use super::replica::{
 };
 use super::sending::Peer;
 use super::upkeep::keep_own_log_open;
-use crate::context::{Context, MapOutgoing, Outgoing, Receiver, Timer, count};
+use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver, Timer, count};
 use crate::dissemination::asking::GRACE;
 use crate::hlc::Stamp;
 use crate::membership::{MemberState, Record};
@@ -96,12 +96,13 @@ impl Receiving {
     /// the session.
     pub(super) fn ask(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        effects: &mut Effects,
         to: SocketAddr,
         peer: Origin,
         told: Vec<VectorItem>,
     ) {
-        if !self.may_ask(context, peer, &told) {
+        if !self.may_ask(env, peer, &told) {
             return;
         }
         if !self.is_busy() {
@@ -109,9 +110,9 @@ impl Receiving {
             self.asked_at = None;
         }
         self.is_window_over = false;
-        self.asked_at.get_or_insert(context.now);
+        self.asked_at.get_or_insert(env.now);
         let to = Receiver::Peer(to, peer.into());
-        context.send(Outgoing::Map(if told.len() > MAX_PULL_FRONTIERS {
+        effects.send(Outgoing::Map(if told.len() > MAX_PULL_FRONTIERS {
             MapOutgoing::Vector {
                 to,
                 after: None,
@@ -122,55 +123,63 @@ impl Receiving {
         }));
     }
 
-    fn may_ask(&self, context: &Context, peer: Origin, told: &[VectorItem]) -> bool {
+    fn may_ask(&self, env: &Env, peer: Origin, told: &[VectorItem]) -> bool {
         let goes_on = |busy| busy == peer && (told.is_empty() || self.tries > 0);
-        self.receiver.peer().is_none_or(goes_on) && !self.avoids(context, peer)
+        self.receiver.peer().is_none_or(goes_on) && !self.avoids(env, peer)
     }
 
     /// Whether a peer is currently avoided because its delta was too large.
-    pub(super) fn avoids(&self, context: &Context, peer: Origin) -> bool {
+    pub(super) fn avoids(&self, env: &Env, peer: Origin) -> bool {
         self.avoided_peers
             .iter()
-            .any(|(avoided_peers, until)| *avoided_peers == peer && context.now < *until)
+            .any(|(avoided_peers, until)| *avoided_peers == peer && env.now < *until)
     }
 
-    fn avoid(&mut self, context: &mut Context, peer: Origin) {
-        count(&mut context.metrics.refused_state);
-        self.overflow.on_refused(context, peer.id);
-        if self.avoids(context, peer) {
+    fn avoid(&mut self, env: &Env, effects: &mut Effects, peer: Origin) {
+        count(&mut effects.metrics.refused_state);
+        self.overflow.on_refused(env, effects, peer.id);
+        if self.avoids(env, peer) {
             return;
         }
         if self.avoided_peers.len() >= MAX_AVOIDED_PEERS {
             self.avoided_peers.remove(0);
         }
         self.avoided_peers
-            .push((peer, context.in_intervals(AVOID_PEER_INTERVALS)));
+            .push((peer, env.in_intervals(AVOID_PEER_INTERVALS)));
     }
 
     /// Answers a request with one of its own, at most once per half interval until a delta is
     /// applied (M12). Otherwise two nodes that cannot apply each other's deltas would exchange
     /// requests forever. A request that is not sent does not count.
-    pub(super) fn ask_back(&mut self, context: &mut Context, peer: Peer, told: Vec<VectorItem>) {
-        let pause = part(context.config.interval, 2);
-        let is_over = |asked| context.now.saturating_since(asked) >= pause;
-        if self.asked_back.is_none_or(is_over) && self.may_ask(context, peer.origin, &told) {
-            self.asked_back = Some(context.now);
-            self.ask(context, peer.address, peer.origin, told);
+    pub(super) fn ask_back(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        peer: Peer,
+        told: Vec<VectorItem>,
+    ) {
+        let pause = part(env.config.interval, 2);
+        let is_over = |asked| env.now.saturating_since(asked) >= pause;
+        if self.asked_back.is_none_or(is_over) && self.may_ask(env, peer.origin, &told) {
+            self.asked_back = Some(env.now);
+            self.ask(env, effects, peer.address, peer.origin, told);
         }
     }
 
     /// Handles a chunk, then the buffered chunks that it unblocks.
     pub(super) fn on_chunk(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
         map: &mut Map,
         peer: Peer,
         chunk: &[u8],
     ) {
-        self.take_chunk(context, map, peer, chunk);
+        self.take_chunk(env, members, effects, map, peer, chunk);
         while let Some(next) = self.next_ahead() {
             let (.., chunk) = self.ahead.swap_remove(next);
-            self.take_chunk(context, map, peer, &chunk);
+            self.take_chunk(env, members, effects, map, peer, &chunk);
         }
         let Self {
             receiver, ahead, ..
@@ -190,16 +199,24 @@ impl Receiving {
         ahead.position(|(peer, head, _)| *peer == of && self.receiver.continues_with(head))
     }
 
-    fn take_chunk(&mut self, context: &mut Context, map: &mut Map, peer: Peer, chunk: &[u8]) {
+    fn take_chunk(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        map: &mut Map,
+        peer: Peer,
+        chunk: &[u8],
+    ) {
         let Some((head, pieces)) = read_chunk(chunk) else {
             return;
         };
         let is_whole = head.after.is_beginning() && head.end.is_complete();
-        if !is_whole && self.avoids(context, peer.origin) {
+        if !is_whole && self.avoids(env, peer.origin) {
             return;
         }
-        let limits = limits(context, chunk.len());
-        let me = context.sender().into();
+        let limits = limits(env, members, chunk.len());
+        let me = env.sender().into();
         // Other chunks may also overtake the first chunk of a delta.
         let is_ahead = if self.is_busy() {
             self.receiver.is_ahead(peer.origin, &head)
@@ -208,8 +225,8 @@ impl Receiving {
         };
         if head.receiver == me && is_ahead {
             self.is_window_over |= head.end != ChunkEnd::More;
-            self.sample_rtt(context.now);
-            self.note_chunk(context.now);
+            self.sample_rtt(env.now);
+            self.note_chunk(env.now);
             return self.keep_ahead(peer.origin, head, chunk);
         }
         let before = map.merged();
@@ -218,41 +235,44 @@ impl Receiving {
         let outcome = self
             .receiver
             .accept(map, me, peer.origin, &head, pieces, limits);
-        count_merged(context, map, before);
+        count_merged(effects, map, before);
         match outcome {
-            ChunkOutcome::Kept if makes_progress => self.note_progress(context, begins),
+            ChunkOutcome::Kept if makes_progress => self.note_progress(env, begins),
             ChunkOutcome::Ask if makes_progress => {
-                self.note_progress(context, begins);
-                self.ask(context, peer.address, peer.origin, Vec::new());
+                self.note_progress(env, begins);
+                self.ask(env, effects, peer.address, peer.origin, Vec::new());
             }
             // Empty chunks are not progress, so a peer cannot use them to block requests to others.
             ChunkOutcome::Kept | ChunkOutcome::Ask => {}
             ChunkOutcome::Merging => self.merging = Some(peer.origin),
             ChunkOutcome::Applied { latest, own } => {
-                self.on_applied(context, map, peer.origin, latest, own);
+                self.on_applied(env, effects, map, peer.origin, latest, own);
             }
-            ChunkOutcome::TooFarAhead(origin, stamp) => refuse_stamp(context, origin.id, stamp),
-            ChunkOutcome::TooLarge => self.avoid(context, peer.origin),
+            ChunkOutcome::TooFarAhead(origin, stamp) => {
+                refuse_stamp(env, members, effects, origin.id, stamp)
+            }
+            ChunkOutcome::TooLarge => self.avoid(env, effects, peer.origin),
             ChunkOutcome::Elsewhere | ChunkOutcome::Outdated | ChunkOutcome::Broken => {}
         }
     }
 
     /// Runs the next step of the map's long operations, such as merging a received delta.
-    pub(super) fn merge(&mut self, context: &mut Context, map: &mut Map) {
+    pub(super) fn merge(&mut self, env: &Env, effects: &mut Effects, map: &mut Map) {
         let before = map.merged();
         match (map.work(), self.merging) {
             (Some(ChunkOutcome::Applied { latest, own }), Some(peer)) => {
-                count_merged(context, map, before);
-                self.on_applied(context, map, peer, latest, own);
+                count_merged(effects, map, before);
+                self.on_applied(env, effects, map, peer, latest, own);
             }
-            (Some(ChunkOutcome::TooLarge), Some(peer)) => self.avoid(context, peer),
+            (Some(ChunkOutcome::TooLarge), Some(peer)) => self.avoid(env, effects, peer),
             (outcome, _) => debug_assert_eq!(outcome, None, "a merge begins with a chunk"),
         }
     }
 
     fn on_applied(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        effects: &mut Effects,
         map: &mut Map,
         peer: Origin,
         latest: Stamp,
@@ -260,9 +280,9 @@ impl Receiving {
     ) {
         self.overflow.on_applied(peer.id);
         self.asked_back = None;
-        count(&mut context.metrics.map_deltas_applied);
-        let _ = context.clock.observe(context.now, latest);
-        keep_own_log_open(context, map, own);
+        count(&mut effects.metrics.map_deltas_applied);
+        let _ = effects.hlc.observe(&env.clock, env.now, latest);
+        keep_own_log_open(env, effects, map, own);
     }
 
     /// Whether dropped deltas wait to be freed.
@@ -301,17 +321,17 @@ impl Receiving {
         }
     }
 
-    fn note_progress(&mut self, context: &Context, begins: bool) {
-        self.sample_rtt(context.now);
-        self.progress = context.now;
+    fn note_progress(&mut self, env: &Env, begins: bool) {
+        self.sample_rtt(env.now);
+        self.progress = env.now;
         self.tries = 0;
         if begins {
-            self.began = context.now;
+            self.began = env.now;
             self.spacing = Duration::ZERO;
         } else {
-            self.note_chunk(context.now);
+            self.note_chunk(env.now);
         }
-        (self.heard_at, self.asked_again) = (context.now, 0);
+        (self.heard_at, self.asked_again) = (env.now, 0);
     }
 
     /// Records the arrival of any chunk. While chunks keep arriving, the missing ones may too.
@@ -324,9 +344,9 @@ impl Receiving {
     }
 
     /// Sets the retransmission timer.
-    pub(super) fn watch(&mut self, context: &mut Context, patience: Duration) {
+    pub(super) fn watch(&mut self, effects: &mut Effects, patience: Duration) {
         let due = self.is_busy().then(|| self.next_ask(patience));
-        context.timers.set(Timer::Gap, due);
+        effects.timers.set(Timer::Gap, due);
     }
 
     /// The retransmission deadline, with exponential backoff.
@@ -344,19 +364,25 @@ impl Receiving {
 
     /// Handles the retransmission timeout by requesting the delta again from its cursor. A gap does
     /// not trigger this immediately, because each request draws a whole window of datagrams.
-    pub(super) fn on_gap_due(&mut self, context: &mut Context, patience: Duration) {
+    pub(super) fn on_gap_due(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        patience: Duration,
+    ) {
         let Some(peer) = self.receiver.peer() else {
             return;
         };
-        if context.now >= self.next_ask(patience) {
-            let to = context.table.get(peer.id).and_then(Record::address);
+        if env.now >= self.next_ask(patience) {
+            let to = members.table.get(peer.id).and_then(Record::address);
             if let Some(to) = to {
-                self.ask(context, to, peer, Vec::new());
+                self.ask(env, effects, to, peer, Vec::new());
             }
             self.asked_again = self.asked_again.saturating_add(1);
-            self.heard_at = context.now;
+            self.heard_at = env.now;
         }
-        self.watch(context, patience);
+        self.watch(effects, patience);
     }
 
     /// Requests a stalled delta again. `enough` is the number of unanswered requests that the
@@ -364,38 +390,44 @@ impl Receiving {
     /// - its sender is gone,
     /// - more than `enough` requests have gone unanswered, or
     /// - it takes far too long.
-    pub(super) fn resume_stalled(&mut self, context: &mut Context, enough: Option<u32>) {
+    pub(super) fn resume_stalled(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        enough: Option<u32>,
+    ) {
         let Some(peer) = self.receiver.peer() else {
             // Drop leftover chunks of deltas that have ended or never started.
             self.ahead = Vec::new();
             return;
         };
-        let age = context.now.saturating_since(self.began);
-        let intervals = nanos(age).div_euclid(nanos(context.config.interval).max(1));
+        let age = env.now.saturating_since(self.began);
+        let intervals = nanos(age).div_euclid(nanos(env.config.interval).max(1));
         let intervals = usize::try_from(intervals).unwrap_or(usize::MAX);
         let is_slow =
             self.receiver.bytes() < intervals.saturating_mul(MIN_DELTA_BYTES_PER_INTERVAL);
-        if age > context.intervals(MAX_SLOW_DELTA_INTERVALS) && is_slow {
+        if age > env.intervals(MAX_SLOW_DELTA_INTERVALS) && is_slow {
             return self.receiver.discard();
         }
-        let halted: Duration = context.now.saturating_since(self.progress);
-        if halted < part(context.config.interval, 2) {
+        let halted: Duration = env.now.saturating_since(self.progress);
+        if halted < part(env.config.interval, 2) {
             return;
         }
         self.tries = self.tries.saturating_add(1);
         let enough = enough.unwrap_or(u32::MAX);
         let lives = |record: &&Record| record.condition == MemberState::Live;
-        let record = context.table.get(peer.id).filter(lives);
+        let record = members.table.get(peer.id).filter(lives);
         match record.and_then(Record::address) {
-            Some(to) if self.tries <= enough => self.ask(context, to, peer, Vec::new()),
+            Some(to) if self.tries <= enough => self.ask(env, effects, to, peer, Vec::new()),
             _ => self.receiver.discard(),
         }
     }
 }
 
 /// Counts the writes that the map has merged since its count was `before`.
-fn count_merged(context: &mut Context, map: &Map, before: u64) {
+fn count_merged(effects: &mut Effects, map: &Map, before: u64) {
     debug_assert!(before <= map.merged(), "the count only rises");
-    let applied = &mut context.metrics.entries_applied;
+    let applied = &mut effects.metrics.entries_applied;
     *applied = applied.saturating_add(map.merged().saturating_sub(before));
 }

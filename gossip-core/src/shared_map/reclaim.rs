@@ -8,7 +8,8 @@ use super::clock_quorum::ClockQuorum;
 use super::limits::max_map;
 use super::replica::{Map, OwnLog};
 use super::upkeep::keep_own_log_open;
-use crate::context::Context;
+use crate::clock_skew::ClockSkew;
+use crate::context::{Effects, Env, Members};
 use crate::rng;
 use crate::time::Instant;
 
@@ -48,21 +49,28 @@ impl Reclaim {
     }
 
     /// Hides the values that have expired, and starts this round's work.
-    pub(super) fn on_round(&mut self, context: &mut Context, map: &mut Map) {
-        let now = context.expiry_time();
+    pub(super) fn on_round(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        map: &mut Map,
+    ) {
+        let now = clocks.expiry_time(env, members);
         map.tick(now);
         self.retry_at_bytes = 0;
-        let cluster_size = (context.table.live_len()).saturating_add(context.table.down_len());
+        let cluster_size = (members.table.live_len()).saturating_add(members.table.down_len());
         self.peak_members = self.peak_members.max(cluster_size);
         if map.expired_bytes() > 0 {
             let majority = self.peak_members.div_euclid(2).saturating_add(1);
-            self.quorum.on_round(context, now, majority);
+            self.quorum.on_round(env, members, now, majority);
         } else {
             self.quorum = ClockQuorum::default();
         }
-        self.draw_superseding(context, map);
-        self.step(context, map);
-        self.needs_clocks = map.expired_bytes() > 0 && map.bytes() > max_map(context);
+        self.draw_superseding(members, effects, map);
+        self.step(env, effects, map);
+        self.needs_clocks = map.expired_bytes() > 0 && map.bytes() > max_map(env);
     }
 
     /// Whether the node should exchange with random peers. An idle cluster exchanges clocks only
@@ -74,14 +82,14 @@ impl Reclaim {
     /// Decides whether this node supersedes the tombstones that hide values. One node is enough,
     /// and its write reaches the others within a round, so the probability starts at one in the
     /// number of members and grows until it is certain (M15).
-    fn draw_superseding(&mut self, context: &mut Context, map: &Map) {
+    fn draw_superseding(&mut self, members: &Members, effects: &mut Effects, map: &Map) {
         if !map.has_hidden_values() {
             self.hidden_rounds = 0;
             return;
         }
         let odds = SUPERSEDE_GROWTH.saturating_pow(self.hidden_rounds);
         self.hidden_rounds = self.hidden_rounds.saturating_add(1);
-        if rng::chance(&mut context.rng, odds, context.table.live_len().max(1)) {
+        if rng::chance(&mut effects.rng, odds, members.table.live_len().max(1)) {
             (self.hidden_rounds, self.is_superseding) = (0, true);
         }
     }
@@ -92,27 +100,27 @@ impl Reclaim {
     }
 
     /// Does one step of the work that is due.
-    pub(super) fn step(&mut self, context: &mut Context, map: &mut Map) {
-        let uptime = self.uptime(context);
+    pub(super) fn step(&mut self, env: &Env, effects: &mut Effects, map: &mut Map) {
+        let uptime = self.uptime(env);
         self.has_work = false;
         if map.logs() == 0 || map.is_busy() {
             return;
         }
         if self.is_superseding {
-            keep_own_log_open(context, map, OwnLog::Sound);
+            keep_own_log_open(env, effects, map, OwnLog::Sound);
             map.supersede_hiders();
             self.is_superseding = map.has_hidden_values() && !map.is_outdated();
         }
         let is_sweeping = map.sweep(uptime);
-        let is_collecting = map.collect(context.config.gc_grace);
+        let is_collecting = map.collect(env.config.gc_grace);
         self.has_work = self.is_superseding || is_sweeping || is_collecting;
-        self.enforce_limit(context, map);
+        self.enforce_limit(env, map);
     }
 
     /// Frees expired values and tombstones early while the map exceeds `max_map`. A peer that has
     /// missed a collected tombstone is sent the live set instead.
-    pub(super) fn enforce_limit(&mut self, context: &Context, map: &mut Map) {
-        let max = max_map(context);
+    pub(super) fn enforce_limit(&mut self, env: &Env, map: &mut Map) {
+        let max = max_map(env);
         if map.bytes() <= max || map.bytes() < self.retry_at_bytes || map.is_busy() {
             return;
         }
@@ -130,8 +138,8 @@ impl Reclaim {
         self.has_work |= freed > 0 && map.bytes() > max;
     }
 
-    fn uptime(&mut self, context: &Context) -> Duration {
-        let started = self.started.get_or_insert(context.now);
-        context.now.saturating_since(*started)
+    fn uptime(&mut self, env: &Env) -> Duration {
+        let started = self.started.get_or_insert(env.now);
+        env.now.saturating_since(*started)
     }
 }

@@ -7,7 +7,9 @@ use alloc::vec::Vec;
 use smallvec::SmallVec;
 
 use super::replica::{Map, Origin, RecentRuns, VectorItem, Wanted};
-use crate::context::{Context, MapOutgoing, Outgoing, Receiver, SharedRun, Timer, add, count};
+use crate::context::{
+    Effects, Env, MapOutgoing, Members, Outgoing, Receiver, SharedRun, Timer, add, count,
+};
 use crate::dissemination::asking::{
     ADVERTISED_NEWEST, ADVERTISED_ROTATING, Asking, GRACE, MESSAGES, TRIES, any_other, earliest,
     whom,
@@ -66,20 +68,27 @@ struct PendingMapRepair {
 
 impl Repair {
     /// Schedules a request for an origin's missing versions, which `shown_by` has revealed.
-    pub(super) fn note_missing(&mut self, context: &mut Context, origin: Origin, shown_by: NodeId) {
-        let next = context.now.saturating_add(GRACE);
+    pub(super) fn note_missing(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        origin: Origin,
+        shown_by: NodeId,
+    ) {
+        let next = env.now.saturating_add(GRACE);
         self.asked.entry(origin).or_insert(PendingMapRepair {
             shown_by,
             tries: 0,
             next,
         });
-        context.timers.advance(Timer::Repair, next);
+        effects.timers.advance(Timer::Repair, next);
     }
 
     /// Handles a frontier that a peer has advertised.
     pub(super) fn note_told(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        effects: &mut Effects,
         map: &Map,
         told: VectorItem,
         by: NodeId,
@@ -87,7 +96,7 @@ impl Repair {
         if let VectorItem::Frontier(origin, upto) = told
             && self.runs.note_told(map, origin, upto)
         {
-            self.note_missing(context, origin, by);
+            self.note_missing(env, effects, origin, by);
         }
     }
 
@@ -133,15 +142,21 @@ impl Repair {
 
     /// Sends the repair requests that are due. Returns a node to request a delta from, if the
     /// versions that it revealed could not be repaired.
-    pub(super) fn on_due(&mut self, context: &mut Context, map: &Map) -> Option<NodeId> {
-        let now = context.now;
+    pub(super) fn on_due(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        map: &Map,
+    ) -> Option<NodeId> {
+        let now = env.now;
         let missing = self.runs.missing(map);
         // `missing` is sorted by origin.
         self.asked.retain(|origin, _| {
             let at = missing.binary_search_by_key(origin, |wanted| wanted.origin);
             at.is_ok()
         });
-        let other = any_other(context);
+        let other = any_other(env, members, effects);
         let mut given_up = None;
         let mut requests: BTreeMap<NodeId, Vec<Wanted>> = BTreeMap::new();
         for wanted in missing.chunk_by(|one, other| one.origin == other.origin) {
@@ -156,8 +171,8 @@ impl Repair {
             if asked.next > now {
                 continue;
             }
-            let to = whom(context, asked.tries, asked.shown_by, origin.id, other);
-            asked.next = self.asking.next(context, asked.tries);
+            let to = whom(env, members, asked.tries, asked.shown_by, origin.id, other);
+            asked.next = self.asking.next(env, asked.tries);
             asked.tries = asked.tries.saturating_add(1);
             if asked.tries >= REPAIR_ATTEMPTS_BEFORE_DELTA && asked.tries.is_multiple_of(TRIES) {
                 given_up = Some(asked.shown_by);
@@ -170,32 +185,33 @@ impl Repair {
             let room = MAX_WANTED_RANGES.saturating_sub(request.len());
             request.extend(wanted.iter().take(room));
         }
-        self.send(context, requests);
+        self.send(env, effects, requests);
         let next = self.asked.values().map(|asked| asked.next).min();
         let next = next.map(|next| next.max(earliest(now)));
-        context.timers.set(Timer::Repair, next);
+        effects.timers.set(Timer::Repair, next);
         given_up
     }
 
-    fn send(&mut self, context: &mut Context, requests: BTreeMap<NodeId, Vec<Wanted>>) {
+    fn send(&mut self, env: &Env, effects: &mut Effects, requests: BTreeMap<NodeId, Vec<Wanted>>) {
         for (to, wanted) in requests.into_iter().take(MESSAGES) {
-            self.asking.note_asked(context, to);
-            add(&mut context.metrics.map_repairs_asked, wanted.len());
+            self.asking.note_asked(env, to);
+            add(&mut effects.metrics.map_repairs_asked, wanted.len());
             let to = Receiver::Member(to);
-            context.send(Outgoing::Map(MapOutgoing::Want { to, wanted }));
+            effects.send(Outgoing::Map(MapOutgoing::Want { to, wanted }));
         }
     }
 
     /// Answers a peer's repair request.
     pub(super) fn on_want(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        effects: &mut Effects,
         to: Receiver,
         wanted: impl Iterator<Item = Wanted>,
     ) {
-        self.asking.note_missed(context);
-        if self.send_runs(context, to, wanted, MAX_REPAIR_RESPONSE_BYTES) {
-            count(&mut context.metrics.map_repairs_answered);
+        self.asking.note_missed(env);
+        if self.send_runs(effects, to, wanted, MAX_REPAIR_RESPONSE_BYTES) {
+            count(&mut effects.metrics.map_repairs_answered);
         }
     }
 
@@ -203,21 +219,21 @@ impl Repair {
     /// them. Returns whether it sent any.
     pub(super) fn give(
         &self,
-        context: &mut Context,
+        effects: &mut Effects,
         map: &Map,
         to: Receiver,
         lacking: &[Wanted],
         bytes: usize,
     ) -> bool {
         lacking.iter().all(|wanted| self.runs.cover(map, *wanted))
-            && self.send_runs(context, to, lacking.iter().copied(), bytes)
+            && self.send_runs(effects, to, lacking.iter().copied(), bytes)
     }
 
     /// Sends up to `limit` bytes of the batches that overlap these ranges. Returns whether there
     /// were any.
     fn send_runs(
         &self,
-        context: &mut Context,
+        effects: &mut Effects,
         to: Receiver,
         wanted: impl Iterator<Item = Wanted>,
         limit: usize,
@@ -236,16 +252,16 @@ impl Repair {
         if has_any {
             // The encoder pops from the end.
             runs.reverse();
-            context.send(Outgoing::Map(MapOutgoing::Runs { to, runs }));
+            effects.send(Outgoing::Map(MapOutgoing::Runs { to, runs }));
         }
         has_any
     }
 
     /// Postpones an origin's next request while a response is making progress on it. On a slow
     /// link, a response takes longer than an RTT.
-    pub(super) fn on_response_progress(&mut self, context: &Context, origin: Origin) {
+    pub(super) fn on_response_progress(&mut self, env: &Env, origin: Origin) {
         if let Some(asked) = self.asked.get_mut(&origin).filter(|asked| asked.tries > 0) {
-            let next = self.asking.next(context, asked.tries);
+            let next = self.asking.next(env, asked.tries);
             asked.next = asked.next.max(next);
         }
     }
@@ -286,10 +302,10 @@ mod tests {
             ids.collect()
         };
         assert_eq!(told(&mut repair, at(0)), [12, 11]);
-        repair.asking.note_missed(&context);
+        repair.asking.note_missed(&context.env);
         assert_eq!(told(&mut repair, at(1)), [12, 11, 10, 9, 1, 2]);
         assert_eq!(told(&mut repair, at(2)), [12, 11, 10, 9, 3, 4]);
-        context.now = context.in_intervals(3);
-        assert_eq!(told(&mut repair, context.now), [12, 11]);
+        context.env.now = context.env.in_intervals(3);
+        assert_eq!(told(&mut repair, context.env.now), [12, 11]);
     }
 }

@@ -5,7 +5,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::replica::{DeltaSender, Map, Origin, ReplicaSummary, VectorItem};
-use crate::context::{Context, MapOutgoing, Outgoing, Receiver};
+use crate::context::{Effects, MapOutgoing, Outgoing, Receiver};
 use crate::time::{Instant, part};
 use crate::wire::datagram::Encoder;
 use crate::wire::message::{Item, MapSummary, Sender};
@@ -153,12 +153,12 @@ impl Sending {
     }
 
     /// Sends the postponed responses whose sessions no longer have to wait.
-    pub(super) fn resume(&mut self, context: &mut Context, map: &Map) {
+    pub(super) fn resume(&mut self, effects: &mut Effects, map: &Map) {
         self.postponed.retain(|answer| {
             let Postponed { to, session, left } = *answer;
             let waits = self.sessions.must_wait(map, session);
             if !waits {
-                context.send(Outgoing::Map(MapOutgoing::Chunks { to, session, left }));
+                effects.send(Outgoing::Map(MapOutgoing::Chunks { to, session, left }));
             }
             waits
         });

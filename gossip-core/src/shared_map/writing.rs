@@ -6,7 +6,7 @@ use super::machine::SharedMap;
 use super::pushing::PRIMARY_TREE;
 use super::replica::{ChunkEnd, write_pull, write_wanted};
 use super::sending::Postponed;
-use crate::context::{Context, MapOutgoing, SharedRun};
+use crate::context::{Env, MapOutgoing, SharedRun};
 use crate::membership::segment::Segment;
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::message::{Item, Message, PushHead};
@@ -15,11 +15,11 @@ impl SharedMap {
     /// Encodes one datagram of a message. Returns its length and the remainder of the message.
     pub(crate) fn write_message(
         &mut self,
-        context: &Context,
+        env: &Env,
         message: MapOutgoing,
         space: Space<'_>,
     ) -> Option<(usize, Option<MapOutgoing>)> {
-        let sender = context.sender();
+        let sender = env.sender();
         match message {
             MapOutgoing::Chunks { to, session, left } => {
                 let (head, room) = Encoder::split(space, sender, Message::MapChunk)?;
@@ -77,7 +77,7 @@ impl SharedMap {
                 let more = left.iter().skip(1).take_while(|run| fits(run)).count();
                 let written = more.saturating_add(1);
                 let (now, _) = left.split_at(written);
-                for told in self.repair.tell(context.now, now) {
+                for told in self.repair.tell(env.now, now) {
                     encoder.item(&Item::MapTold(told));
                 }
                 let rest = MapOutgoing::Push {

@@ -1,11 +1,10 @@
 //! Parses the tables of `docs/ENCODING.md` and updates its generated blocks.
 
 use std::collections::BTreeMap;
-use std::format;
 use std::path::{Path, PathBuf};
 use std::string::{String, ToString};
 use std::vec::Vec;
-use std::{env, fs};
+use std::{env, format, fs};
 
 use serde_json::Value;
 

@@ -237,14 +237,14 @@ fn logs_are_merged_as_the_vectors_say() {
     let cases = cases.into_iter().map(|(what, deltas)| {
         let (mut context, mut sync) = (context(|_| ()), AntiEntropy::default());
         let steps = deltas.iter().map(|delta| {
-            let is_news = (delta.generation, delta.frontier) > context.known(node);
+            let is_news = (delta.generation, delta.frontier) > context.members.known(node);
             let mut room = MemoryBudget::of(1400);
             let taken = if is_news {
-                sync.accept(&mut context, delta, Sent::Alone, false, &mut room).0
+                sync.accept(&context.env, &mut context.members, &mut context.effects, delta, Sent::Alone, false, &mut room).0
             } else {
                 DeltaOutcome::Done
             };
-            let known = context.table.get(node).map(|record| {
+            let known = context.members.table.get(node).map(|record| {
                 let log = &record.log;
                 let entries = log.entries().map(|entry| says(entry.key, entry.value));
                 let entries: Vec<Value> = entries.collect();

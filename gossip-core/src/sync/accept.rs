@@ -3,7 +3,7 @@
 use super::apply::{MemberChange, apply};
 use super::staging::{Acceptance, Sent};
 use super::{AntiEntropy, DeltaOutcome, MemoryBudget, held};
-use crate::context::{Context, count};
+use crate::context::{Effects, Env, Members, count};
 use crate::identity::{Name, NodeId};
 use crate::membership::places::Account;
 use crate::state::attribute::{
@@ -23,25 +23,29 @@ impl AntiEntropy {
     /// `is_pruned` is whether it describes a member at or before the prune time.
     pub(crate) fn accept(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
         delta: &Delta<'_>,
         sent: Sent,
         is_pruned: bool,
         room: &mut MemoryBudget,
     ) -> (DeltaOutcome, Option<MemberChange>) {
         let nothing = (DeltaOutcome::Done, None);
-        let (generation, frontier) = context.known(delta.origin);
+        let (generation, frontier) = members.known(delta.origin);
         debug_assert!((delta.generation, delta.frontier) > (generation, frontier));
-        debug_assert_ne!(delta.origin, context.own, "only this node writes its log");
+        debug_assert_ne!(delta.origin, env.own_id, "only this node writes its log");
         debug_assert!(delta.is_consistent(), "decoding has checked it");
         if delta.generation > generation
-            && let Err(refused) = context.clock.observe(context.now, delta.generation.stamp())
+            && let Err(refused) = effects
+                .hlc
+                .observe(&env.clock, env.now, delta.generation.stamp())
         {
             let address = last_address(delta.entries);
-            context.refuse_skew(delta.origin, address, refused.ahead);
+            effects.reject_stamp(env, members, delta.origin, address, refused.ahead);
             return nothing;
         }
-        if self.relocations.holds_back(context, delta) {
+        if self.relocations.holds_back(env, members, effects, delta) {
             return nothing;
         }
         let is_unknown = frontier == 0;
@@ -49,27 +53,27 @@ impl AntiEntropy {
             return nothing;
         }
         // The member's capacity pool is certain only once the delta is complete.
-        if !has_capacity_for(context, delta.origin, Account::Living)
-            && !has_capacity_for(context, delta.origin, Account::Gone)
+        if !has_capacity_for(env, members, delta.origin, Account::Living)
+            && !has_capacity_for(env, members, delta.origin, Account::Gone)
         {
-            refuse(context, delta.origin, delta.entries, Account::Living);
+            refuse(env, effects, delta.origin, delta.entries, Account::Living);
             return nothing;
         }
         let newcomer = if is_unknown { NEW_MEMBER_BYTES } else { 0 };
         if !room.take(votes_in(delta.entries).saturating_add(newcomer)) {
-            count(&mut context.metrics.refused_members);
+            count(&mut effects.metrics.refused_members);
             return (DeltaOutcome::Full, None);
         }
-        let held = held(&context.table, delta.origin);
-        let most = max_log_bytes(context.config.max_state);
+        let held = held(&members.table, delta.origin);
+        let most = max_log_bytes(env.config.max_state);
         match self.staging.accept(held, delta, sent, most) {
             Acceptance::Whole(claim) => (
                 DeltaOutcome::Done,
-                place_and_apply(context, delta.origin, &claim, most),
+                place_and_apply(env, members, effects, delta.origin, &claim, most),
             ),
             Acceptance::Completed(staged) => (
                 DeltaOutcome::Done,
-                place_and_apply(context, delta.origin, &staged.claim(), most),
+                place_and_apply(env, members, effects, delta.origin, &staged.claim(), most),
             ),
             Acceptance::Stale => nothing,
             // A node that is far behind expects duplicates from several peers (T8).
@@ -78,7 +82,7 @@ impl AntiEntropy {
             Acceptance::Kept if sent == Sent::InParts => (DeltaOutcome::Waits, None),
             Acceptance::Kept | Acceptance::Gap => (DeltaOutcome::Lacks, None),
             Acceptance::TooLarge => {
-                count(&mut context.metrics.refused_state);
+                count(&mut effects.metrics.refused_state);
                 self.staging.discard(delta.origin);
                 nothing
             }
@@ -89,20 +93,22 @@ impl AntiEntropy {
 /// Applies a complete delta if the table has capacity for the member and the log stays within
 /// `most` bytes.
 fn place_and_apply(
-    context: &mut Context,
+    env: &Env,
+    members: &mut Members,
+    effects: &mut Effects,
     id: NodeId,
     claim: &Claim<'_>,
     most: usize,
 ) -> Option<MemberChange> {
     let account = Account::from_entries(claim.run, claim.after == 0);
-    if !has_capacity_for(context, id, account) {
-        refuse(context, id, claim.run, account);
+    if !has_capacity_for(env, members, id, account) {
+        refuse(env, effects, id, claim.run, account);
         None
-    } else if outgrows(held(&context.table, id), claim, most) {
-        count(&mut context.metrics.refused_state);
+    } else if outgrows(held(&members.table, id), claim, most) {
+        count(&mut effects.metrics.refused_state);
         None
     } else {
-        apply(context, id, claim)
+        apply(env, members, effects, id, claim)
     }
 }
 
@@ -119,21 +125,19 @@ fn outgrows(held: Option<&Log>, claim: &Claim<'_>, most: usize) -> bool {
 }
 
 /// Whether the table has capacity for a member.
-pub(crate) fn has_capacity_for(context: &Context, id: NodeId, account: Account) -> bool {
-    let held = context.table.condition(id);
-    context
-        .table
-        .has_capacity_for(&context.config, held, account)
+pub(crate) fn has_capacity_for(env: &Env, members: &Members, id: NodeId, account: Account) -> bool {
+    let held = members.table.condition(id);
+    members.table.has_capacity_for(&env.config, held, account)
 }
 
 /// Counts a member that was rejected for lack of capacity, and reports it if it is live.
-fn refuse(context: &mut Context, id: NodeId, entries: &[u8], account: Account) {
-    count(&mut context.metrics.refused_members);
+fn refuse(env: &Env, effects: &mut Effects, id: NodeId, entries: &[u8], account: Account) {
+    count(&mut effects.metrics.refused_members);
     if account == Account::Living {
         let name = Entries::new(entries).find(|entry| entry.key == NAME);
         let name = name.and_then(|entry| core::str::from_utf8(entry.value?).ok());
         let name = name.and_then(|name| Name::new(name).ok());
-        context.emit_table_full(id, name.unwrap_or_else(Name::placeholder));
+        effects.emit_table_full(env, id, name.unwrap_or_else(Name::placeholder));
     }
 }
 
@@ -148,7 +152,7 @@ fn votes_in(run: &[u8]) -> usize {
 pub(super) mod tests {
     use super::super::leg::CatchUpProgress;
     use super::*;
-    use crate::context::testing::{WALL, address, context, generation, log_of};
+    use crate::context::testing::{Context, WALL, address, context, generation, log_of};
     use crate::event::Event;
     use crate::hlc::Stamp;
     use crate::identity::Generation;
@@ -182,7 +186,15 @@ pub(super) mod tests {
         sent: Sent,
     ) -> (DeltaOutcome, bool) {
         let mut room = MemoryBudget::of(1400);
-        let (taken, change) = sync.accept(context, delta, sent, false, &mut room);
+        let (taken, change) = sync.accept(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            delta,
+            sent,
+            false,
+            &mut room,
+        );
         (taken, change.is_some())
     }
 
@@ -196,11 +208,22 @@ pub(super) mod tests {
         let (mut sync, log) = (AntiEntropy::default(), member());
         let mut room = MemoryBudget::of(1400);
         let all = delta(&log, 0, 2);
-        let (taken, change) = sync.accept(&mut context, &all, Sent::Alone, false, &mut room);
+        let (taken, change) = sync.accept(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            &all,
+            Sent::Alone,
+            false,
+            &mut room,
+        );
         assert_eq!(taken, DeltaOutcome::Done);
         assert!(change.unwrap().is_new);
-        assert_eq!(context.known(ID), (generation(), 2));
-        assert_eq!(context.table.get(ID).unwrap().condition, MemberState::Live);
+        assert_eq!(context.members.known(ID), (generation(), 2));
+        assert_eq!(
+            context.members.table.get(ID).unwrap().condition,
+            MemberState::Live
+        );
     }
 
     #[test]
@@ -221,9 +244,12 @@ pub(super) mod tests {
         let mut other = crate::context::testing::context(|_| ());
         let alone = accept(&mut other, &mut sync, &first, Sent::Alone);
         assert_eq!(alone, (DeltaOutcome::Lacks, false));
-        assert_eq!(sync.resume(&other, ID).map(|begun| begun.upto), Some(1));
+        assert_eq!(
+            sync.resume(&other.members, ID).map(|begun| begun.upto),
+            Some(1)
+        );
         sync.discard(ID);
-        assert_eq!(sync.resume(&other, ID), None);
+        assert_eq!(sync.resume(&other.members, ID), None);
     }
 
     #[test]
@@ -234,7 +260,13 @@ pub(super) mod tests {
             if is_behind {
                 let progress = CatchUpProgress::LeavesMore;
                 context.learn(8);
-                sync.catch_up.on_leg(&mut context, address(9), progress);
+                sync.catch_up.on_leg(
+                    &context.env,
+                    &context.members,
+                    &mut context.effects,
+                    address(9),
+                    progress,
+                );
             }
             assert_eq!(sync.is_behind(), is_behind);
             let part = delta(&log, 1, 2);
@@ -262,8 +294,8 @@ pub(super) mod tests {
         let all = delta(&log, 0, 2);
         let taken = accept(&mut context, &mut sync, &all, Sent::Alone);
         assert_eq!(taken, (DeltaOutcome::Done, false));
-        assert_eq!(context.metrics.refused_skew, 1);
-        let told = context.drain_events().next();
+        assert_eq!(context.effects.metrics.refused_skew, 1);
+        let told = context.effects.drain_events().next();
         assert!(matches!(told, Some(Event::ClockSkew { id: ID, .. })));
     }
 
@@ -274,12 +306,20 @@ pub(super) mod tests {
         let log = member();
         let all = delta(&log, 0, 2);
         let mut room = MemoryBudget::of(1400);
-        let (_, change) = sync.accept(&mut context, &all, Sent::Alone, true, &mut room);
+        let (_, change) = sync.accept(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            &all,
+            Sent::Alone,
+            true,
+            &mut room,
+        );
         assert!(change.is_none(), "it was pruned");
         context.learn(2);
         let refused = accept(&mut context, &mut sync, &all, Sent::Alone);
         assert_eq!(refused, (DeltaOutcome::Done, false));
-        assert_eq!(context.metrics.refused_members, 1);
+        assert_eq!(context.effects.metrics.refused_members, 1);
         let known = log_of(generation(), 2, Declared::Leaving);
         let mut news = known.clone();
         news.write(0, b"a", None);
@@ -302,7 +342,15 @@ pub(super) mod tests {
                 origin: NodeId::from_u64(n),
                 ..delta(&log, 0, 2)
             };
-            let (taken, change) = sync.accept(&mut context, &all, Sent::Alone, false, &mut room);
+            let (taken, change) = sync.accept(
+                &context.env,
+                &mut context.members,
+                &mut context.effects,
+                &all,
+                Sent::Alone,
+                false,
+                &mut room,
+            );
             assert_eq!(taken == DeltaOutcome::Full, change.is_none());
             brought += usize::from(change.is_some());
         }
@@ -327,7 +375,7 @@ pub(super) mod tests {
             Sent::Alone,
         );
         assert_eq!(all, (DeltaOutcome::Done, false));
-        assert_eq!(context.metrics.refused_state, 1);
-        assert_eq!(sync.resume(&context, ID), None);
+        assert_eq!(context.effects.metrics.refused_state, 1);
+        assert_eq!(sync.resume(&context.members, ID), None);
     }
 }

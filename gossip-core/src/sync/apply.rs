@@ -9,7 +9,7 @@ use core::net::SocketAddr;
 use smallvec::SmallVec;
 
 use crate::command::{Key, Value};
-use crate::context::{Context, add};
+use crate::context::{Effects, Env, Members, add};
 use crate::event::Event;
 use crate::identity::{Generation, Name, NodeId};
 use crate::membership::observers::is_near;
@@ -48,23 +48,29 @@ pub(crate) enum Attributes {
 }
 
 /// Applies a complete delta about another member to the table.
-pub(super) fn apply(context: &mut Context, id: NodeId, claim: &Claim<'_>) -> Option<MemberChange> {
-    debug_assert_ne!(id, context.own, "only this node writes its log");
-    let now = context.now;
-    let held = context.table.get(id);
+pub(super) fn apply(
+    env: &Env,
+    members: &mut Members,
+    effects: &mut Effects,
+    id: NodeId,
+    claim: &Claim<'_>,
+) -> Option<MemberChange> {
+    debug_assert_ne!(id, env.own_id, "only this node writes its log");
+    let now = env.now;
+    let held = members.table.get(id);
     let old = held.map_or_else(|| Log::new(Generation::ZERO), |record| record.log.clone());
     let was = held.map_or(MemberState::Live, |record| record.condition);
     let name = held.map_or_else(Name::placeholder, Record::display_name);
     let down = held.filter(|record| record.condition == MemberState::Down);
     let down_at = down.and_then(Record::address);
-    context.table.apply(id, now, claim);
-    if let Some(record) = context.table.get_mut(id) {
+    members.table.apply(id, now, claim);
+    if let Some(record) = members.table.get_mut(id) {
         record.served = 0;
     }
-    context.recent_changes.note(id, now);
-    count_entries(context, claim, &old);
+    members.recent_changes.note(id, now);
+    count_entries(effects, claim, &old);
 
-    let Some(record) = context.table.get(id) else {
+    let Some(record) = members.table.get(id) else {
         debug_assert!(false, "the table has taken over the claim");
         return None;
     };
@@ -83,14 +89,14 @@ pub(super) fn apply(context: &mut Context, id: NodeId, claim: &Claim<'_>) -> Opt
     let moved = old.get(ADDRESS) != new.get(ADDRESS);
     let votes = new.get(VOTES).unwrap_or_default().to_vec();
 
-    let changed = context.table.set_state(id, now, condition);
-    let k = usize::from(context.config.neighbours);
-    context.stale.neighbours |=
-        changed || (is_new || moved) && is_near(&context.table, context.own, id, k);
-    context.stale.verdicts |= changed;
+    let changed = members.table.set_state(id, now, condition);
+    let k = usize::from(env.config.neighbours);
+    effects.stale.neighbours |=
+        changed || (is_new || moved) && is_near(&members.table, env.own_id, id, k);
+    effects.stale.verdicts |= changed;
     let is_removed_now = changed && is_removed && !is_new;
     if is_removed_now {
-        context.tell(Event::MemberRemoved { id, name });
+        effects.emit(Event::MemberRemoved { id, name });
     }
     Some(MemberChange {
         id,
@@ -105,11 +111,11 @@ pub(super) fn apply(context: &mut Context, id: NodeId, claim: &Claim<'_>) -> Opt
 }
 
 /// Counts the entries of a complete delta that the old log did not hold.
-fn count_entries(context: &mut Context, claim: &Claim<'_>, old: &Log) {
+fn count_entries(effects: &mut Effects, claim: &Claim<'_>, old: &Log) {
     let after = if claim.after == 0 { 0 } else { old.frontier() };
     let entries = Entries::new(claim.run).after(after);
     let n = Entries::new(entries).count();
-    add(&mut context.metrics.entries_applied, n);
+    add(&mut effects.metrics.entries_applied, n);
 }
 
 /// The condition of a member whose log is not a member tombstone.
@@ -127,17 +133,19 @@ fn condition_of(record: &Record, was: MemberState, restarted: bool) -> MemberSta
 /// Emits `MemberLeft` if a reported member has left, and records a restart. `told` is the
 /// generation under which the member was reported as up.
 pub(crate) fn emit_status(
-    context: &mut Context,
+    env: &Env,
+    members: &mut Members,
+    effects: &mut Effects,
     change: &MemberChange,
     told: Generation,
 ) -> Attributes {
-    let (id, now) = (change.id, context.now);
+    let (id, now) = (change.id, env.now);
     let before = change
         .old
         .get(STATUS)
         .map(Declared::decode)
         .filter(|_| change.was != MemberState::Removed);
-    let Some(record) = context.table.get_mut(id) else {
+    let Some(record) = members.table.get_mut(id) else {
         debug_assert!(false, "a member that has changed is in the table");
         return Attributes::HeldBack;
     };
@@ -162,17 +170,17 @@ pub(crate) fn emit_status(
             name: record.display_name(),
             generation: told,
         };
-        context.tell(event);
+        effects.emit(event);
     }
     Attributes::Told
 }
 
 /// Emits an event for each attribute of a member that differs from the log `old`.
-pub(crate) fn emit_attributes(context: &mut Context, id: NodeId, old: &Log) {
-    let record = context.table.get(id);
+pub(crate) fn emit_attributes(members: &Members, effects: &mut Effects, id: NodeId, old: &Log) {
+    let record = members.table.get(id);
     let changes = record.map(|record| changes(old, &record.log));
     for (key, value) in changes.into_iter().flatten() {
-        context.tell(Event::AttributeChanged { id, key, value });
+        effects.emit(Event::AttributeChanged { id, key, value });
     }
 }
 
@@ -215,7 +223,7 @@ fn changes(old: &Log, new: &Log) -> SmallVec<[(Key, Option<Value>); 2]> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::context::testing::{address, context, generation, log_of};
+    use crate::context::testing::{Context, address, context, generation, log_of};
     use crate::hlc::Stamp;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
@@ -230,16 +238,30 @@ mod tests {
     /// Applies a log and returns the resulting events.
     fn learn(context: &mut Context, number: u16, log: &Log) -> Vec<Event> {
         let id = NodeId::from_u64(u64::from(number));
-        let change = apply(context, id, &log.claim_after(0)).unwrap();
-        if emit_status(context, &change, log.generation()) == Attributes::Told {
-            emit_attributes(context, id, &change.old);
+        let change = apply(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            id,
+            &log.claim_after(0),
+        )
+        .unwrap();
+        if emit_status(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            &change,
+            log.generation(),
+        ) == Attributes::Told
+        {
+            emit_attributes(&context.members, &mut context.effects, id, &change.old);
         }
-        context.drain_events().collect()
+        context.effects.drain_events().collect()
     }
 
     fn record(context: &mut Context, number: u16) -> &mut Record {
         let id = NodeId::from_u64(u64::from(number));
-        context.table.get_mut(id).unwrap()
+        context.members.table.get_mut(id).unwrap()
     }
 
     fn attribute(events: &[Event]) -> Option<&[u8]> {
@@ -336,15 +358,25 @@ mod tests {
     fn a_member_that_is_down_stays_so_whatever_others_tell_of_the_same_generation() {
         let mut context = context(|_| ());
         let id = context.learn(1);
-        let now = context.now;
-        context.table.set_state(id, now, MemberState::Down);
+        let now = context.env.now;
+        context.members.table.set_state(id, now, MemberState::Down);
         let mut log = log_of(generation(), 1, Declared::Up);
         log.write(0, b"role", Some(b"db"));
         learn(&mut context, 1, &log);
-        assert_eq!(context.table.get(id).unwrap().condition, MemberState::Down);
+        assert_eq!(
+            context.members.table.get(id).unwrap().condition,
+            MemberState::Down
+        );
         log.bury(0);
         log.write(0, b"role", None);
-        let change = apply(&mut context, id, &log.claim_after(0)).unwrap();
+        let change = apply(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            id,
+            &log.claim_after(0),
+        )
+        .unwrap();
         assert_eq!(change.address_when_removed, Some(address(1)));
     }
 

@@ -16,7 +16,7 @@ use core::time::Duration;
 use super::filter;
 use super::leg::{CatchUpProgress, MAX_REORDER_DELAY};
 use crate::config::Mode;
-use crate::context::{Context, Receiver, Timer};
+use crate::context::{Effects, Env, Members, Receiver, Timer};
 use crate::membership::peers::sample;
 use crate::membership::{Region, Table};
 use crate::rng::below;
@@ -93,12 +93,14 @@ impl CatchUp {
     /// Handles an incoming exchange step. Returns whether it completed the catch-up.
     pub(super) fn on_leg(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
         from: SocketAddr,
         progress: CatchUpProgress,
     ) -> bool {
         // In push mode, no peer would respond.
-        if progress == CatchUpProgress::GoesOn || context.config.mode == Mode::Push {
+        if progress == CatchUpProgress::GoesOn || env.config.mode == Mode::Push {
             return false;
         }
         let mut parts = self.parts.iter();
@@ -108,17 +110,17 @@ impl CatchUp {
             return false;
         }
         if let Some(part) = &answered {
-            self.on_answer(context.now, part);
+            self.on_answer(env.now, part);
         }
         let region = answered.map_or(Region::ALL, |part| part.region);
         match progress {
-            CatchUpProgress::LeavesMore => self.divide(&context.table, region),
+            CatchUpProgress::LeavesMore => self.divide(&members.table, region),
             CatchUpProgress::BringsMuch if !self.is_behind() => {
-                self.begin(&context.table, Region::ALL)
+                self.begin(&members.table, Region::ALL)
             }
             _ => {}
         }
-        self.ask(context);
+        self.ask(env, members, effects);
         !self.is_behind()
     }
 
@@ -129,19 +131,19 @@ impl CatchUp {
 
     /// Starts another pass because tables still differ; parts of responses may have been lost.
     /// Gives up after [`MAX_FRUITLESS_PASSES`] passes without new data.
-    pub(super) fn go_on(&mut self, context: &mut Context) {
+    pub(super) fn go_on(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.fruitless_passes = self.fruitless_passes.saturating_add(1);
         if self.fruitless_passes <= MAX_FRUITLESS_PASSES {
-            self.begin(&context.table, Region::ALL);
-            self.ask(context);
+            self.begin(&members.table, Region::ALL);
+            self.ask(env, members, effects);
         }
     }
 
     /// Starts a catch-up of the whole id space, unless one is in progress or the mode is push.
-    pub(super) fn begin_anew(&mut self, context: &mut Context) {
-        if !self.is_behind() && context.config.mode != Mode::Push {
+    pub(super) fn begin_anew(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        if !self.is_behind() && env.config.mode != Mode::Push {
             self.fruitless_passes = 0;
-            self.go_on(context);
+            self.go_on(env, members, effects);
         }
     }
 
@@ -173,9 +175,10 @@ impl CatchUp {
 
     /// Expires overdue exchanges and starts as many new ones as allowed. Also called when the timer
     /// fires.
-    pub(super) fn ask(&mut self, context: &mut Context) {
-        self.give_up_late(context.now);
-        while self.under_way() < MAX_CATCH_UP_EXCHANGES && self.ask_another(context) {}
+    pub(super) fn ask(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        self.give_up_late(env.now);
+        while self.under_way() < MAX_CATCH_UP_EXCHANGES && self.ask_another(env, members, effects) {
+        }
         let asked = self.parts.iter().filter_map(|part| part.asked);
         let first = asked.map(|(_, since)| since).min();
         if first.is_none() {
@@ -183,7 +186,7 @@ impl CatchUp {
             self.parts = Vec::new();
         }
         let due = first.map(|since| since.saturating_add(self.patience()));
-        context.timers.set(Timer::CatchUp, due);
+        effects.timers.set(Timer::CatchUp, due);
     }
 
     /// Abandons the exchanges that have timed out, and backs off.
@@ -214,39 +217,44 @@ impl CatchUp {
 
     /// Requests an unassigned region from an unused peer. Returns false if there is no such region
     /// or peer.
-    fn ask_another(&mut self, context: &mut Context) -> bool {
+    fn ask_another(&mut self, env: &Env, members: &Members, effects: &mut Effects) -> bool {
         let Some(at) = self.parts.iter().position(|part| part.asked.is_none()) else {
             return false;
         };
-        let Some((address, to)) = self.choose(context) else {
+        let Some((address, to)) = self.choose(env, members, effects) else {
             return false;
         };
         if let Some(part) = self.parts.get_mut(at) {
-            part.asked = Some((address, context.now));
+            part.asked = Some((address, env.now));
         }
-        context.begin_exchange_at(to);
+        effects.begin_exchange_at(to);
         true
     }
 
     /// Selects an unused peer: preferably a member that is up, otherwise any live member, or a
     /// seed. One that has just recovered comes first, since it knows the other side of a partition.
-    fn choose(&self, context: &mut Context) -> Option<(SocketAddr, Receiver)> {
+    fn choose(
+        &self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) -> Option<(SocketAddr, Receiver)> {
         let is_free =
             |address: SocketAddr| !self.parts.iter().any(|part| part.is_asked_of(address));
-        let live = context.table.home(context.own).live();
-        let drawn = sample(live, context.own, CATCH_UP_CANDIDATES, &mut context.rng);
-        let start = below(&mut context.rng, drawn.len().max(1));
+        let live = members.table.home(env.own_id).live();
+        let drawn = sample(live, env.own_id, CATCH_UP_CANDIDATES, &mut effects.rng);
+        let start = below(&mut effects.rng, drawn.len().max(1));
         if drawn.is_empty() {
-            let seeds = context.config.seeds.iter().copied();
-            let mut free = seeds.filter(|seed| *seed != context.address && is_free(*seed));
+            let seeds = env.config.seeds.iter().copied();
+            let mut free = seeds.filter(|seed| *seed != env.address && is_free(*seed));
             return free.next().map(|seed| (seed, Receiver::Anybody(seed)));
         }
         let turned = drawn.iter().cycle().skip(start).take(drawn.len());
-        let known = turned.filter_map(|id| context.table.get(*id));
+        let known = turned.filter_map(|id| members.table.get(*id));
         let free = known.filter(|record| record.address().is_some_and(is_free));
         let best = free.min_by_key(|record| {
             let is_up = record.declared() == Declared::Up;
-            (!is_up, !context.has_just_come_up(record))
+            (!is_up, !env.has_just_come_up(record))
         })?;
         Some((best.address()?, Receiver::Member(best.id)))
     }
@@ -262,7 +270,7 @@ impl PendingRegion {
 mod tests {
     use super::*;
     use crate::context::Outgoing;
-    use crate::context::testing::{address, at, context, generation, log_of};
+    use crate::context::testing::{Context, address, at, context, generation, log_of};
     use crate::identity::NodeId;
 
     /// A node that knows `peers` members.
@@ -276,10 +284,10 @@ mod tests {
 
     /// The peers that the node asks, and the region for each.
     fn asked(context: &mut Context, catch_up: &CatchUp) -> Vec<(SocketAddr, Region)> {
-        let messages: Vec<Outgoing> = context.drain_messages().collect();
+        let messages: Vec<Outgoing> = context.effects.drain_messages().collect();
         let asked = messages.iter().filter_map(|message| match message {
             Outgoing::Syn { to } => {
-                let (address, _) = context.locate(*to)?;
+                let (address, _) = context.members.locate(*to)?;
                 Some((address, catch_up.asked_of(address)?))
             }
             _ => None,
@@ -290,24 +298,54 @@ mod tests {
     #[test]
     fn truncated_region_is_divided_among_other_peers() {
         let (mut context, mut catch_up) = node(200);
-        assert!(!catch_up.on_leg(&mut context, address(2), CatchUpProgress::Ends));
+        assert!(!catch_up.on_leg(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            address(2),
+            CatchUpProgress::Ends
+        ));
         assert!(!catch_up.is_behind() && asked(&mut context, &catch_up).is_empty());
-        assert!(!catch_up.on_leg(&mut context, address(2), CatchUpProgress::LeavesMore));
+        assert!(!catch_up.on_leg(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            address(2),
+            CatchUpProgress::LeavesMore
+        ));
         let mut under_way = asked(&mut context, &catch_up);
         let regions: Vec<Region> = under_way.iter().map(|(_, region)| *region).collect();
         assert_eq!(regions, Region::ALL.quarters().collect::<Vec<_>>());
         // Each quarter is too large for one response, but its own quarters fit.
         for _ in 0..4 {
             let (peer, _) = under_way.remove(0);
-            assert!(!catch_up.on_leg(&mut context, peer, CatchUpProgress::GoesOn));
-            assert!(!catch_up.on_leg(&mut context, peer, CatchUpProgress::LeavesMore));
+            assert!(!catch_up.on_leg(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                peer,
+                CatchUpProgress::GoesOn
+            ));
+            assert!(!catch_up.on_leg(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                peer,
+                CatchUpProgress::LeavesMore
+            ));
             under_way.extend(asked(&mut context, &catch_up));
             assert!(under_way.len() <= MAX_CATCH_UP_EXCHANGES);
         }
         assert_eq!(under_way.len(), MAX_CATCH_UP_EXCHANGES);
         for n in 1..=16 {
             let (peer, _) = under_way.remove(0);
-            let is_done = catch_up.on_leg(&mut context, peer, CatchUpProgress::Ends);
+            let is_done = catch_up.on_leg(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                peer,
+                CatchUpProgress::Ends,
+            );
             assert_eq!(is_done, n == 16);
             under_way.extend(asked(&mut context, &catch_up));
         }
@@ -319,14 +357,26 @@ mod tests {
         let (mut context, mut catch_up) = node(20);
         let mut peer = address(2);
         for _ in 0..5 {
-            assert!(!catch_up.on_leg(&mut context, peer, CatchUpProgress::BringsMuch));
+            assert!(!catch_up.on_leg(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                peer,
+                CatchUpProgress::BringsMuch
+            ));
             let [(next, region)] = asked(&mut context, &catch_up)[..] else {
                 panic!("one exchange at a time");
             };
             assert_eq!(region, Region::ALL);
             peer = next;
         }
-        assert!(catch_up.on_leg(&mut context, peer, CatchUpProgress::Ends));
+        assert!(catch_up.on_leg(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            peer,
+            CatchUpProgress::Ends
+        ));
     }
 
     #[test]
@@ -336,13 +386,23 @@ mod tests {
         for number in 0..2000 {
             let id = NodeId::from_u64(u64::from(number) << 53 | 1);
             let log = log_of(generation(), number, Declared::Up);
-            context.table.apply(id, context.now, &log.claim_after(0));
+            context
+                .members
+                .table
+                .apply(id, context.env.now, &log.claim_after(0));
         }
         let mut catch_up = CatchUp::default();
-        catch_up.on_leg(&mut context, address(2), CatchUpProgress::BringsMuch);
+        catch_up.on_leg(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            address(2),
+            CatchUpProgress::BringsMuch,
+        );
         assert!(catch_up.parts.len() >= 8);
-        let fits =
-            |part: &PendingRegion| filter::fits(&context.table, part.region, MAX_FILTER_BYTES);
+        let fits = |part: &PendingRegion| {
+            filter::fits(&context.members.table, part.region, MAX_FILTER_BYTES)
+        };
         assert!(catch_up.parts.iter().all(fits));
     }
 
@@ -351,7 +411,13 @@ mod tests {
         let seeds = [address(100), address(101)];
         let mut context = context(|config| config.seeds = seeds.to_vec());
         let mut catch_up = CatchUp::default();
-        catch_up.on_leg(&mut context, seeds[0], CatchUpProgress::LeavesMore);
+        catch_up.on_leg(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            seeds[0],
+            CatchUpProgress::LeavesMore,
+        );
         let under_way = asked(&mut context, &catch_up);
         assert_eq!(
             under_way.iter().map(|(seed, _)| *seed).collect::<Vec<_>>(),
@@ -359,7 +425,13 @@ mod tests {
         );
         for seed in seeds.into_iter().cycle().take(4) {
             assert!(catch_up.is_behind());
-            catch_up.on_leg(&mut context, seed, CatchUpProgress::Ends);
+            catch_up.on_leg(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                seed,
+                CatchUpProgress::Ends,
+            );
         }
         assert!(!catch_up.is_behind());
     }
@@ -367,11 +439,17 @@ mod tests {
     #[test]
     fn a_node_that_hears_nothing_waits_ever_longer_and_stops() {
         let (mut context, mut catch_up) = node(100);
-        catch_up.on_leg(&mut context, address(2), CatchUpProgress::BringsMuch);
+        catch_up.on_leg(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            address(2),
+            CatchUpProgress::BringsMuch,
+        );
         let mut times = Vec::new();
         for millis in 0..10_000 {
-            context.now = at(millis * 10);
-            catch_up.ask(&mut context);
+            context.env.now = at(millis * 10);
+            catch_up.ask(&context.env, &context.members, &mut context.effects);
             if !asked(&mut context, &catch_up).is_empty() {
                 times.push(millis);
             }
@@ -395,11 +473,17 @@ mod tests {
             if times < 5 {
                 catch_up.note_news();
             }
-            catch_up.go_on(&mut context);
+            catch_up.go_on(&context.env, &context.members, &mut context.effects);
             let Some((peer, _)) = asked(&mut context, &catch_up).pop() else {
                 break;
             };
-            assert!(catch_up.on_leg(&mut context, peer, CatchUpProgress::Ends));
+            assert!(catch_up.on_leg(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                peer,
+                CatchUpProgress::Ends
+            ));
             times += 1;
         }
         assert_eq!(times, 4 + usize::from(MAX_FRUITLESS_PASSES));
@@ -410,7 +494,13 @@ mod tests {
         let mut context = context(|config| config.mode = Mode::Push);
         context.learn(2);
         let mut catch_up = CatchUp::default();
-        catch_up.on_leg(&mut context, address(2), CatchUpProgress::LeavesMore);
+        catch_up.on_leg(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            address(2),
+            CatchUpProgress::LeavesMore,
+        );
         assert!(!catch_up.is_behind());
     }
 }

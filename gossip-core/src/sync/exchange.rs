@@ -23,10 +23,11 @@ use super::leg::{
 };
 use super::narrowing::{narrow_down, send_logs_not_in_filter, send_unlisted_logs};
 use super::news::delta_size;
-use crate::context::{Answer, Context, Outgoing, Planned, Receiver};
+use crate::context::{Answer, Effects, Env, Members, Outgoing, Planned, Receiver};
 use crate::identity::{Generation, Name, NodeId};
 use crate::membership::MemberState;
 use crate::membership::places::Account;
+use crate::path_mtu::PathMtu;
 use crate::rng::below;
 use crate::state::table_hash::Salt;
 use crate::wire::message::{ExchangeHead, Extent, Item, Sender, Summary};
@@ -40,18 +41,18 @@ impl AntiEntropy {
     /// Starts processing a step that does not end the exchange. Call [`AntiEntropy::on_item`] for each
     /// item, then [`AntiEntropy::conclude`] and [`AntiEntropy::answer`].
     pub(crate) fn begin_step(
-        context: &Context,
+        members: &Members,
         from: SocketAddr,
         sender: Sender,
         head: ExchangeHead,
     ) -> ExchangeStep {
-        let mut leg = ExchangeStep::new(context, from, sender, head);
+        let mut leg = ExchangeStep::new(members, from, sender, head);
         // The sender has a later generation that it forgot when its clock went back, shares its
         // name with a live member, or was removed here. Its writes are ignored until it learns
         // that, so send it the log in every mode.
-        let is_behind = context.known(sender.id).0 > sender.generation;
+        let is_behind = members.known(sender.id).0 > sender.generation;
         let is_unheard =
-            is_behind || is_removed(context, sender) || lives_elsewhere(context, from, sender);
+            is_behind || is_removed(members, sender) || lives_elsewhere(members, from, sender);
         if head.leg == FIRST_EXCHANGE_STEP && is_unheard {
             let origin = sender.id;
             leg.plan.push(Planned::Delta { origin, after: 0 });
@@ -60,19 +61,26 @@ impl AntiEntropy {
     }
 
     /// Handles an item other than a delta.
-    pub(crate) fn on_item(&self, context: &mut Context, leg: &mut ExchangeStep, item: Item<'_>) {
+    pub(crate) fn on_item(
+        &self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        leg: &mut ExchangeStep,
+        item: Item<'_>,
+    ) {
         match item {
-            Item::Summary(told) => match leg.recognise(context, told) {
+            Item::Summary(told) => match leg.recognise(members, told) {
                 Some((origin, generation)) => {
-                    leg.on_known(context, origin, generation, told.frontier);
+                    leg.on_known(env, members, origin, generation, told.frontier);
                 }
                 None => self.on_unrecognised(leg, told),
             },
-            Item::Want(told) => leg.on_want(context, told),
-            Item::Resume(resume) => leg.on_resume(context, resume),
-            Item::Split(split) => leg.on_split(context, split),
+            Item::Want(told) => leg.on_want(members, told),
+            Item::Resume(resume) => leg.on_resume(members, resume),
+            Item::Split(split) => leg.on_split(members, split),
             Item::Complete(region) => leg.on_complete(region),
-            Item::Filter(bytes) => send_logs_not_in_filter(context, leg, bytes),
+            Item::Filter(bytes) => send_logs_not_in_filter(env, members, effects, leg, bytes),
             // `Node` handles deltas, and has already read the items about the shared map, address
             // validation and the sender's clock.
             Item::Delta(_)
@@ -115,64 +123,75 @@ impl AntiEntropy {
     /// learned the whole table. `loss` is the current loss rate.
     pub(crate) fn conclude(
         &mut self,
-        context: &mut Context,
+        env: &Env,
+        members: &Members,
+        path_mtu: &PathMtu,
+        effects: &mut Effects,
         leg: &mut ExchangeStep,
         loss: f64,
     ) -> Learned {
         for region in core::mem::take(&mut leg.complete) {
-            send_unlisted_logs(context, leg, region);
+            send_unlisted_logs(env, members, effects, leg, region);
         }
-        if !has_capacity_for(context, leg.sender.id, Account::Living) {
-            reject_sender(context, leg);
+        if !has_capacity_for(env, members, leg.sender.id, Account::Living) {
+            reject_sender(env, effects, leg);
         } else {
-            request_unknown_sender(context, leg);
+            request_unknown_sender(members, leg);
         }
         if leg.head.extent == Extent::Truncated {
-            self.request_truncated_logs(context, leg);
+            self.request_truncated_logs(members, leg);
         }
-        if !leg.is_explained() && self.may_explain(context, leg.head.leg) {
-            self.explain(context, leg, loss);
+        if !leg.is_explained() && self.may_explain(members, leg.head.leg) {
+            self.explain(env, members, path_mtu, leg, loss);
         }
         // The last step is never answered.
         if leg.head.leg.saturating_add(1) < LAST_EXCHANGE_STEP && !self.awaits_withdrawals() {
-            narrow_down(context, leg);
+            narrow_down(env, members, path_mtu, effects, leg);
         }
-        leg.learned(context)
+        leg.learned(members)
     }
 
     /// Whether to look for differences that this step leaves unexplained (E10). In a large, busy
     /// cluster tables always differ, so only the SYN and the ACK qualify, and the ACK not during
     /// catch-up. Other steps cover only part of the table.
-    const fn may_explain(&self, context: &Context, leg: u8) -> bool {
+    const fn may_explain(&self, members: &Members, leg: u8) -> bool {
         let speaks_of_all = leg == FIRST_EXCHANGE_STEP + 1 && !self.catch_up.is_behind();
-        leg == FIRST_EXCHANGE_STEP || speaks_of_all || !context.table.is_large()
+        leg == FIRST_EXCHANGE_STEP || speaks_of_all || !members.table.is_large()
     }
 
     /// Queues the response to a step and requests what is still missing. Returns whether the step
     /// completed a catch-up.
-    pub(crate) fn answer(&mut self, context: &mut Context, mut leg: ExchangeStep) -> bool {
+    pub(crate) fn answer(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        mut leg: ExchangeStep,
+    ) -> bool {
         let head = leg.head;
         let greet = leg.is_stranger && head.leg == FIRST_EXCHANGE_STEP;
         if greet && !leg.may_ask {
-            self.meet_stranger(context, &leg);
+            self.meet_stranger(effects, &leg);
         }
         let answers =
             head.leg < LAST_EXCHANGE_STEP && (greet || leg.is_filtered || !leg.plan.is_empty());
         if leg.brings_news() {
             self.catch_up.note_news();
         }
-        let progress = leg.progress(context);
-        let is_done =
-            !self.awaits_withdrawals() && self.catch_up.on_leg(context, leg.contacted, progress);
-        let differs = leg.theirs() != context.table.hash();
-        let insists = context.joins() && differs && !context.table.is_large();
+        let progress = leg.progress(members);
+        let is_done = !self.awaits_withdrawals()
+            && self
+                .catch_up
+                .on_leg(env, members, effects, leg.contacted, progress);
+        let differs = leg.theirs() != members.table.hash();
+        let insists = members.is_joining(env) && differs && !members.table.is_large();
         if is_done && (self.healing.take_repeat(differs) || insists) {
-            self.catch_up.go_on(context);
+            self.catch_up.go_on(env, members, effects);
         }
-        let most = self.most_for(context, &leg);
+        let most = self.most_for(env, members, &leg);
         let to = Receiver::Peer(leg.from, leg.sender);
         if let Some(token) = leg.challenge.filter(|_| answers) {
-            context.send(Outgoing::Challenge { to, token });
+            effects.send(Outgoing::Challenge { to, token });
             return is_done;
         }
         if answers {
@@ -180,10 +199,10 @@ impl AntiEntropy {
             leg.plan.reverse();
             if self.catch_up.is_behind() {
                 // Peers that are asked concurrently should deliver different logs.
-                let start = below(&mut context.rng, leg.plan.len());
+                let start = below(&mut effects.rng, leg.plan.len());
                 leg.plan.rotate_left(start);
             }
-            context.send(Outgoing::Answer(Answer {
+            effects.send(Outgoing::Answer(Answer {
                 to,
                 echo: leg.echo,
                 leg: head.leg.saturating_add(1),
@@ -198,23 +217,23 @@ impl AntiEntropy {
     }
 
     /// Returns the maximum number of datagrams for a response, and charges the response budget.
-    fn most_for(&mut self, context: &Context, leg: &ExchangeStep) -> u32 {
+    fn most_for(&mut self, env: &Env, members: &Members, leg: &ExchangeStep) -> u32 {
         if self.answered >= RESPONSE_BYTES_PER_ROUND {
             return 1;
         }
         let sizes = leg.plan.iter().map(|planned| match planned {
-            Planned::Delta { origin, after } => delta_size(context, *origin, *after),
+            Planned::Delta { origin, after } => delta_size(members, *origin, *after),
             _ => 0,
         });
         let size = sizes.fold(0, usize::saturating_add);
-        self.answered = self.answered.saturating_add(size.min(capacity(context)));
+        self.answered = self.answered.saturating_add(size.min(capacity(env)));
         MAX_STEP_DATAGRAMS
     }
 
     /// Requests the remainder of logs that a truncated step cut off (E12). Repeating the original
     /// request would be cut off at the same point.
-    fn request_truncated_logs(&self, context: &Context, leg: &mut ExchangeStep) {
-        let is_partial = |origin: &NodeId| self.resume(context, *origin).is_some();
+    fn request_truncated_logs(&self, members: &Members, leg: &mut ExchangeStep) {
+        let is_partial = |origin: &NodeId| self.resume(members, *origin).is_some();
         let named = leg.named.iter().copied();
         let partial: SmallVec<[NodeId; 4]> = named.filter(is_partial).collect();
         for origin in partial {
@@ -225,24 +244,24 @@ impl AntiEntropy {
     }
 
     /// Handles the catch-up timer.
-    pub(crate) fn on_catch_up_due(&mut self, context: &mut Context) {
-        self.catch_up.ask(context);
+    pub(crate) fn on_catch_up_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        self.catch_up.ask(env, members, effects);
     }
 }
 
 /// Answers a SYN with `Full`, since there is no capacity for the sender's log.
-fn reject_sender(context: &mut Context, leg: &mut ExchangeStep) {
+fn reject_sender(env: &Env, effects: &mut Effects, leg: &mut ExchangeStep) {
     if leg.head.leg == FIRST_EXCHANGE_STEP {
         leg.plan.push(Planned::Full);
-        context.emit_table_full(leg.sender.id, Name::placeholder());
+        effects.emit_table_full(env, leg.sender.id, Name::placeholder());
     }
 }
 
 /// Requests the log of a SYN's sender if its current generation is unknown (E13). Finding it by
 /// comparing tables would take more steps.
-fn request_unknown_sender(context: &Context, leg: &mut ExchangeStep) {
+fn request_unknown_sender(members: &Members, leg: &mut ExchangeStep) {
     let (head, sender) = (leg.head, leg.sender);
-    let known = context.known(sender.id).0 >= sender.generation;
+    let known = members.known(sender.id).0 >= sender.generation;
     if known || head.leg != FIRST_EXCHANGE_STEP || !leg.may_ask {
         return;
     }
@@ -258,8 +277,8 @@ fn request_unknown_sender(context: &Context, leg: &mut ExchangeStep) {
 }
 
 /// Whether a live member has the sender's id, under another generation and at another address.
-fn lives_elsewhere(context: &Context, from: SocketAddr, sender: Sender) -> bool {
-    context.table.get(sender.id).is_some_and(|record| {
+fn lives_elsewhere(members: &Members, from: SocketAddr, sender: Sender) -> bool {
+    members.table.get(sender.id).is_some_and(|record| {
         record.condition == MemberState::Live
             && record.log.generation() != sender.generation
             && record.address().is_some_and(|address| address != from)
@@ -267,8 +286,8 @@ fn lives_elsewhere(context: &Context, from: SocketAddr, sender: Sender) -> bool 
 }
 
 /// Whether this node has removed the sender's current generation.
-fn is_removed(context: &Context, sender: Sender) -> bool {
-    context.table.get(sender.id).is_some_and(|record| {
+fn is_removed(members: &Members, sender: Sender) -> bool {
+    members.table.get(sender.id).is_some_and(|record| {
         record.condition == MemberState::Removed && record.log.generation() == sender.generation
     })
 }
@@ -277,7 +296,7 @@ fn is_removed(context: &Context, sender: Sender) -> bool {
 mod tests {
     use super::super::leg::testing::{STRANGER, head, leg, summary};
     use super::*;
-    use crate::context::testing::{OWN, address, context, generation, log_of};
+    use crate::context::testing::{Context, OWN, address, context, generation, log_of};
     use crate::membership::Region;
     use crate::state::attribute::Declared;
     use crate::sync::staging::Sent;
@@ -294,6 +313,7 @@ mod tests {
     /// The queued responses, each as its step number and its plan in sending order.
     fn answers(context: &mut Context) -> Vec<(u8, Vec<Planned>)> {
         let answers = context
+            .effects
             .drain_messages()
             .filter_map(|message| match message {
                 Outgoing::Answer(answer) => {
@@ -316,7 +336,13 @@ mod tests {
         let (sync, id) = (sync(), context.learn(1));
         let mut asks = |number, item: Item<'_>| {
             let mut leg = leg(&context, number, BOTH, HASH);
-            sync.on_item(&mut context, &mut leg, item);
+            sync.on_item(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                &mut leg,
+                item,
+            );
             leg.only_asks()
         };
         let want = || Item::Want(summary(HASH, id, generation(), 1));
@@ -337,13 +363,29 @@ mod tests {
         let mut sync = sync();
         let mut joins = || {
             let mut leg = leg(&context, 1, BOTH, HASH);
-            sync.on_item(&mut context, &mut leg, Item::Complete(Region::ALL));
-            sync.conclude(&mut context, &mut leg, 0.0);
-            sync.answer(&mut context, leg);
-            let most = context.drain_messages().find_map(|message| match message {
-                Outgoing::Answer(answer) => Some(answer.most),
-                _ => None,
-            });
+            sync.on_item(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                &mut leg,
+                Item::Complete(Region::ALL),
+            );
+            sync.conclude(
+                &context.env,
+                &context.members,
+                &context.path_mtu,
+                &mut context.effects,
+                &mut leg,
+                0.0,
+            );
+            sync.answer(&context.env, &context.members, &mut context.effects, leg);
+            let most = context
+                .effects
+                .drain_messages()
+                .find_map(|message| match message {
+                    Outgoing::Answer(answer) => Some(answer.most),
+                    _ => None,
+                });
             most.unwrap()
         };
         let most: Vec<u32> = (0..100).map(|_| joins()).collect();
@@ -355,8 +397,18 @@ mod tests {
         assert!(most[full..].iter().all(|most| *most == 1));
         sync.begin_round();
         let mut leg = leg(&context, 1, BOTH, HASH);
-        sync.conclude(&mut context, &mut leg, 0.0);
-        assert_eq!(sync.most_for(&context, &leg), MAX_STEP_DATAGRAMS);
+        sync.conclude(
+            &context.env,
+            &context.members,
+            &context.path_mtu,
+            &mut context.effects,
+            &mut leg,
+            0.0,
+        );
+        assert_eq!(
+            sync.most_for(&context.env, &context.members, &leg),
+            MAX_STEP_DATAGRAMS
+        );
     }
 
     #[test]
@@ -369,7 +421,14 @@ mod tests {
             let legs = 1..LAST_EXCHANGE_STEP;
             let explained = legs.filter(|number| {
                 let mut leg = leg(&context, *number, BOTH, HASH);
-                sync().conclude(&mut context, &mut leg, 0.0);
+                sync().conclude(
+                    &context.env,
+                    &context.members,
+                    &context.path_mtu,
+                    &mut context.effects,
+                    &mut leg,
+                    0.0,
+                );
                 leg.plan
                     .iter()
                     .any(|planned| matches!(planned, Planned::Split(_)))
@@ -383,16 +442,29 @@ mod tests {
     #[test]
     fn a_stranger_is_asked_for_itself_once_and_answered_in_any_case() {
         let mut context = context(|_| ());
-        let (mut sync, hash) = (sync(), context.table.hash());
+        let (mut sync, hash) = (sync(), context.members.table.hash());
         let ask = Planned::WantUnknown(STRANGER.id.prefix());
         for tells_of_itself in [false, true] {
             let mut leg = leg(&context, 1, BOTH, hash);
             if tells_of_itself {
                 let told = summary(hash, STRANGER.id, STRANGER.generation, 1);
-                sync.on_item(&mut context, &mut leg, Item::Summary(told));
+                sync.on_item(
+                    &context.env,
+                    &context.members,
+                    &mut context.effects,
+                    &mut leg,
+                    Item::Summary(told),
+                );
             }
-            sync.conclude(&mut context, &mut leg, 0.0);
-            sync.answer(&mut context, leg);
+            sync.conclude(
+                &context.env,
+                &context.members,
+                &context.path_mtu,
+                &mut context.effects,
+                &mut leg,
+                0.0,
+            );
+            sync.answer(&context.env, &context.members, &mut context.effects, leg);
             assert_eq!(answers(&mut context), [(2, Vec::from([ask]))]);
         }
     }
@@ -400,14 +472,14 @@ mod tests {
     #[test]
     fn unknown_pull_peer_triggers_one_exchange_per_round() {
         let mut context = context(|_| ());
-        let (mut sync, hash) = (sync(), context.table.hash());
+        let (mut sync, hash) = (sync(), context.members.table.hash());
         let mut met = |is_round| {
             if is_round {
                 sync.begin_round();
             }
             let leg = leg(&context, 1, ModeTag::Pull, hash);
-            sync.answer(&mut context, leg);
-            let messages = context.drain_messages();
+            sync.answer(&context.env, &context.members, &mut context.effects, leg);
+            let messages = context.effects.drain_messages();
             let is_syn = |message| match message {
                 Outgoing::Syn { to } => {
                     assert_eq!(to, Receiver::Peer(address(9), STRANGER));
@@ -428,7 +500,7 @@ mod tests {
         let mut context = context(|_| ());
         let sender = member(&mut context);
         let begin = |context: &Context, sender| {
-            AntiEntropy::begin_step(context, address(1), sender, head(1, BOTH, HASH)).plan
+            AntiEntropy::begin_step(&context.members, address(1), sender, head(1, BOTH, HASH)).plan
         };
         assert_eq!(begin(&context, sender), []);
         let earlier = Sender {
@@ -438,8 +510,9 @@ mod tests {
         let origin = sender.id;
         let all = Planned::Delta { origin, after: 0 };
         assert_eq!(begin(&context, earlier), [all]);
-        let now = context.now;
+        let now = context.env.now;
         context
+            .members
             .table
             .set_state(sender.id, now, MemberState::Removed);
         assert_eq!(begin(&context, sender), [all]);
@@ -451,7 +524,7 @@ mod tests {
         for number in 2..=LAST_EXCHANGE_STEP {
             let mut leg = leg(&context, number, BOTH, HASH);
             leg.plan.push(Planned::Want(OWN));
-            sync().answer(&mut context, leg);
+            sync().answer(&context.env, &context.members, &mut context.effects, leg);
         }
         let legs: Vec<u8> = answers(&mut context).iter().map(|(leg, _)| *leg).collect();
         assert_eq!(legs, (3..=LAST_EXCHANGE_STEP).collect::<Vec<_>>());
@@ -477,12 +550,30 @@ mod tests {
         };
         let mut leg = leg(&context, 2, BOTH, HASH);
         leg.head.extent = Extent::Truncated;
-        let before = leg.before_delta(&context, &delta);
+        let before = leg.before_delta(&context.members, &delta);
         let mut room = crate::sync::MemoryBudget::of(1400);
-        let (taken, _) = sync.accept(&mut context, &delta, Sent::InParts, false, &mut room);
-        leg.applied(&context, &delta, before, taken);
+        let (taken, _) = sync.accept(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            &delta,
+            Sent::InParts,
+            false,
+            &mut room,
+        );
+        leg.applied(&context.env, &context.members, &delta, before, taken);
         assert!(leg.brought_new > 0);
-        assert_eq!(sync.conclude(&mut context, &mut leg, 0.0), Learned::Part);
+        assert_eq!(
+            sync.conclude(
+                &context.env,
+                &context.members,
+                &context.path_mtu,
+                &mut context.effects,
+                &mut leg,
+                0.0
+            ),
+            Learned::Part
+        );
         assert_eq!(leg.plan, [Planned::Want(id)]);
     }
 
@@ -494,9 +585,9 @@ mod tests {
         let mut leg = leg(&context, 2, BOTH, HASH);
         leg.head.extent = Extent::Last;
         (leg.brought, leg.brought_new) = (1000, 1000);
-        sync.answer(&mut context, leg);
+        sync.answer(&context.env, &context.members, &mut context.effects, leg);
         assert!(sync.is_behind());
-        let asked = context.drain_messages().last();
+        let asked = context.effects.drain_messages().last();
         assert!(matches!(asked, Some(Outgoing::Syn { to }) if to == Receiver::Member(peer)));
     }
 }

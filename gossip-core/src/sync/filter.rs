@@ -145,9 +145,9 @@ mod tests {
         for number in 0..members {
             context.learn(number * 2);
         }
-        let bytes = write(&context.table, Region::ALL, salt, usize::MAX);
+        let bytes = write(&context.members.table, Region::ALL, salt, usize::MAX);
         let filter = Filter::read(&bytes, salt).unwrap();
-        assert!(context.table.iter().all(|record| {
+        assert!(context.members.table.iter().all(|record| {
             let (generation, frontier) = (record.log.generation(), record.log.frontier());
             filter.known(record.id, generation, frontier) == frontier
         }));
@@ -172,8 +172,8 @@ mod tests {
     fn a_peer_finds_out_how_far_a_log_is_known() {
         let mut context = context(|_| ());
         let id = context.learn(1);
-        let (generation, frontier) = context.known(id);
-        let bytes = write(&context.table, Region::ALL, Salt::of(&SALT), 500);
+        let (generation, frontier) = context.members.known(id);
+        let bytes = write(&context.members.table, Region::ALL, Salt::of(&SALT), 500);
         let filter = Filter::read(&bytes, Salt::of(&SALT)).unwrap();
         let known = |later| filter.known(id, generation, frontier + later);
         assert_eq!([0, 1, FILTER_EARLIER_FRONTIERS].map(known), [frontier; 3]);
@@ -184,10 +184,10 @@ mod tests {
     fn empty_filter_matches_nothing() {
         let context = context(|_| ());
         let empty = Region::with_prefix(5);
-        let bytes = write(&context.table, empty, Salt::of(&SALT), 500);
+        let bytes = write(&context.members.table, empty, Salt::of(&SALT), 500);
         let filter = Filter::read(&bytes, Salt::of(&SALT)).unwrap();
         assert_eq!((filter.region, filter.bits.len()), (empty, 0));
-        assert_eq!(filter.known(context.own, generation(), 1), 0);
+        assert_eq!(filter.known(context.env.own_id, generation(), 1), 0);
         assert!(Filter::read(&[], Salt::of(&SALT)).is_none());
     }
 }

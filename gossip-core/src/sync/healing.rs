@@ -11,7 +11,7 @@
 
 use super::AntiEntropy;
 use crate::context::recent_changes::CAPACITY;
-use crate::context::{Context, Timer};
+use crate::context::{Effects, Env, Members, Timer};
 use crate::membership::{MemberState, Record};
 use crate::time::{Instant, part};
 use crate::wire::message::Sender;
@@ -59,44 +59,50 @@ impl Healing {
         repeats
     }
 
-    fn wait(&mut self, context: &mut Context, awaited: Awaited) {
+    fn wait(&mut self, env: &Env, effects: &mut Effects, awaited: Awaited) {
         self.awaited = Some(awaited);
-        let wait = part(context.config.interval, HEALING_WAIT_DIVISOR);
-        let until = context.now.saturating_add(wait);
-        context.timers.set(Timer::Healing, Some(until));
+        let wait = part(env.config.interval, HEALING_WAIT_DIVISOR);
+        let until = env.now.saturating_add(wait);
+        effects.timers.set(Timer::Healing, Some(until));
     }
 }
 
 impl AntiEntropy {
     /// Starts the wait if a message suggests that a partition is healing: the sender is down, and
     /// so are more members than the list of recent changes can hold. Returns whether it did.
-    pub(crate) fn begin_healing(&mut self, context: &mut Context, sender: Sender) -> bool {
+    pub(crate) fn begin_healing(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        sender: Sender,
+    ) -> bool {
         let is_down = |record: &Record| {
             record.condition == MemberState::Down && record.log.generation() == sender.generation
         };
-        let begins = context.table.down_len() > CAPACITY
-            && self.may_wait(context)
+        let begins = members.table.down_len() > CAPACITY
+            && self.may_wait(env)
             && !self.is_behind()
-            && context.table.get(sender.id).is_some_and(is_down);
+            && members.table.get(sender.id).is_some_and(is_down);
         if begins {
-            self.healing.wait(context, Awaited::Withdrawals);
+            self.healing.wait(env, effects, Awaited::Withdrawals);
         }
         begins
     }
 
     /// Handles a push that announces a new member.
-    pub(crate) fn on_newcomer(&mut self, context: &mut Context) {
-        if self.may_wait(context) && context.churns() {
+    pub(crate) fn on_newcomer(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        if self.may_wait(env) && members.is_churning(env) {
             let joined = match self.healing.awaited {
                 Some(Awaited::Calm(joined)) => joined.saturating_add(1),
                 _ => 1,
             };
-            self.healing.wait(context, Awaited::Calm(joined));
+            self.healing.wait(env, effects, Awaited::Calm(joined));
         }
     }
 
-    fn may_wait(&self, context: &Context) -> bool {
-        !self.awaits_withdrawals() && context.now >= self.healing.next
+    fn may_wait(&self, env: &Env) -> bool {
+        !self.awaits_withdrawals() && env.now >= self.healing.next
     }
 
     /// Whether a partition has just healed and this node is waiting for votes to be withdrawn.
@@ -105,19 +111,19 @@ impl AntiEntropy {
     }
 
     /// Ends the wait and starts the catch-up.
-    pub(crate) fn on_healing_due(&mut self, context: &mut Context) {
+    pub(crate) fn on_healing_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         if let Some(Awaited::Calm(joined)) = self.healing.awaited.take() {
             // Recent changes cover a few joins, and if no table differed, little was missed.
-            if joined <= CAPACITY || !self.differs(context, context.now) {
+            if joined <= CAPACITY || !self.differs(env, env.now) {
                 return;
             }
         }
         self.healing = Healing {
             awaited: None,
-            next: context.in_intervals(HEALING_SPACING_INTERVALS),
+            next: env.in_intervals(HEALING_SPACING_INTERVALS),
             repeats: MAX_HEALING_PASSES,
         };
-        self.catch_up.begin_anew(context);
+        self.catch_up.begin_anew(env, members, effects);
     }
 }
 
@@ -133,11 +139,13 @@ mod tests {
             let (mut context, mut sync) = (context(|_| ()), AntiEntropy::default());
             for n in 1..300 {
                 let id = context.learn(n);
-                context.recent_changes.note(id, context.now);
+                context.members.recent_changes.note(id, context.env.now);
             }
-            sync.differed = Some(context.now);
-            (0..newcomers).for_each(|_| sync.on_newcomer(&mut context));
-            sync.on_healing_due(&mut context);
+            sync.differed = Some(context.env.now);
+            (0..newcomers).for_each(|_| {
+                sync.on_newcomer(&context.env, &context.members, &mut context.effects)
+            });
+            sync.on_healing_due(&context.env, &context.members, &mut context.effects);
             assert_eq!(sync.is_behind(), catches_up);
         }
     }
@@ -152,22 +160,38 @@ mod tests {
             generation: generation(),
         };
         for n in 1..=33 {
-            assert!(!sync.begin_healing(&mut context, sender), "few are down");
+            assert!(
+                !sync.begin_healing(&context.env, &context.members, &mut context.effects, sender),
+                "few are down"
+            );
             let id = context.learn(n);
-            context.table.set_state(id, context.now, MemberState::Down);
+            context
+                .members
+                .table
+                .set_state(id, context.env.now, MemberState::Down);
         }
         for _ in 0..2 {
-            assert!(sync.begin_healing(&mut context, sender));
+            assert!(sync.begin_healing(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                sender
+            ));
             assert!(
-                !sync.begin_healing(&mut context, sender),
+                !sync.begin_healing(&context.env, &context.members, &mut context.effects, sender),
                 "it waits already"
             );
-            sync.on_healing_due(&mut context);
+            sync.on_healing_due(&context.env, &context.members, &mut context.effects);
             let repeats = (0..100).filter(|_| sync.healing.take_repeat(true));
             assert_eq!(repeats.count(), 4);
-            context.now = context.in_intervals(11);
-            assert!(!sync.begin_healing(&mut context, sender));
-            context.now = context.in_intervals(1);
+            context.env.now = context.env.in_intervals(11);
+            assert!(!sync.begin_healing(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                sender
+            ));
+            context.env.now = context.env.in_intervals(1);
         }
     }
 }

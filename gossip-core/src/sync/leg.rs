@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 
 use super::DeltaOutcome;
 use super::staging::Sent;
-use crate::context::{Context, Planned};
+use crate::context::{Env, Members, Planned};
 use crate::identity::{Generation, NodeId};
 use crate::membership::Region;
 use crate::membership::region::PARTS;
@@ -124,7 +124,7 @@ pub(super) enum CatchUpProgress {
 
 impl ExchangeStep {
     pub(super) fn new(
-        context: &Context,
+        members: &Members,
         from: SocketAddr,
         sender: Sender,
         head: ExchangeHead,
@@ -141,9 +141,9 @@ impl ExchangeStep {
             from,
             contacted: from,
             sender,
-            is_stranger: !context.table.is_live_under(sender.id, sender.generation),
+            is_stranger: !members.table.is_live_under(sender.id, sender.generation),
             salt: Salt::of(&head.hash),
-            overlay: context.table.hash(),
+            overlay: members.table.hash(),
             named: SmallVec::new(),
             unknown: SmallVec::new(),
             complete: SmallVec::new(),
@@ -200,14 +200,14 @@ impl ExchangeStep {
     }
 
     /// Returns the effect of the step on catch-up.
-    pub(super) fn progress(&self, context: &Context) -> CatchUpProgress {
+    pub(super) fn progress(&self, members: &Members) -> CatchUpProgress {
         let asks = self.head.leg < LAST_EXCHANGE_STEP && self.asks();
         if self.head.extent == Extent::Part || asks {
             return CatchUpProgress::GoesOn;
         }
         let differs = self.overlay != self.theirs();
         let brings_much =
-            self.brought_new.saturating_mul(LARGE_GAIN_DIVISOR) > context.table.state_bytes();
+            self.brought_new.saturating_mul(LARGE_GAIN_DIVISOR) > members.table.state_bytes();
         if self.brings_news() && (self.head.extent == Extent::Truncated || self.full) {
             CatchUpProgress::LeavesMore
         } else if differs && brings_much {
@@ -227,12 +227,12 @@ impl ExchangeStep {
     }
 
     /// Adds the sender's frontier of an origin to the overlay.
-    fn name(&mut self, context: &Context, origin: NodeId, generation: Generation, frontier: u64) {
-        let theirs = context.table.contribution(origin, generation, frontier);
+    fn name(&mut self, members: &Members, origin: NodeId, generation: Generation, frontier: u64) {
+        let theirs = members.table.contribution(origin, generation, frontier);
         let ours = if self.unknown.contains(&origin) {
             0
         } else {
-            context.table.own_contribution(origin)
+            members.table.own_contribution(origin)
         };
         self.overlay = self.overlay.wrapping_sub(ours).wrapping_add(theirs);
         self.named.push(origin);
@@ -256,17 +256,18 @@ impl ExchangeStep {
     /// [`ExchangeStep::applied`].
     pub(crate) fn before_delta(
         &mut self,
-        context: &Context,
+        members: &Members,
         delta: &Delta<'_>,
     ) -> (Generation, u64) {
-        self.name(context, delta.origin, delta.generation, delta.frontier);
-        context.known(delta.origin)
+        self.name(members, delta.origin, delta.generation, delta.frontier);
+        members.known(delta.origin)
     }
 
     /// Records the outcome of a delta.
     pub(crate) fn applied(
         &mut self,
-        context: &Context,
+        env: &Env,
+        members: &Members,
         delta: &Delta<'_>,
         before: (Generation, u64),
         taken: DeltaOutcome,
@@ -278,11 +279,11 @@ impl ExchangeStep {
             DeltaOutcome::Full => self.full = true,
             // Only a delta reveals which of two generations is newer.
             DeltaOutcome::Done if told < before && !self.unknown.contains(&origin) => {
-                self.compare(context, origin, told);
+                self.compare(env, members, origin, told);
             }
             DeltaOutcome::Waits | DeltaOutcome::Done => {}
         }
-        let known = context.known(origin);
+        let known = members.known(origin);
         debug_assert!(known >= before, "applying a delta forgets nothing");
         let is_new = known > before || taken == DeltaOutcome::Waits;
         let size = delta.entries.len().saturating_add(MAX_DELTA_HEADER_BYTES);
@@ -295,23 +296,24 @@ impl ExchangeStep {
     /// Handles the sender's summary of a known origin.
     pub(super) fn on_known(
         &mut self,
-        context: &Context,
+        env: &Env,
+        members: &Members,
         origin: NodeId,
         generation: Generation,
         frontier: u64,
     ) {
-        self.name(context, origin, generation, frontier);
-        self.compare(context, origin, (generation, frontier));
+        self.name(members, origin, generation, frontier);
+        self.compare(env, members, origin, (generation, frontier));
     }
 
     /// Handles a request for the entries above the sender's frontier.
-    pub(super) fn on_want(&mut self, context: &Context, told: Summary) {
-        let known = self.recognise(context, told);
+    pub(super) fn on_want(&mut self, members: &Members, told: Summary) {
+        let known = self.recognise(members, told);
         let Some((origin, generation)) = known.filter(|_| told.frontier > 0) else {
-            return self.send_logs_with_prefix(context, told.prefix);
+            return self.send_logs_with_prefix(members, told.prefix);
         };
-        self.name(context, origin, generation, told.frontier);
-        if let Some(record) = context.table.get(origin)
+        self.name(members, origin, generation, told.frontier);
+        if let Some(record) = members.table.get(origin)
             && told.frontier < record.log.frontier()
         {
             let after = record.log.serve_from(generation, told.frontier);
@@ -320,14 +322,14 @@ impl ExchangeStep {
     }
 
     /// Handles a request for the rest of a partial delta (T8).
-    pub(super) fn on_resume(&mut self, context: &Context, resume: Resume) {
+    pub(super) fn on_resume(&mut self, members: &Members, resume: Resume) {
         self.narrows = true;
         let told = resume.told;
-        let Some((origin, generation)) = self.recognise(context, told) else {
+        let Some((origin, generation)) = self.recognise(members, told) else {
             // This node knows another generation of the origin, if any.
-            return self.send_logs_with_prefix(context, told.prefix);
+            return self.send_logs_with_prefix(members, told.prefix);
         };
-        let Some(record) = context.table.get(origin) else {
+        let Some(record) = members.table.get(origin) else {
             debug_assert!(false, "only an origin in the table is recognised");
             return;
         };
@@ -340,7 +342,7 @@ impl ExchangeStep {
     }
 
     /// Compares the sender's digests of the parts of a region.
-    pub(super) fn on_split(&mut self, context: &Context, split: Split<'_>) {
+    pub(super) fn on_split(&mut self, members: &Members, split: Split<'_>) {
         self.narrows = true;
         let (digests, _) = split.digests.as_chunks::<DIGEST>();
         if digests.len() != PARTS {
@@ -348,7 +350,7 @@ impl ExchangeStep {
         }
         self.compared = self.compared.saturating_add(PARTS);
         for (part, theirs) in split.region.parts().zip(digests) {
-            if self.salt.digest(context.table.region_hash(part)) != *theirs {
+            if self.salt.digest(members.table.region_hash(part)) != *theirs {
                 self.differing.push(part);
             }
         }
@@ -362,9 +364,9 @@ impl ExchangeStep {
     }
 
     /// Plans to send what the sender lacks of an origin, or to request what this node lacks.
-    fn compare(&mut self, context: &Context, origin: NodeId, theirs: (Generation, u64)) {
-        let ours = context.known(origin);
-        if origin == context.own && theirs > ours {
+    fn compare(&mut self, env: &Env, members: &Members, origin: NodeId, theirs: (Generation, u64)) {
+        let ours = members.known(origin);
+        if origin == env.own_id && theirs > ours {
             // The log will show who wrote it: an earlier process of this node, or another node with
             // its name.
             self.plan.push(Planned::Want(origin));
@@ -372,7 +374,7 @@ impl ExchangeStep {
             self.ask(origin);
         } else if ours > theirs {
             let (generation, frontier) = theirs;
-            let log = context.table.get(origin).map(|record| &record.log);
+            let log = members.table.get(origin).map(|record| &record.log);
             debug_assert!(log.is_some(), "something is known of the origin");
             let after = log.map_or(0, |log| log.serve_from(generation, frontier));
             self.give(origin, after);
@@ -380,10 +382,10 @@ impl ExchangeStep {
     }
 
     /// Plans to send the whole logs of the origins with an id prefix that the sender does not know.
-    fn send_logs_with_prefix(&mut self, context: &Context, prefix: u32) {
+    fn send_logs_with_prefix(&mut self, members: &Members, prefix: u32) {
         let region = Region::with_prefix(prefix);
-        for record in context.table.region(region).take(MAX_ORIGINS_PER_PREFIX) {
-            self.name(context, record.id, Generation::ZERO, 0);
+        for record in members.table.region(region).take(MAX_ORIGINS_PER_PREFIX) {
+            self.name(members, record.id, Generation::ZERO, 0);
             self.unknown.push(record.id);
             self.give(record.id, 0);
         }
@@ -392,10 +394,10 @@ impl ExchangeStep {
     /// Resolves a summary to an origin that this node knows under the same generation.
     pub(super) fn recognise(
         &self,
-        context: &Context,
+        members: &Members,
         told: Summary,
     ) -> Option<(NodeId, Generation)> {
-        recognise(context, self.salt, told)
+        recognise(members, self.salt, told)
     }
 
     /// Whether a joining node has learned the whole table (N2): a member has the same table, or a
@@ -403,10 +405,10 @@ impl ExchangeStep {
     /// requests.
     ///
     /// The last of several datagrams may arrive first, and others may be lost, so it is not proof.
-    pub(super) fn learned(&self, context: &Context) -> Learned {
+    pub(super) fn learned(&self, members: &Members) -> Learned {
         // The step itself may have made its sender known.
         let Sender { id, generation } = self.sender;
-        if self.theirs() == context.table.hash() && context.table.is_live_under(id, generation) {
+        if self.theirs() == members.table.hash() && members.table.is_live_under(id, generation) {
             return Learned::All;
         }
         let answers_me = self.head.leg.is_multiple_of(2) && self.head.extent != Extent::Part;
@@ -429,18 +431,18 @@ impl ExchangeStep {
 }
 
 /// The maximum size of one step in bytes.
-pub(crate) fn capacity(context: &Context) -> usize {
+pub(crate) fn capacity(env: &Env) -> usize {
     let datagrams = usize::try_from(MAX_STEP_DATAGRAMS).unwrap_or(usize::MAX);
-    datagrams.saturating_mul(context.fill())
+    datagrams.saturating_mul(env.fill_bytes())
 }
 
 /// Resolves a summary to an origin that this node knows under the same generation.
 pub(crate) fn recognise(
-    context: &Context,
+    members: &Members,
     salt: Salt,
     told: Summary,
 ) -> Option<(NodeId, Generation)> {
-    let alike = context.table.region(Region::with_prefix(told.prefix));
+    let alike = members.table.region(Region::with_prefix(told.prefix));
     let identities = alike.map(|record| (record.id, record.log.generation()));
     identities
         .take(MAX_ORIGINS_PER_PREFIX)
@@ -451,7 +453,7 @@ pub(crate) fn recognise(
 #[cfg(test)]
 pub(super) mod testing {
     use super::*;
-    use crate::context::testing::address;
+    use crate::context::testing::{Context, address};
     use crate::hlc::Stamp;
 
     /// The sender of all steps in tests, unknown to every node.
@@ -478,7 +480,12 @@ pub(super) mod testing {
         mode: ModeTag,
         hash: u128,
     ) -> ExchangeStep {
-        ExchangeStep::new(context, address(9), STRANGER, head(number, mode, hash))
+        ExchangeStep::new(
+            &context.members,
+            address(9),
+            STRANGER,
+            head(number, mode, hash),
+        )
     }
 
     /// The summary of an origin from a sender with this table hash.

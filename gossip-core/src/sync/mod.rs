@@ -35,7 +35,7 @@ mod tests;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use crate::context::{Context, Receiver};
+use crate::context::{Effects, Members, Receiver};
 use crate::identity::NodeId;
 use crate::membership::{MemberState, Record, Region, Table};
 use crate::state::log::Log;
@@ -112,10 +112,10 @@ impl AntiEntropy {
 
     /// Starts an exchange with an unknown pull-mode peer, which this node would otherwise never
     /// learn about (E17). Limited to once per round, or two such nodes would trade SYNs endlessly.
-    fn meet_stranger(&mut self, context: &mut Context, leg: &ExchangeStep) {
+    fn meet_stranger(&mut self, effects: &mut Effects, leg: &ExchangeStep) {
         if self.met.len() < MAX_PULL_REPLIES_PER_ROUND && !self.met.contains(&leg.from) {
             self.met.push(leg.from);
-            context.begin_exchange_at(Receiver::Peer(leg.from, leg.sender));
+            effects.begin_exchange_at(Receiver::Peer(leg.from, leg.sender));
         }
     }
 
@@ -140,8 +140,8 @@ impl AntiEntropy {
     }
 
     /// Returns the staged prefix of an origin's delta that a peer could continue.
-    pub(crate) fn resume(&self, context: &Context, origin: NodeId) -> Option<StagedPrefix> {
-        let held = held(&context.table, origin);
+    pub(crate) fn resume(&self, members: &Members, origin: NodeId) -> Option<StagedPrefix> {
+        let held = held(&members.table, origin);
         self.staging.resume(origin, held)
     }
 }

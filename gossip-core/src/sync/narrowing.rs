@@ -6,9 +6,10 @@
 
 use super::filter::{self, Filter};
 use super::leg::{ExchangeStep, SUMMARY, capacity};
-use crate::context::{Context, MAX_MESSAGE_HEADER_BYTES, Planned, count};
+use crate::context::{Effects, Env, MAX_MESSAGE_HEADER_BYTES, Members, Planned, count};
 use crate::membership::Region;
 use crate::membership::region::PARTS;
+use crate::path_mtu::PathMtu;
 use crate::rng::below;
 use crate::state::table_hash::DIGEST;
 use crate::wire::frame::MAX_FRAME_OVERHEAD_BYTES;
@@ -25,18 +26,24 @@ const MIN_DELTA_BYTES: usize = 1 + 8 + 8 + 5;
 
 /// Plans to send the logs that the peer's complete list of a region omits (E9). Starts at a random
 /// one, so that a new node that asks several peers gets different logs from each.
-pub(super) fn send_unlisted_logs(context: &mut Context, leg: &mut ExchangeStep, region: Region) {
+pub(super) fn send_unlisted_logs(
+    env: &Env,
+    members: &Members,
+    effects: &mut Effects,
+    leg: &mut ExchangeStep,
+    region: Region,
+) {
     // If the plan cannot grow, nothing would bound the loop below.
     if !leg.may_give {
         return;
     }
     leg.named.sort_unstable();
-    let records = context.table.region(region);
-    let start = below(&mut context.rng, records.len());
+    let records = members.table.region(region);
+    let start = below(&mut effects.rng, records.len());
     for record in records.clone().skip(start).chain(records.take(start)) {
         // A step cannot carry more. Without this limit, each empty list from a peer would make this
         // node queue its whole table.
-        if leg.plan.len() >= max_planned(context) {
+        if leg.plan.len() >= max_planned(env) {
             break;
         }
         if leg.named.binary_search(&record.id).is_err() {
@@ -47,16 +54,22 @@ pub(super) fn send_unlisted_logs(context: &mut Context, leg: &mut ExchangeStep, 
 
 /// Plans to send the logs that the peer's filter does not contain. Starts at a random one, like
 /// [`send_unlisted_logs`]. Only one filter per step is read, since each scans a whole region.
-pub(super) fn send_logs_not_in_filter(context: &mut Context, leg: &mut ExchangeStep, bytes: &[u8]) {
+pub(super) fn send_logs_not_in_filter(
+    env: &Env,
+    members: &Members,
+    effects: &mut Effects,
+    leg: &mut ExchangeStep,
+    bytes: &[u8],
+) {
     let is_first = !core::mem::replace(&mut leg.is_filtered, true);
     leg.narrows = true;
     let Some(filter) = Filter::read(bytes, leg.salt).filter(|_| is_first && leg.may_give) else {
         return;
     };
-    let records = context.table.region(filter.region);
-    let start = below(&mut context.rng, records.len());
+    let records = members.table.region(filter.region);
+    let start = below(&mut effects.rng, records.len());
     for record in records.clone().skip(start).chain(records.take(start)) {
-        if leg.plan.len() >= max_planned(context) {
+        if leg.plan.len() >= max_planned(env) {
             break;
         }
         let (generation, frontier) = record.log.known();
@@ -72,14 +85,20 @@ pub(super) fn send_logs_not_in_filter(context: &mut Context, leg: &mut ExchangeS
 /// Takes as many as fit in one datagram, from a random start, so that exchanges with several peers
 /// deliver different data (E8). Each datagram gets a full step in response, so sending more would
 /// let a new node fetch everything from one peer.
-pub(super) fn narrow_down(context: &mut Context, leg: &mut ExchangeStep) {
+pub(super) fn narrow_down(
+    env: &Env,
+    members: &Members,
+    path_mtu: &PathMtu,
+    effects: &mut Effects,
+    leg: &mut ExchangeStep,
+) {
     // Where most regions differ, most of their parts would differ as well.
     let dense = leg.differing.len().saturating_mul(2) > leg.compared;
-    let fill = context.fill_to(leg.from);
-    let start = below(&mut context.rng, leg.differing.len());
+    let fill = path_mtu.fill_to(env, leg.from);
+    let start = below(&mut effects.rng, leg.differing.len());
     leg.differing.rotate_left(start);
-    if dense && leg.compared > 0 && leg.may_ask && !lists_fit(context, leg, fill) {
-        return ask_by_filter(context, leg, fill);
+    if dense && leg.compared > 0 && leg.may_ask && !lists_fit(members, leg, fill) {
+        return ask_by_filter(members, leg, fill);
     }
     let limit = list_limit(fill);
     let listed = if dense {
@@ -89,16 +108,16 @@ pub(super) fn narrow_down(context: &mut Context, leg: &mut ExchangeStep) {
     };
     let mut room = fill;
     for region in &leg.differing {
-        let in_region = context.table.region(*region).len();
+        let in_region = members.table.region(*region).len();
         let (planned, size) = if in_region <= listed {
             (
                 Planned::List(*region),
                 in_region.saturating_mul(TYPICAL_SUMMARY_BYTES),
             )
         } else {
-            let around = context.table.crowded(*region);
+            let around = members.table.crowded(*region);
             if around != *region {
-                count(&mut context.metrics.regions_crowded);
+                count(&mut effects.metrics.regions_crowded);
             }
             (Planned::Split(around), DIGEST.saturating_mul(PARTS))
         };
@@ -112,8 +131,8 @@ pub(super) fn narrow_down(context: &mut Context, leg: &mut ExchangeStep) {
 }
 
 /// Whether the lists of all differing regions fit in a datagram of `fill` bytes.
-fn lists_fit(context: &Context, leg: &ExchangeStep, fill: usize) -> bool {
-    let in_region = |region: &Region| context.table.region(*region).len();
+fn lists_fit(members: &Members, leg: &ExchangeStep, fill: usize) -> bool {
+    let in_region = |region: &Region| members.table.region(*region).len();
     let in_region: usize = leg.differing.iter().map(in_region).sum();
     in_region.saturating_mul(TYPICAL_SUMMARY_BYTES) <= fill
 }
@@ -121,17 +140,17 @@ fn lists_fit(context: &Context, leg: &ExchangeStep, fill: usize) -> bool {
 /// Plans a filter of the largest region around a difference that fits in one datagram. The peer
 /// requests what it lacks in its own exchanges, so little is transferred twice when many nodes are
 /// behind.
-fn ask_by_filter(context: &Context, leg: &mut ExchangeStep, fill: usize) {
+fn ask_by_filter(members: &Members, leg: &mut ExchangeStep, fill: usize) {
     let room = fill.saturating_sub(MAX_FRAME_OVERHEAD_BYTES + MAX_MESSAGE_HEADER_BYTES);
-    let fits = |region: &Region| filter::fits(&context.table, *region, room);
+    let fits = |region: &Region| filter::fits(&members.table, *region, room);
     let region = leg.differing.first();
     let region = region.and_then(|region| region.enclosing().find(fits));
     leg.plan.extend(region.map(Planned::Filter));
 }
 
 /// An upper bound on the number of deltas in one step.
-pub(super) fn max_planned(context: &Context) -> usize {
-    capacity(context).div_euclid(MIN_DELTA_BYTES)
+pub(super) fn max_planned(env: &Env) -> usize {
+    capacity(env).div_euclid(MIN_DELTA_BYTES)
 }
 
 /// The maximum number of origins that can be listed in a datagram of `fill` bytes.
@@ -161,7 +180,13 @@ mod tests {
         }
         let mut leg = leg(&context, 2, MODE, 5);
         leg.named.extend([5, 2].map(NodeId::from_u64));
-        send_unlisted_logs(&mut context, &mut leg, Region::ALL);
+        send_unlisted_logs(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            &mut leg,
+            Region::ALL,
+        );
         let given: BTreeSet<NodeId> = leg
             .plan
             .iter()
@@ -171,7 +196,7 @@ mod tests {
             })
             .collect();
         let expected = [1, 3, 4].map(NodeId::from_u64).into_iter();
-        assert_eq!(given, expected.chain([context.own]).collect());
+        assert_eq!(given, expected.chain([context.env.own_id]).collect());
         assert_eq!(leg.plan.len(), 4, "each once");
     }
 
@@ -180,25 +205,38 @@ mod tests {
         let mut context = context(|_| ());
         let [known, behind] = [1, 2].map(|member| context.learn(member));
         let theirs = filter::write(
-            &context.table,
+            &context.members.table,
             Region::ALL,
             Salt::of(&5_u128.to_le_bytes()),
             99,
         );
-        let (_, after) = context.known(behind);
+        let (_, after) = context.members.known(behind);
         context
+            .members
             .table
             .change_log(behind, |log| log.write(0, b"k", None));
         let lacking = context.learn(3);
         let mut leg = leg(&context, 1, MODE, 5);
-        send_logs_not_in_filter(&mut context, &mut leg, &theirs);
+        send_logs_not_in_filter(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            &mut leg,
+            &theirs,
+        );
         let origin = behind;
         let given = [Planned::Delta { origin, after }, whole(lacking)];
         assert_eq!(leg.plan.len(), 2);
         assert!(given.iter().all(|planned| leg.plan.contains(planned)));
         assert!(!leg.plan.contains(&whole(known)));
         // A second filter is ignored, since each scans the whole table.
-        send_logs_not_in_filter(&mut context, &mut leg, &theirs);
+        send_logs_not_in_filter(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            &mut leg,
+            &theirs,
+        );
         assert_eq!(leg.plan.len(), 2);
     }
 
@@ -212,7 +250,10 @@ mod tests {
         for member in 1..=400_u64 {
             let log = log_of(generation(), 1, Declared::Up);
             let id = NodeId::from_u64(member << 55 | 1);
-            context.table.apply(id, context.now, &log.claim_after(0));
+            context
+                .members
+                .table
+                .apply(id, context.env.now, &log.claim_after(0));
         }
         let planned = |differing: usize, mode| {
             let mut leg = leg(&context, 3, mode, 5);
@@ -225,7 +266,13 @@ mod tests {
         let mut gives = planned(20, ModeTag::Push);
         gives.may_ask = false;
         for leg in [&mut most, &mut few, &mut gives] {
-            narrow_down(&mut context, leg);
+            narrow_down(
+                &context.env,
+                &context.members,
+                &context.path_mtu,
+                &mut context.effects,
+                leg,
+            );
         }
         assert_eq!(most.plan, [Planned::Filter(Region::ALL)]);
         let lists = |leg: &ExchangeStep| leg.plan.iter().all(|p| matches!(p, Planned::List(_)));
@@ -235,12 +282,18 @@ mod tests {
     #[test]
     fn a_node_plans_no_more_than_a_leg_can_carry() {
         let mut context = context(|config| config.max_datagram = 512);
-        let most = max_planned(&context);
+        let most = max_planned(&context.env);
         for member in 1..=u16::try_from(most).unwrap() + 50 {
             context.learn(member);
         }
         let mut leg = leg(&context, 2, MODE, 5);
-        send_unlisted_logs(&mut context, &mut leg, Region::ALL);
+        send_unlisted_logs(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            &mut leg,
+            Region::ALL,
+        );
         assert_eq!(leg.plan.len(), most);
     }
 
@@ -251,7 +304,13 @@ mod tests {
         let mut small = leg(&context, 3, MODE, 5);
         small.differing.push(Region::ALL);
         small.compared = PARTS;
-        narrow_down(&mut context, &mut small);
+        narrow_down(
+            &context.env,
+            &context.members,
+            &context.path_mtu,
+            &mut context.effects,
+            &mut small,
+        );
         assert_eq!(small.plan, [Planned::List(Region::ALL)]);
         for member in 2..=40 {
             context.learn(member);
@@ -259,14 +318,26 @@ mod tests {
         let mut large = leg(&context, 3, MODE, 5);
         large.differing.push(Region::ALL);
         large.compared = PARTS;
-        narrow_down(&mut context, &mut large);
+        narrow_down(
+            &context.env,
+            &context.members,
+            &context.path_mtu,
+            &mut context.effects,
+            &mut large,
+        );
         assert!(matches!(large.plan[..], [Planned::Split(_)]));
         // All ids in this test share a prefix, so a smaller region around them is split.
-        assert_eq!(context.metrics.regions_crowded, 1);
+        assert_eq!(context.effects.metrics.regions_crowded, 1);
         let mut dense = leg(&context, 3, MODE, 5);
         dense.differing.push(Region::ALL);
         dense.compared = 1;
-        narrow_down(&mut context, &mut dense);
+        narrow_down(
+            &context.env,
+            &context.members,
+            &context.path_mtu,
+            &mut context.effects,
+            &mut dense,
+        );
         assert_eq!(dense.plan, [Planned::List(Region::ALL)]);
     }
 
@@ -279,7 +350,13 @@ mod tests {
         let mut leg = leg(&context, 3, MODE, 5);
         leg.differing.extend([Region::ALL; 10]);
         leg.compared = PARTS;
-        narrow_down(&mut context, &mut leg);
+        narrow_down(
+            &context.env,
+            &context.members,
+            &context.path_mtu,
+            &mut context.effects,
+            &mut leg,
+        );
         assert_eq!(leg.plan.len(), 512 / (DIGEST * PARTS));
         assert!(leg.truncated);
     }

@@ -11,9 +11,10 @@ use super::AntiEntropy;
 use super::leg::{ExchangeStep, FIRST_EXCHANGE_STEP};
 use crate::config::Mode;
 use crate::context::recent_changes::CAPACITY;
-use crate::context::{Context, Planned};
+use crate::context::{Env, Members, Planned};
 use crate::identity::NodeId;
 use crate::membership::Region;
+use crate::path_mtu::PathMtu;
 use crate::time::Instant;
 use crate::wire::message::MAX_DELTA_HEADER_BYTES;
 
@@ -33,9 +34,18 @@ pub(crate) const GIVEN: usize = 12;
 
 impl AntiEntropy {
     /// Handles an unexplained difference by planning to send recent changes or to narrow it down.
-    pub(super) fn explain(&mut self, context: &Context, leg: &mut ExchangeStep, loss: f64) {
-        self.differed = Some(context.now);
-        if leg.head.leg == FIRST_EXCHANGE_STEP && self.plan_recent_changes(context, leg, loss) {
+    pub(super) fn explain(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        path_mtu: &PathMtu,
+        leg: &mut ExchangeStep,
+        loss: f64,
+    ) {
+        self.differed = Some(env.now);
+        if leg.head.leg == FIRST_EXCHANGE_STEP
+            && self.plan_recent_changes(env, members, path_mtu, leg, loss)
+        {
             return;
         }
         leg.differing.push(Region::ALL);
@@ -43,20 +53,27 @@ impl AntiEntropy {
 
     /// Plans to send the recent changes that the peer did not mention. Returns whether they can
     /// explain the difference.
-    fn plan_recent_changes(&self, context: &Context, leg: &mut ExchangeStep, loss: f64) -> bool {
-        let news = self.advertising_period(context, context.now, loss);
-        let recent = context.recent_changes.since(context.now, news);
+    fn plan_recent_changes(
+        &self,
+        env: &Env,
+        members: &Members,
+        path_mtu: &PathMtu,
+        leg: &mut ExchangeStep,
+        loss: f64,
+    ) -> bool {
+        let news = self.advertising_period(env, members, env.now, loss);
+        let recent = members.recent_changes.since(env.now, news);
         let unnamed: SmallVec<[NodeId; 16]> = recent.filter(|id| !leg.named.contains(id)).collect();
-        let fresh = context.changed_within(ADVERTISE_INTERVALS).count();
+        let fresh = members.changed_within(env, ADVERTISE_INTERVALS).count();
         // If every slot is recent, the list is probably incomplete.
         if unnamed.is_empty() || fresh >= CAPACITY {
             return false;
         }
-        let mut room = context.fill_to(leg.from);
+        let mut room = path_mtu.fill_to(env, leg.from);
         for (n, origin) in unnamed.into_iter().enumerate() {
-            let (_, frontier) = context.known(origin);
+            let (_, frontier) = members.known(origin);
             let after = frontier.saturating_sub(1);
-            let rest = room.checked_sub(delta_size(context, origin, after));
+            let rest = room.checked_sub(delta_size(members, origin, after));
             if let Some(rest) = rest.filter(|_| leg.may_give && n < GIVEN) {
                 // The peer did not mention the change, so it probably lacks it. Sending it saves
                 // two steps.
@@ -70,15 +87,15 @@ impl AntiEntropy {
     }
 
     /// Whether a log has changed or tables have differed recently.
-    pub(crate) fn has_news(&self, context: &Context) -> bool {
-        let lately = context.intervals_ago(ADVERTISE_INTERVALS);
-        let mut changes = context.changed_within(ADVERTISE_INTERVALS);
+    pub(crate) fn has_news(&self, env: &Env, members: &Members) -> bool {
+        let lately = env.intervals_ago(ADVERTISE_INTERVALS);
+        let mut changes = members.changed_within(env, ADVERTISE_INTERVALS);
         changes.next().is_some() || self.differed.is_some_and(|at| at >= lately)
     }
 
     /// Whether an exchange in the last two intervals found an unexplained difference.
-    pub(super) fn differs(&self, context: &Context, now: Instant) -> bool {
-        self.differed >= Some(now.saturating_sub(context.intervals(2)))
+    pub(super) fn differs(&self, env: &Env, now: Instant) -> bool {
+        self.differed >= Some(now.saturating_sub(env.intervals(2)))
     }
 
     /// Returns how long SYNs advertise a change, given the current loss rate (E16).
@@ -88,18 +105,19 @@ impl AntiEntropy {
     /// extended.
     pub(crate) fn advertising_period(
         &self,
-        context: &Context,
+        env: &Env,
+        members: &Members,
         now: Instant,
         loss: f64,
     ) -> Duration {
-        match context.config.mode {
-            _ if self.differs(context, now) => context.intervals(MAX_ADVERTISE_INTERVALS),
+        match env.config.mode {
+            _ if self.differs(env, now) => env.intervals(MAX_ADVERTISE_INTERVALS),
             Mode::Push => {
-                let live = context.table.home(context.own).live().len();
-                let fresh = rounds_of_pushing(live, context.config.fanout, loss);
-                context.config.interval.mul_f64(fresh)
+                let live = members.table.home(env.own_id).live().len();
+                let fresh = rounds_of_pushing(live, env.config.fanout, loss);
+                env.config.interval.mul_f64(fresh)
             }
-            Mode::Pull | Mode::PushPull => context.intervals(ADVERTISE_INTERVALS),
+            Mode::Pull | Mode::PushPull => env.intervals(ADVERTISE_INTERVALS),
         }
     }
 }
@@ -122,15 +140,15 @@ fn rounds_of_pushing(members: usize, fanout: u8, loss: f64) -> f64 {
 
 /// Returns the start version of a delta, lowered past dead versions that the peer may have missed
 /// (P8d). Zero, the whole log, if the GC watermark has passed `after` since it was planned.
-pub(crate) fn lowest_equivalent_start(context: &Context, origin: NodeId, after: u64) -> u64 {
-    let record = context.table.get(origin);
+pub(crate) fn lowest_equivalent_start(members: &Members, origin: NodeId, after: u64) -> u64 {
+    let record = members.table.get(origin);
     record.map_or(0, |record| record.log.lowest_equivalent_start(after))
 }
 
 /// An upper bound on the encoded size of an origin's delta above `after`.
-pub(super) fn delta_size(context: &Context, origin: NodeId, after: u64) -> usize {
-    let after = lowest_equivalent_start(context, origin, after);
-    let log = context.table.get(origin).map(|record| &record.log);
+pub(super) fn delta_size(members: &Members, origin: NodeId, after: u64) -> usize {
+    let after = lowest_equivalent_start(members, origin, after);
+    let log = members.table.get(origin).map(|record| &record.log);
     let entries = log.map_or(0, |log| log.after(after).rest().len());
     entries.saturating_add(MAX_DELTA_HEADER_BYTES)
 }
@@ -139,7 +157,7 @@ pub(super) fn delta_size(context: &Context, origin: NodeId, after: u64) -> usize
 mod tests {
     use super::super::leg::testing::leg;
     use super::*;
-    use crate::context::testing::{at, context};
+    use crate::context::testing::{Context, at, context};
     use crate::wire::message::ModeTag;
     use std::vec::Vec;
 
@@ -149,7 +167,13 @@ mod tests {
     fn explained(context: &Context) -> (Vec<Planned>, usize) {
         let mut sync = AntiEntropy::default();
         let mut leg = leg(context, 1, MODE, 5);
-        sync.explain(context, &mut leg, 0.0);
+        sync.explain(
+            &context.env,
+            &context.members,
+            &context.path_mtu,
+            &mut leg,
+            0.0,
+        );
         (leg.plan, leg.differing.len())
     }
 
@@ -158,7 +182,7 @@ mod tests {
         let mut context = context(|_| ());
         for member in 1..=15 {
             let id = context.learn(member);
-            context.recent_changes.note(id, context.now);
+            context.members.recent_changes.note(id, context.env.now);
         }
         let (plan, differing) = explained(&context);
         assert_eq!((plan.len(), differing), (15, 0));
@@ -173,8 +197,8 @@ mod tests {
         let mut context = context(|_| ());
         for member in 1..=4 {
             let id = context.learn(member);
-            context.recent_changes.note(id, context.now);
-            context.table.change_log(id, |log| {
+            context.members.recent_changes.note(id, context.env.now);
+            context.members.table.change_log(id, |log| {
                 log.write(0, b"large", Some(&[b'v'; 500]));
             });
         }
@@ -190,7 +214,7 @@ mod tests {
         assert_eq!(explained(&context), (Vec::new(), 1));
         for member in 0..u16::try_from(CAPACITY).unwrap() {
             let id = context.learn(member);
-            context.recent_changes.note(id, context.now);
+            context.members.recent_changes.note(id, context.env.now);
         }
         assert_eq!(explained(&context), (Vec::new(), 1));
     }
@@ -199,14 +223,27 @@ mod tests {
     fn a_change_is_told_for_longer_while_tables_differ() {
         let mut context = context(|_| ());
         let mut sync = AntiEntropy::default();
-        let interval = context.config.interval;
+        let interval = context.env.config.interval;
         assert_eq!(
-            sync.advertising_period(&context, context.now, 0.0),
+            sync.advertising_period(&context.env, &context.members, context.env.now, 0.0),
             interval * ADVERTISE_INTERVALS
         );
-        context.now = at(60_000);
-        sync.explain(&context, &mut leg(&context, 2, MODE, 5), 0.0);
-        let lasts = |after| sync.advertising_period(&context, context.in_intervals(after), 0.0);
+        context.env.now = at(60_000);
+        sync.explain(
+            &context.env,
+            &context.members,
+            &context.path_mtu,
+            &mut leg(&context, 2, MODE, 5),
+            0.0,
+        );
+        let lasts = |after| {
+            sync.advertising_period(
+                &context.env,
+                &context.members,
+                context.env.in_intervals(after),
+                0.0,
+            )
+        };
         assert_eq!(lasts(2), interval * MAX_ADVERTISE_INTERVALS);
         assert_eq!(lasts(3), interval * ADVERTISE_INTERVALS);
     }

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use crate::context::{Context, Timer};
+use crate::context::{Effects, Env, Members, Timer};
 use crate::identity::{NodeId, is_reachable};
 use crate::membership::{MemberState, Record};
 use crate::state::attribute::last_address;
@@ -63,11 +63,17 @@ pub(crate) struct Relocations(Vec<Relocation>);
 impl Relocations {
     /// Whether to reject a delta for now because it would move a live member. Starts a check if
     /// needed.
-    pub(super) fn holds_back(&mut self, context: &mut Context, delta: &Delta<'_>) -> bool {
-        let Some(to) = moves_to(context, delta) else {
+    pub(super) fn holds_back(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        delta: &Delta<'_>,
+    ) -> bool {
+        let Some(to) = moves_to(members, delta) else {
             return false;
         };
-        let (id, now) = (delta.origin, context.now);
+        let (id, now) = (delta.origin, env.now);
         self.0
             .retain(|known| known.until > now || matches!(known.state, RelocationState::Asked(_)));
         if let Some(known) = self.0.iter().find(|known| known.id == id) {
@@ -81,26 +87,26 @@ impl Relocations {
         };
         if self.0.len() < MAX_RELOCATIONS {
             self.0.push(asked);
-            context.ping(id);
-            context.timers.advance(Timer::Relocation, asked.until);
+            effects.ping(id);
+            effects.timers.advance(Timer::Relocation, asked.until);
         }
         true
     }
 
     /// Handles a message from a member: if its known generation is alive, it keeps its address.
-    pub(crate) fn on_liveness(&mut self, context: &Context, sender: Sender) {
+    pub(crate) fn on_liveness(&mut self, env: &Env, members: &Members, sender: Sender) {
         let Some(known) = self.0.iter_mut().find(|known| known.id == sender.id) else {
             return;
         };
-        if context.known(sender.id).0 == sender.generation {
+        if members.known(sender.id).0 == sender.generation {
             known.state = RelocationState::Stays;
-            known.until = context.in_intervals(RELOCATION_RESULT_INTERVALS);
+            known.until = env.in_intervals(RELOCATION_RESULT_INTERVALS);
         }
     }
 
     /// Handles the timer: pings old addresses again, or concludes that the members have moved.
-    pub(crate) fn on_due(&mut self, context: &mut Context) {
-        let now = context.now;
+    pub(crate) fn on_due(&mut self, env: &Env, effects: &mut Effects) {
+        let now = env.now;
         let next = now.saturating_add(RELOCATION_PING_SPACING);
         let mut is_open = false;
         for known in &mut self.0 {
@@ -112,23 +118,23 @@ impl Relocations {
             } else if pings < RELOCATION_PINGS {
                 known.state = RelocationState::Asked(pings.saturating_add(1));
                 known.until = next;
-                context.ping(known.id);
+                effects.ping(known.id);
                 is_open = true;
             } else {
                 known.state = RelocationState::Moves;
-                known.until = context.in_intervals(RELOCATION_RESULT_INTERVALS);
-                context.begin_exchange(known.to);
+                known.until = env.in_intervals(RELOCATION_RESULT_INTERVALS);
+                effects.begin_exchange(env, known.to);
             }
         }
         if is_open {
-            context.timers.advance(Timer::Relocation, next);
+            effects.timers.advance(Timer::Relocation, next);
         }
     }
 }
 
 /// Returns the new address if the delta is of a later generation and would move a live member.
-fn moves_to(context: &Context, delta: &Delta<'_>) -> Option<SocketAddr> {
-    let record = context.table.get(delta.origin)?;
+fn moves_to(members: &Members, delta: &Delta<'_>) -> Option<SocketAddr> {
+    let record = members.table.get(delta.origin)?;
     let is_later = delta.generation > record.log.generation();
     let lives_at = Some(record)
         .filter(|record| is_later && record.condition == MemberState::Live)

@@ -6,11 +6,12 @@ use super::apply::MemberChange;
 use super::staging::Sent;
 use super::*;
 use crate::config::{Config, Mode};
-use crate::context::testing::{WALL, context, generation, log_of};
+use crate::context::testing::{Context, WALL, context, generation, log_of};
 use crate::hlc::Stamp;
 use crate::identity::Generation;
-use crate::state::attribute::{Declared, MAX_VOTES, PublishedVote, encode_votes};
-use crate::state::attribute::{VOTES, decode_votes};
+use crate::state::attribute::{
+    Declared, MAX_VOTES, PublishedVote, VOTES, decode_votes, encode_votes,
+};
 use crate::time::UnixTime;
 use crate::wire::message::Delta;
 
@@ -31,7 +32,15 @@ fn whole(log: &Log) -> Delta<'_> {
 fn accept(context: &mut Context, delta: &Delta<'_>) -> (DeltaOutcome, Option<MemberChange>) {
     let mut sync = AntiEntropy::default();
     let mut room = MemoryBudget::of(delta.entries.len());
-    sync.accept(context, delta, Sent::Alone, false, &mut room)
+    sync.accept(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        delta,
+        Sent::Alone,
+        false,
+        &mut room,
+    )
 }
 
 /// A datagram that contains only votes is short, so its memory budget is small.
@@ -59,14 +68,14 @@ fn a_small_datagram_has_room_for_a_new_member_with_all_its_votes() {
 #[test]
 fn a_generation_too_far_ahead_is_refused() {
     let mut context = context(|_| {});
-    let ahead = context.config.max_clock_skew.as_millis();
+    let ahead = context.env.config.max_clock_skew.as_millis();
     let millis = WALL.as_millis() + u64::try_from(ahead).unwrap() + 1;
     let absurd = Generation::new(Stamp::at(UnixTime::from_millis(millis)));
     let log = log_of(absurd, 2, Declared::Up);
     let (taken, change) = accept(&mut context, &whole(&log));
     assert_eq!((taken, change.is_none()), (DeltaOutcome::Done, true));
-    assert_eq!(context.metrics.refused_skew, 1);
-    assert!(context.table.get(ORIGIN).is_none());
+    assert_eq!(context.effects.metrics.refused_skew, 1);
+    assert!(context.members.table.get(ORIGIN).is_none());
 }
 
 /// Otherwise a node would not forward it in a tree in which it had forwarded the older one.
@@ -75,10 +84,10 @@ fn a_newer_log_has_been_served_in_no_tree() {
     let mut context = context(|_| {});
     let mut log = log_of(generation(), 2, Declared::Up);
     accept(&mut context, &whole(&log));
-    context.table.get_mut(ORIGIN).unwrap().served = 3;
+    context.members.table.get_mut(ORIGIN).unwrap().served = 3;
     log.write(1, b"k", Some(b"v"));
     accept(&mut context, &whole(&log)).1.unwrap();
-    assert_eq!(context.table.get(ORIGIN).unwrap().served, 0);
+    assert_eq!(context.members.table.get(ORIGIN).unwrap().served, 0);
 }
 
 #[test]
@@ -91,8 +100,13 @@ fn in_push_mode_a_change_is_news_for_as_many_rounds_as_it_takes() {
         for number in 2..=members {
             context.learn(number);
         }
-        let lasts = AntiEntropy::default().advertising_period(&context, context.now, loss);
-        lasts.as_secs_f64() / context.config.interval.as_secs_f64()
+        let lasts = AntiEntropy::default().advertising_period(
+            &context.env,
+            &context.members,
+            context.env.now,
+            loss,
+        );
+        lasts.as_secs_f64() / context.env.config.interval.as_secs_f64()
     };
     // ln(100 * 1000) / 3 and / 1.5.
     assert!((rounds(100, 3, 0.0) - 4.0).abs() < 1e-9);

@@ -1,8 +1,7 @@
 use std::vec::Vec;
 
 use super::*;
-use crate::context::Context;
-use crate::context::testing::{address, context, generation};
+use crate::context::testing::{Context, address, context, generation};
 use crate::identity::Generation;
 
 /// The member at port 2.
@@ -40,15 +39,18 @@ impl Fixture {
 
     /// Challenges `to`, and echoes the token from the port `from`.
     fn echo(&mut self, to: Source, from: u16) -> Option<Proof> {
-        let Context { now, table, .. } = &mut self.context;
-        let token = self.trust.challenge(*now, to);
+        let (now, table) = (self.context.env.now, &mut self.context.members.table);
+        let token = self.trust.challenge(now, to);
         let address = address(from);
         self.trust
-            .on_echo(*now, table, Source { address, ..to }, token)
+            .on_echo(now, table, Source { address, ..to }, token)
     }
 
     fn allowed(&self, source: Source) -> Vec<Action> {
-        let allows = |action: &Action| self.trust.allows(&self.context.table, source, *action);
+        let allows = |action: &Action| {
+            self.trust
+                .allows(&self.context.members.table, source, *action)
+        };
         ALL.iter().copied().filter(allows).collect()
     }
 }
@@ -124,11 +126,15 @@ fn a_superseded_generation_is_not_covered_by_the_validation_of_its_successor() {
 fn an_isolated_node_accepts_the_clock_of_a_seed_that_answers_from_another_address() {
     let mut fixture = Fixture::alone();
     let seed = source(STRANGER, NAT_PORT);
-    fixture.trust.on_syn_answered(&fixture.context.table, seed);
+    fixture
+        .trust
+        .on_syn_answered(&fixture.context.members.table, seed);
     assert_eq!(fixture.allowed(seed), []);
     fixture.echo(seed, NAT_PORT).unwrap();
     assert_eq!(fixture.allowed(seed), VALIDATED_STRANGER);
-    fixture.trust.on_syn_answered(&fixture.context.table, seed);
+    fixture
+        .trust
+        .on_syn_answered(&fixture.context.members.table, seed);
     assert!(fixture.allowed(seed).contains(&Action::ReportClock));
 }
 
@@ -137,10 +143,14 @@ fn a_challenge_from_another_own_address_repeats_the_syn_to_the_contacted_one() {
     let mut fixture = Fixture::with_member();
     let member = source(MEMBER, NAT_PORT);
     fixture.trust.on_syn_sent(address(MEMBER));
-    let repeat = fixture.trust.take_repeat(&fixture.context.table, member);
+    let repeat = fixture
+        .trust
+        .take_repeat(&fixture.context.members.table, member);
     assert_eq!(repeat, None, "anyone can send that ping");
     fixture.echo(member, NAT_PORT).unwrap();
-    let repeat = fixture.trust.take_repeat(&fixture.context.table, member);
+    let repeat = fixture
+        .trust
+        .take_repeat(&fixture.context.members.table, member);
     assert_eq!(repeat, Some(address(MEMBER)));
 }
 
@@ -151,7 +161,12 @@ fn a_restart_revokes_the_nat_addresses_of_the_earlier_generation() {
     earlier.sender.generation = Generation::ZERO;
     fixture.echo(earlier, NAT_PORT).unwrap();
     assert!(fixture.allowed(earlier).contains(&Action::LargeResponse));
-    let record = fixture.context.table.get(earlier.sender.id).unwrap();
+    let record = fixture
+        .context
+        .members
+        .table
+        .get(earlier.sender.id)
+        .unwrap();
     fixture.trust.on_restart(record);
     assert_eq!(fixture.allowed(earlier), []);
 }
@@ -159,7 +174,7 @@ fn a_restart_revokes_the_nat_addresses_of_the_earlier_generation() {
 #[test]
 fn the_source_address_is_reported_while_it_differs() {
     let Fixture { context, mut trust } = Fixture::with_member();
-    let table = &context.table;
+    let table = &context.members.table;
     for (id, port, expected) in [
         (MEMBER, NAT_PORT, Some(address(NAT_PORT))),
         (MEMBER, NAT_PORT + 1, Some(address(NAT_PORT + 1))),

@@ -7,22 +7,43 @@ use super::*;
 fn a_silent_member_that_shows_no_hearing_is_asked_and_stays_silent() {
     let (mut failure, mut context) = machine(|_| {});
     let neighbour = context.learn(7);
-    failure.refresh_neighbours(&mut context);
+    failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
     observe_until(&mut failure, &mut context, at(10_000));
-    failure.evaluate_verdicts(&mut context);
-    assert_eq!(context.table.condition(neighbour), Some(MemberState::Down));
+    failure.evaluate_verdicts(&context.env, &mut context.members, &mut context.effects);
+    assert_eq!(
+        context.members.table.condition(neighbour),
+        Some(MemberState::Down)
+    );
     pinged(&mut context);
-    context.now = at(11_000);
-    failure.on_liveness(&mut context, sender(7), Sign::Sending);
+    context.env.now = at(11_000);
+    failure.on_liveness(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        sender(7),
+        Sign::Sending,
+    );
     assert_eq!(pinged(&mut context), [neighbour]);
-    failure.on_liveness(&mut context, sender(7), Sign::ReciprocalPing);
+    failure.on_liveness(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        sender(7),
+        Sign::ReciprocalPing,
+    );
     assert_eq!(
         pinged(&mut context),
         [],
         "they would ping in turn without end"
     );
     assert!(failure.observes_silence(neighbour) && failure.revivable.is_empty());
-    failure.on_liveness(&mut context, sender(7), Sign::Hearing);
+    failure.on_liveness(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        sender(7),
+        Sign::Hearing,
+    );
     assert!(!failure.observes_silence(neighbour));
     assert!(failure.revivable.contains(&neighbour));
 }
@@ -33,16 +54,41 @@ fn a_silent_member_that_shows_no_hearing_is_asked_and_stays_silent() {
 fn pong_from_silent_member_is_confirmed() {
     let (mut failure, mut context) = machine(|_| {});
     let member = context.learn(7);
-    let now = context.now;
-    context.table.set_state(member, now, MemberState::Down);
-    failure.on_liveness(&mut context, sender(7), Sign::Question);
-    assert_eq!(context.drain_messages().count(), 0, "a pong will go there");
-    failure.on_liveness(&mut context, sender(7), Sign::Answer);
-    let sent: Vec<Outgoing> = context.drain_messages().collect();
-    assert!(matches!(sent[..], [Outgoing::Pong { token: 0, .. }]));
-    failure.on_liveness(&mut context, sender(7), Sign::Hearing);
+    let now = context.env.now;
+    context
+        .members
+        .table
+        .set_state(member, now, MemberState::Down);
+    failure.on_liveness(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        sender(7),
+        Sign::Question,
+    );
     assert_eq!(
-        context.drain_messages().count(),
+        context.effects.drain_messages().count(),
+        0,
+        "a pong will go there"
+    );
+    failure.on_liveness(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        sender(7),
+        Sign::Answer,
+    );
+    let sent: Vec<Outgoing> = context.effects.drain_messages().collect();
+    assert!(matches!(sent[..], [Outgoing::Pong { token: 0, .. }]));
+    failure.on_liveness(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        sender(7),
+        Sign::Hearing,
+    );
+    assert_eq!(
+        context.effects.drain_messages().count(),
         0,
         "they would thank each other without end"
     );
@@ -53,15 +99,15 @@ fn pong_from_silent_member_is_confirmed() {
 fn indirect_updates_keep_silence_and_vote() {
     let (mut failure, mut context) = machine(|_| {});
     let neighbour = context.learn(7);
-    failure.refresh_neighbours(&mut context);
+    failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
     observe_until(&mut failure, &mut context, at(10_000));
-    failure.publish_votes(&mut context);
+    failure.publish_votes(&context.env, &mut context.members, &mut context.effects);
     let vote = failure.votes.own.clone();
     pinged(&mut context);
-    failure.on_progress(&mut context, neighbour);
+    failure.on_progress(&context.members, &mut context.effects, neighbour);
     assert_eq!(pinged(&mut context), [neighbour]);
     assert!(failure.observes_silence(neighbour));
-    failure.publish_votes(&mut context);
+    failure.publish_votes(&context.env, &mut context.members, &mut context.effects);
     assert_eq!(failure.votes.own, vote);
 }
 
@@ -70,17 +116,41 @@ fn indirect_updates_keep_silence_and_vote() {
 fn one_way_traffic_neither_delays_nor_ends_a_probe() {
     let (mut failure, mut context) = machine(|_| {});
     let member = context.learn(7);
-    context.now = at(1000);
-    failure.on_liveness(&mut context, sender(7), Sign::Sending);
-    failure.probe_in_doubt(&mut context, member);
+    context.env.now = at(1000);
+    failure.on_liveness(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        sender(7),
+        Sign::Sending,
+    );
+    failure.probe_in_doubt(&context.env, &context.members, &mut context.effects, member);
     assert!(failure.probes.is_asking());
-    failure.on_liveness(&mut context, sender(7), Sign::Sending);
+    failure.on_liveness(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        sender(7),
+        Sign::Sending,
+    );
     assert!(failure.probes.is_asking());
     assert_eq!(pinged(&mut context), [member]);
-    failure.on_liveness(&mut context, sender(7), Sign::Hearing);
+    failure.on_liveness(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        sender(7),
+        Sign::Hearing,
+    );
     assert!(!failure.probes.is_asking());
-    failure.on_liveness(&mut context, sender(7), Sign::Sending);
-    failure.probe_in_doubt(&mut context, member);
+    failure.on_liveness(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        sender(7),
+        Sign::Sending,
+    );
+    failure.probe_in_doubt(&context.env, &context.members, &mut context.effects, member);
     assert!(!failure.probes.is_asking(), "it has just answered");
 }
 
@@ -91,22 +161,28 @@ fn a_live_member_that_is_found_silent_gets_pings_and_no_heartbeats() {
     let (mut failure, mut context) = machine(|_| {});
     let others: Vec<NodeId> = (6..10).map(|n| context.learn(n)).collect();
     let neighbour = others[0];
-    failure.refresh_neighbours(&mut context);
+    failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
     for second in 1..=10 {
         observe_until(&mut failure, &mut context, at(second * 1000));
         for n in 7..10 {
-            failure.on_liveness(&mut context, sender(n), Sign::Hearing);
+            failure.on_liveness(
+                &context.env,
+                &mut context.members,
+                &mut context.effects,
+                sender(n),
+                Sign::Hearing,
+            );
         }
     }
     assert!(failure.observes_silence(neighbour));
     assert_eq!(
-        context.table.condition(neighbour),
+        context.members.table.condition(neighbour),
         Some(MemberState::Live),
         "one vote of four is no majority"
     );
-    context.drain_messages().for_each(drop);
-    failure.on_heartbeat_due(&mut context, None);
-    let sent: Vec<Outgoing> = context.drain_messages().collect();
+    context.effects.drain_messages().for_each(drop);
+    failure.on_heartbeat_due(&context.env, &context.members, &mut context.effects, None);
+    let sent: Vec<Outgoing> = context.effects.drain_messages().collect();
     let heartbeats = sent.iter().filter_map(|message| match message {
         Outgoing::Heartbeat { to } => Some(to.id()),
         _ => None,
@@ -124,16 +200,34 @@ fn a_live_member_that_is_found_silent_gets_pings_and_no_heartbeats() {
 fn withheld_heartbeats_do_not_count_as_loss() {
     let (mut failure, mut context) = machine(|_| {});
     context.learn(7);
-    failure.refresh_neighbours(&mut context);
-    context.now = at(1000);
-    failure.on_liveness(&mut context, sender(7), Sign::Hearing);
-    failure.on_heartbeat(&mut context, sender(7), 1);
+    failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
+    context.env.now = at(1000);
+    failure.on_liveness(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        sender(7),
+        Sign::Hearing,
+    );
+    failure.on_heartbeat(&context.env, &mut context.effects, sender(7), 1);
     for second in 2..20 {
-        context.now = at(second * 1000);
-        failure.on_liveness(&mut context, sender(7), Sign::ReciprocalPing);
+        context.env.now = at(second * 1000);
+        failure.on_liveness(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            sender(7),
+            Sign::ReciprocalPing,
+        );
     }
-    assert!(failure.loss_now(&context).pings().is_some());
-    failure.on_liveness(&mut context, sender(7), Sign::Hearing);
-    failure.on_heartbeat(&mut context, sender(7), 20);
+    assert!(failure.loss_now(&context.env).pings().is_some());
+    failure.on_liveness(
+        &context.env,
+        &mut context.members,
+        &mut context.effects,
+        sender(7),
+        Sign::Hearing,
+    );
+    failure.on_heartbeat(&context.env, &mut context.effects, sender(7), 20);
     assert!(failure.measured_loss_share() < 0.1);
 }

@@ -330,7 +330,7 @@ fn sequence_jump_is_confirmed_from_another_address() {
     for _ in 0..70_000 {
         b.framing.seal(&mut [0; 128], 1, None, true).unwrap();
     }
-    b.context.confirm(a.id());
+    b.effects.confirm_pong(a.id());
     b.apply_effects();
     let mut turns = 0;
     while let Some((_, datagram)) = next(&mut b, now) {

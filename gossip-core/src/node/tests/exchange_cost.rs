@@ -274,7 +274,7 @@ fn filter_is_answered_even_if_nothing_is_missing() {
     let (mut a, mut b) = (idle("a", 1), idle("b", 2));
     introduce(&mut a, &mut b);
     reconcile(&mut a, &mut b, LONG);
-    let (sender, from) = (b.context.sender(), own(&b).address());
+    let (sender, from) = (b.env.sender(), own(&b).address());
     let token = a.trust.token(LONG, from);
     let source = Source {
         address: from,
@@ -282,11 +282,11 @@ fn filter_is_answered_even_if_nothing_is_missing() {
     };
     assert!(
         a.trust
-            .on_echo(LONG, &mut a.context.table, source, token)
+            .on_echo(LONG, &mut a.members.table, source, token)
             .is_some()
     );
-    let hash = b.context.table.hash().to_le_bytes();
-    assert_eq!(hash, a.context.table.hash().to_le_bytes());
+    let hash = b.members.table.hash().to_le_bytes();
+    assert_eq!(hash, a.members.table.hash().to_le_bytes());
     let syn = |filter: &[u8]| {
         let head = Message::Exchange(ExchangeHead {
             leg: FIRST_EXCHANGE_STEP,
@@ -303,7 +303,7 @@ fn filter_is_answered_even_if_nothing_is_missing() {
         let len = encoder.len();
         framed(&body[..len])
     };
-    let filter = filter::write(&b.context.table, Region::ALL, Salt::of(&hash), 99);
+    let filter = filter::write(&b.members.table, Region::ALL, Salt::of(&hash), 99);
     for (datagram, answers) in [(syn(&[]), 0), (syn(&filter), 1)] {
         a.handle_datagram(LONG, from, &datagram);
         assert_eq!(sent(&mut a, LONG).len(), answers);

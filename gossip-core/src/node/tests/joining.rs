@@ -102,7 +102,7 @@ fn a_syn_of_a_member_with_the_same_table_needs_no_answer() {
         };
         node.agrees(sender, &head)
     };
-    let (sender, hash) = (member.context.sender(), node.context.table.hash());
+    let (sender, hash) = (member.env.sender(), node.members.table.hash());
     assert!(agrees(sender, 1, hash));
     assert!(!agrees(sender, 2, hash), "no SYN");
     assert!(!agrees(sender, 1, hash ^ 1));

@@ -112,7 +112,7 @@ fn a_query_is_delivered_after_the_source_address_is_rebound() {
 fn map_requests_of_a_validated_stranger_are_not_served() {
     let mut pair = Pair::new([0, 0], |_| ());
     let [server, stranger] = &mut pair.nodes;
-    let (from, sender) = (address(2), stranger.context.sender());
+    let (from, sender) = (address(2), stranger.env.sender());
     let token = server.trust.token(at(1), from);
     let source = Source {
         address: from,
@@ -155,7 +155,7 @@ fn a_source_port_that_changes_with_every_datagram_causes_no_message_loop() {
 
 #[test]
 fn an_empty_repair_request_causes_no_challenge() {
-    let sender = node_with("b", 2, |_| ()).context.sender();
+    let sender = node_with("b", 2, |_| ()).env.sender();
     let mut body = [0; 64];
     let encoder = Encoder::new(Space::all(&mut body), sender, Message::MapWant);
     let len = encoder.unwrap().len();

@@ -103,7 +103,11 @@ fn the_membership_digest_takes_no_space_from_attributes() {
                 config.max_state = 256;
                 config.max_members = max_members;
             });
-            let published = node.context.own_log().unwrap().get(MEMBERSHIP_SETTINGS);
+            let published = node
+                .members
+                .own_log(&node.env)
+                .unwrap()
+                .get(MEMBERSHIP_SETTINGS);
             assert_eq!(published.is_some(), max_members == 500);
             set(&mut node, "k", &std::vec![0; *len]).is_ok()
         };

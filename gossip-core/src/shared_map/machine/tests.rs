@@ -4,13 +4,12 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
-use std::format;
-use std::vec;
+use std::{format, vec};
 
 use super::*;
 use crate::command::{CommandError, Policy, Value};
-use crate::context::testing::{OWN, WALL, address, at, context, log_of};
-use crate::hlc::Clock;
+use crate::context::testing::{Context, OWN, WALL, address, at, context, log_of};
+use crate::hlc::WallClock;
 use crate::membership::segment::Segment;
 use crate::state::attribute::Declared;
 use crate::time::Instant;
@@ -42,8 +41,8 @@ fn pair(change: impl Fn(&mut Config)) -> (Side, Side) {
     let mut first = context(change);
     first.learn(OTHER);
     let mut second = context(change);
-    second.own = second.learn(OTHER);
-    second.address = address(OTHER);
+    second.env.own_id = second.learn(OTHER);
+    second.env.address = address(OTHER);
     (Side::new(first), Side::new(second))
 }
 
@@ -57,7 +56,11 @@ fn value(text: &str) -> Value {
 
 impl Side {
     fn new(context: Context) -> Self {
-        let map = SharedMap::new(context.own, context.generation, &context.config);
+        let map = SharedMap::new(
+            context.env.own_id,
+            context.env.generation,
+            &context.env.config,
+        );
         Self { context, map }
     }
 
@@ -68,7 +71,16 @@ impl Side {
 
     fn try_put(&mut self, text: &str, says: &str, policy: Policy) -> Result<(), CommandError> {
         let Self { context, map } = self;
-        map.put(context, &key(text), &value(says), policy, None)
+        map.put(
+            &context.env,
+            &context.members,
+            &context.clocks,
+            &mut context.effects,
+            &key(text),
+            &value(says),
+            policy,
+            None,
+        )
     }
 
     fn get(&self, text: &str) -> Option<Vec<u8>> {
@@ -77,24 +89,35 @@ impl Side {
     }
 
     fn flush(&mut self) {
-        self.map.flush(&mut self.context, &Votes::default());
+        self.map.flush(
+            &self.context.env,
+            &self.context.members,
+            &mut self.context.effects,
+            &Votes::default(),
+        );
     }
 
     fn tend(&mut self, enough: Option<u32>) {
-        self.map.tend(&mut self.context, enough);
+        self.map.tend(
+            &self.context.env,
+            &self.context.members,
+            &self.context.clocks,
+            &mut self.context.effects,
+            enough,
+        );
     }
 
     /// This side as the other sees it, with a validated address.
     fn peer(&self) -> Peer {
         Peer {
-            origin: self.context.sender().into(),
-            address: self.context.address,
+            origin: self.context.env.sender().into(),
+            address: self.context.env.address,
             awaits_vector: false,
         }
     }
 
     fn messages(&mut self) -> Vec<MapOutgoing> {
-        let messages = self.context.drain_messages();
+        let messages = self.context.effects.drain_messages();
         let of_map = |message| match message {
             Outgoing::Map(message) => message,
             other => panic!("{other:?}"),
@@ -103,7 +126,7 @@ impl Side {
     }
 
     fn events(&mut self) -> Vec<Event> {
-        self.context.drain_events().collect()
+        self.context.effects.drain_events().collect()
     }
 
     /// Encodes all of this side's queued messages.
@@ -113,12 +136,12 @@ impl Side {
             let mut next = Some(message);
             while let Some(message) = next {
                 let mut body = vec![0; 500];
-                let Some((to, _)) = self.context.locate(message.receiver()) else {
+                let Some((to, _)) = self.context.members.locate(message.receiver()) else {
                     break;
                 };
-                let written = self
-                    .map
-                    .write_message(&self.context, message, Space::all(&mut body));
+                let written =
+                    self.map
+                        .write_message(&self.context.env, message, Space::all(&mut body));
                 let Some((len, rest)) = written else {
                     break;
                 };
@@ -136,16 +159,39 @@ impl Side {
         let datagram = Datagram::decode(body).unwrap();
         let items = datagram.items;
         match datagram.message {
-            Message::MapPull => map.on_pull(context, peer, items),
-            Message::MapChunk => map.on_chunk(context, peer, items),
+            Message::MapPull => map.on_pull(&context.env, &mut context.effects, peer, items),
+            Message::MapChunk => map.on_chunk(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                peer,
+                items,
+            ),
             Message::Push(head) => {
                 let mut room = MemoryBudget::of(body.len());
-                map.on_push(context, &Votes::default(), peer, head, items, &mut room);
+                map.on_push(
+                    &context.env,
+                    &context.members,
+                    &mut context.effects,
+                    &Votes::default(),
+                    peer,
+                    head,
+                    items,
+                    &mut room,
+                );
             }
-            Message::MapWant => map.on_want(context, peer, items),
+            Message::MapWant => map.on_want(&context.env, &mut context.effects, peer, items),
             Message::MapRuns => {
                 let mut room = MemoryBudget::of(body.len());
-                map.on_runs(context, &Votes::default(), peer, items, &mut room);
+                map.on_runs(
+                    &context.env,
+                    &context.members,
+                    &mut context.effects,
+                    &Votes::default(),
+                    peer,
+                    items,
+                    &mut room,
+                );
             }
             other => panic!("{other:?}"),
         }
@@ -158,19 +204,27 @@ impl Side {
         let (tree, segment) = (0, Segment::ALL);
         let head = Message::Push(PushHead { tree, segment });
         let mut encoder =
-            Encoder::new(Space::all(&mut body), other.context.sender(), head).unwrap();
+            Encoder::new(Space::all(&mut body), other.context.env.sender(), head).unwrap();
         other.map.write_summary(&mut encoder);
         let len = encoder.len();
         let datagram = Datagram::decode(&body[..len]).unwrap();
         let told = datagram.found.map;
         let Self { context, map } = self;
-        map.on_summary(context, other.peer(), mode, told, datagram.items);
+        map.on_summary(
+            &context.env,
+            &mut context.effects,
+            other.peer(),
+            mode,
+            told,
+            datagram.items,
+        );
     }
 
     /// Advances the clock.
     fn wait(&mut self, millis: u64) {
-        self.context.now = self
+        self.context.env.now = self
             .context
+            .env
             .now
             .saturating_add(Duration::from_millis(millis));
     }
@@ -184,11 +238,11 @@ fn deliver(a: &mut Side, b: &mut Side) {
             return;
         }
         for (to, body) in from_a {
-            assert_eq!(to, b.context.address);
+            assert_eq!(to, b.context.env.address);
             b.take(a.peer(), &body);
         }
         for (to, body) in from_b {
-            assert_eq!(to, a.context.address);
+            assert_eq!(to, a.context.env.address);
             a.take(b.peer(), &body);
         }
     }
@@ -258,10 +312,11 @@ fn a_gap_before_a_batch_is_repaired() {
     assert_eq!(b.get("second"), None);
     assert!(b.messages().is_empty(), "it may only be late");
     b.wait(20);
-    b.map.on_repair_due(&mut b.context);
-    assert_eq!(b.context.metrics.map_repairs_asked, 1);
+    b.map
+        .on_repair_due(&b.context.env, &b.context.members, &mut b.context.effects);
+    assert_eq!(b.context.effects.metrics.map_repairs_asked, 1);
     deliver(&mut a, &mut b);
-    assert_eq!(a.context.metrics.map_repairs_answered, 1);
+    assert_eq!(a.context.effects.metrics.map_repairs_answered, 1);
     assert_eq!(b.get("second").unwrap(), b"2");
     assert_eq!(a.map.map().summary(), b.map.map().summary());
 }
@@ -285,7 +340,8 @@ fn failed_repair_falls_back_to_a_delta() {
     let mut asked = 0;
     for _ in 0..200 {
         b.wait(50);
-        b.map.on_repair_due(&mut b.context);
+        b.map
+            .on_repair_due(&b.context.env, &b.context.members, &mut b.context.effects);
         let messages = b.messages();
         match &messages[..] {
             [] => {}
@@ -333,15 +389,21 @@ fn a_slightly_stale_peer_gets_batches_instead_of_a_delta() {
 #[test]
 fn a_future_batch_is_reported_and_advances_no_clock() {
     let (mut a, mut b) = pair(|_| ());
-    let ahead = b.context.config.max_clock_skew + Duration::from_secs(60);
+    let ahead = b.context.env.config.max_clock_skew + Duration::from_secs(60);
     let wall = WALL.saturating_add(ahead);
-    a.context.clock = Clock::new(Instant::ORIGIN, wall, a.context.config.max_clock_skew);
+    a.context.env.clock =
+        WallClock::new(Instant::ORIGIN, wall, a.context.env.config.max_clock_skew);
     a.put("k", "v");
     a.flush();
     deliver(&mut a, &mut b);
     assert!(b.get("k").is_some());
-    assert!(!b.context.clock.ran_ahead(b.context.now));
-    assert_eq!(b.context.metrics.refused_skew, 1);
+    assert!(
+        !b.context
+            .effects
+            .hlc
+            .ran_ahead(&b.context.env.clock, b.context.env.now)
+    );
+    assert_eq!(b.context.effects.metrics.refused_skew, 1);
     let events = b.events();
     assert!(matches!(
         events[..],
@@ -362,7 +424,7 @@ fn a_foreign_batch_with_the_own_origin_reopens_the_log() {
     datagrams.iter().for_each(|(_, body)| a.take(from, body));
     assert!(a.map.map().own().generation > before.generation);
     assert!(
-        a.context.stale.generation,
+        a.context.effects.stale.generation,
         "the node goes on in another life"
     );
     a.put("k", "of a");
@@ -381,7 +443,15 @@ fn a_write_is_refused_where_the_map_is_full_but_a_delete_is_not() {
         Err(CommandError::MapFull { limit: 300, .. })
     ));
     assert_eq!(a.get("other"), None);
-    a.map.delete(&mut a.context, &key("k")).unwrap();
+    a.map
+        .delete(
+            &a.context.env,
+            &a.context.members,
+            &a.context.clocks,
+            &mut a.context.effects,
+            &key("k"),
+        )
+        .unwrap();
     assert_eq!(a.get("k"), None);
 }
 
@@ -396,7 +466,14 @@ fn siblings_have_to_be_resolved_before_they_are_overwritten() {
     assert_eq!(refused, Err(CommandError::Unresolved { siblings: 2 }));
     let resolved = value("3");
     a.map
-        .resolve(&mut a.context, &key("k"), Some(&resolved))
+        .resolve(
+            &a.context.env,
+            &a.context.members,
+            &a.context.clocks,
+            &mut a.context.effects,
+            &key("k"),
+            Some(&resolved),
+        )
         .unwrap();
     assert_eq!(a.map.map().siblings(b"k").len(), 1);
     assert_eq!(a.get("k").unwrap(), b"3");
@@ -429,7 +506,7 @@ fn chunks_that_overtake_others_wait_for_them() {
     }
     assert!(!b.map.receiving.is_busy());
     assert_eq!(a.map.map().summary(), b.map.map().summary());
-    assert_eq!(b.context.metrics.entries_applied, 20);
+    assert_eq!(b.context.effects.metrics.entries_applied, 20);
 }
 
 #[test]
@@ -439,11 +516,13 @@ fn a_lost_chunk_is_requested_again_after_the_timeout() {
     for chunk in &chunks[1..] {
         b.take(a.peer(), chunk);
     }
-    assert!(b.context.timers.take_due(Timer::Gap, at(60)));
-    b.map.on_gap_due(&mut b.context);
+    assert!(b.context.effects.timers.take_due(Timer::Gap, at(60)));
+    b.map
+        .on_gap_due(&b.context.env, &b.context.members, &mut b.context.effects);
     assert!(b.messages().is_empty(), "it may only be late");
     b.wait(60);
-    b.map.on_gap_due(&mut b.context);
+    b.map
+        .on_gap_due(&b.context.env, &b.context.members, &mut b.context.effects);
     deliver(&mut a, &mut b);
     assert_eq!(a.map.map().summary(), b.map.map().summary());
 }
@@ -458,7 +537,8 @@ fn an_unanswered_request_yields_no_rtt_sample() {
     a.wait(INTERVAL);
     begin_delta(&mut a, &mut b);
     b.wait(60);
-    b.map.on_gap_due(&mut b.context);
+    b.map
+        .on_gap_due(&b.context.env, &b.context.members, &mut b.context.effects);
     assert!(matches!(b.messages()[..], [MapOutgoing::Pull { .. }]));
 }
 
@@ -481,8 +561,8 @@ fn one_delta_is_asked_for_at_a_time() {
     let (mut a, mut b) = pair(|_| ());
     begin_delta(&mut a, &mut b);
     let (mut c, _) = pair(|_| ());
-    c.context.own = c.context.learn(3);
-    c.context.address = address(3);
+    c.context.env.own_id = c.context.learn(3);
+    c.context.env.address = address(3);
     b.context.learn(3);
     let mut c = Side::new(c.context);
     c.put("of c", "3");
@@ -511,7 +591,15 @@ fn the_log_of_a_node_that_is_gone_is_pruned_when_it_holds_nothing() {
         config.gc_grace = Duration::from_secs(60);
     });
     b.put("k", "v");
-    b.map.delete(&mut b.context, &key("k")).unwrap();
+    b.map
+        .delete(
+            &b.context.env,
+            &b.context.members,
+            &b.context.clocks,
+            &mut b.context.effects,
+            &key("k"),
+        )
+        .unwrap();
     a.hear_summary(&b, ModeTag::PushPull);
     deliver(&mut a, &mut b);
     let log = b.map.map().own();
@@ -520,15 +608,20 @@ fn the_log_of_a_node_that_is_gone_is_pruned_when_it_holds_nothing() {
     assert_eq!(a.map.map().empty_logs(), 0, "its node lives");
     // The node restarts, so its earlier log has no writer.
     a.wait(120_000);
-    let later = Generation::new(a.context.clock.tick(a.context.now));
+    let later = Generation::new(
+        a.context
+            .effects
+            .hlc
+            .tick(&a.context.env.clock, a.context.env.now),
+    );
     let up = log_of(later, OTHER, Declared::Up);
-    a.context.table.change_log(log.id, |log| *log = up);
+    a.context.members.table.change_log(log.id, |log| *log = up);
     for _ in 0..100 {
         a.tend(None);
     }
     assert_eq!((a.map.map().logs(), a.map.map().writes()), (1, 0));
     assert_eq!(a.map.map().frontier(log), 0);
-    assert_eq!(a.context.metrics.map_logs_forgotten, 1);
+    assert_eq!(a.context.effects.metrics.map_logs_forgotten, 1);
 }
 
 #[test]
@@ -547,7 +640,9 @@ fn a_delta_resumes_after_its_session_is_evicted() {
     let reply = sessions.on_pull(&a.map.map, b.peer().origin, &summary, core::iter::empty());
     assert!(reply.unexplained);
     let told = Vec::from([VectorItem::Complete(None, None)]);
-    b.map.receiving.ask_back(&mut b.context, a.peer(), told);
+    b.map
+        .receiving
+        .ask_back(&b.context.env, &mut b.context.effects, a.peer(), told);
     assert!(b.messages().is_empty());
     b.tend(None);
     deliver(&mut a, &mut b);

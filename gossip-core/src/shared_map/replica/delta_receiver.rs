@@ -10,16 +10,15 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use super::Map;
 use super::budget::{Budget, DEFAULT_STEP_BUDGET};
 use super::chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece};
 use super::delta_apply::{DeltaFrontier, ReceivedDelta};
 use super::live_set::{LivePartKind, LiveSetPart};
 use super::logs::{Frontier, Origin};
-use super::overhead;
 use super::pull::Pull;
 use super::reopen::OwnLog;
 use super::write::Write;
+use super::{Map, overhead};
 use crate::hlc::Stamp;
 
 /// The result of accepting a chunk.

@@ -14,7 +14,6 @@
 
 use alloc::vec::Vec;
 
-use super::Map;
 use super::apply_order::Applied;
 use super::budget::{Budget, SCAN_COST};
 use super::chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece};
@@ -22,11 +21,11 @@ use super::delta_codec::DeltaWriter;
 use super::live_set::push_died;
 use super::live_set_builder::LiveSetBuilder;
 use super::logs::Origin;
-use super::overhead;
 use super::pull::{Ask, Pull, VectorItem};
 use super::recent_runs::Wanted;
 use super::slab::Held;
 use super::version_vector::VersionVector;
+use super::{Map, overhead};
 
 /// The maximum number of sessions, in total and per peer. The least recently used is evicted.
 const MAX_DELTA_SESSIONS: usize = 8;

@@ -17,11 +17,10 @@ use alloc::vec::Vec;
 use postcard::take_from_bytes;
 use serde::{Deserialize, Serialize};
 
-use super::Map;
 use super::logs::Origin;
-use super::overhead;
 use super::slab::WriteSlot;
 use super::write::{CausalContext, Write};
+use super::{Map, overhead};
 use crate::state::room::MemoryBudget;
 use crate::wire::codec;
 

@@ -18,9 +18,8 @@ use crate::identity::{Generation, NodeId};
 use crate::state::room::MemoryBudget;
 use alloc::vec::Vec;
 use core::time::Duration;
-use std::format;
 use std::string::{String, ToString};
-use std::vec;
+use std::{format, vec};
 
 const LIMIT: ApplyLimits = ApplyLimits {
     stamp: Stamp::from_bits(u64::MAX),

@@ -209,7 +209,6 @@ mod records {
 /// A stub for builds without the `store` feature.
 #[cfg(not(feature = "store"))]
 mod records {
-    use super::Origin;
 
     #[derive(Clone, Debug, Default)]
     pub(super) struct Records;

@@ -1,6 +1,6 @@
 use super::testing::{head, leg, summary};
 use super::*;
-use crate::context::testing::{address, context, generation};
+use crate::context::testing::{Context, address, context, generation};
 
 const HASH: u128 = 5;
 
@@ -10,8 +10,11 @@ fn plan_after_summary(mode: ModeTag, number: u8, frontier: u64) -> Vec<Planned> 
     let id = context.learn(1);
     let mut leg = leg(&context, number, mode, HASH);
     let told = summary(HASH, id, generation(), frontier);
-    assert_eq!(leg.recognise(&context, told), Some((id, generation())));
-    leg.on_known(&context, id, generation(), frontier);
+    assert_eq!(
+        leg.recognise(&context.members, told),
+        Some((id, generation()))
+    );
+    leg.on_known(&context.env, &context.members, id, generation(), frontier);
     leg.plan
 }
 
@@ -55,13 +58,13 @@ fn a_difference_is_explained_once_everything_that_differs_is_named() {
         theirs.learn(member);
     }
     let id = NodeId::from_u64(2);
-    theirs.table.change_log(id, |log| {
+    theirs.members.table.change_log(id, |log| {
         log.write(0, b"a", None);
     });
-    let hash = theirs.table.hash();
+    let hash = theirs.members.table.hash();
     let mut leg = leg(&ours, 1, ModeTag::PushPull, hash);
     assert!(!leg.is_explained());
-    leg.on_known(&ours, id, generation(), 3);
+    leg.on_known(&ours.env, &ours.members, id, generation(), 3);
     assert!(leg.is_explained());
     assert_eq!(leg.overlay, hash);
 }
@@ -76,9 +79,9 @@ fn an_origin_that_the_sender_does_not_know_is_given_whole() {
         check: 0,
         frontier: 0,
     };
-    leg.on_want(&context, unknown);
+    leg.on_want(&context.members, unknown);
     // This node's id also starts with zeros, and all origins with the prefix are sent.
-    let given = [id, context.own].map(|origin| Planned::Delta { origin, after: 0 });
+    let given = [id, context.env.own_id].map(|origin| Planned::Delta { origin, after: 0 });
     assert_eq!(leg.plan, given);
 }
 
@@ -86,7 +89,7 @@ fn an_origin_that_the_sender_does_not_know_is_given_whole() {
 fn the_rest_of_a_claim_is_given_unless_what_it_rests_on_was_collected() {
     let mut context = context(|_| ());
     let id = context.learn(1);
-    context.table.change_log(id, |log| {
+    context.members.table.change_log(id, |log| {
         log.write(0, b"a", Some(b"1"));
         log.write(0, b"a", None);
         log.collect(0);
@@ -98,7 +101,7 @@ fn the_rest_of_a_claim_is_given_unless_what_it_rests_on_was_collected() {
     };
     for (least_frontier, after) in [(4, 1), (3, 0)] {
         let mut leg = leg(&context, 2, ModeTag::PushPull, HASH);
-        leg.on_resume(&context, resume(least_frontier));
+        leg.on_resume(&context.members, resume(least_frontier));
         assert_eq!(leg.plan, [Planned::Rest { origin: id, after }]);
     }
 }
@@ -110,7 +113,7 @@ fn hashes_show_which_regions_differ() {
     let salt = Salt::of(&HASH.to_le_bytes());
     let mut digests = Vec::new();
     for part in Region::ALL.parts() {
-        digests.extend(salt.digest(context.table.region_hash(part)));
+        digests.extend(salt.digest(context.members.table.region_hash(part)));
     }
     let region = Region::ALL;
     let mut same = leg(&context, 3, ModeTag::PushPull, HASH);
@@ -118,7 +121,7 @@ fn hashes_show_which_regions_differ() {
         region,
         digests: &digests,
     };
-    same.on_split(&context, equal);
+    same.on_split(&context.members, equal);
     assert!(same.differing.is_empty() && same.compared == PARTS);
     digests[DIGEST] ^= 1;
     let mut other = leg(&context, 3, ModeTag::PushPull, HASH);
@@ -126,14 +129,14 @@ fn hashes_show_which_regions_differ() {
         region,
         digests: &digests,
     };
-    other.on_split(&context, different);
+    other.on_split(&context.members, different);
     assert_eq!(other.differing[..], [Region::ALL.parts().nth(1).unwrap()]);
     let mut short = leg(&context, 3, ModeTag::PushPull, HASH);
     let cut = Split {
         region,
         digests: &digests[1..],
     };
-    short.on_split(&context, cut);
+    short.on_split(&context.members, cut);
     assert_eq!(short.compared, 0, "what has another length is ignored");
 }
 
@@ -145,9 +148,9 @@ fn a_newcomer_has_learned_the_table_when_an_answer_leaves_nothing_to_ask() {
         leg.head.extent = extent;
         leg.plan.extend(planned);
         leg.overlay = HASH;
-        leg.learned(&context)
+        leg.learned(&context.members)
     };
-    let own = context.own;
+    let own = context.env.own_id;
     let give = Planned::Delta {
         origin: own,
         after: 0,
@@ -161,7 +164,7 @@ fn a_newcomer_has_learned_the_table_when_an_answer_leaves_nothing_to_ask() {
     assert_eq!(learned(2, Extent::Whole, want), Learned::Part);
     let one_answer = leg(&context, 8, ModeTag::PushPull, HASH);
     assert_eq!(
-        one_answer.learned(&context),
+        one_answer.learned(&context.members),
         Learned::Part,
         "it explains nothing"
     );
@@ -169,22 +172,26 @@ fn a_newcomer_has_learned_the_table_when_an_answer_leaves_nothing_to_ask() {
         &context,
         2,
         ModeTag::Push,
-        context.table.hash().wrapping_add(1),
+        context.members.table.hash().wrapping_add(1),
     );
-    assert_eq!(push.learned(&context), Learned::Part, "it may not ask");
+    assert_eq!(
+        push.learned(&context.members),
+        Learned::Part,
+        "it may not ask"
+    );
 }
 
 #[test]
 fn a_newcomer_has_learned_the_table_when_a_member_has_the_same() {
     let mut context = context(|_| ());
     let id = context.learn(1);
-    let head = head(4, ModeTag::PushPull, context.table.hash());
+    let head = head(4, ModeTag::PushPull, context.members.table.hash());
     let generation = generation();
     let learned = |context: &Context, id| {
         let sender = Sender { id, generation };
-        let mut leg = ExchangeStep::new(context, address(1), sender, head);
+        let mut leg = ExchangeStep::new(&context.members, address(1), sender, head);
         leg.head.extent = Extent::Truncated;
-        leg.learned(context)
+        leg.learned(&context.members)
     };
     assert_eq!(learned(&context, id), Learned::All);
     let stranger = NodeId::from_u64(2);
@@ -221,9 +228,12 @@ fn the_end_of_an_exchange_says_whether_others_may_know_more() {
         (leg.brought_new, leg.full) = (new, full);
         leg.plan
             .extend(asks.then_some(Planned::Want(NodeId::from_u64(1))));
-        leg.progress(&context)
+        leg.progress(&context.members)
     };
-    let (same, much) = (context.table.hash(), context.table.state_bytes() / 10);
+    let (same, much) = (
+        context.members.table.hash(),
+        context.members.table.state_bytes() / 10,
+    );
     let (last, truncated) = (Extent::Last, Extent::Truncated);
     for (expected, extent, new, hash, full, asks) in [
         (

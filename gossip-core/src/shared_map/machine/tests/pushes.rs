@@ -6,7 +6,7 @@ use super::*;
 fn local_writes_are_pushed_applied_and_reported() {
     let (mut a, mut b) = pair(|_| ());
     a.put("k", "v");
-    assert!(a.context.timers.next().is_some(), "a flush is due");
+    assert!(a.context.effects.timers.next().is_some(), "a flush is due");
     a.flush();
     deliver(&mut a, &mut b);
     assert_eq!(b.get("k").unwrap(), b"v");
@@ -28,7 +28,7 @@ fn put_and_push(side: &mut Side, key: &str) -> Vec<u8> {
     let mut body = vec![0; 500];
     let (tree, segment) = (0, Segment::ALL);
     let head = Message::Push(PushHead { tree, segment });
-    let mut encoder = Encoder::new(Space::all(&mut body), side.context.sender(), head).unwrap();
+    let mut encoder = Encoder::new(Space::all(&mut body), side.context.env.sender(), head).unwrap();
     assert!(encoder.item(&Item::MapRun(runs[0].run())));
     let len = encoder.len();
     body.truncate(len);
@@ -66,13 +66,16 @@ fn the_latest_batches_are_advertised_when_idle() {
     a.flush();
     assert!(!a.messages().is_empty(), "and they are lost");
     a.wait(50);
-    a.map.on_tell_runs_due(&mut a.context);
+    a.map
+        .on_tell_runs_due(&a.context.env, &a.context.members, &mut a.context.effects);
     deliver(&mut a, &mut b);
     b.wait(70);
-    b.map.on_repair_due(&mut b.context);
+    b.map
+        .on_repair_due(&b.context.env, &b.context.members, &mut b.context.effects);
     deliver(&mut a, &mut b);
     assert_eq!(b.get("second").unwrap(), b"2");
-    a.map.on_tell_runs_due(&mut a.context);
+    a.map
+        .on_tell_runs_due(&a.context.env, &a.context.members, &mut a.context.effects);
     assert!(a.messages().is_empty(), "once");
 }
 
@@ -120,7 +123,7 @@ fn a_repaired_batch_is_forwarded_while_fresh() {
             b.context.learn(other);
         }
         let wait_until_b_serves = |a: &mut Side, b: &mut Side| {
-            while served(&b.context, 0).is_none() {
+            while served(&b.context.env, &b.context.members, 0).is_none() {
                 a.wait(INTERVAL);
                 b.wait(INTERVAL);
             }
@@ -134,8 +137,12 @@ fn a_repaired_batch_is_forwarded_while_fresh() {
             wait_until_b_serves(&mut a, &mut b);
         }
         let mut body = [0; 500];
-        let mut encoder =
-            Encoder::new(Space::all(&mut body), a.context.sender(), Message::MapRuns).unwrap();
+        let mut encoder = Encoder::new(
+            Space::all(&mut body),
+            a.context.env.sender(),
+            Message::MapRuns,
+        )
+        .unwrap();
         let (origin, upto) = a.map.repair.runs.latest().next().unwrap();
         let run = a.map.repair.runs.get(origin, upto).unwrap();
         assert!(encoder.item(&Item::MapRun(run)));
@@ -166,10 +173,12 @@ fn loss_on_the_first_tree_enables_all_trees() {
     a.flush();
     a.messages();
     a.wait(50);
-    a.map.on_tell_runs_due(&mut a.context);
+    a.map
+        .on_tell_runs_due(&a.context.env, &a.context.members, &mut a.context.effects);
     deliver(&mut a, &mut b);
     b.wait(70);
-    b.map.on_repair_due(&mut b.context);
+    b.map
+        .on_repair_due(&b.context.env, &b.context.members, &mut b.context.effects);
     deliver(&mut a, &mut b);
     assert!(b.get("lost").is_some());
     b.tend(None);
@@ -193,10 +202,12 @@ fn a_repair_response_in_progress_defers_new_requests() {
     }
     a.messages();
     a.wait(50);
-    a.map.on_tell_runs_due(&mut a.context);
+    a.map
+        .on_tell_runs_due(&a.context.env, &a.context.members, &mut a.context.effects);
     deliver(&mut a, &mut b);
     b.wait(15);
-    b.map.on_repair_due(&mut b.context);
+    b.map
+        .on_repair_due(&b.context.env, &b.context.members, &mut b.context.effects);
     for (_, want) in b.datagrams() {
         a.take(b.peer(), &want);
     }
@@ -206,13 +217,18 @@ fn a_repair_response_in_progress_defers_new_requests() {
     for (_, runs) in &answer[..8] {
         b.wait(30);
         b.take(a.peer(), runs);
-        b.map.on_repair_due(&mut b.context);
-        assert_eq!(b.context.metrics.map_repairs_asked, 1);
+        b.map
+            .on_repair_due(&b.context.env, &b.context.members, &mut b.context.effects);
+        assert_eq!(b.context.effects.metrics.map_repairs_asked, 1);
         b.messages();
     }
     b.wait(200);
-    b.map.on_repair_due(&mut b.context);
-    assert_eq!(b.context.metrics.map_repairs_asked, 2, "the rest is lost");
+    b.map
+        .on_repair_due(&b.context.env, &b.context.members, &mut b.context.effects);
+    assert_eq!(
+        b.context.effects.metrics.map_repairs_asked, 2,
+        "the rest is lost"
+    );
 }
 
 /// A node with `writes` writes, a node that has requested a delta from it, and the delta's chunks.
@@ -251,7 +267,8 @@ fn a_delta_with_a_gap_is_requested_again_when_chunks_stop() {
     let (a, mut b, chunks) = on_its_way(60);
     assert!(chunks.len() >= 16);
     let asks = |b: &mut Side| {
-        b.map.on_gap_due(&mut b.context);
+        b.map
+            .on_gap_due(&b.context.env, &b.context.members, &mut b.context.effects);
         b.messages().len()
     };
     // Each chunk takes 50 ms on the link, and the third is lost.

@@ -28,7 +28,13 @@ fn a_full_map_is_emptied_by_deletes_and_filled_anew_at_once() {
         let n = fill(&mut a);
         for n in 0..n {
             a.map
-                .delete(&mut a.context, &key(&format!("key/{n}")))
+                .delete(
+                    &a.context.env,
+                    &a.context.members,
+                    &a.context.clocks,
+                    &mut a.context.effects,
+                    &key(&format!("key/{n}")),
+                )
                 .unwrap();
             let bytes = a.map.map().bytes();
             assert!(bytes <= max + max / 16, "{bytes} bytes");
@@ -43,7 +49,13 @@ fn a_full_map_is_emptied_by_deletes_and_filled_anew_at_once() {
         assert!(again * 100 >= n * 95, "{again} fit, and {n} did before");
         for n in 0..again {
             a.map
-                .delete(&mut a.context, &key(&format!("key/{n}")))
+                .delete(
+                    &a.context.env,
+                    &a.context.members,
+                    &a.context.clocks,
+                    &mut a.context.effects,
+                    &key(&format!("key/{n}")),
+                )
                 .unwrap();
         }
     }
@@ -55,7 +67,13 @@ fn tombstones_are_kept_for_gc_grace_below_the_limit() {
     for n in 0..100 {
         a.put(&format!("key/{n}"), "v");
         a.map
-            .delete(&mut a.context, &key(&format!("key/{n}")))
+            .delete(
+                &a.context.env,
+                &a.context.members,
+                &a.context.clocks,
+                &mut a.context.effects,
+                &key(&format!("key/{n}")),
+            )
             .unwrap();
     }
     assert_eq!(a.map.map().writes(), 100);

@@ -7,7 +7,15 @@ const KEYS: usize = 400;
 /// A side that holds many keys, has collected a tombstone, and works in small steps.
 fn fill(side: &mut Side) {
     (0..KEYS).for_each(|n| side.put(&format!("key/{n}"), "v"));
-    side.map.delete(&mut side.context, &key("key/0")).unwrap();
+    side.map
+        .delete(
+            &side.context.env,
+            &side.context.members,
+            &side.context.clocks,
+            &mut side.context.effects,
+            &key("key/0"),
+        )
+        .unwrap();
     side.map.map.relieve(0, 0);
     side.map.map.drop_unpushed();
     side.map.map.limit_steps(256);
@@ -16,7 +24,11 @@ fn fill(side: &mut Side) {
 fn work(side: &mut Side, steps: usize) {
     for _ in 0..2 * steps {
         side.wait(1);
-        side.map.work(&mut side.context);
+        side.map.work(
+            &side.context.env,
+            &side.context.members,
+            &mut side.context.effects,
+        );
     }
 }
 
@@ -46,7 +58,7 @@ fn a_clock_correction_abandons_a_delta_that_was_checked_against_the_wrong_clock(
     b.hear_summary(&a, ModeTag::PushPull);
     deliver(&mut a, &mut b);
     assert!(b.map.map().is_busy());
-    b.map.leave_future(&mut b.context);
+    b.map.leave_future(&b.context.env, &mut b.context.effects);
     work(&mut b, KEYS);
     assert_eq!((b.map.map().is_busy(), b.map.map().keys()), (false, 0));
 }

@@ -26,6 +26,8 @@ use rand_core::Rng;
 use smallvec::SmallVec;
 
 use crate::config::Config;
+use crate::context::{Effects, Env, Outgoing, PathProbe};
+use crate::event::Event;
 use crate::time::Instant;
 
 /// The smallest result of a search, in bytes, which is the minimum of `max_datagram`.
@@ -88,7 +90,7 @@ impl Lengths {
 
 /// The known path MTUs, and the search in progress.
 #[derive(Debug, Default)]
-pub(crate) struct Paths {
+pub(crate) struct PathMtu {
     /// The paths with a low MTU and their limits, sorted by address. A `BTreeMap` would take 5 kB
     /// of flash.
     limits: Vec<(SocketAddr, usize)>,
@@ -129,26 +131,49 @@ impl Suspect {
     }
 }
 
-/// A probe to be sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PathProbe {
-    pub(crate) to: SocketAddr,
-    pub(crate) token: u32,
-    /// The size of the datagram. 0 means as small as possible.
-    pub(crate) len: usize,
-}
-
 /// A changed path MTU.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Found {
-    pub(crate) address: SocketAddr,
+struct Found {
+    address: SocketAddr,
     /// The largest datagram that arrives. `None` if there is no limit.
-    pub(crate) limit: Option<usize>,
+    limit: Option<usize>,
 }
 
-impl Paths {
+impl PathMtu {
+    /// The datagram size limits for this address.
+    pub(crate) fn limits(&self, env: &Env, to: SocketAddr) -> Lengths {
+        self.lengths(to, Lengths::of(&env.config))
+    }
+
+    /// The length up to which datagrams to this address are filled.
+    pub(crate) fn fill_to(&self, env: &Env, to: SocketAddr) -> usize {
+        self.limits(env, to).fill
+    }
+
+    /// Advances the search, sends its probes and reports its result. `required_pings` is the number
+    /// of unanswered pings that establishes silence.
+    pub(crate) fn on_interval(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        required_pings: Option<u32>,
+    ) {
+        let (interval, max) = (env.config.interval, env.max_datagram());
+        let (found, probes) =
+            self.on_round(env.now, interval, max, required_pings, &mut effects.rng);
+        for probe in probes.into_iter().flatten() {
+            effects.send(Outgoing::PathProbe(probe));
+        }
+        if let Some(Found { address, limit }) = found {
+            effects.emit(match limit {
+                Some(longest) => Event::PathNarrowed { address, longest },
+                None => Event::PathWidened { address },
+            });
+        }
+    }
+
     /// Returns the size limits for an address, given the `usual` ones for an unrestricted path.
-    pub(crate) fn lengths(&self, to: SocketAddr, usual: Lengths) -> Lengths {
+    fn lengths(&self, to: SocketAddr, usual: Lengths) -> Lengths {
         let limit = self.limit(to);
         let tried = self.search.as_ref().filter(|search| search.to == to);
         let tried = tried.and_then(Search::below_what_failed);
@@ -228,7 +253,7 @@ impl Paths {
     ///
     /// `most` is the maximum datagram size. `enough` is the number of unanswered pings that
     /// establishes silence, or `None` if the loss is too high to conclude anything.
-    pub(crate) fn on_round(
+    fn on_round(
         &mut self,
         now: Instant,
         interval: Duration,
@@ -439,7 +464,7 @@ mod tests {
     /// Sends a datagram of `len` bytes per interval over a path with the MTU `carries`, on which
     /// `arrives` decides the loss. Returns each result with its interval.
     fn play(
-        paths: &mut Paths,
+        paths: &mut PathMtu,
         intervals: core::ops::Range<u32>,
         len: usize,
         carries: usize,
@@ -475,7 +500,7 @@ mod tests {
 
     #[test]
     fn a_path_that_carries_everything_is_probed_once() {
-        let mut paths = Paths::default();
+        let mut paths = PathMtu::default();
         assert_eq!(play(&mut paths, 0..200, 1200, 1400, 5, || true), []);
         assert_eq!(paths.lengths(address(1), USUAL), USUAL);
         assert_eq!(paths.suspects[0].searched, Some((at(11), 1200)));
@@ -483,7 +508,7 @@ mod tests {
 
     #[test]
     fn the_longest_length_that_arrives_is_found_and_found_anew_once_the_path_carries_more() {
-        let mut paths = Paths::default();
+        let mut paths = PathMtu::default();
         let found = play(&mut paths, 0..80, 1350, 900, 5, || true);
         assert_eq!(found, [(26, Some(800))]);
         let lengths = paths.lengths(address(1), USUAL);
@@ -499,14 +524,14 @@ mod tests {
 
     #[test]
     fn probed_size_applies_during_search() {
-        let mut paths = Paths::default();
+        let mut paths = PathMtu::default();
         play(&mut paths, 0..16, 1200, 600, 5, || true);
         assert_eq!(paths.lengths(address(1), USUAL).most, 1000);
     }
 
     #[test]
     fn what_is_lost_by_chance_is_probed_again() {
-        let mut paths = Paths::default();
+        let mut paths = PathMtu::default();
         let mut probes = 0;
         // The large probe of the first four pairs is lost.
         let arrives = || {
@@ -519,14 +544,14 @@ mod tests {
 
     #[test]
     fn nothing_is_found_of_a_peer_that_is_gone() {
-        let mut paths = Paths::default();
+        let mut paths = PathMtu::default();
         assert_eq!(play(&mut paths, 0..100, 1200, 0, 5, || false), []);
         assert_eq!(paths.lengths(address(1), USUAL), USUAL);
     }
 
     #[test]
     fn a_pong_that_was_not_asked_for_says_nothing() {
-        let mut paths = Paths::default();
+        let mut paths = PathMtu::default();
         for token in [0, 1, u32::MAX] {
             paths.on_pong(address(1), token);
         }
@@ -541,7 +566,7 @@ mod tests {
 
     #[test]
     fn a_bounded_number_of_paths_is_remembered() {
-        let mut paths = Paths::default();
+        let mut paths = PathMtu::default();
         let to = |n: u32| SocketAddr::from(([10, 0, 0, 1], u16::try_from(n).unwrap()));
         for n in 0..1000 {
             paths.note_sent(at(n), INTERVAL, to(n), 1200);
@@ -559,7 +584,7 @@ mod tests {
         fn lengths_stay_within_their_bounds(
             carries in MIN_PATH_BYTES..1400, len in MIN_PATH_BYTES + 1..1400, lost in 0_u32..4, seed in any::<u64>(),
         ) {
-            let mut paths = Paths::default();
+            let mut paths = PathMtu::default();
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
             play(&mut paths, 0..1000, len, carries, 9 + 4 * lost, || rng.next_u32() % 10 >= lost);
             let lengths = paths.lengths(address(1), USUAL);

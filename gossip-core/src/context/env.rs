@@ -1,0 +1,116 @@
+//! The environment: what a component may read about its node, but not change.
+
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use crate::config::{Config, Dissemination};
+use crate::hlc::WallClock;
+use crate::identity::{Generation, NodeId};
+use crate::membership::{MemberState, Record};
+use crate::time::Instant;
+use crate::wire::frame::MAX_FRAME_OVERHEAD_BYTES;
+use crate::wire::message::{MAX_DELTA_HEADER_BYTES, Sender};
+
+/// The maximum bytes of a single-entry datagram besides the entry's key and value.
+const ENTRY_OVERHEAD_BYTES: usize =
+    MAX_FRAME_OVERHEAD_BYTES + MAX_MESSAGE_HEADER_BYTES + MAX_DELTA_HEADER_BYTES + 40;
+
+/// The maximum bytes of the sender and the message header.
+pub(crate) const MAX_MESSAGE_HEADER_BYTES: usize = 16 + 40;
+
+/// This node's configuration, identity and time.
+#[derive(Debug)]
+pub(crate) struct Env {
+    /// The validated configuration.
+    pub(crate) config: Config,
+    pub(crate) own_id: NodeId,
+    /// The generation of this node's log.
+    pub(crate) generation: Generation,
+    /// The generation with which this process started. Raising the generation does not change it.
+    pub(crate) incarnation_start: Generation,
+    /// The address in this node's log.
+    pub(crate) address: SocketAddr,
+    /// The latest time of any input. It never runs backwards.
+    pub(crate) now: Instant,
+    pub(crate) clock: WallClock,
+}
+
+impl Env {
+    /// Whether the admission list allows this id. This node is always allowed.
+    pub(crate) fn admits(&self, id: NodeId) -> bool {
+        id == self.own_id || self.config.admit.admits_id(id)
+    }
+
+    /// Milliseconds since this node's generation began, by the wall clock.
+    pub(crate) fn age(&self) -> u64 {
+        self.age_of(self.generation)
+    }
+
+    /// Milliseconds since a generation began, by this node's wall clock; 0 if that runs behind.
+    pub(crate) fn age_of(&self, generation: Generation) -> u64 {
+        let began = generation.stamp().time().as_millis();
+        self.clock.wall(self.now).as_millis().saturating_sub(began)
+    }
+
+    /// This node's identity in a datagram.
+    pub(crate) const fn sender(&self) -> Sender {
+        Sender {
+            id: self.own_id,
+            generation: self.generation,
+        }
+    }
+
+    /// Whether changes are pushed at once.
+    pub(crate) fn is_eager(&self) -> bool {
+        self.config.dissemination == Dissemination::Eager
+    }
+
+    /// A multiple of the interval.
+    pub(crate) fn intervals(&self, n: u32) -> Duration {
+        self.config.interval.saturating_mul(n)
+    }
+
+    /// The time `n` intervals from now.
+    pub(crate) fn in_intervals(&self, n: u32) -> Instant {
+        self.now.saturating_add(self.intervals(n))
+    }
+
+    /// The time `n` intervals ago.
+    pub(crate) fn intervals_ago(&self, n: u32) -> Instant {
+        self.now.saturating_sub(self.intervals(n))
+    }
+
+    /// The first moment after now.
+    pub(crate) fn next_instant(&self) -> Instant {
+        self.now.saturating_add(Duration::from_nanos(1))
+    }
+
+    /// Whether a member has come up again within the last interval.
+    pub(crate) fn has_just_come_up(&self, member: &Record) -> bool {
+        member.flaps > 0
+            && member.condition == MemberState::Live
+            && self.now.saturating_since(member.since) < self.config.interval
+    }
+
+    /// The largest datagram, in bytes.
+    pub(crate) fn max_datagram(&self) -> usize {
+        usize::from(self.config.max_datagram)
+    }
+
+    /// The length up to which datagrams are filled.
+    pub(crate) fn fill_bytes(&self) -> usize {
+        usize::from(self.config.safe_datagram).min(self.max_datagram())
+    }
+
+    /// The maximum combined size of an entry's key and value, so that it fits in a datagram.
+    pub(crate) fn max_entry_bytes(&self) -> usize {
+        debug_assert!(self.max_datagram() > ENTRY_OVERHEAD_BYTES);
+        self.max_datagram().saturating_sub(ENTRY_OVERHEAD_BYTES)
+    }
+
+    /// The maximum combined size of entries that share a regular datagram.
+    pub(crate) fn max_batch_bytes(&self) -> usize {
+        debug_assert!(self.fill_bytes() > ENTRY_OVERHEAD_BYTES);
+        self.fill_bytes().saturating_sub(ENTRY_OVERHEAD_BYTES)
+    }
+}

@@ -1,0 +1,119 @@
+//! The member table, together with the list of recently changed logs.
+
+use core::net::SocketAddr;
+
+use super::env::Env;
+use super::outgoing::Receiver;
+use super::recent_changes::{self, RecentChanges};
+use crate::identity::{Generation, Name, NodeId};
+use crate::membership::{Record, Table};
+use crate::state::attribute::Declared;
+use crate::state::log::Log;
+use crate::wire::message::Sender;
+
+/// What this node knows about members.
+///
+/// Invariant: this node is in the table, with a log of its current generation.
+#[derive(Debug)]
+pub(crate) struct Members {
+    /// All members, this node included, and their logs.
+    pub(crate) table: Table,
+    /// The members whose logs changed recently.
+    pub(crate) recent_changes: RecentChanges,
+}
+
+impl Members {
+    pub(crate) fn new(table: Table) -> Self {
+        Self {
+            table,
+            recent_changes: RecentChanges::default(),
+        }
+    }
+
+    /// Resolves a receiver to its address and, if known, its id and generation.
+    pub(crate) fn locate(&self, receiver: Receiver) -> Option<(SocketAddr, Option<Sender>)> {
+        match receiver {
+            Receiver::Anybody(address) => Some((address, None)),
+            Receiver::Peer(address, sender) => Some((address, Some(sender))),
+            #[cfg(feature = "encryption")]
+            Receiver::Repeater(address, sender) => Some((address, Some(sender))),
+            Receiver::Member(id) => {
+                let record = self.table.get(id)?;
+                let generation = record.log.generation();
+                Some((record.address()?, Some(Sender { id, generation })))
+            }
+        }
+    }
+
+    /// A member's name as reported to the application.
+    pub(crate) fn name_of(&self, id: NodeId) -> Name {
+        let record = self.table.get(id);
+        record.map_or_else(Name::placeholder, Record::display_name)
+    }
+
+    /// The known generation and frontier of a member's log. Both are zero for an unknown member.
+    pub(crate) fn known(&self, id: NodeId) -> (Generation, u64) {
+        let record = self.table.get(id);
+        record.map_or((Generation::ZERO, 0), |record| record.log.known())
+    }
+
+    /// The log of this node.
+    pub(crate) fn own_log(&self, env: &Env) -> Option<&Log> {
+        let own = self.table.get(env.own_id);
+        debug_assert!(own.is_some(), "a node is in its own table");
+        own.map(|own| &own.log)
+    }
+
+    /// Appends an entry to this node's log. The caller schedules the push.
+    pub(super) fn append_to_own_log(&mut self, env: &Env, key: &[u8], value: Option<&[u8]>) {
+        let (generation, frontier) = self.known(env.own_id);
+        debug_assert_eq!(generation, env.generation);
+        let age = env.age();
+        self.table
+            .change_log(env.own_id, |log| log.write(age, key, value));
+        debug_assert!(self.known(env.own_id) > (generation, frontier));
+        self.recent_changes.note(env.own_id, env.now);
+    }
+
+    /// Whether a large cluster is churning (P8g), as in a mass join or a healing partition. Every
+    /// datagram per change then matters.
+    pub(crate) fn is_churning(&self, env: &Env) -> bool {
+        self.table.is_large() && self.has_many_changes(env)
+    }
+
+    /// Whether the changes of the last interval fill the list of recent changes.
+    pub(crate) fn has_many_changes(&self, env: &Env) -> bool {
+        let changes = self.recent_changes.since(env.now, env.config.interval);
+        changes.count() >= recent_changes::CAPACITY
+    }
+
+    /// The members whose logs changed within `intervals`, most recent first.
+    pub(crate) fn changed_within(
+        &self,
+        env: &Env,
+        intervals: u32,
+    ) -> impl Iterator<Item = NodeId> + use<'_> {
+        self.recent_changes.since(env.now, env.intervals(intervals))
+    }
+
+    /// Whether this node is still joining.
+    pub(crate) fn is_joining(&self, env: &Env) -> bool {
+        let own = self.table.get(env.own_id);
+        own.is_some_and(|own| own.declared() == Declared::Joining)
+    }
+
+    /// The number of live members that this node contacts in rounds: those of its datacenter and,
+    /// for a bridge, the remote bridges.
+    pub(crate) fn exchange_peers(&self, env: &Env) -> usize {
+        let datacenters = self.table.datacenters();
+        let bridges = datacenters.bridges().live();
+        let local = self.table.live_in_datacenter(env.own_id).saturating_sub(1);
+        let remote = if datacenters.len() > 1 && self.table.is_bridge(env.own_id) {
+            let own = datacenters.bridges_of(self.table.datacenter_of(env.own_id));
+            bridges.len().saturating_sub(own.len())
+        } else {
+            0
+        };
+        local.saturating_add(remote)
+    }
+}
