@@ -19,13 +19,14 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::io::{self, ErrorKind};
 
-use crate::command::{CommandError, Key, Value};
-use crate::config::{ConfigError, ConfigWarning};
-use crate::identity::{Identity, IdentityError};
+use crate::api::command::CommandError;
+use crate::api::config::{ConfigError, ConfigWarning};
+use crate::api::seed::{SeedError, SeedList};
+use crate::api::store::RestoreError;
+use crate::base::identity::{Identity, IdentityError};
+use crate::base::key_value::{Key, Value};
+use crate::base::time::{Instant, UnixTime};
 use crate::node::{Agreement, Node, Standing};
-use crate::seed::{SeedError, SeedList};
-use crate::store::RestoreError;
-use crate::time::{Instant, UnixTime};
 
 pub use advertise::{AdvertiseError, AdvertisedHost};
 pub use convergence::Convergence;

@@ -141,66 +141,49 @@ extern crate std;
 
 #[cfg(feature = "std")]
 pub mod adapter;
-mod clock_skew;
-mod command;
-mod config;
+mod api;
+mod base;
 mod context;
-mod dissemination;
-mod event;
-mod failure;
-mod growth;
-mod hlc;
-mod identity;
-mod local;
 pub mod map;
-mod membership;
-mod metrics;
+mod model;
 mod node;
-mod path_mtu;
 pub mod placement;
+mod protocol;
 #[cfg(feature = "serde")]
-mod public_form;
-mod query;
-mod rng;
-mod seed;
-mod shared_map;
+mod serde_repr;
 #[cfg(test)]
 #[cfg(feature = "std")]
-mod specification;
+mod spec_tests;
 pub mod split;
-mod state;
-#[cfg(feature = "store")]
-mod store;
-mod sync;
-mod time;
-mod trust;
 mod wire;
 
-pub use command::{
-    Command, CommandError, Key, KeyError, MAX_BROADCASTS, MAX_KEY, MAX_VALUE, MAX_WATCHED, Policy,
-    Value, ValueError,
-};
+pub use crate::api::command::{Command, CommandError, MAX_BROADCASTS, MAX_WATCHED};
 #[cfg(feature = "encryption")]
-pub use config::secret::{Encryption, MAX_KEYS, SecretKey};
-pub use config::{
+pub use crate::api::config::secret::{Encryption, MAX_KEYS, SecretKey};
+pub use crate::api::config::{
     AddressRange, AddressRangeError, Admission, Config, ConfigError, ConfigWarning, Dissemination,
     Mode, PhiModel, Setting, SettingsDigest,
 };
-pub use event::{ClockDeviation, DownReason, Event, JoinCause, SuspicionReason, UpCause};
-pub use hlc::Stamp;
-pub use identity::{Generation, Identity, IdentityError, MAX_NAME, Name, NameError, NodeId};
-pub use metrics::{Dropped, Metrics, Sample, SampleKind};
+pub use crate::api::event::{
+    ClockDeviation, DownReason, Event, JoinCause, SuspicionReason, UpCause,
+};
+pub use crate::api::metrics::{Dropped, Metrics, Sample, SampleKind};
+pub use crate::api::seed::{Seed, SeedError, SeedList};
+#[cfg(feature = "store")]
+pub use crate::api::store::{RestoreError, StoreBatch};
+pub use crate::base::hlc::Stamp;
+pub use crate::base::identity::{
+    Generation, Identity, IdentityError, MAX_NAME, Name, NameError, NodeId,
+};
+pub use crate::base::key_value::{Key, KeyError, MAX_KEY, MAX_VALUE, Policy, Value, ValueError};
+pub use crate::base::query_id::{AnswerToken, MAX_QUERIES, QueryId, Targets};
+pub use crate::base::time::{Instant, UnixTime};
+#[cfg(feature = "unstable")]
+pub use crate::model::replica;
 pub use node::{
     Agreement, Broadcast, Heartbeats, Member, MemberSnapshot, Node, Readiness, Shown, Standing,
     Status, Transmit, Vote,
 };
 #[cfg(feature = "std")]
 pub use node::{MAX_REJECTED_SENDERS, RejectReason, Rejection};
-pub use query::{AnswerToken, MAX_QUERIES, QueryId, Targets};
-pub use seed::{Seed, SeedError, SeedList};
-#[cfg(feature = "unstable")]
-pub use shared_map::replica;
-#[cfg(feature = "store")]
-pub use store::{RestoreError, StoreBatch};
-pub use time::{Instant, UnixTime};
 pub use wire::dissect::{Dissection, Unreadable};

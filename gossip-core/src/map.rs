@@ -16,4 +16,5 @@
 //! In the repository, `docs/guarantees.md` lists the exceptions and `docs/protocol/map.md` the
 //! rules.
 
-pub use crate::shared_map::replica::{MAX_CONFLICT_VERSIONS, Origin, Reading, Version};
+pub use crate::base::origin::{MAX_CONFLICT_VERSIONS, Origin, Version};
+pub use crate::model::replica::Reading;

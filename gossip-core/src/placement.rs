@@ -62,7 +62,7 @@ use alloc::vec::Vec;
 
 use siphasher::sip::SipHasher24;
 
-use crate::identity::NodeId;
+use crate::base::identity::NodeId;
 use crate::node::{Member, Node, Status};
 
 pub use agreed::AgreedRing;
@@ -515,7 +515,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::identity::Name;
+    use crate::base::identity::Name;
 
     fn named(name: &str) -> Site {
         Site::new(NodeId::of(&Name::new(name).unwrap()))

@@ -31,9 +31,9 @@
 
 use core::time::Duration;
 
-use crate::identity::NodeId;
+use crate::base::identity::NodeId;
+use crate::base::time::{Instant, UnixTime};
 use crate::node::{Member, Node, Status};
-use crate::time::{Instant, UnixTime};
 
 /// The member that has been up longest among `members`, for example those with one role or in one
 /// datacenter. `None` if none of them is up. O(n).

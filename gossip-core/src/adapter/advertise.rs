@@ -8,7 +8,7 @@ use core::net::IpAddr;
 use core::str::FromStr;
 use std::io;
 
-use crate::seed::split_host_port;
+use crate::api::seed::split_host_port;
 
 /// A parsed [`Config::advertise_host`](super::Config::advertise_host).
 #[derive(Clone, Debug, PartialEq, Eq)]

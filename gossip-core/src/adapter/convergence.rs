@@ -4,9 +4,9 @@ use core::mem;
 use core::time::Duration;
 
 use super::Durations;
-use crate::metrics::Metrics;
+use crate::api::metrics::Metrics;
+use crate::base::time::Instant;
 use crate::node::Node;
-use crate::time::Instant;
 
 /// Measures the time from a change in a node's member table until an exchange finds a peer with the
 /// same table, and the time since the last such exchange.

@@ -32,9 +32,10 @@ use core::time::Duration;
 use std::time::SystemTime;
 
 use super::{Config, Durations, Faults, SpawnError};
-use crate::command::{Command, CommandError, Key};
+use crate::api::command::{Command, CommandError};
+use crate::base::key_value::Key;
+use crate::base::time::Instant;
 use crate::node::Node;
-use crate::time::Instant;
 
 pub use driver::{Driver, Next};
 pub use state::Host;

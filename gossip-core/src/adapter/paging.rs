@@ -62,7 +62,8 @@ mod tests {
     use alloc::string::ToString;
 
     use super::*;
-    use crate::{Command, Config, Identity, Instant, Key, UnixTime, Value};
+    use crate::base::key_value::{Key, Value};
+    use crate::{Command, Config, Identity, Instant, UnixTime};
 
     #[test]
     fn a_page_behind_many_tombstones_releases_the_lock_in_between() {

@@ -13,13 +13,13 @@ use super::members::Members;
 use super::outgoing::{Outgoing, Receiver};
 use super::skew::SkewReports;
 use super::timers::{Timer, Timers};
-use crate::event::{ClockDeviation, Event};
-use crate::hlc::HybridClock;
-use crate::identity::{Name, NodeId};
-use crate::membership::Record;
-use crate::metrics::Metrics;
-use crate::rng::jitter;
-use crate::time::Instant;
+use crate::api::event::{ClockDeviation, Event};
+use crate::api::metrics::Metrics;
+use crate::base::hlc::HybridClock;
+use crate::base::identity::{Name, NodeId};
+use crate::base::rng::jitter;
+use crate::base::time::Instant;
+use crate::model::membership::Record;
 
 /// Local writes within this time share datagrams.
 const WRITE_BATCH_DELAY: Duration = Duration::from_millis(2);

@@ -3,11 +3,11 @@
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use crate::config::{Config, Dissemination};
-use crate::hlc::WallClock;
-use crate::identity::{Generation, NodeId};
-use crate::membership::{MemberState, Record};
-use crate::time::Instant;
+use crate::api::config::{Config, Dissemination};
+use crate::base::hlc::WallClock;
+use crate::base::identity::{Generation, NodeId};
+use crate::base::time::Instant;
+use crate::model::membership::{MemberState, Record};
 use crate::wire::frame::MAX_FRAME_OVERHEAD_BYTES;
 use crate::wire::message::{MAX_DELTA_HEADER_BYTES, Sender};
 

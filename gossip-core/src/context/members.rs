@@ -5,10 +5,10 @@ use core::net::SocketAddr;
 use super::env::Env;
 use super::outgoing::Receiver;
 use super::recent_changes::{self, RecentChanges};
-use crate::identity::{Generation, Name, NodeId};
-use crate::membership::{Record, Table};
-use crate::state::attribute::Declared;
-use crate::state::log::Log;
+use crate::base::identity::{Generation, Name, NodeId};
+use crate::model::member_log::attribute::Declared;
+use crate::model::member_log::log::Log;
+use crate::model::membership::{Record, Table};
 use crate::wire::message::Sender;
 
 /// What this node knows about members.

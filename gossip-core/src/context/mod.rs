@@ -13,8 +13,6 @@ mod members;
 mod outgoing;
 pub(crate) mod recent_changes;
 mod skew;
-#[cfg(test)]
-pub(crate) mod testing;
 mod timers;
 
 pub(crate) use effects::{Effects, Stale, add, count};

@@ -8,13 +8,15 @@ use core::net::SocketAddr;
 
 use smallvec::SmallVec;
 
-use crate::identity::NodeId;
-use crate::membership::Region;
-use crate::membership::segment::Delegation;
+use crate::base::identity::NodeId;
 #[cfg(feature = "map")]
-use crate::shared_map::replica::{Origin, Run, VectorItem, Wanted};
+use crate::base::origin::Origin;
 #[cfg(feature = "queries")]
-use crate::wire::message::Ticket;
+use crate::base::query_id::Ticket;
+use crate::model::membership::Region;
+use crate::model::membership::segment::Delegation;
+#[cfg(feature = "map")]
+use crate::model::replica::{Run, VectorItem, Wanted};
 use crate::wire::message::{ModeTag, Sender};
 #[cfg(feature = "map")]
 use alloc::sync::Arc;

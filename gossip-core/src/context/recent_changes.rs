@@ -10,8 +10,8 @@
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use crate::identity::NodeId;
-use crate::time::Instant;
+use crate::base::identity::NodeId;
+use crate::base::time::Instant;
 
 /// How many members are remembered.
 pub(crate) const CAPACITY: usize = 32;

@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-use crate::identity::NodeId;
-use crate::time::Instant;
+use crate::base::identity::NodeId;
+use crate::base::time::Instant;
 
 /// The maximum number of members reported per quiet period. Forged ids could otherwise fill the
 /// event queue.

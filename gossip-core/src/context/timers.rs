@@ -3,7 +3,7 @@
 //! Timers that are due at the same time run in the order in which the enum and [`Timer::ALL`] list
 //! them.
 
-use crate::time::Instant;
+use crate::base::time::Instant;
 
 /// What a deadline is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,11 +1,11 @@
-//! Applies the [trust rule](crate::trust) to incoming datagrams: challenges and their echoes.
+//! Applies the [trust rule](crate::protocol::trust) to incoming datagrams: challenges and their echoes.
 
 use core::net::SocketAddr;
 
 use super::Node;
+use crate::base::identity::NodeId;
 use crate::context::{Outgoing, Receiver, count};
-use crate::identity::NodeId;
-use crate::trust::{Action, Proof, Source};
+use crate::protocol::trust::{Action, Proof, Source};
 use crate::wire::message::Sender;
 
 impl Node {

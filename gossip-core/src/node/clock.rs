@@ -17,10 +17,10 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::Node;
-use crate::hlc::Stamp;
-use crate::identity::NodeId;
-use crate::membership::{MemberState, Record};
-use crate::time::UnixTime;
+use crate::base::hlc::Stamp;
+use crate::base::identity::NodeId;
+use crate::base::time::UnixTime;
+use crate::model::membership::{MemberState, Record};
 
 impl Node {
     /// Sets the wall clock.

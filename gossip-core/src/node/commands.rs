@@ -4,12 +4,13 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::{Node, Standing};
-use crate::command::{Command, CommandError, Key};
-use crate::identity::{NodeId, is_reachable};
-use crate::local::attributes;
-use crate::membership::MemberState;
-use crate::state::attribute::{ADDRESS, encode_address};
-use crate::time::Instant;
+use crate::api::command::{Command, CommandError};
+use crate::base::identity::{NodeId, is_reachable};
+use crate::base::key_value::Key;
+use crate::base::time::Instant;
+use crate::model::member_log::attribute::{ADDRESS, encode_address};
+use crate::model::membership::MemberState;
+use crate::protocol::local::attributes;
 
 impl Node {
     /// Executes an application command.

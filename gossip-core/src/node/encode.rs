@@ -6,19 +6,19 @@
 use core::net::SocketAddr;
 
 use super::{Node, Standing};
-use crate::config::Mode;
+use crate::api::config::Mode;
+use crate::base::identity::{Generation, NodeId};
+use crate::base::time::Instant;
 use crate::context::{Answer, News, Outgoing, PathProbe, Planned, Receiver, add, count};
-use crate::identity::{Generation, NodeId};
-use crate::membership::Region;
-use crate::membership::region::PARTS;
-use crate::path_mtu::Lengths;
-use crate::state::log::Log;
-use crate::state::table_hash::{DIGEST, Salt};
-use crate::sync::filter;
-use crate::sync::leg::{FIRST_EXCHANGE_STEP, SUMMARY};
-use crate::sync::news::{GIVEN, lowest_equivalent_start};
-use crate::time::Instant;
-use crate::trust::Source;
+use crate::model::member_log::log::Log;
+use crate::model::member_log::table_hash::{DIGEST, Salt};
+use crate::model::membership::Region;
+use crate::model::membership::region::PARTS;
+use crate::protocol::anti_entropy::filter;
+use crate::protocol::anti_entropy::news::{GIVEN, lowest_equivalent_start};
+use crate::protocol::anti_entropy::step::{FIRST_EXCHANGE_STEP, SUMMARY};
+use crate::protocol::path_mtu::Lengths;
+use crate::protocol::trust::Source;
 use crate::wire::datagram::{Encoder, Space, write_heartbeat};
 use crate::wire::message::{
     Delta, ExchangeHead, Extent, Item, MAX_DELTA_HEADER_BYTES, Message, ModeTag, PushHead, Resume,

@@ -11,8 +11,8 @@
 
 use alloc::collections::VecDeque;
 
+use crate::api::event::Event;
 use crate::context::add;
-use crate::event::Event;
 
 /// The capacity that an empty queue keeps allocated.
 const RETAINED_QUEUE_CAPACITY: usize = 16;

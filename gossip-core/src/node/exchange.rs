@@ -7,25 +7,27 @@ use alloc::vec;
 use core::net::SocketAddr;
 
 use super::Node;
+use crate::base::identity::NodeId;
+use crate::base::memory_budget::MemoryBudget;
 use crate::context::{Answer, Effects, Env, Members, Outgoing, Planned, count};
-use crate::dissemination::{Arrived, note_served};
-use crate::failure::own_votes::LogChange;
-use crate::identity::NodeId;
-use crate::membership::{MemberState, Record};
-#[cfg(feature = "map")]
-use crate::shared_map::Peer;
-use crate::state::attribute::{ADDRESS, Declared, VOTES, decode_address};
-use crate::state::entry::Entries;
-use crate::state::log::has_member_tombstone;
-use crate::state::room::MemoryBudget;
-use crate::state::table_hash::Salt;
-use crate::sync::apply::{Attributes, MemberChange, emit_attributes, emit_status};
-use crate::sync::leg::{
+use crate::model::member_log::attribute::{ADDRESS, Declared, VOTES, decode_address};
+use crate::model::member_log::entry::Entries;
+use crate::model::member_log::log::has_member_tombstone;
+use crate::model::member_log::table_hash::Salt;
+use crate::model::membership::{MemberState, Record};
+use crate::protocol::anti_entropy::apply::{
+    Attributes, MemberChange, emit_attributes, emit_status,
+};
+use crate::protocol::anti_entropy::staging::Sent;
+use crate::protocol::anti_entropy::step::{
     FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP, Learned, MAX_REORDER_DELAY, recognise,
 };
-use crate::sync::staging::Sent;
-use crate::sync::{AntiEntropy, DeltaOutcome};
-use crate::trust::{Action, Source};
+use crate::protocol::anti_entropy::{AntiEntropy, DeltaOutcome};
+use crate::protocol::dissemination::{Arrived, note_served};
+use crate::protocol::failure::own_votes::LogChange;
+#[cfg(feature = "map")]
+use crate::protocol::shared_map::Peer;
+use crate::protocol::trust::{Action, Source};
 use crate::wire::datagram::Datagram;
 use crate::wire::message::{Delta, ExchangeHead, Item, PushHead, Sender};
 

@@ -11,16 +11,17 @@ use core::net::SocketAddr;
 
 use super::Node;
 use super::receive::Weight;
-use crate::command::CommandError;
-use crate::config::secret::{Encryption, MAX_KEYS, SecretKey};
+use crate::api::command::CommandError;
+use crate::api::config::secret::{Encryption, MAX_KEYS, SecretKey};
+use crate::api::event::Event;
+use crate::base::memory_budget::MemoryBudget;
+use crate::base::replay_window::Arrival;
+use crate::base::time::Instant;
 use crate::context::{Outgoing, Receiver, count};
-use crate::event::Event;
-use crate::membership::Record;
-use crate::state::room::MemoryBudget;
-use crate::time::Instant;
-use crate::trust::Source;
+use crate::model::membership::Record;
+use crate::protocol::trust::Source;
 use crate::wire::datagram::Datagram;
-use crate::wire::encryption::{Addressee, Arrival, KeyError, Seal};
+use crate::wire::encryption::{Addressee, KeyError, Seal};
 use crate::wire::message::{Message, Sender};
 
 /// The number of this process's latest generations that are accepted as addressee. After a raise,

@@ -66,33 +66,34 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use siphasher::sip::SipHasher13;
 
-use crate::clock_skew::ClockSkew;
-use crate::command::{CommandError, Key, Value};
-use crate::config::{Config, ConfigError, Setting, SettingsDigest};
+use crate::api::command::CommandError;
+use crate::api::config::{Config, ConfigError, Setting, SettingsDigest};
+use crate::api::event::Event;
+use crate::base::hlc::{HybridClock, WallClock};
+use crate::base::identity::{Generation, Identity};
+use crate::base::key_value::{Key, Value};
+use crate::base::rng::duration_below;
+use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members, Timer, add, count};
-use crate::dissemination::Push;
-use crate::event::Event;
-use crate::failure::Failure;
-use crate::hlc::{HybridClock, WallClock};
-use crate::identity::{Generation, Identity};
-use crate::local::{LeaveStep, Local, attributes, settings};
-use crate::membership::Table;
-use crate::membership::removal::Removal;
-use crate::path_mtu::PathMtu;
-#[cfg(feature = "queries")]
-use crate::query::Queries;
-use crate::rng::duration_below;
-#[cfg(feature = "map")]
-use crate::shared_map::SharedMap;
-use crate::state::attribute::{
+use crate::model::member_log::attribute::{
     ADDRESS, BRIDGE, DATACENTER, Declared, MEMBERSHIP_SETTINGS, NAME, SETTINGS, STATUS,
     encode_address, encode_settings,
 };
-use crate::state::log::Log;
-use crate::state::table_hash::HashKey;
-use crate::sync::AntiEntropy;
-use crate::time::{Instant, UnixTime};
-use crate::trust::Trust;
+use crate::model::member_log::log::Log;
+use crate::model::member_log::table_hash::HashKey;
+use crate::model::membership::Table;
+use crate::protocol::anti_entropy::AntiEntropy;
+use crate::protocol::clock_skew::ClockSkew;
+use crate::protocol::dissemination::Push;
+use crate::protocol::failure::Failure;
+use crate::protocol::local::{LeaveStep, Local, attributes, settings};
+use crate::protocol::path_mtu::PathMtu;
+#[cfg(feature = "queries")]
+use crate::protocol::query::Queries;
+use crate::protocol::removal::Removal;
+#[cfg(feature = "map")]
+use crate::protocol::shared_map::SharedMap;
+use crate::protocol::trust::Trust;
 #[cfg(feature = "encryption")]
 use crate::wire::encryption::Keyring;
 use crate::wire::frame::ClusterTag;
@@ -102,11 +103,11 @@ use events::Events;
 use keys::Keys;
 use outbox::Outbox;
 
-pub use crate::failure::Heartbeats;
-pub use crate::local::Standing;
-pub use crate::local::agreement::{Agreement, Shown};
-pub use crate::local::broadcast::Broadcast;
-pub use crate::local::readiness::Readiness;
+pub use crate::protocol::failure::Heartbeats;
+pub use crate::protocol::local::Standing;
+pub use crate::protocol::local::agreement::{Agreement, Shown};
+pub use crate::protocol::local::broadcast::Broadcast;
+pub use crate::protocol::local::readiness::Readiness;
 pub use encode::Transmit;
 #[cfg(feature = "std")]
 pub use rejections::{MAX_REJECTED_SENDERS, RejectReason, Rejection};

@@ -3,13 +3,15 @@
 use core::net::SocketAddr;
 
 use super::{Node, Standing};
-use crate::command::{CommandError, Value};
+use crate::api::command::CommandError;
+use crate::base::identity::NodeId;
+use crate::base::key_value::Value;
+use crate::base::query_id::{AnswerToken, Ticket};
 use crate::context::{Outgoing, QueryOutgoing};
-use crate::identity::NodeId;
-use crate::query::{AnswerToken, QueryRequest, Reply};
-use crate::trust::{Action, Source};
+use crate::protocol::query::{QueryRequest, Reply};
+use crate::protocol::trust::{Action, Source};
 use crate::wire::datagram::read_question;
-use crate::wire::message::{Sender, Ticket};
+use crate::wire::message::Sender;
 
 impl Node {
     /// Handles a request, if it comes from a member and this node is up. An ignored request is

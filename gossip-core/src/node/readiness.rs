@@ -1,10 +1,10 @@
 //! The readiness view, and the seed list that it depends on.
 
 use super::Node;
-use crate::command::Command;
-use crate::local::readiness::{MapSync, Readiness};
-use crate::seed::SeedList;
-use crate::time::Instant;
+use crate::api::command::Command;
+use crate::api::seed::SeedList;
+use crate::base::time::Instant;
+use crate::protocol::local::readiness::{MapSync, Readiness};
 
 impl Node {
     /// Whether this node has joined its cluster and has the shared map, or why not. O(1).

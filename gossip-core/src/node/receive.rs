@@ -3,14 +3,14 @@
 use core::net::SocketAddr;
 
 use super::Node;
+use crate::base::memory_budget::MemoryBudget;
 use crate::context::{Outgoing, Receiver, count};
-use crate::failure::Sign;
-use crate::local::NameClaim;
-use crate::state::room::MemoryBudget;
-use crate::sync::leg::{FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP};
+use crate::protocol::anti_entropy::step::{FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP};
+use crate::protocol::failure::Sign;
+use crate::protocol::local::NameClaim;
 #[cfg(feature = "map")]
-use crate::trust::Action;
-use crate::trust::Source;
+use crate::protocol::trust::Action;
+use crate::protocol::trust::Source;
 use crate::wire::datagram::{Datagram, DecodeError, Short};
 use crate::wire::frame::Refused;
 use crate::wire::framing::Opened;

@@ -6,8 +6,8 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::Node;
+use crate::base::time::Instant;
 use crate::context::count;
-use crate::time::Instant;
 use crate::wire::frame::{self, Refused, SEALED, VERSION};
 
 /// The maximum number of addresses that [`Node::rejections`] keeps for each reason.

@@ -3,12 +3,12 @@
 use core::mem::take;
 
 use super::Node;
+use crate::base::identity::{Generation, NodeId};
 use crate::context::{Stale, Timer};
-use crate::failure::introductions::Acquaintance;
-use crate::identity::{Generation, NodeId};
-use crate::local::{Standing, raise_generation};
-use crate::state::log::Log;
-use crate::sync::apply::emit_attributes;
+use crate::model::member_log::log::Log;
+use crate::protocol::anti_entropy::apply::emit_attributes;
+use crate::protocol::failure::introductions::Acquaintance;
+use crate::protocol::local::{Standing, raise_generation};
 
 /// The maximum number of recomputation passes per input.
 ///

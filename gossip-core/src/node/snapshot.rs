@@ -5,11 +5,11 @@ use alloc::string::String;
 use core::net::SocketAddr;
 
 use super::{Member, Status};
-use crate::command::{Key, Value};
-use crate::config::SettingsDigest;
-use crate::failure::Heartbeats;
-use crate::identity::{Generation, Name, NodeId};
-use crate::time::UnixTime;
+use crate::api::config::SettingsDigest;
+use crate::base::identity::{Generation, Name, NodeId};
+use crate::base::key_value::{Key, Value};
+use crate::base::time::UnixTime;
+use crate::protocol::failure::Heartbeats;
 
 /// An owned snapshot of one member. Unlike [`Member`], it does not borrow the node, so it can be
 /// stored or sent.

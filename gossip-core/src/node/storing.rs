@@ -1,4 +1,4 @@
-//! Produces store batches, and restores a node from its store. See [`store`](crate::store).
+//! Produces store batches, and restores a node from its store. See [`store`](crate::api::store).
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -8,18 +8,18 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::Node;
-use crate::command::{Key, Value};
-use crate::config::Config;
-use crate::hlc::Stamp;
-use crate::identity::{Generation, Identity, NodeId};
-use crate::membership::MemberState;
-use crate::rng::below;
+use crate::api::config::Config;
+use crate::api::store::{Damaged, FORMAT, RecordKey, RestoreError, StoreBatch};
+use crate::base::codec;
+use crate::base::hlc::Stamp;
+use crate::base::identity::{Generation, Identity, NodeId};
+use crate::base::key_value::{Key, Value};
+use crate::base::rng::below;
+use crate::base::time::{Instant, UnixTime};
+use crate::model::member_log::attribute::{decode_address, encode_address, user_key};
+use crate::model::membership::MemberState;
 #[cfg(feature = "map")]
-use crate::shared_map::replica::StoredReplica;
-use crate::state::attribute::{decode_address, encode_address, user_key};
-use crate::store::{Damaged, FORMAT, RecordKey, RestoreError, StoreBatch};
-use crate::time::{Instant, UnixTime};
-use crate::wire::codec;
+use crate::model::replica::StoredReplica;
 
 /// The maximum time between two writes of the latest stamp.
 const STAMP_STORE_PERIOD: Duration = Duration::from_secs(60);

@@ -3,10 +3,10 @@
 //! Most tests drive one node directly. Those that need peers run them in lockstep, without delay or
 //! loss; the simulator covers everything else.
 
-mod border;
 mod broadcasts;
 mod exchange_cost;
 mod identity;
+pub(crate) mod inputs;
 mod joining;
 #[cfg(all(feature = "map", feature = "store"))]
 mod large_map;
@@ -26,19 +26,20 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::vec::Vec;
 
-use crate::command::{Command, CommandError, Key, Value};
-use crate::config::Config;
-use crate::event::Event;
-use crate::hlc::Stamp;
-use crate::identity::{Generation, Identity, NodeId};
-use crate::membership::segment::Segment;
-use crate::node::{Member, Node, Transmit};
-use crate::state::attribute::{
+use crate::api::command::{Command, CommandError};
+use crate::api::config::Config;
+use crate::api::event::Event;
+use crate::base::hlc::Stamp;
+use crate::base::identity::{Generation, Identity, NodeId};
+use crate::base::key_value::{Key, Value};
+use crate::base::time::{Instant, UnixTime};
+use crate::model::member_log::attribute::{
     ADDRESS, Declared, PublishedVote, STATUS, VOTES, encode_address, encode_votes,
 };
-use crate::state::log::Log;
-use crate::time::{Instant, UnixTime};
-use crate::trust::Source;
+use crate::model::member_log::log::Log;
+use crate::model::membership::segment::Segment;
+use crate::node::{Member, Node, Transmit};
+use crate::protocol::trust::Source;
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::frame::{self, ClusterTag};
 use crate::wire::message::{Delta, Item, Message, PushHead, Sender};

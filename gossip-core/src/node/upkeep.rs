@@ -3,14 +3,15 @@
 use core::net::SocketAddr;
 
 use super::{Node, Standing};
-use crate::config::{DEFAULT_NEIGHBOURS, Dissemination, Mode};
+use crate::api::config::{DEFAULT_NEIGHBOURS, Dissemination, Mode};
+use crate::base::identity::NodeId;
+use crate::base::time::{Instant, part};
 use crate::context::Timer;
-use crate::identity::NodeId;
-use crate::membership::MemberState;
-use crate::membership::peers::{Peers, Seeds, choose};
-use crate::membership::removal::{self, Removal, due_prune_time, may_return};
-use crate::sync::leg;
-use crate::time::{Instant, part};
+use crate::model::membership::MemberState;
+use crate::model::membership::peers::{Peers, Seeds, choose};
+use crate::protocol::anti_entropy::step;
+use crate::protocol::removal;
+use crate::protocol::removal::{Removal, due_prune_time, may_return};
 
 /// The length of a node's startup phase, in intervals. After a full shutdown, a member that starts
 /// within it is still found immediately.
@@ -110,7 +111,7 @@ impl Node {
         self.failure.beats() < STARTUP_INTERVALS
             && env.config.mode != Mode::Push
             && !members.table.is_large()
-            && members.table.state_bytes() <= leg::capacity(env)
+            && members.table.state_bytes() <= step::capacity(env)
             && members.has_many_changes(env)
     }
 

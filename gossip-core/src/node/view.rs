@@ -5,23 +5,23 @@ use core::fmt;
 use core::net::{Ipv4Addr, SocketAddr};
 
 use super::Node;
-use crate::command::Key;
-use crate::config::SettingsDigest;
-use crate::failure::Heartbeats;
-use crate::identity::{Generation, Name, NodeId};
-use crate::local::Standing;
-use crate::local::agreement::{Agreement, agreement};
-use crate::local::broadcast::{Broadcast, held};
+use crate::api::config::SettingsDigest;
+use crate::api::metrics::Metrics;
+use crate::base::identity::{Generation, Name, NodeId};
+use crate::base::key_value::Key;
+use crate::base::time::UnixTime;
 #[cfg(feature = "map")]
 use crate::map::Reading;
-use crate::membership::ring::Liveness;
-use crate::membership::{MemberState, Record, Told};
-use crate::metrics::Metrics;
+use crate::model::member_log::attribute::{Declared, user_key};
+use crate::model::member_log::entry::Entry;
+use crate::model::membership::ring::Liveness;
+use crate::model::membership::{MemberState, Record, Told};
 #[cfg(any(all(test, feature = "map"), feature = "unstable"))]
-use crate::shared_map::replica::Map;
-use crate::state::attribute::{Declared, user_key};
-use crate::state::entry::Entry;
-use crate::time::UnixTime;
+use crate::model::replica::Map;
+use crate::protocol::failure::Heartbeats;
+use crate::protocol::local::Standing;
+use crate::protocol::local::agreement::{Agreement, agreement};
+use crate::protocol::local::broadcast::{Broadcast, held};
 
 /// The status of a member in the view of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -215,8 +215,12 @@ impl<'a> Member<'a> {
     /// [`settings`](Self::settings), this covers `max_members` and `admit`.
     #[must_use]
     pub fn settings_differ(&self) -> bool {
-        crate::local::settings::mismatch(&self.node.env, &self.node.members, &self.record.log)
-            .is_some()
+        crate::protocol::local::settings::mismatch(
+            &self.node.env,
+            &self.node.members,
+            &self.record.log,
+        )
+        .is_some()
     }
 
     /// The member's attributes, in the order in which they were written. O(size of its state).

@@ -4,7 +4,8 @@ use alloc::vec::Vec;
 use core::mem;
 
 use super::Ring;
-use crate::command::{Command, Key, Value};
+use crate::api::command::Command;
+use crate::base::key_value::{Key, Value};
 use crate::node::Node;
 
 /// The last ring that all live members advertised. Acting on it makes all members place keys
@@ -80,10 +81,10 @@ mod tests {
     use std::vec;
 
     use super::*;
-    use crate::config::Config;
-    use crate::identity::{Identity, NodeId};
+    use crate::api::config::Config;
+    use crate::base::identity::{Identity, NodeId};
+    use crate::base::time::{Instant, UnixTime};
     use crate::placement::Site;
-    use crate::time::{Instant, UnixTime};
 
     fn ring(ids: &[u64]) -> Ring {
         Ring::new(ids.iter().map(|id| Site::new(NodeId::from_u64(*id))))

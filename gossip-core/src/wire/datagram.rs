@@ -10,17 +10,19 @@
 
 use postcard::take_from_bytes;
 
-use super::codec::{self, Writer};
-#[cfg(feature = "queries")]
-use super::message::Ticket;
 use super::message::{
-    HAS_MAP, HINT, Hint, ITEM_KINDS, Item, MapSummary, Message, Sender, TICKET, is_known,
-    read_beat, read_clock,
+    HAS_MAP, HINT, Hint, ITEM_KINDS, Item, MapSummary, Message, Sender, is_known, read_beat,
+    read_clock,
 };
+use crate::base::codec;
+use crate::base::codec::Writer;
 #[cfg(feature = "queries")]
-use crate::command::{Key, MAX_VALUE};
-use crate::shared_map::replica::{read_chunk, read_pull, read_wanted};
-use crate::time::UnixTime;
+use crate::base::key_value::{Key, MAX_VALUE};
+use crate::base::query_id::TICKET;
+#[cfg(feature = "queries")]
+use crate::base::query_id::Ticket;
+use crate::base::time::UnixTime;
+use crate::model::replica::{read_chunk, read_pull, read_wanted};
 
 /// A decoded and fully validated body.
 #[derive(Clone, Copy, Debug)]
@@ -353,9 +355,9 @@ impl<'b> Encoder<'b> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::hlc::Stamp;
-    use crate::identity::{Generation, NodeId};
-    use crate::membership::Region;
+    use crate::base::hlc::Stamp;
+    use crate::base::identity::{Generation, NodeId};
+    use crate::model::membership::Region;
     use crate::wire::message::{Delta, ExchangeHead, Extent, ModeTag, Summary};
 
     pub(crate) const SENDER: Sender = Sender {
@@ -548,7 +550,7 @@ pub(crate) mod tests {
         let mut run = std::vec::Vec::new();
         for (version, value) in [(3, None), (300, Some(&b"value"[..]))] {
             let (age, key) = (version * 100, &b"key"[..]);
-            crate::state::entry::Entry {
+            crate::model::member_log::entry::Entry {
                 version,
                 age,
                 key,

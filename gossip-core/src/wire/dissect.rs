@@ -8,16 +8,17 @@ mod text;
 
 use alloc::vec::Vec;
 
-use super::codec::{self, Bytes};
 #[cfg(feature = "queries")]
 use super::datagram::read_question;
 use super::datagram::{Datagram, DecodeError, Short, UnknownItem};
 use super::frame::{self, ClusterTag, HEADER, Refused, SEALED, TRAILER};
 use super::message::{Delta, Hint, ITEM_KINDS, Item, Message, Sender};
-use crate::hlc::Stamp;
-use crate::identity::{Generation, NodeId};
-use crate::shared_map::replica::{Run, Write, read_chunk, read_pull, read_wanted};
-use crate::state::entry::Entries;
+use crate::base::codec;
+use crate::base::codec::Bytes;
+use crate::base::hlc::Stamp;
+use crate::base::identity::{Generation, NodeId};
+use crate::model::member_log::entry::Entries;
+use crate::model::replica::{Run, Write, read_chunk, read_pull, read_wanted};
 
 /// A decoded plaintext datagram, for inspection.
 ///
@@ -261,10 +262,9 @@ impl AnyItem<'_> {
 #[cfg(feature = "map")]
 mod tests {
     use super::*;
-    use crate::command::{Key, Policy};
-    use crate::shared_map::replica::{
-        DeltaReceiver, DeltaSender, Map, Origin, Put, VectorItem, write_pull,
-    };
+    use crate::base::key_value::{Key, Policy};
+    use crate::base::origin::Origin;
+    use crate::model::replica::{DeltaReceiver, DeltaSender, Map, Put, VectorItem, write_pull};
     use crate::wire::datagram::tests::{SENDER, rich_body};
     use std::string::ToString;
     use std::vec;

@@ -10,14 +10,16 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{codec, fixed};
-use crate::config::Mode;
-use crate::identity::{Generation, NodeId};
-use crate::membership::Region;
-use crate::membership::segment::Segment;
-use crate::shared_map::replica::{Run, VectorItem};
-use crate::state::entry::Entries;
-use crate::time::UnixTime;
+use crate::api::config::Mode;
+use crate::base::identity::{Generation, NodeId};
+#[cfg(feature = "queries")]
+use crate::base::query_id::Ticket;
+use crate::base::time::UnixTime;
+use crate::base::{codec, fixed};
+use crate::model::member_log::entry::Entries;
+use crate::model::membership::Region;
+use crate::model::membership::segment::Segment;
+use crate::model::replica::{Run, VectorItem};
 
 /// The node that sent a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,14 +96,6 @@ pub(crate) enum Message {
     #[cfg(feature = "queries")]
     Answer { ticket: Ticket },
 }
-
-/// Identifies a query and one of its targets: the target's index, combined with a secret of the
-/// query. Only the target learns it, so no other node can answer in its place.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct Ticket(pub(crate) [u8; TICKET]);
-
-/// The length of a [`Ticket`]. Every heartbeat is longer, so the length identifies an empty answer.
-pub(crate) const TICKET: usize = 6;
 
 /// Whether this build has the shared map. Without it, map items are skipped unparsed.
 pub(super) const HAS_MAP: bool = cfg!(feature = "map");
@@ -217,7 +211,7 @@ pub(crate) enum Item<'a> {
     /// bytes.
     Prove(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
     /// A filter of the logs that the sender holds in a region, requesting all others. See
-    /// [`filter`](crate::sync::filter).
+    /// [`filter`](crate::protocol::anti_entropy::filter).
     Filter(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
     /// A heartbeat piggybacked on a SYN: its little-endian counter, without trailing zero bytes.
     Beat(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
@@ -299,7 +293,7 @@ pub(crate) struct Summary {
     /// The upper half of the origin's id.
     #[serde(with = "postcard::fixint::le")]
     pub(crate) prefix: u32,
-    /// A checksum of the id and generation: [`Salt::check`](crate::state::table_hash::Salt::check).
+    /// A checksum of the id and generation: [`Salt::check`](crate::model::member_log::table_hash::Salt::check).
     #[serde(with = "postcard::fixint::le")]
     pub(crate) check: u16,
     pub(crate) frontier: u64,
@@ -348,7 +342,7 @@ impl Delta<'_> {
 }
 
 /// The hashes of a region's equal parts, 4 bytes each, in id order. See
-/// [`Salt::digest`](crate::state::table_hash::Salt::digest).
+/// [`Salt::digest`](crate::model::member_log::table_hash::Salt::digest).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Split<'a> {
     pub(crate) region: Region,

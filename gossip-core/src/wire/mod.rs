@@ -15,12 +15,10 @@
 //! - Decoding borrows from the datagram and does not allocate.
 //! - The encoding is canonical: whatever decodes re-encodes to the same bytes.
 
-pub(crate) mod codec;
 pub(crate) mod datagram;
 pub(crate) mod dissect;
 #[cfg(feature = "encryption")]
 pub(crate) mod encryption;
-pub(crate) mod fixed;
 pub(crate) mod frame;
 pub(crate) mod framing;
 pub(crate) mod message;

@@ -11,8 +11,8 @@ use std::io::{self, ErrorKind};
 use super::state::{Host, Phase};
 use super::waiters::Interest;
 use super::waits::Waiter;
+use crate::base::time::Instant;
 use crate::node::Standing;
-use crate::time::Instant;
 
 /// Consecutive receive errors after which the socket is considered lost.
 pub(super) const MAX_RECEIVE_ERRORS: u32 = 1024;

@@ -11,9 +11,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::waiters::{Interest, Released, Waiters};
 use super::{Clock, Network, Storage};
 use crate::adapter::{Convergence, Durations, Faults};
-use crate::command::{Command, CommandError};
+use crate::api::command::{Command, CommandError};
+use crate::base::time::Instant;
 use crate::node::Node;
-use crate::time::Instant;
 
 /// A shared reference to a node. Unlike an [`Owner`](super::Owner), it does not keep it running.
 #[derive(Clone, Debug)]

@@ -10,7 +10,7 @@ use std::{thread_local, vec};
 
 use super::driver::MAX_RECEIVE_ERRORS;
 use super::*;
-use crate::Value;
+use crate::base::key_value::Value;
 
 thread_local! {
     static ELAPSED: Cell<Duration> = const { Cell::new(Duration::ZERO) };

@@ -10,7 +10,7 @@ use core::task::Waker;
 
 use smallvec::SmallVec;
 
-use crate::time::Instant;
+use crate::base::time::Instant;
 
 /// What a waiter waits for. The end of the node wakes every waiter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,8 +11,9 @@ use super::Owner;
 use super::state::{Host, Phase, State};
 use super::waiters::{Interest, WaiterId};
 use crate::adapter::{NoAgreement, agreed};
-use crate::command::{CommandError, Key, Value};
-use crate::event::Event;
+use crate::api::command::CommandError;
+use crate::api::event::Event;
+use crate::base::key_value::{Key, Value};
 
 /// A slot for one waker, which is cleared on drop.
 #[derive(Debug)]

@@ -1,7 +1,8 @@
 //! Delivery of broadcasts at a node whose clock is wrong.
 
 use super::*;
-use crate::state::broadcast::{self, Body};
+use crate::model::member_log::broadcast;
+use crate::model::member_log::broadcast::Body;
 
 /// The log of a member that has sent `count` broadcasts.
 fn log_with(count: u64) -> Log {

@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::context::recent_changes::CAPACITY;
-use crate::membership::Region;
-use crate::state::table_hash::Salt;
-use crate::sync::filter;
-use crate::sync::leg::FIRST_EXCHANGE_STEP;
+use crate::model::member_log::table_hash::Salt;
+use crate::model::membership::Region;
+use crate::protocol::anti_entropy::filter;
+use crate::protocol::anti_entropy::step::FIRST_EXCHANGE_STEP;
 use crate::wire::datagram::{Datagram, DecodeError};
 use crate::wire::message::{ExchangeHead, Extent, ModeTag};
 use rand_chacha::ChaCha8Rng;

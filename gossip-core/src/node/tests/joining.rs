@@ -1,7 +1,7 @@
 //! How a node finds its cluster.
 
 use super::*;
-use crate::event::JoinCause;
+use crate::api::event::JoinCause;
 use crate::node::Standing;
 use crate::wire::message::{ExchangeHead, Extent, ModeTag};
 

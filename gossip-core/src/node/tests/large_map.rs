@@ -4,8 +4,8 @@
 use std::format;
 
 use super::*;
-use crate::command::Policy;
-use crate::shared_map::replica::accesses;
+use crate::base::key_value::Policy;
+use crate::model::replica::accesses;
 
 const KEYS: usize = 12_000;
 

@@ -1,10 +1,10 @@
 //! The limits on what a node stores.
 
 use super::*;
-use crate::command::MAX_WATCHED;
+use crate::api::command::MAX_WATCHED;
 #[cfg(feature = "map")]
-use crate::command::Policy;
-use crate::state::attribute::MAX_VOTES;
+use crate::base::key_value::Policy;
+use crate::model::member_log::attribute::MAX_VOTES;
 
 #[test]
 fn writes_over_the_limit_are_refused_with_the_numbers() {

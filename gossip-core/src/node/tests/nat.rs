@@ -84,7 +84,7 @@ fn the_map_is_served_at_a_validated_source_address() {
 #[cfg(feature = "encryption")]
 #[test]
 fn the_map_is_served_at_a_validated_source_address_with_keys() {
-    let key = crate::config::secret::SecretKey::new([7; 32]);
+    let key = crate::api::config::secret::SecretKey::new([7; 32]);
     every_topology(|config| config.keys = [key.clone()].into());
 }
 
@@ -95,8 +95,8 @@ fn a_query_is_delivered_after_the_source_address_is_rebound() {
     pair.run(3000);
     pair.offsets = [200, 200];
     let query = Command::Query {
-        id: crate::query::QueryId(1),
-        targets: crate::query::Targets::All,
+        id: crate::base::query_id::QueryId(1),
+        targets: crate::base::query_id::Targets::All,
         name: Key::new("who").unwrap(),
         payload: Value::default(),
         timeout: Duration::from_secs(2),

@@ -1,7 +1,7 @@
 //! Black-box tests of queries.
 
 use super::*;
-use crate::query::{QueryId, Targets};
+use crate::base::query_id::{QueryId, Targets};
 
 fn query(targets: Targets) -> Command {
     Command::Query {

@@ -3,8 +3,8 @@
 use alloc::string::ToString;
 
 use super::*;
+use crate::api::seed::SeedList;
 use crate::node::Readiness;
-use crate::seed::SeedList;
 
 /// The readiness of the node at port 2 after the join timeout.
 fn alone(change: impl FnOnce(&mut Config)) -> Readiness {

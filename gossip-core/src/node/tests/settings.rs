@@ -1,8 +1,8 @@
 //! Reports of members whose `max_members` or `admit` differ.
 
 use super::*;
-use crate::identity::Name;
-use crate::state::attribute::MEMBERSHIP_SETTINGS;
+use crate::base::identity::Name;
+use crate::model::member_log::attribute::MEMBERSHIP_SETTINGS;
 
 type Change = fn(&mut Config);
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::command::Policy;
-use crate::event::JoinCause;
+use crate::api::event::JoinCause;
+use crate::base::key_value::Policy;
 use crate::node::Standing;
 use crate::{RestoreError, StoreBatch};
 

@@ -4,16 +4,19 @@ use alloc::format;
 use core::fmt;
 
 use super::{AllItems, AnyItem, Dissection};
-use crate::shared_map::replica::{
-    self, Cursor, DeltaPiece, Frontier, Origin, VectorItem, Write, read_chunk, read_pull,
-    read_wanted,
-};
-use crate::state::attribute::{self, Declared};
-use crate::state::broadcast;
-use crate::state::entry::{Entries, Entry};
-use crate::wire::message::{Delta, Extent, Item, Message, ModeTag, Summary, read_beat, read_clock};
+use crate::base::origin::Origin;
 #[cfg(feature = "queries")]
-use crate::wire::{datagram::read_question, message::Ticket};
+use crate::base::query_id::Ticket;
+use crate::model::member_log::attribute::Declared;
+use crate::model::member_log::entry::{Entries, Entry};
+use crate::model::member_log::{attribute, broadcast};
+use crate::model::replica;
+use crate::model::replica::{
+    Cursor, DeltaPiece, Frontier, VectorItem, Write, read_chunk, read_pull, read_wanted,
+};
+#[cfg(feature = "queries")]
+use crate::wire::datagram::read_question;
+use crate::wire::message::{Delta, Extent, Item, Message, ModeTag, Summary, read_beat, read_clock};
 
 impl fmt::Display for Dissection<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

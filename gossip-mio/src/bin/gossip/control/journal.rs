@@ -244,7 +244,7 @@ mod tests {
     /// The listing in `gossip-core` has one event of each kind.
     #[test]
     fn the_schema_knows_every_event() {
-        let listing = "../gossip-core/src/public_form/listing.jsonl";
+        let listing = "../gossip-core/src/serde_repr/listing.jsonl";
         let listing = Path::new(env!("CARGO_MANIFEST_DIR")).join(listing);
         let listing = fs::read_to_string(listing).unwrap();
         let schema = include_str!("../../../../ops/schema.json");

@@ -54,7 +54,7 @@ fn values(file: &str) -> Vec<(String, Value)> {
 
 /// The rustdoc of each field of `Config`, on one line.
 fn field_docs() -> BTreeMap<String, String> {
-    let source = read("gossip-core/src/config.rs");
+    let source = read("gossip-core/src/api/config.rs");
     let (_, fields) = source.split_once("pub struct Config {").unwrap();
     let (mut docs, mut doc) = (BTreeMap::new(), Vec::new());
     for line in fields

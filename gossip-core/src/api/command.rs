@@ -1,0 +1,362 @@
+//! Commands from the application to its node.
+//!
+//! Commands are plain data, shared by the adapters, the simulator and the fuzzer. Keys and values
+//! are validated on construction ([`Key::new`], [`Value::new`]), so every command has a valid size.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use crate::base::identity::NodeId;
+use crate::base::key_value::{Key, Policy, Value};
+#[cfg(feature = "queries")]
+use crate::base::query_id::MAX_QUERIES;
+use crate::base::query_id::{AnswerToken, QueryId, Targets};
+use crate::base::time::UnixTime;
+#[cfg(feature = "serde")]
+use crate::base::{optional_seconds, seconds};
+
+/// The maximum number of attributes watched with [`Command::Watch`], and of prefixes in
+/// [`Command::WatchMap`].
+pub const MAX_WATCHED: usize = 16;
+
+/// The maximum number of unexpired broadcasts per node.
+pub const MAX_BROADCASTS: usize = 1024;
+
+/// A request from the application to its node, passed to
+/// [`Node::handle_command`](crate::Node::handle_command).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(tag = "command", rename_all = "snake_case")
+)]
+#[non_exhaustive]
+pub enum Command {
+    /// Sets an attribute of this node.
+    Set {
+        /// The attribute key.
+        key: Key,
+        /// The new value.
+        value: Value,
+    },
+    /// Deletes an attribute of this node. Does nothing if the attribute is not set.
+    Unset {
+        /// The attribute key.
+        key: Key,
+    },
+    /// Changes several attributes of this node atomically: other nodes see all of the changes or
+    /// none.
+    SetMany {
+        /// The keys, each with its new value or `None` to delete it. If a key is repeated, the last
+        /// change wins.
+        changes: Vec<(Key, Option<Value>)>,
+    },
+    /// Sends an application event to every other node, which emits
+    /// [`Event::Broadcast`](crate::Event::Broadcast).
+    ///
+    /// Until `broadcast_ttl` expires, it counts towards `max_state` and [`MAX_BROADCASTS`]. All
+    /// broadcasts of a node share that TTL; for longer retention, write a map key with a TTL.
+    Broadcast {
+        /// The topic.
+        #[cfg_attr(feature = "serde", serde(rename = "topic"))]
+        name: Key,
+        /// The payload.
+        payload: Value,
+    },
+    /// Sends a request to other members. Each target emits [`Event::Query`](crate::Event::Query),
+    /// and this node emits [`Event::Answer`](crate::Event::Answer) for each response.
+    /// [`Event::QueryDone`](crate::Event::QueryDone) follows when every target that is still up has
+    /// answered, or after `timeout`.
+    ///
+    /// The request is retransmitted to members that do not answer. If 1000 members answer
+    /// immediately, the query completes in one RTT plus 50 ms, or within a second at 10% packet
+    /// loss.
+    ///
+    /// Send queries only after this node has joined, because nodes answer only members. At most
+    /// [`MAX_QUERIES`](crate::MAX_QUERIES) queries can be open at a time.
+    Query {
+        /// Identifies the query in its events. Must be unique among this node's open queries.
+        id: QueryId,
+        /// The members to query.
+        targets: Targets,
+        /// The topic.
+        #[cfg_attr(feature = "serde", serde(rename = "topic"))]
+        name: Key,
+        /// The request payload.
+        payload: Value,
+        /// How long to wait for answers, at most one minute. Two seconds are enough if the targets
+        /// answer immediately.
+        #[cfg_attr(feature = "serde", serde(rename = "timeout_s", with = "seconds"))]
+        timeout: Duration,
+    },
+    /// Answers a query from another member. An empty answer is the cheapest: the requester receives
+    /// 16 bytes.
+    Answer {
+        /// The token from [`Event::Query`](crate::Event::Query).
+        token: AnswerToken,
+        /// The answer.
+        payload: Value,
+    },
+    /// Watches an attribute for cluster-wide agreement. The node then emits:
+    ///
+    /// - [`Event::AgreementReached`](crate::Event::AgreementReached) when all live members have the
+    ///   same value, immediately if they already do;
+    /// - [`Event::AgreementLost`](crate::Event::AgreementLost) when they no longer do.
+    ///
+    /// At most [`MAX_WATCHED`] attributes can be watched at a time.
+    Watch {
+        /// The attribute key.
+        key: Key,
+    },
+    /// Stops watching an attribute.
+    Unwatch {
+        /// The attribute key.
+        key: Key,
+    },
+    /// Writes a key of the shared map, replacing every value of the key that this node has seen.
+    Put {
+        /// The key.
+        key: Key,
+        /// Its new value.
+        value: Value,
+        /// How to resolve a concurrent write by another node.
+        #[cfg_attr(feature = "serde", serde(default))]
+        policy: Policy,
+        /// The TTL, or `None` for no expiry. Each node hides the value this long after it was
+        /// written, by its own clock and to within one interval.
+        #[cfg_attr(
+            feature = "serde",
+            serde(rename = "lifetime_s", default, with = "optional_seconds")
+        )]
+        lifetime: Option<Duration>,
+    },
+    /// Increments or decrements a counter in the shared map. Concurrent increments are never lost,
+    /// even across a partition. `Node::count` reads the total.
+    ///
+    /// Each incarnation of each contributing node keeps its own subtotal under the key, about 50
+    /// bytes. [`Command::Delete`] resets the counter, but an increment concurrent with the delete
+    /// restores that node's whole subtotal.
+    Add {
+        /// The key.
+        key: Key,
+        /// The amount to add; negative to subtract.
+        by: i64,
+    },
+    /// Deletes a key of the shared map. Only the values that this node has seen are deleted. If it
+    /// has seen none, nothing happens, even if other nodes have the key; `delete` on an adapter's
+    /// handle reports that case.
+    Delete {
+        /// The key.
+        key: Key,
+    },
+    /// Limits map events to keys that start with one of these prefixes. An empty list restores the
+    /// default of events for all keys.
+    WatchMap {
+        /// The prefixes, at most [`MAX_WATCHED`].
+        prefixes: Vec<Key>,
+    },
+    /// Replaces all siblings of a map key with one value.
+    Resolve {
+        /// The key.
+        key: Key,
+        /// Its new value, or `None` to delete it.
+        value: Option<Value>,
+    },
+    /// Leaves the cluster gracefully. The node announces its departure and emits
+    /// [`Event::LeaveCompleted`](crate::Event::LeaveCompleted) when it is safe to stop. It sends
+    /// nothing after that.
+    Leave,
+    /// Removes a member that is down or has left, without waiting for `remove_after`. Every node
+    /// that also sees it as down or left removes it within seconds. If the member is in fact alive,
+    /// it rejoins automatically.
+    ///
+    /// Fails for a member that is up. To evict one, first ask its application to leave, for example
+    /// with a [`Query`](Self::Query), as `gossip forget` does.
+    Forget {
+        /// The member.
+        id: NodeId,
+    },
+    /// Advertises a new address for this node, for example after its IP address or NAT gateway
+    /// changed. The node stays up and does not appear to restart.
+    ///
+    /// A node does not detect that the address in its [`Identity`](crate::Identity) has changed.
+    /// Without this command, its peers eventually mark it down.
+    SetAddress {
+        /// The new advertised address.
+        address: SocketAddr,
+    },
+    /// Replaces the seeds, for example after a new DNS lookup. Reordering the same seeds has no
+    /// effect.
+    SetSeeds {
+        /// The new seeds.
+        seeds: Vec<SocketAddr>,
+    },
+    /// Adds an encryption key for decryption. Does nothing if the key is already installed.
+    ///
+    /// To rotate keys, add the new key on all nodes, then use it on all nodes, then remove the old
+    /// key on all nodes.
+    #[cfg(feature = "encryption")]
+    #[cfg_attr(feature = "serde", serde(skip))]
+    AddKey {
+        /// The key.
+        key: crate::SecretKey,
+    },
+    /// Switches the key used for encryption.
+    #[cfg(feature = "encryption")]
+    #[cfg_attr(feature = "serde", serde(skip))]
+    UseKey {
+        /// An installed key.
+        key: crate::SecretKey,
+    },
+    /// Removes an encryption key.
+    #[cfg(feature = "encryption")]
+    #[cfg_attr(feature = "serde", serde(skip))]
+    RemoveKey {
+        /// A key other than the one in use.
+        key: crate::SecretKey,
+    },
+    /// Changes how strictly encryption is enforced. Use it to migrate a running cluster from
+    /// plaintext in stages.
+    #[cfg(feature = "encryption")]
+    SetEncryption {
+        /// The new mode.
+        encryption: crate::Encryption,
+    },
+    /// Updates the node's wall clock, which may have been stepped. It is cheap; adapters should
+    /// send it about once a second.
+    ///
+    /// A forward jump of `remove_after` or more is treated as a system suspend, and the node probes
+    /// the other members.
+    SetWallClock {
+        /// The current wall-clock time.
+        #[cfg_attr(feature = "serde", serde(rename = "wall_ms"))]
+        wall: UnixTime,
+    },
+}
+
+impl Command {
+    /// A [`Command::Put`] with last-write-wins and no TTL.
+    #[must_use]
+    pub const fn put(key: Key, value: Value) -> Self {
+        Self::Put {
+            key,
+            value,
+            policy: Policy::LastWriteWins,
+            lifetime: None,
+        }
+    }
+}
+
+/// Why a command was rejected. A rejected command has no effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CommandError {
+    /// This node's attributes and unexpired broadcasts would exceed `max_state`. Tombstones do not
+    /// count.
+    #[error(
+        "this node's attributes and broadcasts would grow to {size} bytes, over the limit of {limit}: delete attributes, lower broadcast_ttl, or raise max_state on every node"
+    )]
+    StateFull {
+        /// Its size after the write, in bytes.
+        size: usize,
+        /// The limit, in bytes.
+        limit: usize,
+    },
+    /// This node's wall clock is more than `max_clock_skew` ahead of its peers, so the write would
+    /// win over later ones.
+    #[error(
+        "this node's clock is {} s ahead of its peers, so the write would win over later ones: correct the clock (no restart is needed)",
+        ahead.as_secs()
+    )]
+    ClockAhead {
+        /// How far ahead the write's timestamp would be.
+        ahead: Duration,
+    },
+    /// The live keys and values of the shared map would exceed `max_map`. Tombstones do not count.
+    #[error(
+        "the shared map would grow to {size} bytes, over the limit of {limit}: delete keys, or raise max_map on every node"
+    )]
+    MapFull {
+        /// Its size after the write, in bytes.
+        size: usize,
+        /// The limit, in bytes.
+        limit: usize,
+    },
+    /// This node was built without the shared map.
+    #[error("the shared map is disabled: build gossip-core with the `map` feature")]
+    NoMap,
+    /// The map key has unresolved siblings.
+    #[error(
+        "this key has {siblings} concurrent values: read them with siblings(), then send Resolve"
+    )]
+    Unresolved {
+        /// The number of siblings.
+        siblings: usize,
+    },
+    /// The map key holds a value that is not a counter.
+    #[error("this key is not a counter: delete it first, or use another key")]
+    NoCounter,
+    /// This node is leaving, has left, or has lost its name to another node.
+    #[error("this node has left the cluster: start a new one")]
+    Left,
+    /// The adapter that ran this node has stopped: the node left, was shut down, or lost its
+    /// socket. Only adapters return this error.
+    #[error("this node has stopped: start a new one")]
+    Stopped,
+    /// This node has [`MAX_BROADCASTS`] broadcasts that have not expired.
+    #[error("this node has {MAX_BROADCASTS} unexpired broadcasts: wait, or lower broadcast_ttl")]
+    TooManyBroadcasts,
+    /// This node has [`MAX_QUERIES`] queries that are open.
+    #[cfg(feature = "queries")]
+    #[error("this node has {MAX_QUERIES} open queries: wait until one is done")]
+    TooManyQueries,
+    /// An open query of this node has this id.
+    #[cfg(feature = "queries")]
+    #[error("query {} is still open: use another id", .0.0)]
+    QueryOpen(QueryId),
+    /// The query has timed out or was already answered.
+    #[cfg(feature = "queries")]
+    #[error("this query has timed out or was already answered: answer once, within its timeout")]
+    QuestionOver,
+    /// This node was built without queries.
+    #[error("queries are disabled: build gossip-core with the `queries` feature")]
+    NoQueries,
+    /// The node would watch more than [`MAX_WATCHED`] attributes or prefixes.
+    #[error("cannot watch more than {MAX_WATCHED} attributes or key prefixes: watch fewer")]
+    TooManyWatched,
+    /// No member has this id.
+    #[error("no member has the id {0}: look it up with members()")]
+    UnknownMember(NodeId),
+    /// The member is alive.
+    #[error("member {0} is alive: only a member that is down or has left can be forgotten")]
+    MemberAlive(NodeId),
+    /// The encryption key is not installed.
+    #[cfg(feature = "encryption")]
+    #[error("this key is not installed: add it first")]
+    UnknownKey,
+    /// The node encrypts with this key.
+    #[cfg(feature = "encryption")]
+    #[error("this key is in use: switch to another key before removing it")]
+    KeyInUse,
+    /// The keyring is full.
+    #[cfg(feature = "encryption")]
+    #[error("a node holds at most {limit} keys: remove an old one first")]
+    TooManyKeys {
+        /// The maximum number of keys.
+        limit: usize,
+    },
+    /// Peers cannot send to this address.
+    #[error("peers cannot send to {0}: use a specific IP address and a nonzero port")]
+    Unreachable(SocketAddr),
+    /// The key and value do not fit in `max_datagram`.
+    #[error(
+        "key and value total {size} bytes, but max_datagram allows {limit}: shorten the value, or raise max_datagram on every node"
+    )]
+    EntryTooLarge {
+        /// Bytes of key and value.
+        size: usize,
+        /// The maximum size, in bytes.
+        limit: usize,
+    },
+}

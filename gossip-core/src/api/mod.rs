@@ -1,0 +1,9 @@
+//! Layer 2: the data that an application exchanges with a node.
+
+pub(crate) mod command;
+pub(crate) mod config;
+pub(crate) mod event;
+pub(crate) mod metrics;
+pub(crate) mod seed;
+#[cfg(feature = "store")]
+pub(crate) mod store;

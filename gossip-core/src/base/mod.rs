@@ -1,0 +1,19 @@
+//! Layer 1: plain types and small mechanisms that know nothing about the protocol.
+
+pub(crate) mod codec;
+pub(crate) mod fixed;
+pub(crate) mod growth;
+pub(crate) mod hlc;
+pub(crate) mod identity;
+pub(crate) mod key_value;
+pub(crate) mod memory_budget;
+#[cfg(feature = "serde")]
+pub(crate) mod optional_seconds;
+pub(crate) mod origin;
+pub(crate) mod query_id;
+#[cfg(feature = "encryption")]
+pub(crate) mod replay_window;
+pub(crate) mod rng;
+#[cfg(feature = "serde")]
+pub(crate) mod seconds;
+pub(crate) mod time;

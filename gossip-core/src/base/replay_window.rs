@@ -1,0 +1,118 @@
+//! Replay detection for encrypted datagrams.
+
+/// The largest jump in sequence numbers that is accepted without confirmation. Otherwise one
+/// datagram with the maximum number, from any key holder, would make a receiver treat all of a
+/// member's traffic as replays.
+const MAX_SEQUENCE_JUMP: u64 = 1 << 16;
+
+/// The sequence number of datagrams that are not evidence of their sender's liveness, and so may be
+/// replayed.
+pub(crate) const NO_SEQUENCE: u64 = 0;
+
+/// The classification of a sequence number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Arrival {
+    New,
+    /// It was sent before a datagram that has already arrived, so it does not prove liveness.
+    Late,
+    /// It has no number, so replays cannot be detected.
+    Unnumbered,
+    /// It is a duplicate, or too old for the window.
+    Replay,
+    /// It is more than `MAX_SEQUENCE_JUMP` ahead, so its sender has to confirm it.
+    Leap,
+}
+
+/// The replay window over a sender's sequence numbers (RFC 4303, section 3.4.3). Anything sent
+/// before the first recorded datagram counts as a replay.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ReplayWindow {
+    /// The highest number received, or 0 before the first.
+    latest: u64,
+    /// Bit `n` is set if the number `latest - n` has been received.
+    seen: u64,
+}
+
+impl ReplayWindow {
+    pub(crate) const fn new() -> Self {
+        Self { latest: 0, seen: 0 }
+    }
+
+    /// Whether nothing has arrived yet.
+    pub(crate) const fn is_new(&self) -> bool {
+        self.latest == 0
+    }
+
+    /// Classifies a sequence number and records it, unless it needs confirmation.
+    pub(crate) fn note(&mut self, sequence: u64) -> Arrival {
+        if sequence == NO_SEQUENCE {
+            return Arrival::Unnumbered;
+        }
+        if sequence > self.latest {
+            let by = sequence.saturating_sub(self.latest);
+            if by > MAX_SEQUENCE_JUMP {
+                return Arrival::Leap;
+            }
+            if self.is_new() {
+                self.confirm(sequence);
+            } else {
+                let by = u32::try_from(by).unwrap_or(u32::MAX);
+                self.seen = self.seen.checked_shl(by).unwrap_or(0) | 1;
+                self.latest = sequence;
+            }
+            return Arrival::New;
+        }
+        let age = u32::try_from(self.latest.saturating_sub(sequence)).unwrap_or(u32::MAX);
+        let bit = 1_u64.checked_shl(age).unwrap_or(0);
+        let is_new = bit != 0 && self.seen & bit == 0;
+        self.seen |= bit;
+        if is_new {
+            Arrival::Late
+        } else {
+            Arrival::Replay
+        }
+    }
+
+    /// Resets the window to a confirmed sequence number.
+    pub(crate) const fn confirm(&mut self, sequence: u64) {
+        (self.latest, self.seen) = (sequence, u64::MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_number_arrives_once_within_a_window() {
+        let mut arrived = ReplayWindow::default();
+        assert_eq!(arrived.note(3), Arrival::New);
+        for (sequence, arrival) in [(4, Arrival::New), (7, Arrival::New), (6, Arrival::Late)] {
+            assert_eq!(arrived.note(sequence), arrival, "{sequence}");
+            assert_eq!(arrived.note(sequence), Arrival::Replay, "{sequence} again");
+        }
+        assert_eq!(arrived.note(2), Arrival::Replay, "sent before the first");
+        assert_eq!(arrived.note(1000), Arrival::New);
+        assert_eq!(arrived.note(5), Arrival::Replay, "too old to tell");
+        let notes = [937, 936, 937].map(|sequence| arrived.note(sequence));
+        assert_eq!(notes, [Arrival::Late, Arrival::Replay, Arrival::Replay]);
+        let unnumbered = [(); 2].map(|()| arrived.note(NO_SEQUENCE));
+        assert_eq!(unnumbered, [Arrival::Unnumbered; 2], "they may be repeated");
+    }
+
+    #[test]
+    fn a_number_that_is_far_ahead_has_to_be_confirmed() {
+        let mut arrived = ReplayWindow::default();
+        assert_eq!(
+            arrived.note(MAX_SEQUENCE_JUMP + 1),
+            Arrival::Leap,
+            "also the first"
+        );
+        assert_eq!(arrived.note(10), Arrival::New);
+        assert_eq!(arrived.note(u64::MAX), Arrival::Leap);
+        assert_eq!(arrived.note(11), Arrival::New, "nothing was believed");
+        arrived.confirm(MAX_SEQUENCE_JUMP * 3);
+        assert_eq!(arrived.note(MAX_SEQUENCE_JUMP * 3 - 1), Arrival::Replay);
+        assert_eq!(arrived.note(MAX_SEQUENCE_JUMP * 4), Arrival::New);
+    }
+}

@@ -1,0 +1,194 @@
+//! The capacity of the table (N9a).
+//!
+//! Live and down members share `max_members` slots. Members that left or were removed have as many
+//! slots again, so they never keep out a live member. All nodes [prune](super::removal) them
+//! together before those slots run out.
+
+use super::{MemberState, Table};
+use crate::api::config::Config;
+use crate::model::member_log::attribute::{Declared, MEMBER_TOMBSTONE, STATUS};
+use crate::model::member_log::entry::Entries;
+
+/// The capacity pool that a member counts against.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Account {
+    /// Live or down.
+    Living,
+    /// Left or removed.
+    Gone,
+}
+
+impl Account {
+    /// The pool for a member in this condition.
+    const fn of(condition: MemberState) -> Self {
+        match condition {
+            MemberState::Live | MemberState::Down => Self::Living,
+            MemberState::Left | MemberState::Removed => Self::Gone,
+        }
+    }
+
+    /// The pool for a member once `entries` are applied to its log. `is_whole` means that they are
+    /// the entire log.
+    pub(crate) fn from_entries(entries: &[u8], is_whole: bool) -> Self {
+        let mut account = if is_whole && !entries.is_empty() {
+            Self::Living
+        } else {
+            Self::Gone
+        };
+        for entry in Entries::new(entries) {
+            if entry.key == MEMBER_TOMBSTONE {
+                return Self::Gone;
+            }
+            if entry.key == STATUS {
+                account = match Declared::decode(entry.value.unwrap_or_default()) {
+                    Declared::Left => Self::Gone,
+                    _ => Self::Living,
+                };
+            }
+        }
+        account
+    }
+}
+
+impl Table {
+    /// The number of live or down members.
+    pub(crate) const fn living_len(&self) -> usize {
+        self.live_len().saturating_add(self.down_len())
+    }
+
+    /// The number of members that left or were removed.
+    pub(crate) fn gone_len(&self) -> usize {
+        debug_assert!(self.living_len() <= self.len());
+        self.len().saturating_sub(self.living_len())
+    }
+
+    /// Whether `account` has capacity for a member. `held` is its current condition, if it is
+    /// known.
+    pub(crate) fn has_capacity_for(
+        &self,
+        config: &Config,
+        held: Option<MemberState>,
+        account: Account,
+    ) -> bool {
+        let places = usize::try_from(config.max_members).unwrap_or(usize::MAX);
+        let is_moving = held.map(Account::of) != Some(account);
+        let is_new = held.is_none();
+        match account {
+            // A departing member always keeps its record, and frees a live slot.
+            Account::Gone => !is_new || self.gone_len() < places,
+            Account::Living => {
+                let is_bounded = !is_new || self.len() < places.saturating_mul(2);
+                !is_moving || self.living_len() < places && is_bounded
+            }
+        }
+    }
+
+    /// Whether there are more down members than free slots for live ones (N9c).
+    pub(crate) fn is_crowded(&self, config: &Config) -> bool {
+        let places = usize::try_from(config.max_members).unwrap_or(usize::MAX);
+        self.living_len().saturating_add(self.down_len()) > places
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::identity::NodeId;
+    use crate::protocol::testing::{at, context, generation, log_of};
+
+    #[test]
+    fn live_and_departed_members_have_separate_capacity() {
+        let mut context = context(|config| config.max_members = 4);
+        let has_capacity_for = |context: &crate::protocol::testing::Context, held, account| {
+            context
+                .members
+                .table
+                .has_capacity_for(&context.env.config, held, account)
+        };
+        for number in 1..=3 {
+            assert!(has_capacity_for(&context, None, Account::Living));
+            context.learn(number);
+        }
+        assert!(
+            !has_capacity_for(&context, None, Account::Living),
+            "four live"
+        );
+        for number in 1..=3 {
+            let id = NodeId::from_u64(number);
+            context
+                .members
+                .table
+                .set_state(id, at(0), MemberState::Left);
+            assert!(has_capacity_for(&context, None, Account::Living));
+            assert!(has_capacity_for(&context, None, Account::Gone));
+        }
+        for number in 4..=6 {
+            context.learn(number);
+        }
+        assert_eq!(
+            (
+                context.members.table.living_len(),
+                context.members.table.gone_len()
+            ),
+            (4, 3)
+        );
+        let left = Some(MemberState::Left);
+        assert!(
+            !has_capacity_for(&context, left, Account::Living),
+            "nor to come back"
+        );
+        assert!(has_capacity_for(
+            &context,
+            Some(MemberState::Down),
+            Account::Living
+        ));
+        assert!(has_capacity_for(
+            &context,
+            Some(MemberState::Live),
+            Account::Gone
+        ));
+        let id = NodeId::from_u64(4);
+        context
+            .members
+            .table
+            .set_state(id, at(0), MemberState::Removed);
+        assert!(
+            !has_capacity_for(&context, None, Account::Gone),
+            "four are gone"
+        );
+        assert!(has_capacity_for(&context, left, Account::Gone));
+        context.learn(7);
+        for id in [5, 6, 7].map(NodeId::from_u64) {
+            context
+                .members
+                .table
+                .set_state(id, at(0), MemberState::Left);
+        }
+        context.learn(8);
+        assert_eq!(
+            context.members.table.len(),
+            9,
+            "eight places, and more for nobody"
+        );
+        assert!(!has_capacity_for(&context, None, Account::Living));
+    }
+
+    #[test]
+    fn log_determines_capacity_pool() {
+        let told = |log: &crate::model::member_log::log::Log, is_whole| {
+            Account::from_entries(log.entries().rest(), is_whole)
+        };
+        let mut log = log_of(generation(), 1, Declared::Up);
+        assert_eq!(told(&log, true), Account::Living);
+        log.write(0, STATUS, Some(Declared::Left.encode()));
+        log.write(0, b"role", None);
+        assert_eq!(told(&log, true), Account::Gone);
+        log.bury(0);
+        assert_eq!(told(&log, true), Account::Gone);
+        assert_eq!(
+            Account::from_entries(&[], true),
+            Account::Gone,
+            "it says nothing"
+        );
+    }
+}

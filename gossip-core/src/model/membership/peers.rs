@@ -1,0 +1,415 @@
+//! Peer selection for rounds (E18, D3) and for pushes to other datacenters (D4).
+//!
+//! In every round a node starts exchanges with:
+//!
+//! - `fanout` live members of its datacenter, chosen uniformly;
+//! - one down member of its datacenter, with probability `down / (live + 1)`, so that a partition
+//!   heals however long it lasted;
+//! - one seed, with probability `seeds / (live + down)` counted over all datacenters, or all seeds
+//!   while it knows no other member, so that separate clusters merge;
+//! - the address of a member recently removed while down, with probability `removed / live`, where
+//!   `live` includes this node.
+//!
+//! A bridge also contacts one bridge of another datacenter, chosen uniformly, and one down member
+//! of another datacenter with probability `down / (live + 1)`, counted over the other datacenters.
+//!
+//! Other nodes contact remote down members too, but less often the larger their own datacenter is,
+//! since a bridge usually notices a recovery first. They contact none if only configured bridges
+//! cross. Cross-datacenter traffic therefore grows with the bridges, not with the members.
+//!
+//! Except where noted, `live` and `down` exclude this node.
+
+use rand_core::Rng;
+use smallvec::SmallVec;
+
+use super::Table;
+use crate::base::identity::NodeId;
+use crate::base::rng::{below, chance};
+
+/// The peers of one round.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Peers {
+    /// Peers in the local datacenter.
+    pub(crate) live: SmallVec<[NodeId; 16]>,
+    pub(crate) down: Option<NodeId>,
+    /// Peers in other datacenters.
+    pub(crate) live_remote: Option<NodeId>,
+    pub(crate) down_remote: Option<NodeId>,
+    pub(crate) seeds: Seeds,
+    /// An index into the list of removed addresses.
+    pub(crate) removed: Option<usize>,
+}
+
+/// The seeds that a round contacts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Seeds {
+    /// None.
+    #[default]
+    None,
+    /// The one at this position in the list.
+    One(usize),
+    /// All of them: directed gossip.
+    All,
+}
+
+/// The maximum number of other datacenters to which a writer sends a push. Any beyond that learn of
+/// the update by anti-entropy.
+const MAX_PUSH_DATACENTERS: usize = 32;
+
+/// Selects the peers of one round, given the number of `seeds` and of `removed` addresses.
+pub(crate) fn choose(
+    table: &Table,
+    own: NodeId,
+    seeds: usize,
+    removed: usize,
+    fanout: usize,
+    rng: &mut impl Rng,
+) -> Peers {
+    // An idle node samples no peers, so skip the ring lookup, the most expensive step.
+    let (live, down) = if fanout == 0 && table.down_len() == 0 {
+        (SmallVec::new(), [].as_slice())
+    } else {
+        let home = table.home(own);
+        (sample(home.live(), own, fanout, rng), home.down())
+    };
+    let others = table.live_len().saturating_sub(1);
+    let known = others.saturating_add(table.down_len());
+    let seeds = if others == 0 {
+        Seeds::All
+    } else {
+        one_of(seeds, known, rng).map_or(Seeds::None, Seeds::One)
+    };
+    let here = table.live_in_datacenter(own).max(1);
+    let down = one_of(down.len(), here, rng).and_then(|at| down.get(at).copied());
+    let (live_remote, down_remote) = abroad(table, own, rng);
+    Peers {
+        live,
+        down,
+        live_remote,
+        down_remote,
+        seeds,
+        removed: if removed == 0 {
+            None
+        } else {
+            one_of(removed, table.live_len(), rng)
+        },
+    }
+}
+
+/// With probability `count / of`, returns a uniformly random index below `count`.
+fn one_of(count: usize, of: usize, rng: &mut impl Rng) -> Option<usize> {
+    chance(rng, count, of).then(|| below(rng, count))
+}
+
+/// Selects one live and one down member of other datacenters.
+fn abroad(table: &Table, own: NodeId, rng: &mut impl Rng) -> (Option<NodeId>, Option<NodeId>) {
+    if table.datacenters().len() <= 1 || !table.may_cross(own) {
+        return (None, None);
+    }
+    let home = table.home(own);
+    let is_bridge = table.is_bridge(own);
+    let live_remote = if is_bridge {
+        remote_bridge(table, own, rng)
+    } else {
+        None
+    };
+    let down = table.down_len().saturating_sub(home.down().len());
+    let live = table.live_len().saturating_sub(home.live().len());
+    let is_due = chance(rng, down, live.saturating_add(1));
+    if is_due && (is_bridge || chance(rng, 1, home.live().len())) {
+        (live_remote, down_remote(table, own, below(rng, down)))
+    } else {
+        (live_remote, None)
+    }
+}
+
+/// Samples up to `count` distinct members other than `own` uniformly (Floyd's algorithm).
+pub(crate) fn sample(
+    members: &[NodeId],
+    own: NodeId,
+    count: usize,
+    rng: &mut impl Rng,
+) -> SmallVec<[NodeId; 16]> {
+    let own_at = members.binary_search(&own);
+    let others = members.len().saturating_sub(usize::from(own_at.is_ok()));
+    let mut picked: SmallVec<[usize; 16]> = SmallVec::new();
+    for top in others.saturating_sub(count)..others {
+        let draw = below(rng, top.saturating_add(1));
+        picked.push(if picked.contains(&draw) { top } else { draw });
+    }
+    let skip_own = |at: usize| match own_at {
+        Ok(own) if at >= own => at.saturating_add(1),
+        _ => at,
+    };
+    picked
+        .into_iter()
+        .filter_map(|at| members.get(skip_own(at)).copied())
+        .collect()
+}
+
+/// Selects a bridge of another datacenter uniformly.
+fn remote_bridge(table: &Table, own: NodeId, rng: &mut impl Rng) -> Option<NodeId> {
+    let bridges = table.datacenters().bridges().live();
+    let local_bridges = table.datacenters().bridges_of(table.datacenter_of(own));
+    let abroad = bridges.len().checked_sub(local_bridges.len())?;
+    let mut at = below(rng, abroad);
+    // Both lists are in the order of their ids.
+    for local_bridge in local_bridges {
+        let place = bridges.binary_search(local_bridge).ok()?;
+        at = at.saturating_add(usize::from(at >= place));
+    }
+    bridges.get(at).copied()
+}
+
+/// The `nth` member that is down in other datacenters. O(datacenters).
+fn down_remote(table: &Table, own: NodeId, nth: usize) -> Option<NodeId> {
+    let others = table.datacenters().others(table.datacenter_of(own), 0);
+    others.flat_map(|(_, ring)| ring.down()).nth(nth).copied()
+}
+
+/// Selects the receivers of a push in other datacenters: a random bridge of each, and a different
+/// one for each tree. Empty if this node does not cross datacenters.
+pub(crate) fn handovers(
+    table: &Table,
+    own: NodeId,
+    trees: u8,
+    rng: &mut impl Rng,
+) -> SmallVec<[(u8, NodeId); 4]> {
+    let datacenters = table.datacenters();
+    let mut found = SmallVec::new();
+    if datacenters.len() <= 1 || !table.may_cross(own) {
+        return found;
+    }
+    let start = below(rng, datacenters.len());
+    let others = datacenters.others(table.datacenter_of(own), start);
+    let inhabited = others.filter(|(_, ring)| !ring.live().is_empty());
+    for (datacenter, _) in inhabited.take(MAX_PUSH_DATACENTERS) {
+        let bridges = datacenters.bridges_of(datacenter);
+        let first = below(rng, bridges.len());
+        let picks = bridges.iter().cycle().skip(first);
+        found.extend((0..trees).zip(picks.copied()));
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::hlc::Stamp;
+    use crate::base::identity::Generation;
+    use crate::base::time::Instant;
+    use crate::model::member_log::attribute::DATACENTER;
+    use crate::model::member_log::log::Log;
+    use crate::model::member_log::table_hash::HashKey;
+    use crate::model::membership::MemberState;
+    use crate::model::membership::datacenter::DatacenterId;
+    use proptest::prelude::*;
+    use rand_chacha::ChaCha8Rng;
+    use rand_chacha::rand_core::SeedableRng;
+    use siphasher::sip::SipHasher13;
+    use std::collections::{BTreeMap, BTreeSet};
+    use std::vec::Vec;
+
+    const OWN: NodeId = NodeId::from_u64(3);
+
+    /// Builds a table from the live and down counts of each datacenter. Ids are sequential, and the
+    /// first datacenter is unnamed.
+    fn table(datacenters: &[(u64, u64)]) -> Table {
+        let mut table = Table::new(HashKey::of("c"), SipHasher13::new(), 3);
+        let mut ids = (0..).map(NodeId::from_u64);
+        for (datacenter, (live, down)) in datacenters.iter().enumerate() {
+            let mut log = Log::new(Generation::new(Stamp::from_bits(1)));
+            let name = [b'a', u8::try_from(datacenter).unwrap()];
+            log.write(0, DATACENTER, (datacenter > 0).then_some(&name));
+            for (n, id) in (0..live + down).zip(&mut ids) {
+                let claim = log.claim_after(0);
+                table.apply(id, Instant::ORIGIN, &claim);
+                if n >= *live {
+                    table.set_state(id, Instant::ORIGIN, MemberState::Down);
+                }
+            }
+        }
+        table
+    }
+
+    /// How often each peer was selected, by kind.
+    #[derive(Default)]
+    struct Met {
+        live: BTreeMap<NodeId, u32>,
+        down: BTreeMap<NodeId, u32>,
+        live_remote: BTreeMap<NodeId, u32>,
+        down_remote: BTreeMap<NodeId, u32>,
+        seeds: u32,
+        removed: BTreeMap<usize, u32>,
+    }
+
+    fn meet(
+        table: &Table,
+        own: NodeId,
+        (seeds, removed): (usize, usize),
+        fanout: usize,
+        rounds: u32,
+    ) -> Met {
+        let mut rng = ChaCha8Rng::seed_from_u64(1);
+        let mut met = Met::default();
+        for _ in 0..rounds {
+            let peers = choose(table, own, seeds, removed, fanout, &mut rng);
+            let distinct: BTreeSet<_> = peers.live.iter().collect();
+            assert_eq!(distinct.len(), peers.live.len());
+            let note = |who: &mut BTreeMap<NodeId, u32>, id| *who.entry(id).or_default() += 1;
+            peers.live.iter().for_each(|id| note(&mut met.live, *id));
+            peers.down.iter().for_each(|id| note(&mut met.down, *id));
+            peers
+                .live_remote
+                .iter()
+                .for_each(|id| note(&mut met.live_remote, *id));
+            peers
+                .down_remote
+                .iter()
+                .for_each(|id| note(&mut met.down_remote, *id));
+            met.seeds += u32::from(peers.seeds != Seeds::None);
+            if let Some(removed) = peers.removed {
+                *met.removed.entry(removed).or_default() += 1;
+            }
+        }
+        met
+    }
+
+    /// Whether `times` successes in `trials` are within six standard deviations of the expectation.
+    fn is_expected(times: u32, trials: u32, probability: f64) -> bool {
+        let expected = f64::from(trials) * probability;
+        let deviation = libm::sqrt(expected * (1.0 - probability).max(0.0));
+        libm::fabs(f64::from(times) - expected) <= 6.0 * deviation + 3.0
+    }
+
+    fn equally_often(met: &BTreeMap<NodeId, u32>, among: &[NodeId], each: f64, rounds: u32) {
+        assert!(met.keys().all(|id| among.contains(id)), "{met:?}");
+        for id in among {
+            let times = met.get(id).copied().unwrap_or(0);
+            assert!(
+                is_expected(times, rounds, each),
+                "{id} {times} of {rounds} x {each}"
+            );
+        }
+    }
+
+    const ROUNDS: u32 = 10_000;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(24))]
+
+        /// Checks all documented probabilities, for bridges and other members.
+        #[test]
+        fn peers_are_selected_with_documented_probabilities(
+            sizes in proptest::collection::vec((0_u64..12, 0_u64..8), 1..4),
+            own in 0_usize..12, seeds in 0_usize..5, removed in 0_usize..5, fanout in 1_usize..6,
+        ) {
+            let mut sizes = sizes;
+            sizes[0].0 += 1;
+            let table = table(&sizes);
+            let home = table.datacenters().ring(DatacenterId::UNNAMED);
+            let own = home.live()[own % home.live().len()];
+            let met = meet(&table, own, (seeds, removed), fanout, ROUNDS);
+            let others = |ids: &[NodeId]| -> Vec<NodeId> {
+                ids.iter().copied().filter(|id| *id != own).collect()
+            };
+            let share = |part: usize, whole: usize| {
+                f64::from(u32::try_from(part).unwrap()) / f64::from(u32::try_from(whole).unwrap())
+            };
+            let promised = |part: usize, whole: usize| share(part, whole).min(1.0);
+
+            let here = others(home.live());
+            if !here.is_empty() {
+                equally_often(&met.live, &here, promised(fanout, here.len()), ROUNDS);
+            }
+            let down = home.down();
+            if !down.is_empty() {
+                let each = promised(down.len(), here.len() + 1) / share(down.len(), 1);
+                equally_often(&met.down, down, each, ROUNDS);
+            }
+            let known = table.live_len() - 1 + table.down_len();
+            let asked = if table.live_len() == 1 { 1.0 } else { promised(seeds, known) };
+            prop_assert!(is_expected(met.seeds, ROUNDS, asked), "{} {}", met.seeds, asked);
+            for at in 0..removed {
+                let each = promised(removed, table.live_len()) / share(removed, 1);
+                let times = met.removed.get(&at).copied().unwrap_or(0);
+                prop_assert!(is_expected(times, ROUNDS, each), "{times} {each}");
+            }
+            prop_assert!(met.removed.keys().all(|at| *at < removed));
+
+            let datacenters = table.datacenters();
+            let is_bridge = datacenters.bridges_of(DatacenterId::UNNAMED).contains(&own);
+            let abroad: Vec<NodeId> = datacenters.others(DatacenterId::UNNAMED, 0)
+                .flat_map(|(datacenter, _)| datacenters.bridges_of(datacenter)).copied().collect();
+            if is_bridge && !abroad.is_empty() {
+                equally_often(&met.live_remote, &abroad, share(1, abroad.len()), ROUNDS);
+            } else {
+                prop_assert!(met.live_remote.is_empty());
+            }
+            let down: Vec<NodeId> = table.down().filter(|id| !home.down().contains(id)).collect();
+            let live = table.live_len() - home.live().len();
+            if !down.is_empty() {
+                let seldom = if is_bridge { 1.0 } else { share(1, home.live().len()) };
+                let each = promised(down.len(), live + 1) * seldom / share(down.len(), 1);
+                equally_often(&met.down_remote, &down, each, ROUNDS);
+            }
+        }
+
+        /// Each other datacenter gets one copy per tree, sent to distinct bridges if it has enough.
+        #[test]
+        fn a_push_is_handed_to_every_other_datacenter(
+            sizes in proptest::collection::vec((0_u64..6, 0_u64..3), 1..6),
+            trees in 1_u8..5, seed in any::<u64>(),
+        ) {
+            let mut sizes = sizes;
+            sizes[0].0 += 1;
+            let table = table(&sizes);
+            let mut rng = ChaCha8Rng::seed_from_u64(seed);
+            let home = table.datacenters().ring(DatacenterId::UNNAMED);
+            let handed = handovers(&table, home.live()[0], trees, &mut rng);
+            let inhabited = sizes.iter().skip(1).filter(|(live, _)| *live > 0).count();
+            prop_assert_eq!(handed.len(), inhabited * usize::from(trees));
+            for (datacenter, ring) in table.datacenters().others(DatacenterId::UNNAMED, 0) {
+                let bridges = table.datacenters().bridges_of(datacenter);
+                let here: Vec<_> = handed.iter().filter(|(_, to)| table.datacenter_of(*to) == datacenter).collect();
+                let given: BTreeSet<u8> = here.iter().map(|(tree, _)| *tree).collect();
+                let takers: BTreeSet<NodeId> = here.iter().map(|(_, to)| *to).collect();
+                prop_assert!(here.iter().all(|(_, to)| bridges.contains(to)));
+                if !ring.live().is_empty() {
+                    prop_assert_eq!(given.len(), usize::from(trees));
+                    prop_assert_eq!(takers.len(), usize::from(trees).min(bridges.len()));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn all_seeds_are_contacted_only_without_known_members() {
+        let mut rng = ChaCha8Rng::seed_from_u64(1);
+        let mut only_self = Table::new(HashKey::of("c"), SipHasher13::new(), 3);
+        only_self.ensure(OWN, Instant::ORIGIN);
+        let peers = choose(&only_self, OWN, 3, 0, 3, &mut rng);
+        let expected = Peers {
+            seeds: Seeds::All,
+            ..Peers::default()
+        };
+        assert_eq!(peers, expected);
+        let alone = table(&[(1, 0), (9, 0)]);
+        let own = NodeId::from_u64(0);
+        let met = meet(&alone, own, (3, 0), 3, 9_000);
+        assert!(met.live.is_empty());
+        assert_eq!(met.live_remote.values().sum::<u32>(), 9_000);
+        assert!(is_expected(met.seeds, 9_000, 3.0 / 9.0), "{}", met.seeds);
+    }
+
+    #[test]
+    fn however_many_datacenters_there_are_a_push_is_handed_to_no_more_than_a_bound() {
+        let everywhere: Vec<(u64, u64)> = (0..200).map(|_| (1, 0)).collect();
+        let table = table(&everywhere);
+        let mut rng = ChaCha8Rng::seed_from_u64(1);
+        let handed = handovers(&table, NodeId::from_u64(0), 2, &mut rng);
+        assert_eq!(handed.len(), 2 * MAX_PUSH_DATACENTERS);
+        let takers: BTreeSet<_> = handed.iter().map(|(_, to)| *to).collect();
+        assert_eq!(takers.len(), MAX_PUSH_DATACENTERS);
+    }
+}

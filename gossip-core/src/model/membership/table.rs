@@ -1,0 +1,598 @@
+//! The member table: everything that a node knows about members, including itself.
+//!
+//! Records are stored in a slab, with a hash index by id. `slots` lists them in id order. The rings
+//! of the [`Datacenters`] list the live and down members; they store ids directly because they are
+//! searched constantly.
+//!
+//! # Invariants
+//!
+//! - The index and `slots` refer to each record exactly once.
+//! - A member is on its datacenter's ring if and only if it is live or down, with the same state as
+//!   in its record.
+//! - The table hash is the sum of the contributions of all records, and each bucket that of its
+//!   region.
+//! - `state_bytes` is the sum of the sizes of all logs.
+//! - Iteration follows `slots`, so nothing depends on the order of the hash index.
+//!
+//! # Complexity
+//!
+//! A lookup is O(1), and so is a log change apart from the log itself. Adding a member to a list or
+//! removing it costs O(log n) comparisons and one move of at most 20n bytes.
+
+mod index;
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::ops::Range;
+
+use siphasher::sip::SipHasher13;
+
+use super::buckets::Buckets;
+use super::datacenter::{DatacenterId, Datacenters};
+use super::member::{MemberState, Record, Told};
+use super::region::{Region, SPLIT_BITS};
+use super::ring::{Liveness, Ring};
+use crate::api::config::DEFAULT_NEIGHBOURS;
+use crate::base::growth::grow;
+use crate::base::identity::{Generation, NodeId};
+#[cfg(feature = "encryption")]
+use crate::base::replay_window::ReplayWindow;
+use crate::base::time::Instant;
+use crate::model::member_log::attribute::BRIDGE;
+use crate::model::member_log::log::{Claim, Log};
+use crate::model::member_log::table_hash::HashKey;
+use index::{Index, Slot, position};
+
+/// The number of members above which a cluster counts as large.
+const LARGE_CLUSTER_MEMBERS: usize = 256;
+
+/// The member table. See the [module](self).
+#[derive(Debug)]
+pub(crate) struct Table {
+    records: Vec<Record>,
+    /// Each record's replay window and the generation that it applies to. Parallel to `records`,
+    /// and grown on demand so that unencrypted clusters pay nothing.
+    #[cfg(feature = "encryption")]
+    arrived: Vec<(Generation, ReplayWindow)>,
+    index: Index,
+    /// The slots of all records, in id order.
+    slots: Vec<Slot>,
+    datacenters: Datacenters,
+    hash_key: HashKey,
+    hash: u128,
+    buckets: Buckets,
+    state_bytes: usize,
+    /// The minimum neighbour count that any member has ever advertised.
+    min_neighbours: u8,
+    /// The members changed since the last `take_changes`. `None` unless changes are tracked.
+    changes: Option<Vec<NodeId>>,
+}
+
+impl Table {
+    /// Creates an empty table. `index_key` must be secret. `bridges` is the target number of
+    /// bridges per datacenter.
+    pub(crate) const fn new(hash_key: HashKey, index_key: SipHasher13, bridges: usize) -> Self {
+        Self {
+            records: Vec::new(),
+            #[cfg(feature = "encryption")]
+            arrived: Vec::new(),
+            index: Index::new(index_key),
+            slots: Vec::new(),
+            datacenters: Datacenters::new(bridges),
+            hash_key,
+            hash: 0,
+            buckets: Buckets::new(),
+            state_bytes: 0,
+            min_neighbours: DEFAULT_NEIGHBOURS,
+            changes: None,
+        }
+    }
+
+    /// Starts tracking changed members.
+    pub(crate) fn track_changes(&mut self) {
+        self.changes.get_or_insert_default();
+    }
+
+    /// Stops tracking changed members.
+    pub(crate) fn stop_tracking(&mut self) {
+        self.changes = None;
+    }
+
+    /// Takes the members whose log or condition has changed since the last call, possibly with
+    /// duplicates.
+    pub(crate) fn take_changes(&mut self) -> Vec<NodeId> {
+        self.changes
+            .as_mut()
+            .map(core::mem::take)
+            .unwrap_or_default()
+    }
+
+    fn note_change(&mut self, id: NodeId) {
+        if let Some(changes) = &mut self.changes {
+            changes.push(id);
+        }
+    }
+
+    /// How many records there are, tombstones included.
+    pub(crate) const fn len(&self) -> usize {
+        self.records.len()
+    }
+
+    /// The table hash: the sum of the contributions of all origins.
+    pub(crate) const fn hash(&self) -> u128 {
+        self.hash
+    }
+
+    /// Whether the cluster is large enough for a mass join to be expensive: each tree delivers each
+    /// log to each member, and all of them contact the same seeds.
+    pub(crate) const fn is_large(&self) -> bool {
+        self.records.len() > LARGE_CLUSTER_MEMBERS
+    }
+
+    /// The bytes of all logs.
+    pub(crate) const fn state_bytes(&self) -> usize {
+        self.state_bytes
+    }
+
+    /// The minimum of the default neighbour count and any that a member has ever advertised. It
+    /// saves verdicts from reading many logs.
+    pub(crate) const fn min_neighbours(&self) -> u8 {
+        self.min_neighbours
+    }
+
+    /// What an origin known up to `frontier` contributes to the hash.
+    pub(crate) fn contribution(&self, id: NodeId, generation: Generation, frontier: u64) -> u128 {
+        self.hash_key.contribution(id, generation, frontier)
+    }
+
+    /// What this replica's log of an origin contributes to the hash.
+    pub(crate) fn own_contribution(&self, id: NodeId) -> u128 {
+        self.get(id)
+            .map_or(0, |record| contribution_of(&self.hash_key, record))
+    }
+
+    /// The hash over the origins of a region. O(buckets in it), or O(members in it) if it is
+    /// smaller than a bucket.
+    pub(crate) fn region_hash(&self, region: Region) -> u128 {
+        if let Some(buckets) = self.buckets.of(region) {
+            return buckets
+                .iter()
+                .fold(0, |sum, bucket| bucket.wrapping_add(sum));
+        }
+        self.sum(region)
+    }
+
+    fn sum(&self, region: Region) -> u128 {
+        self.region(region).fold(0_u128, |sum, record| {
+            sum.wrapping_add(contribution_of(&self.hash_key, record))
+        })
+    }
+
+    /// The records of a region in the order of their ids, tombstones included.
+    pub(crate) fn region(&self, region: Region) -> impl ExactSizeIterator<Item = &Record> + Clone {
+        let slots = self.slots.get(self.span(region)).unwrap_or_default();
+        slots.iter().map(|slot| self.at(*slot))
+    }
+
+    fn span(&self, region: Region) -> Range<usize> {
+        let start = self
+            .slots
+            .partition_point(|slot| self.at(*slot).id < region.first());
+        let end = self
+            .slots
+            .partition_point(|slot| self.at(*slot).id <= region.last());
+        start..end
+    }
+
+    /// Shrinks a region to the smallest one that contains all its records, if that is no larger
+    /// than one of its parts (E7). Otherwise ids with a common prefix would cost one exchange step
+    /// per five shared bits.
+    pub(crate) fn crowded(&self, region: Region) -> Region {
+        let narrow = match self.slots.get(self.span(region)) {
+            Some([first, .., last]) => Region::around(self.at(*first).id, self.at(*last).id),
+            _ => region,
+        };
+        let is_deep = narrow.bits() >= region.bits().saturating_add(SPLIT_BITS);
+        if is_deep { narrow } else { region }
+    }
+
+    /// All records in the order of their ids, tombstones included.
+    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &Record> + Clone {
+        self.slots.iter().map(|slot| self.at(*slot))
+    }
+
+    /// The total number of hash collisions on insertion.
+    pub(crate) const fn collisions(&self) -> u64 {
+        self.index.collisions()
+    }
+
+    /// The number of live members.
+    pub(crate) const fn live_len(&self) -> usize {
+        self.datacenters.live_len()
+    }
+
+    /// The number of down members.
+    pub(crate) const fn down_len(&self) -> usize {
+        self.datacenters.down_len()
+    }
+
+    /// Whether all members are live: none is down, has left or was removed.
+    pub(crate) const fn are_all_live(&self) -> bool {
+        self.live_len() == self.len()
+    }
+
+    /// The members that are down.
+    pub(crate) fn down(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.datacenters.down()
+    }
+
+    /// Which members are in which datacenter.
+    pub(crate) const fn datacenters(&self) -> &Datacenters {
+        &self.datacenters
+    }
+
+    /// Whether the bridges or a member's datacenter have changed since the last call.
+    pub(crate) fn take_regrouped(&mut self) -> bool {
+        self.datacenters.take_regrouped()
+    }
+
+    /// The datacenter of a member.
+    pub(crate) fn datacenter_of(&self, id: NodeId) -> DatacenterId {
+        self.get(id)
+            .map_or(DatacenterId::UNNAMED, |record| record.datacenter_id)
+    }
+
+    /// Whether two members are in the same datacenter.
+    pub(crate) fn share_datacenter(&self, one: NodeId, other: NodeId) -> bool {
+        self.datacenter_of(one) == self.datacenter_of(other)
+    }
+
+    /// Whether a member is a live bridge.
+    pub(crate) fn is_bridge(&self, id: NodeId) -> bool {
+        self.datacenters.bridges().contains(Liveness::Live, id)
+    }
+
+    /// Whether a member may contact other datacenters.
+    pub(crate) fn may_cross(&self, id: NodeId) -> bool {
+        self.datacenters.may_cross(self.datacenter_of(id), id)
+    }
+
+    /// Whether `from` may contact `to`: they share a datacenter, or `from` may cross datacenters.
+    pub(crate) fn reaches(&self, from: NodeId, to: NodeId) -> bool {
+        self.share_datacenter(from, to) || self.may_cross(from)
+    }
+
+    /// The ring of a member's datacenter.
+    pub(crate) fn home(&self, id: NodeId) -> &Ring {
+        self.datacenters.ring(self.datacenter_of(id))
+    }
+
+    /// The number of live members in a known member's datacenter. Reads no record if there is one
+    /// datacenter and all members are live.
+    pub(crate) fn live_in_datacenter(&self, id: NodeId) -> usize {
+        debug_assert!(self.get(id).is_some());
+        if self.datacenters.len() == 1 && self.are_all_live() {
+            return self.len();
+        }
+        self.home(id).live().len()
+    }
+
+    /// The position of an id among all records, or the position that it would take.
+    pub(crate) fn position(&self, id: NodeId) -> Result<usize, usize> {
+        self.slots
+            .binary_search_by_key(&id, |slot| self.at(*slot).id)
+    }
+
+    /// The record at a position, in the order of the ids.
+    pub(crate) fn record_at(&self, position: usize) -> Option<&Record> {
+        self.slots.get(position).map(|slot| self.at(*slot))
+    }
+
+    pub(crate) fn get(&self, id: NodeId) -> Option<&Record> {
+        self.slot(id).map(|slot| self.at(slot))
+    }
+
+    /// A member's condition, if it is known.
+    pub(crate) fn condition(&self, id: NodeId) -> Option<MemberState> {
+        self.get(id).map(|record| record.condition)
+    }
+
+    /// Whether a member is known and live.
+    pub(crate) fn is_live(&self, id: NodeId) -> bool {
+        self.condition(id) == Some(MemberState::Live)
+    }
+
+    /// Whether a member is known and down.
+    pub(crate) fn is_down(&self, id: NodeId) -> bool {
+        self.condition(id) == Some(MemberState::Down)
+    }
+
+    /// Whether a member is known, and live or down.
+    pub(crate) fn is_living(&self, id: NodeId) -> bool {
+        matches!(
+            self.condition(id),
+            Some(MemberState::Live | MemberState::Down)
+        )
+    }
+
+    /// Whether a member is live under this generation.
+    pub(crate) fn is_live_under(&self, id: NodeId, generation: Generation) -> bool {
+        self.get(id).is_some_and(|record| {
+            record.condition == MemberState::Live && record.log.generation() == generation
+        })
+    }
+
+    /// Whether a live member has this address. O(members), but fast for seeds, which are usually
+    /// among the first records.
+    pub(crate) fn lives_at(&self, address: SocketAddr) -> bool {
+        self.records.iter().any(|record| {
+            record.condition == MemberState::Live && record.address() == Some(address)
+        })
+    }
+
+    /// Returns a record for modification. Do not change its log, condition or datacenter through
+    /// it.
+    pub(crate) fn get_mut(&mut self, id: NodeId) -> Option<&mut Record> {
+        let slot = self.slot(id)?;
+        self.records.get_mut(position(slot))
+    }
+
+    /// Returns a member's replay window, or `None` if the member is not known under this
+    /// generation.
+    #[cfg(feature = "encryption")]
+    pub(crate) fn arrived(
+        &mut self,
+        id: NodeId,
+        generation: Generation,
+    ) -> Option<&mut ReplayWindow> {
+        let slot = self.slot(id)?;
+        if self.at(slot).log.generation() != generation {
+            return None;
+        }
+        let more = self.records.len().saturating_sub(self.arrived.len());
+        crate::base::growth::make_room(&mut self.arrived, more);
+        let nothing = || (Generation::ZERO, ReplayWindow::new());
+        self.arrived.resize_with(self.records.len(), nothing);
+        let (of, arrived) = self.arrived.get_mut(position(slot))?;
+        if *of != generation {
+            (*of, *arrived) = (generation, ReplayWindow::new());
+        }
+        Some(arrived)
+    }
+
+    /// All members, in any order.
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Record> {
+        self.records.iter_mut()
+    }
+
+    /// Adds a live record if the member is unknown.
+    pub(crate) fn ensure(&mut self, id: NodeId, now: Instant) {
+        if self.add(id, now) {
+            self.datacenters
+                .enter(DatacenterId::UNNAMED, Liveness::Live, id, false);
+        }
+    }
+
+    /// Adds a record if the member is unknown, and returns whether it did. The new member is not in
+    /// any datacenter yet.
+    fn add(&mut self, id: NodeId, now: Instant) -> bool {
+        if self.slot(id).is_some() {
+            return false;
+        }
+        let slot = Slot::try_from(self.records.len());
+        debug_assert!(slot.is_ok(), "max_members is far below");
+        let Ok(slot) = slot else {
+            return false;
+        };
+        grow(&mut self.records);
+        self.records.push(Record::new(id, now));
+        self.index.add(&self.records, slot);
+        let found = self.position(id);
+        debug_assert!(found.is_err(), "the index and the order name the same ids");
+        if let Err(at) = found {
+            grow(&mut self.slots);
+            self.slots.insert(at, slot);
+        }
+        if self.buckets.grow(self.slots.len()) {
+            for region in self.buckets.regions() {
+                let sum = self.sum(region);
+                self.buckets.add(region.first(), sum);
+            }
+        }
+        true
+    }
+
+    /// Modifies a member's log and updates the derived hash, size and datacenter.
+    pub(crate) fn change_log<R>(
+        &mut self,
+        id: NodeId,
+        change: impl FnOnce(&mut Log) -> R,
+    ) -> Option<R> {
+        self.replace_log(id, |log| {
+            let known = (log.generation(), log.frontier());
+            let result = change(log);
+            debug_assert!(
+                known <= (log.generation(), log.frontier()),
+                "a log never goes back"
+            );
+            result
+        })
+    }
+
+    /// Like [`change_log`](Self::change_log), but the log may be replaced by an earlier one.
+    pub(crate) fn replace_log<R>(
+        &mut self,
+        id: NodeId,
+        change: impl FnOnce(&mut Log) -> R,
+    ) -> Option<R> {
+        let slot = self.slot(id)?;
+        let record = self.records.get_mut(position(slot))?;
+        let before = contribution_of(&self.hash_key, record);
+        let size = record.log.size();
+        let place = (record.log.generation(), record.address());
+        let result = change(&mut record.log);
+        record.is_proven &= place == (record.log.generation(), record.address());
+        debug_assert!(size <= self.state_bytes, "the log was counted");
+        let grown = record.log.size();
+        let after = contribution_of(&self.hash_key, record);
+        self.state_bytes = self.state_bytes.saturating_sub(size).saturating_add(grown);
+        self.add_to_hash(id, after.wrapping_sub(before));
+        self.relocate(slot);
+        self.note_change(id);
+        Some(result)
+    }
+
+    /// The index's hash of an id.
+    #[cfg(test)]
+    pub(crate) fn index_hash(&self, id: NodeId) -> u64 {
+        self.index.hash(id)
+    }
+
+    fn add_to_hash(&mut self, id: NodeId, change: u128) {
+        self.hash = self.hash.wrapping_add(change);
+        self.buckets.add(id, change);
+    }
+
+    /// Applies a complete delta to a member's log. An unknown member is added as live.
+    pub(crate) fn apply(&mut self, id: NodeId, now: Instant, claim: &Claim<'_>) {
+        let is_new = self.add(id, now);
+        self.change_log(id, |log| log.apply(claim));
+        if is_new {
+            // The datacenter is known only once the log is applied.
+            let (datacenter, named) = self.get(id).map_or((DatacenterId::UNNAMED, false), seat);
+            self.datacenters
+                .enter(datacenter, Liveness::Live, id, named);
+        }
+    }
+
+    /// Refreshes what is cached from a changed log: the datacenter, the bridge flag and the minimum
+    /// neighbour count.
+    fn relocate(&mut self, slot: Slot) {
+        let Some(record) = self.records.get_mut(position(slot)) else {
+            return;
+        };
+        self.min_neighbours = self.min_neighbours.min(record.neighbours());
+        let datacenter = match record.datacenter() {
+            None | Some("") => DatacenterId::UNNAMED,
+            Some(name) => {
+                let [a, b, c, d, ..] = self.index.hash_text(name).to_le_bytes();
+                DatacenterId(u32::from_le_bytes([a, b, c, d]))
+            }
+        };
+        let from = seat(record);
+        let to = (datacenter, record.log.get(BRIDGE).is_some());
+        if to == from {
+            return;
+        }
+        (record.datacenter_id, record.is_configured_bridge) = to;
+        // A new member is in no datacenter before its first log is applied.
+        if let Some(liveness) = liveness(record.condition)
+            && self.datacenters.ring(from.0).contains(liveness, record.id)
+        {
+            self.datacenters.move_member(from, to, liveness, record.id);
+        }
+    }
+
+    /// Sets the condition of a known member. Returns whether it changed.
+    pub(crate) fn set_state(&mut self, id: NodeId, now: Instant, condition: MemberState) -> bool {
+        let record = self.get_mut(id);
+        debug_assert!(record.is_some(), "only a known member has a condition");
+        let Some(record) = record else {
+            return false;
+        };
+        let old = core::mem::replace(&mut record.condition, condition);
+        if old == condition {
+            return false;
+        }
+        record.since = now;
+        record.is_doubted = false;
+        if condition == MemberState::Removed {
+            (record.told, record.returns) = (Told::Never, false);
+        }
+        let (datacenter, named) = seat(record);
+        self.note_change(id);
+        if let Some(liveness) = liveness(old) {
+            self.datacenters.leave(datacenter, liveness, id, named);
+        }
+        if let Some(liveness) = liveness(condition) {
+            self.datacenters.enter(datacenter, liveness, id, named);
+        }
+        true
+    }
+
+    /// Releases spare capacity.
+    pub(crate) fn trim(&mut self) {
+        self.records.shrink_to_fit();
+        self.slots.shrink_to_fit();
+        self.datacenters.trim();
+    }
+
+    /// Drops the member tombstones that satisfy `is_over`. O(members).
+    pub(crate) fn prune(&mut self, is_over: impl Fn(&Record) -> bool) {
+        let is_over = |record: &Record| record.condition == MemberState::Removed && is_over(record);
+        let over: Vec<NodeId> = self.iter().filter(|r| is_over(r)).map(|r| r.id).collect();
+        if over.is_empty() {
+            return;
+        }
+        for id in &over {
+            let change = self.own_contribution(*id).wrapping_neg();
+            let size = self.get(*id).map_or(0, |record| record.log.size());
+            debug_assert!(size <= self.state_bytes, "the log was counted");
+            self.state_bytes = self.state_bytes.saturating_sub(size);
+            self.add_to_hash(*id, change);
+            self.note_change(*id);
+        }
+        debug_assert!(over.is_sorted(), "iteration follows the ids");
+        let stays = |id: &NodeId| over.binary_search(id).is_err();
+        #[cfg(feature = "encryption")]
+        {
+            let mut staying = self.records.iter().map(|record| stays(&record.id));
+            self.arrived.retain(|_| staying.next() == Some(true));
+        }
+        let order: Vec<NodeId> = self.iter().map(|record| record.id).collect();
+        self.records.retain(|record| stays(&record.id));
+        // The remaining records have moved, so their slots are stale.
+        self.index.rebuild(&self.records);
+        let slots = order.iter().filter_map(|id| self.slot(*id)).collect();
+        self.slots = slots;
+        debug_assert_eq!(self.slots.len(), self.records.len());
+    }
+
+    fn slot(&self, id: NodeId) -> Option<Slot> {
+        // The most frequent lookup is for the node's own record, which is the first.
+        if self.records.first().is_some_and(|first| first.id == id) {
+            return Some(0);
+        }
+        self.index.find(&self.records, id)
+    }
+
+    fn at(&self, slot: Slot) -> &Record {
+        #[expect(
+            clippy::indexing_slicing,
+            reason = "slots are made by this table, and renumbered when it prunes"
+        )]
+        &self.records[position(slot)]
+    }
+}
+
+/// What a record contributes to the table hash.
+fn contribution_of(key: &HashKey, record: &Record) -> u128 {
+    key.contribution(record.id, record.log.generation(), record.log.frontier())
+}
+
+/// A member's datacenter, and whether it is a configured bridge.
+const fn seat(record: &Record) -> (DatacenterId, bool) {
+    (record.datacenter_id, record.is_configured_bridge)
+}
+
+/// The ring state for a condition, or `None` if such members are not on a ring.
+const fn liveness(condition: MemberState) -> Option<Liveness> {
+    match condition {
+        MemberState::Live => Some(Liveness::Live),
+        MemberState::Down => Some(Liveness::Down),
+        MemberState::Left | MemberState::Removed => None,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,197 @@
+//! The wire format of a delta: chunks, each of which carries one datagram's worth of pieces.
+//!
+//! A delta is a stream. It starts with the sender's live set, if the receiver needs it. Writes and
+//! frontiers follow in the sender's apply order until the stream has caught up, interleaved with
+//! the deaths since the live set was built. A [`Cursor`] is a position in that stream. Each chunk
+//! carries its start and end cursors, so a lost chunk can be requested again and a duplicate is
+//! harmless.
+
+use postcard::take_from_bytes;
+use serde::{Deserialize, Serialize};
+
+use super::delta_codec::EncodedItems;
+use super::logs::Frontier;
+use crate::base::identity::Generation;
+use crate::base::origin::Origin;
+use crate::base::{codec, fixed};
+
+/// A position in a stream. It has a fixed-length encoding, so a chunk's header can be written last.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cursor {
+    /// The number of the sender's live set, or 0 for none. It increases with every rebuild.
+    #[serde(with = "postcard::fixint::le")]
+    pub live_set: u32,
+    /// The number of live set parts sent, including those that list later deaths.
+    #[serde(with = "postcard::fixint::le")]
+    pub segments: u32,
+    /// The last position of the sender's apply order that has been sent.
+    #[serde(with = "postcard::fixint::le")]
+    pub position: u64,
+    /// The number of bytes of the next write that have been sent.
+    #[serde(with = "postcard::fixint::le")]
+    pub offset: u32,
+}
+
+impl Cursor {
+    /// Whether this is the start of a stream, with or without a live set.
+    #[must_use]
+    pub fn is_beginning(&self) -> bool {
+        let live_set = self.live_set;
+        *self
+            == Self {
+                live_set,
+                ..Self::default()
+            }
+    }
+}
+
+/// What follows a chunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ChunkEnd {
+    /// Another chunk follows immediately.
+    More,
+    /// Another chunk follows when the receiver requests it.
+    Pause,
+    /// The stream has caught up with its sender, and the delta is complete.
+    Complete,
+    /// Like `Complete`, and the sender is synced, so the receiver becomes synced too.
+    Synced,
+}
+
+impl ChunkEnd {
+    /// Whether the delta is complete.
+    #[must_use]
+    pub const fn is_complete(self) -> bool {
+        matches!(self, Self::Complete | Self::Synced)
+    }
+}
+
+/// The header of a chunk. [`DeltaPiece`]s follow it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChunkHead {
+    /// The sender's number for this stream.
+    #[serde(with = "postcard::fixint::le")]
+    pub session: u32,
+    /// The origin for which the delta was built. A later generation of the same node must not apply
+    /// it, because it knows less than the generation that sent the request.
+    pub receiver: Origin,
+    /// Where the chunk begins.
+    pub after: Cursor,
+    /// Where the chunk ends.
+    pub upto: Cursor,
+    /// The latest position of the sender's apply order when it built the chunk. A chunk omits the
+    /// writes that were dead by then, so a chunk with an earlier `as_of` must not follow it: that
+    /// chunk could complete the delta without the writes that replaced them.
+    pub as_of: u64,
+    /// The sender's prune stamp.
+    #[serde(with = "fixed")]
+    pub prune_stamp: Generation,
+    /// What follows the chunk.
+    pub end: ChunkEnd,
+}
+
+/// A run-length encoded set of one origin's live or dead versions in `(after, upto]`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LiveSegment<'a> {
+    /// The origin.
+    pub origin: Origin,
+    /// The exclusive lower bound.
+    pub after: u64,
+    /// The inclusive upper bound.
+    pub upto: u64,
+    /// Pairs of varints: the number of versions to skip, then the number to include. Versions after
+    /// the last pair are not included.
+    #[serde(serialize_with = "codec::bytes")]
+    pub runs: &'a [u8],
+}
+
+impl LiveSegment<'_> {
+    /// Whether all runs are well-formed and lie within the segment.
+    fn is_valid(&self) -> bool {
+        let (mut read, mut rest) = (self.after, self.runs);
+        while !rest.is_empty() {
+            let Some(((dead, live), after)) = codec::take::<(u64, u64)>(rest) else {
+                return false;
+            };
+            match read.checked_add(dead).and_then(|at| at.checked_add(live)) {
+                Some(end) if end <= self.upto => (read, rest) = (end, after),
+                _ => return false,
+            }
+        }
+        read <= self.upto
+    }
+
+    /// The first and last version of each included run, in order.
+    pub(super) fn runs(&self) -> impl Iterator<Item = (u64, u64)> {
+        let (mut read, mut rest) = (self.after, self.runs);
+        core::iter::from_fn(move || {
+            let ((skipped, meant), after) = take_from_bytes::<(u64, u64)>(rest).ok()?;
+            let first = read.saturating_add(skipped).saturating_add(1);
+            read = read.saturating_add(skipped).saturating_add(meant);
+            rest = after;
+            Some((first, read))
+        })
+    }
+}
+
+/// A piece of a delta.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DeltaPiece<'a> {
+    /// A part of the sender's live set.
+    #[serde(borrow)]
+    Live(LiveSegment<'a>),
+    /// A write, or a fragment of a write that is too large for one datagram.
+    Write {
+        /// The origin of the write.
+        origin: Origin,
+        /// The total length of the write.
+        total: u32,
+        /// The offset of `bytes` within the write.
+        offset: u32,
+        /// The bytes of this fragment.
+        #[serde(serialize_with = "codec::bytes")]
+        bytes: &'a [u8],
+    },
+    /// The sender's frontier for an origin.
+    Frontier(Frontier),
+    /// A pruned origin, whose versions up to `upto` are all dead. Part of the live set.
+    Pruned {
+        /// The origin.
+        origin: Origin,
+        /// The version at which it was pruned.
+        upto: u64,
+    },
+    /// Versions that have died since the live set was built. Says nothing about the other versions
+    /// in the segment.
+    Died(LiveSegment<'a>),
+}
+
+impl DeltaPiece<'_> {
+    /// Whether the piece's fields are consistent. The receiver validates the content of a write
+    /// once it has all fragments.
+    fn is_valid(&self) -> bool {
+        match self {
+            Self::Live(segment) | Self::Died(segment) => segment.is_valid(),
+            Self::Write {
+                total,
+                offset,
+                bytes,
+                ..
+            } => u32::try_from(bytes.len())
+                .ok()
+                .and_then(|len| offset.checked_add(len))
+                .is_some_and(|end| *offset < end && end <= *total),
+            Self::Frontier(Frontier {
+                frontier, floor, ..
+            }) => floor <= frontier,
+            Self::Pruned { .. } => true,
+        }
+    }
+}
+
+/// Decodes a chunk's header and pieces. `None` unless all of `bytes` is valid.
+#[must_use]
+pub fn read_chunk(bytes: &[u8]) -> Option<(ChunkHead, EncodedItems<'_, DeltaPiece<'_>>)> {
+    let (head, rest) = codec::take(bytes)?;
+    Some((head, EncodedItems::read(rest, DeltaPiece::is_valid)?))
+}

@@ -1,0 +1,494 @@
+//! Merging a complete delta: drops, new writes, frontiers, GC watermarks and the prune stamp take
+//! effect atomically.
+//!
+//! A merge runs in [steps](super::work), exactly one of which is visible to readers and the store:
+//!
+//! 1. *Prepare.* New writes enter the [slab](super::slab) hidden, and writes to drop are marked
+//!    doomed. Local writes apply to the visible version, so they are concurrent with the delta.
+//! 2. *Commit.* The slab switches versions, the version vector advances, and the delta's change
+//!    events and store records are released. O(logs + capacity of the change queue).
+//! 3. *Sweep.* The writes that are now hidden are freed.
+//!
+//! An aborted merge skips the commit, so the sweep frees the new writes instead.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use super::Map;
+use super::apply_order::Applied;
+use super::budget::{Budget, LOOKUP_COST, SCAN_COST, write_cost};
+use super::chunk::ChunkEnd;
+use super::delta_changes::{DeltaChanges, Effect};
+use super::delta_receiver::ChunkOutcome;
+use super::key_index::KeyPlace;
+use super::live_set::{LiveSet, LiveSetPart};
+use super::logs::{LogSlot, OriginLog};
+use super::paged::Paged;
+use super::reopen::OwnLog;
+use super::slab::WriteSlot;
+use super::write::Write;
+use crate::base::hlc::Stamp;
+use crate::base::identity::Generation;
+use crate::base::origin::Origin;
+
+/// A fully received delta.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ReceivedDelta {
+    /// Whether the delta includes a live set.
+    pub(super) has_live_set: bool,
+    pub(super) live_set: Paged<LiveSetPart>,
+    pub(super) writes: Paged<(Origin, Box<[u8]>)>,
+    pub(super) claims: BTreeMap<Origin, DeltaFrontier>,
+    pub(super) prune_stamp: Generation,
+    /// The total size of `writes`.
+    pub(super) bytes: usize,
+}
+
+impl ReceivedDelta {
+    /// Frees the parts that grow with the map. Returns whether it has finished.
+    pub(super) fn free(&mut self, budget: &mut Budget) -> bool {
+        budget.free(|| self.writes.pop()) && budget.free(|| self.live_set.pop())
+    }
+}
+
+/// The frontier and GC watermark that a delta asserts for one origin.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DeltaFrontier {
+    pub(super) frontier: u64,
+    pub(super) floor: u64,
+}
+
+/// What a merge does next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    IndexLiveSet,
+    /// Dooms the writes that the live set does not list, from this slot on.
+    DoomUnlisted(WriteSlot),
+    InsertWrites,
+    Sweep,
+}
+
+/// A delta that is being merged.
+#[derive(Clone, Debug)]
+pub(super) struct Merge {
+    phase: Phase,
+    /// The part of the delta that is not merged yet.
+    delta: ReceivedDelta,
+    end: ChunkEnd,
+    /// The maximum size to which the merge may grow the writes that have a value.
+    limit: usize,
+    /// As in [`ChunkOutcome::Applied`].
+    latest: Stamp,
+    /// Empty if the delta has none.
+    live_set: LiveSet,
+    /// The own frontier when the merge started. The delta cannot have seen later local writes.
+    own_known: u64,
+    /// The latest position in the apply order at the start.
+    position: u64,
+    /// The logs whose frontiers advance. The merge [holds](super::logs::Logs::hold) each once, and
+    /// new ones stay unlisted until the commit.
+    rising: BTreeMap<Origin, LogSlot>,
+    /// The GC watermarks that rise because writes are dropped.
+    floors: BTreeMap<LogSlot, u64>,
+    changes: DeltaChanges,
+    /// The number of new writes.
+    merged: u64,
+    is_contested: bool,
+    /// Whether the replica adopts the effects of a log that it does not keep.
+    owes_marker: bool,
+    dropped_any: bool,
+}
+
+impl Merge {
+    /// Whether the sender may have pruned and forgotten an origin.
+    fn is_forgotten(&self, origin: Origin) -> bool {
+        let live_set = &self.live_set;
+        let is_unknown = !live_set.has_log(origin) && live_set.pruned_upto(origin) == 0;
+        self.delta.has_live_set && is_unknown && origin.generation <= self.delta.prune_stamp
+    }
+
+    /// Whether the sender has pruned an origin at or above this version.
+    fn is_pruned(&self, origin: Origin, version: u64) -> bool {
+        let live_set = &self.live_set;
+        self.delta.has_live_set
+            && !live_set.has_log(origin)
+            && version <= live_set.pruned_upto(origin)
+    }
+
+    /// Whether the merge holds a log.
+    #[cfg(test)]
+    pub(super) fn holds(&self, origin: Origin) -> bool {
+        self.rising.contains_key(&origin)
+    }
+
+    fn raise_floor(&mut self, log: LogSlot, version: u64) {
+        let floor = self.floors.entry(log).or_default();
+        *floor = version.max(*floor);
+    }
+}
+
+impl Map {
+    /// Whether a delta has no live set because it was built for an empty replica, and this replica
+    /// has since gained writes and needs one.
+    pub(super) fn has_outgrown(&self, delta: &ReceivedDelta) -> bool {
+        let is_below =
+            |(origin, claim): (&Origin, &DeltaFrontier)| self.frontier(*origin) < claim.floor;
+        !delta.has_live_set && self.writes() > 0 && delta.claims.iter().any(is_below)
+    }
+
+    /// Starts merging a delta. [`Map::work`] runs the steps. `limit` is [`ApplyLimits::bytes`].
+    ///
+    /// [`ApplyLimits::bytes`]: super::ApplyLimits::bytes
+    pub(super) fn begin_merge(
+        &mut self,
+        delta: ReceivedDelta,
+        latest: Stamp,
+        end: ChunkEnd,
+        limit: usize,
+    ) {
+        debug_assert!(!self.is_busy(), "a busy replica accepts no chunk");
+        self.merge = Some(Box::new(Merge {
+            phase: Phase::IndexLiveSet,
+            delta,
+            end,
+            limit,
+            latest,
+            live_set: LiveSet::default(),
+            own_known: self.known(self.own),
+            position: self.apply_order.latest(),
+            rising: BTreeMap::new(),
+            floors: BTreeMap::new(),
+            changes: DeltaChanges::default(),
+            merged: 0,
+            is_contested: false,
+            owes_marker: false,
+            dropped_any: false,
+        }));
+    }
+
+    /// Continues the merge, if there is one. Returns the outcome in the step that decides it.
+    pub(super) fn continue_merge(&mut self, budget: &mut Budget) -> Option<ChunkOutcome> {
+        let mut merge = self.merge.take()?;
+        let mut outcome = None;
+        while budget.is_left() {
+            match merge.phase {
+                Phase::IndexLiveSet => match merge.delta.live_set.pop() {
+                    Some(part) if merge.delta.has_live_set => merge.live_set.add(&part, budget),
+                    // Only a forged delta has live set parts but no live set number.
+                    Some(_) => budget.spend(LOOKUP_COST),
+                    None => self.accept_claims(&mut merge),
+                },
+                Phase::DoomUnlisted(slot) if slot < self.slab.end() => {
+                    merge.phase = Phase::DoomUnlisted(slot.saturating_add(1));
+                    self.doom_if_unlisted(&mut merge, slot, budget);
+                }
+                Phase::DoomUnlisted(_) => merge.phase = Phase::InsertWrites,
+                Phase::InsertWrites => match merge.delta.writes.pop() {
+                    Some((origin, bytes)) => {
+                        budget.spend(write_cost(bytes.len()));
+                        self.insert_hidden(&mut merge, origin, bytes);
+                    }
+                    None if self.would_overflow(merge.limit) => {
+                        self.abort(&mut merge);
+                        outcome = Some(ChunkOutcome::TooLarge);
+                    }
+                    None => outcome = Some(self.commit(&mut merge)),
+                },
+                Phase::Sweep => {
+                    if self.free_hidden(&mut merge, budget) {
+                        return outcome;
+                    }
+                }
+            }
+        }
+        self.merge = Some(merge);
+        outcome
+    }
+
+    /// Abandons the merge unless it has committed. A delta is valid only for the own log for which
+    /// it was built.
+    pub(super) fn abort_merge(&mut self) {
+        if let Some(mut merge) = self.merge.take() {
+            if merge.phase != Phase::Sweep {
+                self.abort(&mut merge);
+            }
+            self.merge = Some(merge);
+        }
+    }
+
+    fn abort(&mut self, merge: &mut Merge) {
+        merge.phase = Phase::Sweep;
+        for log in core::mem::take(&mut merge.rising).into_values() {
+            self.logs.release(log);
+        }
+        self.slab.abort();
+        self.doomed_keys = 0;
+    }
+
+    /// Whether the commit would grow the values beyond `limit`. A delta that deletes or replaces at
+    /// least as much as it adds is accepted at any size, so an overfull map can shrink. Tombstones
+    /// do not count, because a full map collects them immediately.
+    fn would_overflow(&self, limit: usize) -> bool {
+        let now = self.bytes().saturating_sub(self.dead_bytes());
+        self.slab.next_value_bytes() > limit.max(now)
+    }
+
+    /// Filters the delta's frontiers, and finds or reserves a log for each one that advances.
+    fn accept_claims(&mut self, merge: &mut Merge) {
+        let own = self.own;
+        let mut claims = core::mem::take(&mut merge.delta.claims);
+        // If the peer knows more of the own log than this replica wrote, even as dead versions,
+        // another process has written it.
+        let claimed = claims.get(&own).map_or(0, |own| own.frontier);
+        let listed = merge.live_set.known(own);
+        merge.is_contested = merge.own_known < claimed.max(listed);
+        // Writes replaced by a rejected log are dead at the peer but may be live elsewhere. This
+        // replica adopts those deaths without the log, so it owes a prune marker.
+        let is_refused = |origin: Origin| self.rejects_origin(origin) || merge.is_forgotten(origin);
+        let owes_marker = claims.keys().any(|origin| is_refused(*origin));
+        claims.retain(|origin, claim| {
+            // The sender may have pruned a log after it sent the frontier.
+            let is_gone = merge.is_pruned(*origin, claim.frontier.max(self.frontier(*origin)));
+            *origin != own
+                && !is_refused(*origin)
+                && !self.is_pruned(*origin, claim.frontier)
+                && !is_gone
+        });
+        merge.owes_marker = owes_marker;
+        for (origin, claim) in &mut claims {
+            if claim.frontier <= self.known(*origin) {
+                continue;
+            }
+            claim.floor = claim.floor.max(merge.live_set.pruned_upto(*origin));
+            let listed = self.logs.slot(*origin).inspect(|log| self.logs.hold(*log));
+            if let Some(log) = listed.or_else(|| self.logs.reserve(*origin)) {
+                merge.rising.insert(*origin, log);
+            }
+        }
+        merge.delta.claims = claims;
+        merge.phase = match merge.delta.has_live_set {
+            true => Phase::DoomUnlisted(0),
+            false => Phase::InsertWrites,
+        };
+    }
+
+    /// Dooms the write in a slot if the peer knew it and does not list it, or has forgotten its
+    /// log. Skips the own log if it is contested.
+    fn doom_if_unlisted(&mut self, merge: &mut Merge, slot: WriteSlot, budget: &mut Budget) {
+        budget.spend(SCAN_COST);
+        let Some(held) = self.slab.get(slot) else {
+            return;
+        };
+        let Some(origin) = self.origin_of(held) else {
+            return;
+        };
+        budget.spend(LOOKUP_COST);
+        if merge.is_contested && origin == self.own {
+            return;
+        }
+        if !merge.live_set.is_dead(origin, held.version) {
+            if origin == self.own || !merge.is_forgotten(origin) {
+                return;
+            }
+            merge.changes.note_lost(self, origin, &held.write());
+        }
+        budget.spend(write_cost(0));
+        // The record of what the write replaced is lost, so it counts as collected.
+        merge.raise_floor(held.log, held.version);
+        merge.dropped_any = true;
+        let Ok(place) = self.key_index.find(&self.slab, held.key()) else {
+            debug_assert!(false, "the key of a held write is in the index");
+            return;
+        };
+        let first = self.key_index.first(place);
+        merge.changes.note(self, first, slot, Effect::Drops);
+        self.drop_at_commit(place, slot);
+        if self.slab.next_siblings(first).next().is_none() {
+            self.doomed_keys = self.doomed_keys.saturating_add(1);
+        }
+        self.note_if_hiding_next(first);
+    }
+
+    /// Removes a write from the next version.
+    fn drop_at_commit(&mut self, place: KeyPlace, slot: WriteSlot) {
+        self.stage_removal(slot);
+        if self.slab.is_hidden(slot) {
+            self.unlink(place, slot);
+        } else {
+            self.slab.doom(slot);
+        }
+    }
+
+    /// Adds a write of the delta to the next version, if it is new and within the frontiers.
+    fn insert_hidden(&mut self, merge: &mut Merge, origin: Origin, bytes: Box<[u8]>) -> Option<()> {
+        let write = postcard::from_bytes::<Write<'_>>(&bytes).ok();
+        debug_assert!(write.is_some(), "the receiver has decoded every write");
+        let (write, log) = (write?, *merge.rising.get(&origin)?);
+        let (version, claimed) = (write.version, merge.delta.claims.get(&origin)?.frontier);
+        let is_news = version > self.known(origin) && version <= claimed;
+        let is_dead = merge.live_set.is_dead(origin, version);
+        if !is_news || is_dead {
+            return None;
+        }
+        merge.merged = merge.merged.saturating_add(1);
+        let place = self.key_index.find(&self.slab, write.key);
+        let mut replaced = None;
+        if let Ok(place) = place {
+            let first = self.key_index.first(place);
+            // The peer's contexts can cover versions written here during the merge only if the own
+            // log is contested, and then they refer to different writes.
+            let siblings = self.slab.next_siblings(first).filter(|(_, held)| {
+                held.version <= merge.own_known || self.origin_of(held) != Some(self.own)
+            });
+            replaced = Some(self.replaced_by((origin, log), &write, siblings, None)?);
+            if self.slab.next_siblings(first).next().is_none() {
+                self.doomed_keys = self.doomed_keys.saturating_sub(1);
+            }
+        }
+        let slot = self.hold(place, log, bytes)?;
+        self.slab.hide(slot);
+        self.stage_write(slot);
+        merge.changes.note(self, slot, slot, Effect::Inserts);
+        if let (Ok(place), Some(replaced)) = (place, replaced) {
+            for slot in replaced.slots {
+                self.drop_at_commit(place, slot);
+            }
+            for (log, version) in replaced.collected {
+                merge.raise_floor(log, version);
+            }
+            self.note_if_hiding_next(slot);
+        } else {
+            self.hidden_keys = self.hidden_keys.saturating_add(1);
+        }
+        self.append_applied(Applied::Write(slot));
+        Some(())
+    }
+
+    /// Updates the key counts before a visible write joins the list that starts at `first`.
+    pub(super) fn count_revived_key(&mut self, first: WriteSlot) {
+        if self.hidden_keys > 0 && self.slab.siblings(first).next().is_none() {
+            self.hidden_keys = self.hidden_keys.saturating_sub(1);
+        }
+        if self.doomed_keys > 0 && self.slab.next_siblings(first).next().is_none() {
+            self.doomed_keys = self.doomed_keys.saturating_sub(1);
+        }
+    }
+
+    /// Makes the delta take effect.
+    fn commit(&mut self, merge: &mut Merge) -> ChunkOutcome {
+        let before = self.summary();
+        merge.phase = Phase::Sweep;
+        self.commit_staged();
+        self.commit_slab(core::mem::take(&mut merge.changes));
+        self.hidden_keys = core::mem::take(&mut self.doomed_keys);
+        self.merged = self.merged.saturating_add(merge.merged);
+        // Writes that the delta omits as dead were never held, so `died` does not record them.
+        self.unrecorded_deaths = self.unrecorded_deaths.saturating_add(1);
+        for (origin, log) in core::mem::take(&mut merge.rising) {
+            if self.logs.slot(origin).is_none() {
+                self.logs.list(log);
+                self.unprune(origin, log);
+            }
+            self.logs.mark(log, merge.position);
+            self.logs.release(log);
+        }
+        for (log, version) in core::mem::take(&mut merge.floors) {
+            self.note_collected(log, version);
+        }
+        let mut standing = self.remove_unlisted_logs(merge);
+        if merge.is_contested {
+            standing = OwnLog::Contested;
+        }
+        self.raise_claimed(&merge.delta.claims, merge.delta.prune_stamp);
+        self.owes_marker |= merge.owes_marker && (merge.dropped_any || self.summary() != before);
+        if self.owes_marker && standing == OwnLog::Sound {
+            if self.is_outdated() {
+                standing = OwnLog::Pruned;
+            } else {
+                self.write_prune_marker();
+            }
+        }
+        self.has_synced_delta |= merge.end == ChunkEnd::Synced;
+        self.is_synced |= self.has_synced_delta;
+        ChunkOutcome::Applied {
+            latest: merge.latest,
+            own: standing,
+        }
+    }
+
+    /// Removes the logs that the peer has pruned or forgotten. Returns the state of the own log.
+    fn remove_unlisted_logs(&mut self, merge: &mut Merge) -> OwnLog {
+        let mut standing = OwnLog::Sound;
+        if !merge.delta.has_live_set {
+            return standing;
+        }
+        let (own, is_contested) = (self.own, merge.is_contested);
+        let is_spared = |origin: Origin| is_contested && origin == own;
+        let is_gone = |log: &&OriginLog| {
+            merge.is_forgotten(log.origin) || merge.is_pruned(log.origin, log.frontier)
+        };
+        let gone: Vec<Origin> = (self.logs.iter())
+            .filter(is_gone)
+            .map(|log| log.origin)
+            .filter(|origin| !is_spared(*origin) && !merge.delta.claims.contains_key(origin))
+            .collect();
+        merge.dropped_any |= !gone.is_empty();
+        for origin in gone {
+            if !merge.is_forgotten(origin) {
+                self.prune_log(origin);
+            } else if origin == own {
+                standing = OwnLog::Pruned;
+            } else {
+                merge.owes_marker = true;
+                self.remove_log(origin);
+            }
+        }
+        for (origin, upto) in merge.live_set.pruned_origins() {
+            // This replica may have forgotten a later record of a rejected origin. Adopting the
+            // peer's record would make it accept the dead versions in between again.
+            if self.logs.slot(origin).is_none()
+                && !is_spared(origin)
+                && !self.rejects_origin(origin)
+            {
+                self.pruned_origins.insert(origin, upto);
+            }
+        }
+        standing
+    }
+
+    /// Raises frontiers, GC watermarks and the prune stamp to the delta's values.
+    fn raise_claimed(&mut self, claims: &BTreeMap<Origin, DeltaFrontier>, prune_stamp: Generation) {
+        let mut collected = false;
+        for (origin, claim) in claims {
+            if let Some(log) = self.logs.slot(*origin) {
+                self.raise(log, claim.frontier);
+                let floor = claim.floor.min(claim.frontier);
+                collected |= self.logs.raise_floor(log, floor);
+            }
+        }
+        collected |= self.pruned_origins.raise(prune_stamp);
+        if collected {
+            self.begin_epoch();
+        }
+    }
+
+    /// Frees hidden writes and the rest of the merge. Returns whether everything is freed.
+    fn free_hidden(&mut self, merge: &mut Merge, budget: &mut Budget) -> bool {
+        while let Some(slot) = self.slab.first_hidden() {
+            if !budget.is_left() {
+                return false;
+            }
+            budget.spend(write_cost(0));
+            let key = self.slab.get(slot).map(|held| held.key());
+            let Some(Ok(place)) = key.map(|key| self.key_index.find(&self.slab, key)) else {
+                debug_assert!(false, "the key of a held write is in the index");
+                return true;
+            };
+            if self.unlink(place, slot) {
+                self.hidden_keys = self.hidden_keys.saturating_sub(1);
+            }
+        }
+        merge.delta.free(budget) && merge.live_set.free(budget) && self.free_staged(budget)
+    }
+}

@@ -1,0 +1,417 @@
+//! The receiving end of a delta, which stages chunks until the delta is complete.
+//!
+//! A partial delta may declare versions dead whose replacements have not arrived yet, so nothing is
+//! applied or visible before the last chunk.
+//!
+//! One delta is staged at a time, and it may be discarded at any moment. Chunks are accepted in
+//! stream order. Only the original sender can resume a delta, because each replica has its own
+//! apply order.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use super::budget::{Budget, DEFAULT_STEP_BUDGET};
+use super::chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece};
+use super::delta_apply::{DeltaFrontier, ReceivedDelta};
+use super::live_set::{LivePartKind, LiveSetPart};
+use super::logs::Frontier;
+use super::pull::Pull;
+use super::reopen::OwnLog;
+use super::write::Write;
+use super::{Map, overhead};
+use crate::base::hlc::Stamp;
+use crate::base::origin::Origin;
+
+/// The result of accepting a chunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChunkOutcome {
+    /// The chunk is staged, and more are on their way.
+    Kept,
+    /// The chunk is staged, and the next ones must be requested.
+    Ask,
+    /// The delta is complete, and too large to merge in one step. [`Map::work`] continues.
+    Merging,
+    /// The delta is complete and has been applied.
+    Applied {
+        /// The delta's greatest stamp that is not in the future. Local writes must exceed it.
+        latest: Stamp,
+        /// The state of the own log, which must be reopened unless it is sound.
+        own: OwnLog,
+    },
+    /// The chunk does not continue the staged delta, which is kept.
+    Elsewhere,
+    /// The delta has no live set, but this replica now needs one. The delta is dropped.
+    Outdated,
+    /// The prune stamp of this sender is too far in the future. The delta is dropped.
+    TooFarAhead(Origin, Stamp),
+    /// The delta exceeds the limits and is dropped.
+    TooLarge,
+    /// The pieces are inconsistent. The delta is dropped.
+    Broken,
+}
+
+/// Limits on what a replica accepts from peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ApplyLimits {
+    /// Later stamps are in the future: they advance no clock and are rejected as prune stamps.
+    pub stamp: Stamp,
+    /// The maximum size of a delta, and of the values that it may grow the map to. As in the map
+    /// itself, per-write memory overhead does not count.
+    pub bytes: usize,
+    /// The number of logs whose metadata is exempt from `bytes`, because even an empty map has
+    /// logs.
+    pub logs: usize,
+    /// The maximum memory overhead of one chunk beyond its own bytes. Senders respect it (M13).
+    pub room: usize,
+}
+
+/// Stages at most one incoming delta.
+#[derive(Clone, Debug, Default)]
+pub struct DeltaReceiver {
+    delta: Option<StagedDelta>,
+    /// The contents of dropped deltas that are too large to free at once.
+    dropped: Vec<ReceivedDelta>,
+}
+
+#[derive(Clone, Debug)]
+struct StagedDelta {
+    peer: Origin,
+    session: u32,
+    /// Where the next chunk begins.
+    cursor: Cursor,
+    /// The `as_of` of the last chunk.
+    as_of: u64,
+    /// The greatest stamp so far that is not in the future.
+    latest: Stamp,
+    fragments: Option<Fragments>,
+    /// The size of the live set. `content` counts only the writes.
+    of_live_set: usize,
+    content: ReceivedDelta,
+}
+
+/// A partially reassembled write.
+#[derive(Clone, Debug)]
+struct Fragments {
+    origin: Origin,
+    /// The total length of the write.
+    total: u32,
+    bytes: Vec<u8>,
+}
+
+/// The result of adding a fragment.
+enum Assembled {
+    Whole(Box<[u8]>),
+    Part,
+    /// The fragment belongs to a different write, or the write has changed since it was started.
+    Another,
+}
+
+impl DeltaReceiver {
+    /// The sender of the staged delta.
+    #[must_use]
+    pub fn peer(&self) -> Option<Origin> {
+        self.delta.as_ref().map(|delta| delta.peer)
+    }
+
+    /// Whether a chunk belongs to the staged delta but has overtaken earlier chunks.
+    #[must_use]
+    pub fn is_ahead(&self, peer: Origin, head: &ChunkHead) -> bool {
+        let place = |at: &Cursor| (at.live_set, at.segments, at.position, at.offset);
+        self.delta.as_ref().is_some_and(|delta| {
+            (delta.peer, delta.session) == (peer, head.session)
+                && place(&delta.cursor) < place(&head.after)
+                && head.as_of >= delta.as_of
+                && !delta.continues_with(head)
+        })
+    }
+
+    /// Whether a chunk from the staged delta's sender continues that delta.
+    #[must_use]
+    pub fn continues_with(&self, head: &ChunkHead) -> bool {
+        self.delta
+            .as_ref()
+            .is_some_and(|delta| delta.session == head.session && delta.continues_with(head))
+    }
+
+    /// The number of staged bytes.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.delta.as_ref().map_or(0, |delta| delta.bytes(0))
+    }
+
+    /// Drops the staged delta.
+    pub fn discard(&mut self) {
+        if let Some(delta) = self.delta.take() {
+            self.free(delta.content);
+        }
+    }
+
+    fn free(&mut self, content: ReceivedDelta) {
+        self.dropped.push(content);
+        self.work();
+    }
+
+    /// Whether [`work`](Self::work) has something to do.
+    #[must_use]
+    pub const fn has_work(&self) -> bool {
+        !self.dropped.is_empty()
+    }
+
+    /// Frees a bounded part of the dropped deltas.
+    pub fn work(&mut self) {
+        let mut budget = Budget::new(DEFAULT_STEP_BUDGET);
+        self.dropped
+            .retain_mut(|content| !content.free(&mut budget));
+        self.dropped.shrink_to_fit();
+    }
+
+    /// The request that resumes or starts a delta from `peer`.
+    #[must_use]
+    pub fn pull(&self, map: &Map, peer: Origin) -> Pull {
+        let delta = self.delta.as_ref().filter(|delta| delta.peer == peer);
+        let begin = map.pull(true);
+        delta.map_or(begin, |delta| Pull {
+            session: delta.session,
+            cursor: delta.cursor,
+            ..begin
+        })
+    }
+
+    /// Accepts a peer's chunk. `me` is this node's current origin. Rejects chunks that exceed the
+    /// limits, and all chunks while the map [is busy](Map::is_busy).
+    pub fn accept<'a>(
+        &mut self,
+        map: &mut Map,
+        me: Origin,
+        peer: Origin,
+        head: &ChunkHead,
+        pieces: impl Iterator<Item = DeltaPiece<'a>>,
+        limits: ApplyLimits,
+    ) -> ChunkOutcome {
+        if head.receiver != me {
+            return ChunkOutcome::Elsewhere;
+        }
+        if map.is_busy() {
+            return ChunkOutcome::Elsewhere;
+        }
+        // Keep freeing ahead of staging, even if the caller is late with `work`.
+        self.work();
+        // A single-chunk delta does not disturb the staged one.
+        let may_begin = self.delta.is_none() || head.end.is_complete();
+        let is_meant =
+            |delta: &mut StagedDelta| (delta.peer, delta.session) == (peer, head.session);
+        let mut delta = match self.delta.take_if(is_meant) {
+            Some(delta) => delta,
+            None if may_begin && head.after.is_beginning() => StagedDelta::new(peer, head.session),
+            None => return ChunkOutcome::Elsewhere,
+        };
+        // A stale chunk may assert versions that a later one omitted as dead (M9).
+        if !delta.continues_with(head) || head.as_of < delta.as_of {
+            self.delta = Some(delta);
+            return ChunkOutcome::Elsewhere;
+        }
+        if delta.has_new_live_set(head) {
+            self.free(delta.take_live_set());
+        }
+        if let Err(refused) = delta.add(head, pieces, limits) {
+            self.free(delta.content);
+            return refused;
+        }
+        let outcome = match head.end {
+            ChunkEnd::More => ChunkOutcome::Kept,
+            ChunkEnd::Pause => ChunkOutcome::Ask,
+            ChunkEnd::Complete | ChunkEnd::Synced => {
+                return self.apply(delta, map, head.end, limits);
+            }
+        };
+        self.delta = Some(delta);
+        outcome
+    }
+
+    /// Starts merging a complete delta.
+    fn apply(
+        &mut self,
+        mut delta: StagedDelta,
+        map: &mut Map,
+        end: ChunkEnd,
+        limits: ApplyLimits,
+    ) -> ChunkOutcome {
+        let latest = delta.latest.max(delta.content.prune_stamp.stamp());
+        delta.content.has_live_set = delta.cursor.live_set > 0;
+        if map.has_outgrown(&delta.content) {
+            self.free(delta.content);
+            return ChunkOutcome::Outdated;
+        }
+        map.begin_merge(delta.content, latest, end, limits.bytes);
+        map.work().unwrap_or(ChunkOutcome::Merging)
+    }
+}
+
+impl StagedDelta {
+    fn new(peer: Origin, session: u32) -> Self {
+        Self {
+            peer,
+            session,
+            cursor: Cursor::default(),
+            as_of: 0,
+            latest: Stamp::ZERO,
+            fragments: None,
+            of_live_set: 0,
+            content: ReceivedDelta::default(),
+        }
+    }
+
+    /// Whether a chunk starts at this delta's cursor, with the same live set or a new one.
+    fn continues_with(&self, head: &ChunkHead) -> bool {
+        let (at, after) = (&self.cursor, &head.after);
+        let is_same = (after.live_set, after.segments) == (at.live_set, at.segments);
+        (after.position, after.offset) == (at.position, at.offset)
+            && (is_same || self.has_new_live_set(head))
+    }
+
+    /// Whether a chunk begins a new live set.
+    const fn has_new_live_set(&self, head: &ChunkHead) -> bool {
+        head.after.live_set > self.cursor.live_set && head.after.segments == 0
+    }
+
+    /// Removes the live set, which the sender has rebuilt.
+    fn take_live_set(&mut self) -> ReceivedDelta {
+        self.of_live_set = 0;
+        self.claim_floors();
+        ReceivedDelta {
+            live_set: core::mem::take(&mut self.content.live_set),
+            ..ReceivedDelta::default()
+        }
+    }
+
+    /// Raises the staged GC watermarks to their frontiers, because the sender has collected more
+    /// since it sent them (M6a, M18).
+    fn claim_floors(&mut self) {
+        for claim in self.content.claims.values_mut() {
+            claim.floor = claim.frontier;
+        }
+    }
+
+    /// Stages a chunk, unless any part of it is rejected.
+    fn add<'a>(
+        &mut self,
+        head: &ChunkHead,
+        pieces: impl Iterator<Item = DeltaPiece<'a>>,
+        limits: ApplyLimits,
+    ) -> Result<(), ChunkOutcome> {
+        if head.prune_stamp.stamp() > limits.stamp {
+            return Err(ChunkOutcome::TooFarAhead(
+                self.peer,
+                head.prune_stamp.stamp(),
+            ));
+        }
+        self.content.prune_stamp = self.content.prune_stamp.max(head.prune_stamp);
+        let mut room = limits.room;
+        for piece in pieces {
+            let overhead = self.add_piece(piece, limits.stamp)?;
+            room = room.checked_sub(overhead).ok_or(ChunkOutcome::TooLarge)?;
+            if self.bytes(limits.logs) > limits.bytes {
+                return Err(ChunkOutcome::TooLarge);
+            }
+        }
+        (self.cursor, self.as_of) = (head.upto, head.as_of);
+        Ok(())
+    }
+
+    /// Stages a piece and returns its memory overhead.
+    fn add_piece(&mut self, piece: DeltaPiece<'_>, limit: Stamp) -> Result<usize, ChunkOutcome> {
+        match piece {
+            DeltaPiece::Live(segment) => {
+                Ok(self.add_part(LiveSetPart::new(&segment, LivePartKind::Live)))
+            }
+            DeltaPiece::Died(segment) => {
+                self.claim_floors();
+                Ok(self.add_part(LiveSetPart::new(&segment, LivePartKind::Died)))
+            }
+            DeltaPiece::Pruned { origin, upto } => {
+                Ok(self.add_part(LiveSetPart::pruned(origin, upto)))
+            }
+            DeltaPiece::Frontier(Frontier {
+                origin,
+                frontier,
+                floor,
+            }) => {
+                let claim = DeltaFrontier { frontier, floor };
+                self.content.claims.insert(origin, claim);
+                Ok(overhead::LOG_OVERHEAD_BYTES)
+            }
+            DeltaPiece::Write {
+                origin,
+                total,
+                offset,
+                bytes,
+            } => {
+                self.content.bytes = self.content.bytes.saturating_add(bytes.len());
+                match self.assemble(origin, total, offset, bytes) {
+                    Assembled::Whole(whole) => self.add_write(origin, whole, limit),
+                    Assembled::Part => Ok(overhead::of_write(None)),
+                    Assembled::Another => Err(ChunkOutcome::Broken),
+                }
+            }
+        }
+    }
+
+    fn add_part(&mut self, part: LiveSetPart) -> usize {
+        self.of_live_set = self.of_live_set.saturating_add(part.size());
+        self.content.live_set.push(part);
+        overhead::LIVE_SET_PART_OVERHEAD_BYTES
+    }
+
+    fn add_write(
+        &mut self,
+        origin: Origin,
+        bytes: Box<[u8]>,
+        limit: Stamp,
+    ) -> Result<usize, ChunkOutcome> {
+        let Some(write) = Write::decode(&bytes) else {
+            return Err(ChunkOutcome::Broken);
+        };
+        if write.stamp <= limit {
+            self.latest = self.latest.max(write.stamp);
+        }
+        let overhead = overhead::of_write(Some(&write));
+        self.content.writes.push((origin, bytes));
+        Ok(overhead)
+    }
+
+    /// The staged size, excluding the metadata of up to `free_logs` logs.
+    fn bytes(&self, free_logs: usize) -> usize {
+        let of_claims = size_of::<Frontier>().saturating_mul(self.content.claims.len());
+        let of_logs = of_claims.saturating_add(self.of_live_set);
+        let free = free_logs.saturating_mul(overhead::LOG_OVERHEAD_BYTES);
+        (self.content.bytes).saturating_add(of_logs.saturating_sub(free))
+    }
+
+    /// Reassembles a fragmented write.
+    fn assemble(&mut self, origin: Origin, total: u32, offset: u32, bytes: &[u8]) -> Assembled {
+        let total_bytes = usize::try_from(total).unwrap_or(usize::MAX);
+        let begun = self.fragments.take();
+        if offset == 0 && bytes.len() >= total_bytes {
+            return Assembled::Whole(bytes.into());
+        }
+        let mut read = match begun {
+            Some(begun) if offset > 0 && (begun.origin, begun.total) == (origin, total) => {
+                begun.bytes
+            }
+            _ => Vec::new(),
+        };
+        if u32::try_from(read.len()) != Ok(offset) {
+            return Assembled::Another;
+        }
+        read.extend_from_slice(bytes);
+        if read.len() >= total_bytes {
+            return Assembled::Whole(read.into_boxed_slice());
+        }
+        self.fragments = Some(Fragments {
+            origin,
+            total,
+            bytes: read,
+        });
+        Assembled::Part
+    }
+}

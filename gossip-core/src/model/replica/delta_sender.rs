@@ -1,0 +1,612 @@
+//! The sending end of a delta.
+//!
+//! A session holds the peer's version vector at the time of its request, and the stream cursor.
+//! Each chunk is built from the current map. Sessions are few and may be evicted at any time: the
+//! peer repeats its request, and the stream resumes at its cursor.
+//!
+//! Invariants:
+//! - A peer has at most `MAX_DELTA_SESSIONS_PER_PEER` sessions. It needs several because the digests that it
+//!   sends during a transfer may open new ones.
+//! - A session's cursor holds the number of its live set. The peer cannot choose that number once
+//!   the session exists.
+//! - Live set numbers are unique, although session numbers need not be. Otherwise a peer would
+//!   combine parts of different live sets.
+
+use alloc::vec::Vec;
+
+use super::apply_order::Applied;
+use super::budget::{Budget, SCAN_COST};
+use super::chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece};
+use super::delta_codec::DeltaWriter;
+use super::live_set::push_died;
+use super::live_set_builder::LiveSetBuilder;
+use super::pull::{Ask, Pull, VectorItem};
+use super::recent_runs::Wanted;
+use super::slab::Held;
+use super::version_vector::VersionVector;
+use super::{Map, overhead};
+use crate::base::origin::Origin;
+
+/// The maximum number of sessions, in total and per peer. The least recently used is evicted.
+const MAX_DELTA_SESSIONS: usize = 8;
+const MAX_DELTA_SESSIONS_PER_PEER: usize = 3;
+
+/// The result of handling a request or a digest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PullReply {
+    /// The session to send chunks for, if the peer lacks something and has requested it.
+    pub serve: Option<u32>,
+    /// The frontiers to send in a request, if the peer has something that this replica lacks.
+    pub ask: Option<Vec<VectorItem>>,
+    /// Whether the advertised frontiers fail to account for the peer's hash.
+    pub unexplained: bool,
+    /// Set if the peer is resuming a delta: whether everything sent so far has arrived.
+    pub goes_on: Option<bool>,
+}
+
+/// The sessions of one replica.
+#[derive(Clone, Debug, Default)]
+pub struct DeltaSender {
+    /// Least recently used first.
+    sessions: Vec<Session>,
+    /// The number of the latest session.
+    latest: u32,
+    /// The number of the latest live set.
+    live_sets: u32,
+    /// Whether a live set was discarded unfinished, and none has been finished since.
+    was_interrupted: bool,
+    /// Obsolete live sets that are too large to free at once.
+    dropped: Vec<LiveSetBuilder>,
+}
+
+#[derive(Clone, Debug)]
+struct Session {
+    peer: Origin,
+    number: u32,
+    /// What is known of the peer's frontiers.
+    vector: VersionVector,
+    /// The hash of the peer's frontiers. `vector` matches it once the peer has sent enough of them.
+    hash: [u8; 16],
+    basis: DeathEvidence,
+    /// The live set that the peer needs first, followed by the deaths since it was built.
+    live_set: LiveSetBuilder,
+    /// Whether the session has a live set of which no chunk has been written yet.
+    has_unsent_live_set: bool,
+    cursor: Cursor,
+}
+
+/// How the peer learns of dead writes that no held write covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum DeathEvidence {
+    /// Not determined yet.
+    Unknown,
+    /// Contexts suffice: the peer was below no GC watermark in this epoch.
+    Contexts { epoch: u64 },
+    /// A live set that was built with `parts` parts.
+    LiveSet {
+        parts: usize,
+        /// [`Map::unrecorded_deaths`](Map) when it was built.
+        unrecorded_deaths: u64,
+        /// The map's death count when deaths were last appended.
+        died: u64,
+    },
+}
+
+/// A live set is rebuilt once the parts that list later deaths outnumber both this and its own.
+const MAX_DEATH_PARTS: usize = 256;
+
+impl DeltaSender {
+    /// Handles a peer's request or digest, with the frontiers that it advertises.
+    pub fn on_pull(
+        &mut self,
+        map: &Map,
+        peer: Origin,
+        pull: &Pull,
+        told: impl Iterator<Item = VectorItem> + Clone,
+    ) -> PullReply {
+        let goes_on = pull.session != 0 && told.clone().next().is_none();
+        let is_same = |session: &Session| {
+            session.peer == peer
+                && session.hash == pull.hash
+                && session.vector.prune_stamp == pull.prune_stamp
+        };
+        if goes_on
+            && let Some(mut session) =
+                self.take_session(|session| session.serves(peer, pull.session))
+        {
+            let has_all = session.cursor == pull.cursor;
+            session.seek(pull.cursor);
+            return self.serve(map, pull, session, Some(has_all), None);
+        }
+        if pull.session == 0
+            && let Some(mut session) =
+                self.take_session(|session| is_same(session) && session.is_known())
+        {
+            // A peer that repeats its request may have lost the chunks, or be about to resume.
+            session.seek(pull.cursor);
+            // If it still lacks the whole own log, a forged message may have made it prune that log
+            // without a prune marker.
+            let lacks_own = map.frontier(map.own) > 0 && session.vector.frontier(map.own) == 0;
+            let ask = lacks_own || map.is_behind_peer(&session.vector);
+            let ask = ask.then(|| map.difference(&session.vector));
+            return self.serve(map, pull, session, None, ask);
+        }
+        // The parts of a version vector may arrive in any order. A peer that names a session
+        // accepts no chunks of any other.
+        let is_meant = |session: &Session| pull.session == 0 || pull.session == session.number;
+        if let Some(mut session) = self
+            .take_session(|session| is_same(session) && !session.is_known() && is_meant(session))
+        {
+            session.vector.learn(map, told);
+            return self.conclude(map, pull, session);
+        }
+        self.latest = self.latest.wrapping_add(1).max(1);
+        let number = if pull.session == 0 {
+            self.latest
+        } else {
+            pull.session
+        };
+        let mut session = Session {
+            peer,
+            number,
+            vector: VersionVector::of(map),
+            hash: pull.hash,
+            basis: DeathEvidence::Unknown,
+            live_set: LiveSetBuilder::default(),
+            has_unsent_live_set: false,
+            cursor: pull.cursor,
+        };
+        if pull.hash == [0; 16] {
+            // An empty peer need not list its frontiers.
+            let nothing = [VectorItem::Complete(None, None)];
+            session.vector.learn(map, nothing.into_iter());
+        } else {
+            session.vector.learn(map, told);
+        }
+        self.conclude(map, pull, session)
+    }
+
+    /// Removes and returns the most recently used session that matches.
+    fn take_session(&mut self, is_wanted: impl Fn(&Session) -> bool) -> Option<Session> {
+        let found = self.sessions.iter().rposition(is_wanted)?;
+        Some(self.sessions.remove(found))
+    }
+
+    /// Inserts a session as the most recently used, evicting another if necessary.
+    fn keep(&mut self, map: &Map, session: Session) {
+        let is_of_peer = |other: &Session| other.peer == session.peer;
+        let of_peer = self.sessions.iter().filter(|other| is_of_peer(other));
+        let evicted = if of_peer.count() >= MAX_DELTA_SESSIONS_PER_PEER {
+            // A peer has at most one unsent live set, and its next session may need it.
+            let is_spare = |other: &Session| is_of_peer(other) && !other.has_unsent_live_set;
+            self.sessions.iter().position(is_spare)
+        } else {
+            (self.sessions.len() >= MAX_DELTA_SESSIONS).then_some(0)
+        };
+        if let Some(evicted) = evicted {
+            self.dropped.push(self.sessions.remove(evicted).live_set);
+            self.free_dropped(&mut map.budget());
+        }
+        self.sessions.push(session);
+    }
+
+    fn free_dropped(&mut self, budget: &mut Budget) {
+        self.dropped.retain_mut(|live_set| !live_set.free(budget));
+        self.dropped.shrink_to_fit();
+    }
+
+    /// Continues a session whose peer's version vector is known.
+    fn serve(
+        &mut self,
+        map: &Map,
+        pull: &Pull,
+        session: Session,
+        goes_on: Option<bool>,
+        ask: Option<Vec<VectorItem>>,
+    ) -> PullReply {
+        let serves = session.has_answer(map, pull.ask);
+        let reply = PullReply {
+            serve: serves.then_some(session.number),
+            ask,
+            unexplained: false,
+            goes_on,
+        };
+        self.keep(map, session);
+        reply
+    }
+
+    /// Derives the reply from a session's vector, and keeps the session if it is needed.
+    fn conclude(&mut self, map: &Map, pull: &Pull, mut session: Session) -> PullReply {
+        session.vector.prune_stamp = pull.prune_stamp;
+        let mut reply = PullReply {
+            serve: None,
+            ask: None,
+            unexplained: !session.is_known(),
+            goes_on: None,
+        };
+        if session.is_known() {
+            if map.is_behind_peer(&session.vector) {
+                reply.ask = Some(map.difference(&session.vector));
+            }
+            let serves = session.has_answer(map, pull.ask);
+            reply.serve = serves.then_some(session.number);
+        }
+        if reply.serve.is_some() || reply.unexplained {
+            self.keep(map, session);
+        }
+        reply
+    }
+
+    /// The versions that a peer lacks. `None` if batches cannot bring it up to date, so that it
+    /// needs a delta (M6b).
+    #[must_use]
+    pub fn lacking(&self, map: &Map, (peer, number): (Origin, u32)) -> Option<Vec<Wanted>> {
+        let is_it = |session: &&Session| session.serves(peer, number);
+        let session = self.sessions.iter().rfind(is_it)?;
+        map.lacking(&session.vector, peer)
+    }
+
+    /// Writes a session's next chunk into `buffer`, and returns its length and what follows it.
+    /// After a `last` chunk, the stream pauses until the next request. `None` if there is no such
+    /// session, or if it [has to wait](Self::must_wait).
+    pub fn write_chunk(
+        &mut self,
+        map: &Map,
+        (peer, number): (Origin, u32),
+        last: bool,
+        buffer: &mut [u8],
+    ) -> Option<(usize, ChunkEnd)> {
+        if map.is_busy() {
+            return None;
+        }
+        let at = (self.sessions.iter()).rposition(|session| session.serves(peer, number))?;
+        if self.sessions.get_mut(at)?.needs_new_live_set(map) {
+            self.renew_live_set(map, at);
+        }
+        let session = self.sessions.get_mut(at)?;
+        session.build_live_set(map, &mut map.budget());
+        if session.live_set.is_building() {
+            return None;
+        }
+        session.has_unsent_live_set = false;
+        session.write_chunk(map, last, buffer)
+    }
+
+    /// Gives a session a new live set, which voids the parts already sent of an earlier one.
+    ///
+    /// A peer that waits for a live set may open one session after another, for example because it
+    /// keeps writing. Each inherits the unsent live set of its predecessor; otherwise none might
+    /// ever be finished.
+    fn renew_live_set(&mut self, map: &Map, at: usize) {
+        let peer = self.sessions.get(at).map(|session| session.peer);
+        let mut inherited = None;
+        for session in &mut self.sessions {
+            if Some(session.peer) == peer && session.has_unsent_live_set {
+                let (is_current, basis) = (session.add_deaths(map), session.basis);
+                let live_set = session.take_live_set();
+                match is_current {
+                    true => inherited = Some((basis, live_set)),
+                    false => {
+                        self.was_interrupted |= live_set.is_building();
+                        self.dropped.push(live_set);
+                    }
+                }
+            }
+        }
+        let Some(session) = self.sessions.get_mut(at) else {
+            return;
+        };
+        self.dropped.push(session.take_live_set());
+        (session.basis, session.live_set) = inherited.unwrap_or_else(|| {
+            let basis = DeathEvidence::LiveSet {
+                parts: 0,
+                unrecorded_deaths: map.unrecorded_deaths,
+                died: map.died.count(),
+            };
+            (basis, LiveSetBuilder::new(map))
+        });
+        session.has_unsent_live_set = true;
+        self.live_sets = self.live_sets.wrapping_add(1).max(1);
+        (session.cursor.live_set, session.cursor.segments) = (self.live_sets, 0);
+        self.free_dropped(&mut map.budget());
+    }
+
+    /// Whether a session cannot send before [`Map::work`] or [`work`](Self::work) has done more.
+    #[must_use]
+    pub fn must_wait(&self, map: &Map, (peer, number): (Origin, u32)) -> bool {
+        let session = (self.sessions.iter()).rfind(|session| session.serves(peer, number));
+        session.is_some_and(|session| map.is_busy() || session.live_set.is_building())
+    }
+
+    /// Whether a live set is being built after an earlier attempt was discarded. Merging a delta
+    /// would discard this one too, so a node that merges often would never finish one.
+    #[must_use]
+    pub fn is_rebuilding(&self) -> bool {
+        let is_building = |session: &Session| session.live_set.is_building();
+        self.was_interrupted && self.sessions.iter().any(is_building)
+    }
+
+    /// Whether [`work`](Self::work) has something to do.
+    #[must_use]
+    pub fn has_work(&self) -> bool {
+        let is_building = |session: &Session| session.live_set.is_building();
+        !self.dropped.is_empty() || self.sessions.iter().any(is_building)
+    }
+
+    /// Adds the latest deaths to the unsent live sets. The map records only a limited number of
+    /// deaths, so call this between garbage collection steps.
+    pub fn follow_deaths(&mut self, map: &Map) {
+        for session in &mut self.sessions {
+            if session.has_unsent_live_set {
+                session.add_deaths(map);
+            }
+        }
+    }
+
+    /// Does one bounded step of building live sets, and of freeing obsolete ones.
+    pub fn work(&mut self, map: &Map) {
+        if map.is_busy() {
+            return;
+        }
+        let mut budget = map.budget();
+        self.free_dropped(&mut budget);
+        for session in &mut self.sessions {
+            if !session.live_set.is_building() {
+                continue;
+            }
+            if session.add_deaths(map) {
+                session.build_live_set(map, &mut budget);
+                self.was_interrupted &= session.live_set.is_building();
+            } else {
+                self.was_interrupted = true;
+                // The next chunk starts a new one, if the peer is still requesting.
+                self.dropped.push(session.take_live_set());
+            }
+        }
+    }
+}
+
+impl Session {
+    /// Whether the peer gets a delta.
+    fn has_answer(&self, map: &Map, asked: Ask) -> bool {
+        let has_news = || map.has_updates_for(&self.vector);
+        match asked {
+            Ask::Nothing => false,
+            Ask::News => has_news(),
+            Ask::Delta => map.is_synced || has_news(),
+        }
+    }
+
+    /// Whether `vector` is known to be the peer's.
+    fn is_known(&self) -> bool {
+        self.vector.hash().to_le_bytes() == self.hash
+    }
+
+    /// Whether this is the given session, and it is ready to write chunks.
+    fn serves(&self, peer: Origin, number: u32) -> bool {
+        (self.peer, self.number) == (peer, number) && self.is_known()
+    }
+
+    /// Whether the peer needs a live set and the session has no current one. Appends the latest
+    /// deaths to a current one.
+    fn needs_new_live_set(&mut self, map: &Map) -> bool {
+        debug_assert!(self.is_known(), "the vector is the peer's");
+        if self.basis == (DeathEvidence::Contexts { epoch: map.epoch }) || self.add_deaths(map) {
+            return false;
+        }
+        // A peer that holds part of an earlier live set would mistake it for the whole (M8).
+        let is_needed = self.cursor.live_set > 0 || map.needs_live_set(&self.vector);
+        if !is_needed {
+            self.basis = DeathEvidence::Contexts { epoch: map.epoch };
+        }
+        is_needed
+    }
+
+    /// Appends the deaths since the last call to the live set. Returns `false` if there is no live
+    /// set, or if it must be rebuilt.
+    fn add_deaths(&mut self, map: &Map) -> bool {
+        let DeathEvidence::LiveSet {
+            parts,
+            unrecorded_deaths,
+            died,
+        } = &mut self.basis
+        else {
+            return false;
+        };
+        let is_short = self.live_set.is_building()
+            || self.live_set.parts.len() <= parts.saturating_add(MAX_DEATH_PARTS.max(*parts));
+        let is_current = *unrecorded_deaths == map.unrecorded_deaths && is_short;
+        let Some(dots) = map.died.after(*died).filter(|_| is_current) else {
+            return false;
+        };
+        push_died(&mut self.live_set.parts, dots);
+        *died = map.died.count();
+        true
+    }
+
+    fn take_live_set(&mut self) -> LiveSetBuilder {
+        (self.basis, self.has_unsent_live_set) = (DeathEvidence::Unknown, false);
+        core::mem::take(&mut self.live_set)
+    }
+
+    /// Continues the live set, if it is unfinished.
+    fn build_live_set(&mut self, map: &Map, budget: &mut Budget) {
+        if self.live_set.is_building()
+            && let DeathEvidence::LiveSet { parts, .. } = &mut self.basis
+        {
+            self.live_set.build(map, budget);
+            *parts = self.live_set.parts.len();
+        }
+    }
+
+    /// Seeks to a cursor chosen by the peer. Restarts the live set if the cursor names another.
+    fn seek(&mut self, cursor: Cursor) {
+        let live_set = self.cursor.live_set;
+        self.cursor = cursor;
+        if cursor.live_set != live_set {
+            self.cursor.live_set = live_set;
+            self.cursor.segments = 0;
+        }
+    }
+
+    fn write_chunk(
+        &mut self,
+        map: &Map,
+        last: bool,
+        buffer: &mut [u8],
+    ) -> Option<(usize, ChunkEnd)> {
+        let after = self.cursor;
+        let mut writer = DeltaWriter::new(buffer);
+        let head = |upto, end| ChunkHead {
+            session: self.number,
+            receiver: self.peer,
+            after,
+            upto,
+            as_of: map.apply_order.latest(),
+            prune_stamp: map.pruned_origins.prune_stamp(),
+            end,
+        };
+        if !writer.parts.put(&head(after, ChunkEnd::More)) {
+            return None;
+        }
+        let mut cursor = after;
+        let done = self.write_live_set(&mut cursor, &mut writer)
+            && self.write_changes(map, &mut cursor, &mut writer);
+        let end = match (done, last) {
+            (true, _) if map.is_synced => ChunkEnd::Synced,
+            (true, _) => ChunkEnd::Complete,
+            (false, true) => ChunkEnd::Pause,
+            (false, false) => ChunkEnd::More,
+        };
+        writer.parts.rewrite(&head(cursor, end));
+        let len = writer.parts.len();
+        self.cursor = cursor;
+        Some((len, end))
+    }
+
+    /// Writes the rest of the live set. Returns whether all of it fit.
+    fn write_live_set(&self, cursor: &mut Cursor, writer: &mut DeltaWriter<'_>) -> bool {
+        let told = usize::try_from(cursor.segments).unwrap_or(usize::MAX);
+        for segment in self.live_set.parts.iter_from(told) {
+            if !writer.put_with_overhead(&segment.piece(), overhead::LIVE_SET_PART_OVERHEAD_BYTES) {
+                return false;
+            }
+            cursor.segments = cursor.segments.saturating_add(1);
+        }
+        true
+    }
+
+    /// Writes the rest of the apply order. Returns whether the stream has caught up.
+    ///
+    /// The scan is bounded, so a chunk may be short or empty if the peer knows many entries.
+    fn write_changes(&self, map: &Map, cursor: &mut Cursor, writer: &mut DeltaWriter<'_>) -> bool {
+        let start = self.start(map).max(cursor.position);
+        if start > cursor.position {
+            (cursor.position, cursor.offset) = (start, 0);
+        }
+        let empty = writer.parts.room();
+        let mut budget = map.budget();
+        for (position, applied) in map.apply_order.after(cursor.position) {
+            if !budget.is_left() {
+                return false;
+            }
+            budget.spend(SCAN_COST);
+            if position > cursor.position.saturating_add(1) {
+                // The partially sent write has died or moved to a later position.
+                cursor.offset = 0;
+            }
+            let written = match applied {
+                None => true,
+                Some(Applied::Frontier(log)) => map.logs.at(log).is_none_or(|log| {
+                    log.frontier <= self.vector.frontier(log.origin)
+                        || writer.put_with_overhead(
+                            &DeltaPiece::Frontier(log.to_frontier()),
+                            overhead::LOG_OVERHEAD_BYTES,
+                        )
+                }),
+                Some(Applied::Write(slot)) => {
+                    let held = map.slab.get(slot);
+                    debug_assert!(held.is_some(), "a dropped write leaves a gap");
+                    held.is_none_or(|held| {
+                        let Some(origin) = map.origin_of(held) else {
+                            return true;
+                        };
+                        held.version <= self.vector.frontier(origin)
+                            || write_fragment(origin, held, cursor, empty, writer)
+                    })
+                }
+            };
+            if !written {
+                if cursor.offset > 0 {
+                    cursor.position = position.saturating_sub(1);
+                }
+                return false;
+            }
+            (cursor.position, cursor.offset) = (position, 0);
+        }
+        (cursor.position, cursor.offset) = (map.apply_order.latest(), 0);
+        true
+    }
+
+    /// The position in the apply order before the first entry that the peer does not know.
+    fn start(&self, map: &Map) -> u64 {
+        map.logs
+            .iter()
+            .filter_map(|log| {
+                let known = self.vector.frontier(log.origin);
+                (known < log.frontier).then(|| log.applied_after(known))
+            })
+            .min()
+            .unwrap_or_else(|| map.apply_order.latest())
+    }
+}
+
+/// The minimum size of a fragment, in bytes.
+const MIN_FRAGMENT_BYTES: usize = 64;
+
+/// The maximum encoding overhead of a write's piece, in bytes.
+const MAX_PIECE_HEADER_BYTES: usize = 1 + 16 + 5 + 5 + 3;
+
+/// Encodes a write, or its next fragment if it is too large for any chunk. Returns whether the
+/// write is complete. `empty` is the payload capacity of an empty chunk.
+fn write_fragment(
+    origin: Origin,
+    held: &Held,
+    cursor: &mut Cursor,
+    empty: usize,
+    writer: &mut DeltaWriter<'_>,
+) -> bool {
+    let bytes: &[u8] = &held.bytes;
+    let total = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+    if cursor.offset >= total {
+        // The value was erased between two fragments, so send the shorter write from its start.
+        cursor.offset = 0;
+    }
+    let told = usize::try_from(cursor.offset).unwrap_or(usize::MAX);
+    let rest = bytes.get(told..).unwrap_or_default();
+    let room = writer.parts.room().saturating_sub(MAX_PIECE_HEADER_BYTES);
+    let is_large = bytes.len().saturating_add(MAX_PIECE_HEADER_BYTES) > empty;
+    let part = match rest.get(..room) {
+        Some(part) if rest.len() > room => {
+            if !is_large || room < MIN_FRAGMENT_BYTES {
+                return false;
+            }
+            part
+        }
+        _ => rest,
+    };
+    let piece = DeltaPiece::Write {
+        origin,
+        total,
+        offset: cursor.offset,
+        bytes: part,
+    };
+    let whole = part.len() == bytes.len();
+    let overhead = overhead::of_write(whole.then(|| held.write()).as_ref());
+    if !writer.put_with_overhead(&piece, overhead) {
+        return false;
+    }
+    let written = u32::try_from(part.len()).unwrap_or(u32::MAX);
+    cursor.offset = cursor.offset.saturating_add(written);
+    cursor.offset >= total
+}

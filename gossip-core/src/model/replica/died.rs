@@ -1,0 +1,76 @@
+//! The dots of the writes that died recently.
+//!
+//! A live set is a snapshot, and writes keep dying while it is being sent. The sender lists their
+//! dots after the live set instead of rebuilding it. Otherwise a delta would never complete under
+//! continuous writes.
+//!
+//! # Invariant
+//!
+//! Every write that this replica drops, or that is dead on arrival, is recorded once. Deaths that a
+//! delta conveys in another way are not recorded: see [`Map::unrecorded_deaths`](super::Map).
+
+use alloc::collections::VecDeque;
+
+use crate::base::origin::Origin;
+
+/// The maximum number of recorded dots: one second's worth at 1,000 overwrites per second. A live
+/// set that falls further behind is rebuilt.
+const MAX_RECORDED_DEATHS: usize = 1024;
+
+/// The dots of the most recently dead writes, oldest first.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Died {
+    dots: VecDeque<(Origin, u64)>,
+    /// The number of deaths before the first recorded one.
+    before: u64,
+}
+
+impl Died {
+    pub(super) fn note(&mut self, origin: Origin, version: u64) {
+        if self.dots.len() >= MAX_RECORDED_DEATHS && self.dots.pop_front().is_some() {
+            self.before = self.before.saturating_add(1);
+        }
+        self.dots.push_back((origin, version));
+    }
+
+    /// The total number of deaths.
+    pub(super) fn count(&self) -> u64 {
+        let kept = u64::try_from(self.dots.len()).unwrap_or(u64::MAX);
+        self.before.saturating_add(kept)
+    }
+
+    /// The deaths after the first `count`. `None` if some of them have been evicted.
+    pub(super) fn after(&self, count: u64) -> Option<impl Iterator<Item = (Origin, u64)>> {
+        let known = count.checked_sub(self.before)?;
+        let known = usize::try_from(known).unwrap_or(usize::MAX);
+        Some(self.dots.iter().skip(known).copied())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::hlc::Stamp;
+    use crate::base::identity::{Generation, NodeId};
+    use std::vec::Vec;
+
+    #[test]
+    fn later_deaths_are_returned_unless_evicted() {
+        let origin = Origin {
+            id: NodeId::from_u64(1),
+            generation: Generation::new(Stamp::from_bits(1)),
+        };
+        let mut died = Died::default();
+        let most = u64::try_from(MAX_RECORDED_DEATHS).unwrap();
+        for version in 1..=most + 10 {
+            died.note(origin, version);
+        }
+        assert_eq!(died.count(), most + 10);
+        assert!(died.after(9).is_none());
+        let all = died.after(10).map(Iterator::count);
+        assert_eq!(all, Some(MAX_RECORDED_DEATHS));
+        let last: Vec<_> = died.after(most + 9).into_iter().flatten().collect();
+        assert_eq!(last, [(origin, most + 10)]);
+        assert_eq!(died.after(most + 10).map(Iterator::count), Some(0));
+    }
+}

@@ -1,0 +1,266 @@
+//! Values with a TTL: hiding them when they expire, and erasing them once that is certain.
+//!
+//! Hiding is a local read decision. It follows the wall clock in both directions. Erasing is
+//! irreversible and spreads to peers through deltas, so one wall clock never causes it. A value is
+//! erased when this replica has held it for its whole TTL on the monotonic clock, or when the
+//! caller supplies a time that other clocks confirm. An erased value is a tombstone.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::Map;
+use super::changes::MapChange;
+use super::slab::{Held, WriteSlot};
+use crate::base::hlc::Stamp;
+use crate::base::key_value::Value;
+use crate::base::origin::Origin;
+use crate::base::time::{UnixTime, millis};
+
+/// Position of a value in the index: its expiry in Unix milliseconds, and its slot.
+type Position = (u64, WriteSlot);
+
+/// Uptime in seconds at which a value will have been held for its whole TTL.
+type Deadline = u32;
+
+/// Deadline of a value that no sweep has seen yet. Writes are inserted without a clock reading, and
+/// the reading of the last sweep is too early if the process was paused since.
+const UNSCHEDULED: Deadline = 0;
+
+/// The monotonic clock may run fast by one part in this many without erasing a value early.
+const DRIFT_DIVISOR: u64 = 2000;
+
+/// Index of the held writes that have both a TTL and a value.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Expiries {
+    by_expiry: BTreeMap<Position, Deadline>,
+    by_deadline: BTreeSet<(Deadline, WriteSlot)>,
+    /// Follows the read time in bounded steps. Values before it count as expired.
+    cursor: Position,
+    /// Total size of the values before `cursor`.
+    expired_bytes: usize,
+}
+
+impl Expiries {
+    pub(super) fn insert(&mut self, position: Position, bytes: usize) {
+        self.by_expiry.insert(position, UNSCHEDULED);
+        self.by_deadline.insert((UNSCHEDULED, position.1));
+        self.resize(position, 0, bytes);
+    }
+
+    pub(super) fn remove(&mut self, position: Position, bytes: usize) {
+        let deadline = self.by_expiry.remove(&position);
+        debug_assert!(deadline.is_some(), "every TTL value is indexed");
+        if let Some(deadline) = deadline {
+            self.by_deadline.remove(&(deadline, position.1));
+            self.resize(position, bytes, 0);
+        }
+    }
+
+    /// Records that the encoding of an indexed write has changed its length.
+    pub(super) fn resize(&mut self, position: Position, old: usize, new: usize) {
+        if position < self.cursor {
+            self.expired_bytes = self.expired_bytes.saturating_sub(old).saturating_add(new);
+        }
+    }
+}
+
+impl Map {
+    /// Bytes of the values that have expired but are not erased yet, as of the last sweep.
+    #[must_use]
+    pub const fn expired_bytes(&self) -> usize {
+        self.expiries.expired_bytes
+    }
+
+    /// When the next value expires, if one does.
+    #[must_use]
+    pub fn next_death(&self) -> Option<UnixTime> {
+        let mut later = self.expiries.by_expiry.range(end_of(self.wall)..);
+        later.next().map(|((at, _), _)| UnixTime::from_millis(*at))
+    }
+
+    /// Sets the time by which reads decide expiry, and reports the keys that read differently.
+    ///
+    /// If more values are affected than the change queue holds, it reports [`MapChange::Lagged`].
+    pub fn tick(&mut self, wall: UnixTime) {
+        if self.expiries.by_expiry.is_empty() {
+            // Expired values that are restored from a store then count as such at once.
+            self.expiries.cursor = end_of(wall);
+        }
+        let range = end_of(wall.min(self.wall))..end_of(wall.max(self.wall));
+        let mut crossed = self.expiries.by_expiry.range(range);
+        let keys: BTreeSet<WriteSlot> = crossed
+            .by_ref()
+            .take(self.changes.capacity())
+            .filter_map(|((_, slot), _)| self.first_of(self.slab.get(*slot)?.key()))
+            .collect();
+        if crossed.next().is_some() {
+            self.wall = wall;
+            return self.changes.push(MapChange::Lagged);
+        }
+        let before: Vec<_> = keys.iter().map(|first| self.snapshot(*first)).collect();
+        self.wall = wall;
+        for (first, old) in keys.into_iter().zip(before) {
+            let new = self.snapshot(first);
+            // The later of the two is the write that has expired or reappeared.
+            let cause = [&old, &new].into_iter().flatten().map(|(by, _)| *by).max();
+            let key = self.slab.get(first).map(|held| held.key().to_vec());
+            if let (Some((stamp, origin)), Some(key)) = (cause, key) {
+                let [old, new] = [old, new].map(|read| read.map(|(_, value)| value));
+                self.queue_value_change(&key, old, new, origin, stamp);
+            }
+        }
+    }
+
+    /// The value that `get` returns for a key, with its stamp and origin.
+    fn snapshot(&self, first: WriteSlot) -> Option<((Stamp, Origin), Value)> {
+        let reading = self.latest_of(first)?;
+        let value = Value::new(reading.value).ok()?;
+        Some(((reading.stamp, reading.writer), value))
+    }
+
+    /// Erases the values that this replica has held for their whole TTL. `uptime` is the monotonic
+    /// time since any fixed moment. Returns whether work is left.
+    ///
+    /// Stamps play no part, so a writer whose clock was a year ahead does not leave values that
+    /// live for a year.
+    pub fn sweep(&mut self, uptime: Duration) -> bool {
+        if self.is_busy() {
+            return false;
+        }
+        let is_behind = self.move_cursor();
+        self.pass_deadlines(uptime) || is_behind
+    }
+
+    /// Moves the cursor towards the read time. Returns whether it is still short of it.
+    fn move_cursor(&mut self) -> bool {
+        let target = end_of(self.wall);
+        for _ in 0..self.writes_per_step() {
+            let Expiries {
+                by_expiry, cursor, ..
+            } = &self.expiries;
+            let next = match *cursor < target {
+                true => by_expiry.range(*cursor..target).next(),
+                false => by_expiry.range(target..*cursor).next_back(),
+            };
+            let Some((&(at, slot), _)) = next else {
+                self.expiries.cursor = target;
+                return false;
+            };
+            let bytes = self.slab.get(slot).map_or(0, |held| held.bytes.len());
+            if (at, slot) >= target {
+                self.expiries.resize((at, slot), bytes, 0);
+                self.expiries.cursor = (at, slot);
+                continue;
+            }
+            self.expiries.cursor = (at, slot.saturating_add(1));
+            self.expiries.resize((at, slot), 0, bytes);
+            self.note_if_hiding(slot);
+        }
+        true
+    }
+
+    /// Gives new values their deadline, and erases those whose deadline has passed. Returns
+    /// whether more of them wait.
+    fn pass_deadlines(&mut self, uptime: Duration) -> bool {
+        for _ in 0..self.writes_per_step() {
+            let first = self.expiries.by_deadline.first().copied();
+            let Some((deadline, slot)) = first.filter(|(due, _)| has_passed(*due, uptime)) else {
+                return false;
+            };
+            self.expiries.by_deadline.pop_first();
+            let Some(write) = self.slab.get(slot).map(Held::write) else {
+                debug_assert!(false, "the index lists held writes");
+                continue;
+            };
+            let position = (write.dies_at().unwrap_or(u64::MAX), slot);
+            if deadline == UNSCHEDULED {
+                let deadline = deadline_of(uptime, write.lifetime.unwrap_or(u64::MAX));
+                self.expiries.by_expiry.insert(position, deadline);
+                self.expiries.by_deadline.insert((deadline, slot));
+            } else {
+                self.erase(slot);
+            }
+        }
+        true
+    }
+
+    /// Erases values that had expired at `confirmed`, the earliest first, until the map has at most
+    /// `bytes`. Returns how many it has erased.
+    pub fn erase_expired(&mut self, confirmed: UnixTime, bytes: usize) -> usize {
+        let end = end_of(confirmed.min(self.wall));
+        let max = self.writes_per_step();
+        for erased in 0..max {
+            match self.expiries.by_expiry.range(..end).next() {
+                Some((&(_, slot), _)) if self.bytes() > bytes => self.erase(slot),
+                _ => return erased,
+            }
+        }
+        max
+    }
+
+    /// Turns a TTL value into a tombstone, and reports what that changes.
+    fn erase(&mut self, slot: WriteSlot) {
+        let Some(held) = self.slab.get(slot) else {
+            debug_assert!(false, "the index lists held writes");
+            return;
+        };
+        let (key, origin) = (held.key().to_vec(), self.origin_of(held));
+        let Ok(place) = self.key_index.find(&self.slab, &key) else {
+            debug_assert!(false, "the key of a held write is in the index");
+            return;
+        };
+        let write = held.write();
+        let (stamp, position) = (write.stamp, (write.dies_at().unwrap_or(u64::MAX), slot));
+        let (bytes, erased) = (held.bytes.len(), write.encode_expired());
+        let old = self.first_value(place);
+        self.expiries.remove(position, bytes);
+        self.tombstones.insert(position);
+        self.slab.rewrite(slot, erased);
+        self.note_unstored(slot);
+        self.note_if_hiding(slot);
+        let new = self.first_value(place);
+        if let Some(origin) = origin {
+            self.queue_value_change(&key, old, new, origin, stamp);
+        }
+    }
+
+    /// Checks the index against the slab. O(n log n).
+    #[cfg(test)]
+    pub(super) fn check_expiries(&self) {
+        let Expiries {
+            by_expiry,
+            by_deadline,
+            cursor,
+            expired_bytes,
+        } = &self.expiries;
+        let (mut positions, mut expired) = (BTreeSet::new(), 0);
+        for (slot, held) in self.slab.all_slots() {
+            let write = held.write();
+            if let (Some(at), Some(_)) = (write.dies_at(), write.value) {
+                positions.insert((at, slot));
+                expired += usize::from((at, slot) < *cursor) * held.bytes.len();
+            }
+        }
+        assert!(by_expiry.keys().eq(&positions));
+        assert_eq!(expired, *expired_bytes);
+        let deadlines = by_expiry.iter().map(|((_, slot), due)| (*due, *slot));
+        assert_eq!(*by_deadline, deadlines.collect());
+    }
+}
+
+/// The first position after everything that has expired at `time`.
+const fn end_of(time: UnixTime) -> Position {
+    (time.as_millis().saturating_add(1), 0)
+}
+
+/// The first whole second by which `ttl_ms` will have passed. Never [`UNSCHEDULED`].
+fn deadline_of(uptime: Duration, ttl_ms: u64) -> Deadline {
+    let ttl_ms = ttl_ms.saturating_add(ttl_ms.div_euclid(DRIFT_DIVISOR));
+    let seconds = millis(uptime).saturating_add(ttl_ms).div_euclid(1000);
+    Deadline::try_from(seconds.saturating_add(1)).unwrap_or(Deadline::MAX)
+}
+
+fn has_passed(deadline: Deadline, uptime: Duration) -> bool {
+    u64::from(deadline) <= uptime.as_secs()
+}

@@ -1,0 +1,293 @@
+//! Inserting and removing writes, both local and remote.
+
+use alloc::boxed::Box;
+
+use smallvec::SmallVec;
+
+use super::apply_order::Applied;
+use super::key_index::KeyPlace;
+use super::logs::LogSlot;
+use super::slab::{Held, WriteSlot};
+use super::{CausalContext, Map, Write, write};
+use crate::base::key_value::Key;
+use crate::base::origin::Origin;
+
+/// What a new write does to the held writes of its key.
+#[derive(Default)]
+pub(super) struct Replaced {
+    /// The writes that it replaces.
+    pub(super) slots: SmallVec<[WriteSlot; 2]>,
+    /// The dots of the replaced writes whose contexts are lost with them.
+    pub(super) collected: SmallVec<[(LogSlot, u64); 2]>,
+    /// Whether a write of another origin remains.
+    concurrent: bool,
+    /// Whether any write remains.
+    has_siblings: bool,
+}
+
+impl Map {
+    /// Merges a write that is above its log's frontier.
+    ///
+    /// Does nothing if a held write replaces it. Otherwise stores it, drops the writes that it
+    /// replaces, and raises their GC watermarks if their contexts are lost. Queues events if the
+    /// key's value changes or the write has a concurrent sibling.
+    pub(super) fn insert(&mut self, log: LogSlot, bytes: Box<[u8]>) {
+        let place = self.key_index.find(&self.slab, write::key_of(&bytes));
+        self.insert_at(place, log, bytes, None);
+    }
+
+    /// Like [`insert`](Self::insert), with the result of the key lookup in `place`. Drops the
+    /// equivalent write in the slot `moved`. Returns the slot of the new write.
+    pub(super) fn insert_at(
+        &mut self,
+        place: Result<KeyPlace, KeyPlace>,
+        log: LogSlot,
+        bytes: Box<[u8]>,
+        moved: Option<WriteSlot>,
+    ) -> Option<WriteSlot> {
+        let origin = self.logs.at(log)?.origin;
+        let Ok(write) = postcard::from_bytes::<Write<'_>>(&bytes) else {
+            debug_assert!(false, "a write is decoded before it is inserted");
+            return None;
+        };
+        debug_assert!(write.version > self.frontier(origin), "the write is new");
+        let version = write.version;
+        let mut replaced = Replaced::default();
+        if let Ok(place) = place {
+            let first = self.key_index.first(place);
+            let siblings = self.slab.siblings(first);
+            let Some(found) = self.replaced_by((origin, log), &write, siblings, moved) else {
+                self.died.note(origin, version);
+                return None;
+            };
+            replaced = found;
+            self.count_revived_key(first);
+        }
+        let told = self.changes.is_open().then(|| {
+            let key = Key::new(write.key_text()).ok();
+            let old = place.ok().and_then(|place| self.first_value(place));
+            (key, old, write.stamp)
+        });
+        let slot = self.hold(place, log, bytes)?;
+        self.note_unstored(slot);
+        if let Ok(place) = place {
+            for slot in replaced.slots {
+                self.unlink(place, slot);
+            }
+        }
+        for (log, version) in replaced.collected {
+            self.note_collected(log, version);
+        }
+        if replaced.has_siblings {
+            self.note_if_hiding(slot);
+        }
+        if self.merge.is_some() {
+            // A new write is the first of its key.
+            self.note_if_hiding_next(slot);
+        }
+        self.append_applied(Applied::Write(slot));
+        if let Some((Some(key), old, stamp)) = told {
+            let first = place.map_or(slot, |place| self.key_index.first(place));
+            self.queue_write_events(key, first, old, (origin, stamp), replaced.concurrent);
+        }
+        Some(slot)
+    }
+
+    /// Compares a new write with the `siblings` of its key. `None` if one of them replaces it. The
+    /// write in the slot `moved` counts as replaced.
+    pub(super) fn replaced_by<'a>(
+        &self,
+        (origin, log): (Origin, LogSlot),
+        write: &Write<'_>,
+        siblings: impl Iterator<Item = (WriteSlot, &'a Held)>,
+        moved: Option<WriteSlot>,
+    ) -> Option<Replaced> {
+        let mut replaced = Replaced::default();
+        for (slot, held) in siblings {
+            if Some(slot) == moved {
+                replaced.slots.push(slot);
+                continue;
+            }
+            let Some(other) = self.origin_of(held) else {
+                continue;
+            };
+            let same = held.log == log && held.version == write.version;
+            let held_write = held.write();
+            if same || held_write.replaces(other, origin, write.version) {
+                return None;
+            }
+            if write.replaces(origin, other, held.version) {
+                // The new write may lack the context of the one that it replaces, because it was
+                // too long or because its writer had already collected that write. The context is
+                // then lost, so the replaced write counts as collected here too (M2b).
+                let carries = |(other, upto)| {
+                    write.replaces(origin, other, upto) || self.rejects_origin(other)
+                };
+                if !CausalContext(held_write.context).into_iter().all(carries) {
+                    replaced.collected.push((held.log, held.version));
+                }
+                replaced.slots.push(slot);
+            } else {
+                replaced.concurrent |= held.log != log;
+                replaced.has_siblings = true;
+            }
+        }
+        Some(replaced)
+    }
+
+    /// Adds a write to the slab and all indexes except the apply order. `place` is the result of
+    /// the key lookup.
+    pub(super) fn hold(
+        &mut self,
+        place: Result<KeyPlace, KeyPlace>,
+        log: LogSlot,
+        bytes: Box<[u8]>,
+    ) -> Option<WriteSlot> {
+        let write = postcard::from_bytes::<Write<'_>>(&bytes).ok()?;
+        let (version, dies) = (write.version, write.dies_at());
+        let (has_value, size) = (write.value.is_some(), bytes.len());
+        let slot = self.slab.insert(bytes, log, version)?;
+        match place {
+            Ok(place) => self.key_index.add(&mut self.slab, place, slot),
+            Err(place) => self.key_index.insert(&self.slab, place, slot),
+        }
+        self.logs.hold(log);
+        if let Some(at) = dies {
+            if has_value {
+                self.expiries.insert((at, slot), size);
+            } else {
+                self.tombstones.insert((at, slot));
+            }
+        }
+        Some(slot)
+    }
+
+    /// Appends to the apply order and compacts it incrementally.
+    pub(super) fn append_applied(&mut self, applied: Applied) {
+        self.append_entry(applied);
+        for _ in 0..2 {
+            let Some(oldest) = self.apply_order.compact_front() else {
+                return;
+            };
+            self.append_entry(oldest);
+        }
+    }
+
+    fn append_entry(&mut self, applied: Applied) {
+        let position = self.apply_order.push(applied);
+        match applied {
+            Applied::Write(slot) => {
+                let held = self.slab.get_mut(slot);
+                debug_assert!(held.is_some(), "a dropped write leaves a gap");
+                if let Some(held) = held {
+                    held.position = position;
+                }
+            }
+            Applied::Frontier(log) => {
+                let before = self.logs.set_position(log, position);
+                self.apply_order.vacate(before);
+            }
+        }
+    }
+
+    /// Raises a frontier and records that in the apply order.
+    pub(super) fn raise(&mut self, log: LogSlot, frontier: u64) {
+        if self.logs.raise(log, frontier) {
+            self.append_applied(Applied::Frontier(log));
+        }
+    }
+
+    /// Drops a write of the key at `place`. Returns whether it was the key's last write.
+    pub(super) fn unlink(&mut self, place: KeyPlace, slot: WriteSlot) -> bool {
+        let own = self.logs.slot(self.own);
+        if let Some(held) = self.slab.get(slot)
+            && Some(held.log) == own
+        {
+            self.unpushed.keep(held.version, &held.bytes);
+        }
+        let gone = self.key_index.take(&mut self.slab, place, slot);
+        self.drop_write(slot);
+        gone
+    }
+
+    /// Raises the GC watermark for a collected write. The record of what it replaced is lost, so a
+    /// replica that does not know it needs the live set.
+    pub(super) fn note_collected(&mut self, log: LogSlot, version: u64) {
+        if self.logs.raise_floor(log, version) {
+            // The death itself is recorded when the write is dropped.
+            self.epoch = self.epoch.saturating_add(1);
+        }
+    }
+
+    fn drop_write(&mut self, slot: WriteSlot) {
+        // Neither peers nor the store need to learn of a hidden write: they never saw it, or the
+        // commit that hid it has accounted for it.
+        let was_visible = !self.slab.is_hidden(slot);
+        let Some(held) = self.slab.remove(slot) else {
+            debug_assert!(false, "a write is dropped once");
+            return;
+        };
+        if was_visible && let Some(origin) = self.origin_of(&held) {
+            self.died.note(origin, held.version);
+            self.note_gone(origin, held.version);
+        }
+        self.apply_order.vacate(held.position);
+        self.logs.release(held.log);
+        self.hiders.remove(&slot);
+        let write = held.write();
+        match (write.dies_at(), write.value) {
+            (Some(at), Some(_)) => self.expiries.remove((at, slot), held.bytes.len()),
+            (Some(at), None) => {
+                let was_listed = self.tombstones.remove(&(at, slot));
+                debug_assert!(was_listed, "every tombstone is listed");
+            }
+            (None, _) => {}
+        }
+    }
+
+    /// Replaces the encoding of a held write by one with a shorter context.
+    pub(super) fn rewrite(&mut self, slot: WriteSlot, bytes: Box<[u8]>) {
+        if let Some(held) = self.slab.get(slot)
+            && let write = held.write()
+            && let (Some(at), Some(_)) = (write.dies_at(), write.value)
+        {
+            self.expiries
+                .resize((at, slot), held.bytes.len(), bytes.len());
+        }
+        self.slab.rewrite(slot, bytes);
+        self.note_unstored(slot);
+    }
+
+    /// Drops the write in a slot and raises the GC watermark, because its context is lost.
+    pub(super) fn drop_collected(&mut self, slot: WriteSlot) {
+        if let Some(held) = self.slab.get(slot) {
+            let (log, version) = (held.log, held.version);
+            self.discard(slot);
+            self.note_collected(log, version);
+        }
+    }
+
+    /// Drops the write in a slot and queues the resulting change event.
+    pub(super) fn discard(&mut self, slot: WriteSlot) {
+        let Some(key) = self.slab.get(slot).map(|held| held.key().to_vec()) else {
+            return;
+        };
+        let Ok(place) = self.key_index.find(&self.slab, &key) else {
+            debug_assert!(false, "the key of a held write is in the index");
+            return;
+        };
+        let told = self.changes.is_open().then(|| self.first_value(place));
+        let author = self
+            .slab
+            .get(slot)
+            .and_then(|held| Some((self.origin_of(held)?, held.write().stamp)));
+        let gone = self.unlink(place, slot);
+        if !gone {
+            self.note_if_hiding(self.key_index.first(place));
+        }
+        if let (Some(old), Some((origin, stamp))) = (told, author) {
+            let new = if gone { None } else { self.first_value(place) };
+            self.queue_value_change(&key, old, new, origin, stamp);
+        }
+    }
+}

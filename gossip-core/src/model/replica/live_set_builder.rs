@@ -1,0 +1,107 @@
+//! The sender's live set, built in [steps](super::work) while the map keeps changing.
+//!
+//! The builder fixes the frontiers first, then scans the slab, then encodes what it found. A write
+//! keeps its slot, so the scan finds every write that is live throughout. One that dies meanwhile
+//! may or may not be listed; the session reports its death in either case.
+
+use alloc::collections::{BTreeMap, VecDeque};
+
+use super::Map;
+use super::budget::{Budget, LOOKUP_COST};
+use super::live_set::{LivePartKind, LiveSetPart, SegmentWriter};
+use super::paged::Paged;
+use super::slab::WriteSlot;
+use crate::base::origin::Origin;
+
+/// A live set under construction: one or more segments per log, ordered by origin, followed by the
+/// pruned origins.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LiveSetBuilder {
+    /// The finished parts.
+    pub(super) parts: Paged<LiveSetPart>,
+    /// The slots that are yet to be scanned.
+    unscanned: core::ops::Range<WriteSlot>,
+    /// The versions that are yet to be encoded, as bitmaps by origin and `version / 64`.
+    versions: BTreeMap<(Origin, u64), u64>,
+    /// The logs that are yet to be encoded.
+    logs: VecDeque<SegmentWriter>,
+    /// The pruned origins that are yet to be added.
+    pruned: VecDeque<(Origin, u64)>,
+}
+
+impl LiveSetBuilder {
+    /// Starts the live set of a map that is not busy. O(logs).
+    pub(super) fn new(map: &Map) -> Self {
+        let logs = map.logs.iter();
+        Self {
+            parts: Paged::new(),
+            unscanned: 0..map.slab.end(),
+            versions: BTreeMap::new(),
+            logs: logs
+                .map(|log| SegmentWriter::new(log.origin, log.frontier, LivePartKind::Live))
+                .collect(),
+            pruned: map.pruned_origins.iter().collect(),
+        }
+    }
+
+    /// Whether parts are missing.
+    pub(super) fn is_building(&self) -> bool {
+        !self.logs.is_empty() || !self.pruned.is_empty()
+    }
+
+    /// Continues the live set.
+    pub(super) fn build(&mut self, map: &Map, budget: &mut Budget) {
+        while budget.is_left() && self.is_building() {
+            budget.spend(LOOKUP_COST);
+            match self.unscanned.next() {
+                Some(slot) => self.scan(map, slot),
+                None => self.encode_next(budget),
+            }
+        }
+        if self.logs.is_empty() {
+            self.logs = VecDeque::new();
+        }
+    }
+
+    fn scan(&mut self, map: &Map, slot: WriteSlot) {
+        let Some(held) = map.slab.get(slot) else {
+            return;
+        };
+        let Some(origin) = map.origin_of(held) else {
+            return;
+        };
+        // A log that began after the live set has no segments.
+        let log = self
+            .logs
+            .binary_search_by_key(&origin, SegmentWriter::origin);
+        if log.is_ok() {
+            let word = self.versions.entry((origin, held.version.div_euclid(64)));
+            *word.or_default() |= 1 << (held.version % 64);
+        }
+    }
+
+    /// Encodes the next bitmap, ends a log, or adds a pruned origin.
+    fn encode_next(&mut self, budget: &mut Budget) {
+        let Some(log) = self.logs.front_mut() else {
+            if let Some((origin, upto)) = self.pruned.pop_front() {
+                self.parts.push(LiveSetPart::pruned(origin, upto));
+            }
+            return;
+        };
+        let next = self.versions.first_entry();
+        if let Some(entry) = next.filter(|entry| entry.key().0 == log.origin()) {
+            let ((_, word), bits) = entry.remove_entry();
+            for bit in (0..64_u64).filter(|bit| bits >> bit & 1 == 1) {
+                budget.spend(1);
+                log.push(&mut self.parts, word.saturating_mul(64).saturating_add(bit));
+            }
+        } else if let Some(log) = self.logs.pop_front() {
+            log.finish(&mut self.parts);
+        }
+    }
+
+    /// Frees the parts that grow with the map. Returns whether it has finished.
+    pub(super) fn free(&mut self, budget: &mut Budget) -> bool {
+        budget.free(|| self.versions.pop_first()) && budget.free(|| self.parts.pop())
+    }
+}

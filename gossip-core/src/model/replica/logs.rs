@@ -1,0 +1,468 @@
+//! Per-origin log metadata. Together, the frontiers form the replica's version vector.
+//!
+//! Invariants:
+//! - A log's GC watermark (`floor`) is not above its frontier.
+//! - The hash is the sum of the contributions of all frontiers.
+//! - The index lists every log once, ordered by origin. The exception is an *unlisted* log, which
+//!   is not part of the version vector and only names the origin of hidden writes.
+//! - An empty log (`empty_since`) holds no write.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
+
+use crate::base::growth::make_room;
+use crate::base::identity::{Generation, NodeId};
+use crate::base::origin::Origin;
+use crate::base::time::UnixTime;
+use crate::model::member_log::table_hash::HashKey;
+
+/// A replica's frontier and GC watermark for one origin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Frontier {
+    /// The origin.
+    pub origin: Origin,
+    /// The max version. All versions up to it are known, and those that are not held are dead.
+    pub frontier: u64,
+    /// The GC watermark: tombstones up to this version may have been collected.
+    pub floor: u64,
+}
+
+/// The metadata of one origin's log. The writes themselves are indexed by key.
+#[derive(Clone, Debug)]
+pub(super) struct OriginLog {
+    pub(super) origin: Origin,
+    pub(super) frontier: u64,
+    pub(super) floor: u64,
+    /// The number of held writes, including tombstones.
+    pub(super) held: u32,
+    /// Whether the index lists it.
+    is_listed: bool,
+    /// The position in the apply order at which the frontier last rose, or 0.
+    pub(super) position: u64,
+    /// When the log became empty, that is, closed and without writes.
+    pub(super) empty_since: Option<UnixTime>,
+    /// Pairs (frontier, position): versions above the frontier were applied after the position.
+    marks: SmallVec<[(u64, u64); 1]>,
+}
+
+/// The maximum number of marks per log. Older marks are spaced further apart.
+const MAX_LOG_MARKS: usize = 32;
+
+impl OriginLog {
+    fn new(origin: Origin) -> Self {
+        Self {
+            origin,
+            frontier: 0,
+            floor: 0,
+            held: 0,
+            is_listed: false,
+            position: 0,
+            empty_since: None,
+            marks: SmallVec::new(),
+        }
+    }
+
+    /// The log's wire form.
+    pub(super) const fn to_frontier(&self) -> Frontier {
+        Frontier {
+            origin: self.origin,
+            frontier: self.frontier,
+            floor: self.floor,
+        }
+    }
+
+    /// A position in the apply order that precedes every write above `version`.
+    pub(super) fn applied_after(&self, version: u64) -> u64 {
+        let above = self.marks.partition_point(|(upto, _)| *upto <= version);
+        let mark = above.checked_sub(1).and_then(|at| self.marks.get(at));
+        mark.map_or(0, |(_, position)| *position)
+    }
+
+    /// Adds a mark before the frontier rises. `position` is the latest in the apply order.
+    fn mark(&mut self, position: u64) {
+        debug_assert!(
+            self.marks
+                .last()
+                .is_none_or(|(frontier, at)| *frontier < self.frontier && *at <= position),
+            "a frontier has risen since the last mark"
+        );
+        if self.marks.len() >= MAX_LOG_MARKS {
+            // Keep every second mark of the older half.
+            let mut n = 0_usize;
+            self.marks.retain(|_| {
+                n = n.saturating_add(1);
+                n > MAX_LOG_MARKS.div_euclid(2) || n % 2 == 1
+            });
+        }
+        self.marks.push((self.frontier, position));
+    }
+}
+
+/// A log's index in `Logs`, which is stable while the log exists.
+pub(super) type LogSlot = u32;
+
+/// All logs.
+#[derive(Clone, Debug)]
+pub(super) struct Logs {
+    logs: Vec<OriginLog>,
+    /// Slots whose logs have been removed.
+    free: Vec<LogSlot>,
+    /// The slots of all listed logs, ordered by origin.
+    index: Vec<LogSlot>,
+    hash_key: HashKey,
+    hash: u128,
+    /// The number of empty logs.
+    empty: usize,
+    /// The logs that have changed since the last store batch. `None` without a store.
+    touched: Option<BTreeSet<Origin>>,
+}
+
+impl Logs {
+    pub(super) const fn new(hash_key: HashKey) -> Self {
+        Self {
+            logs: Vec::new(),
+            free: Vec::new(),
+            index: Vec::new(),
+            hash_key,
+            hash: 0,
+            empty: 0,
+            touched: None,
+        }
+    }
+
+    /// Starts tracking changed logs.
+    pub(super) fn note_touched(&mut self) {
+        self.touched = Some(BTreeSet::new());
+    }
+
+    /// Takes the logs that were created, changed or removed since the last call.
+    pub(super) fn take_touched(&mut self) -> BTreeSet<Origin> {
+        self.touched
+            .as_mut()
+            .map(core::mem::take)
+            .unwrap_or_default()
+    }
+
+    fn touch(&mut self, origin: Origin) {
+        // Compiled out without the feature.
+        if cfg!(feature = "store")
+            && let Some(touched) = &mut self.touched
+        {
+            touched.insert(origin);
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.index.len()
+    }
+
+    /// The number of closed logs without writes.
+    pub(super) const fn empty(&self) -> usize {
+        self.empty
+    }
+
+    /// The hash of the version vector.
+    pub(super) const fn hash(&self) -> u128 {
+        self.hash
+    }
+
+    /// The contribution of one frontier to the hash.
+    pub(super) fn contribution(&self, origin: Origin, frontier: u64) -> u128 {
+        self.hash_key
+            .contribution(origin.id, origin.generation, frontier)
+    }
+
+    pub(super) fn slot(&self, origin: Origin) -> Option<LogSlot> {
+        let at = self.find(origin).ok()?;
+        self.index.get(at).copied()
+    }
+
+    /// Binary-searches the index for an origin.
+    fn find(&self, origin: Origin) -> Result<usize, usize> {
+        let of = |slot: LogSlot| self.at(slot).map(|log| log.origin);
+        self.index
+            .binary_search_by(|slot| of(*slot).cmp(&Some(origin)))
+    }
+
+    pub(super) fn get(&self, origin: Origin) -> Option<&OriginLog> {
+        self.at(self.slot(origin)?)
+    }
+
+    /// The log in a slot. Slots come from [`slot`](Self::slot) and [`ensure`](Self::ensure).
+    pub(super) fn at(&self, slot: LogSlot) -> Option<&OriginLog> {
+        let log = self.logs.get(usize::try_from(slot).ok()?);
+        debug_assert!(log.is_some(), "a slot is made with its log");
+        log
+    }
+
+    fn at_mut(&mut self, slot: LogSlot) -> Option<&mut OriginLog> {
+        let log = self.logs.get_mut(usize::try_from(slot).ok()?);
+        debug_assert!(log.is_some(), "a slot is made with its log");
+        log
+    }
+
+    /// The frontier of an origin, or 0 if it has no log.
+    pub(super) fn frontier(&self, origin: Origin) -> u64 {
+        self.get(origin).map_or(0, |log| log.frontier)
+    }
+
+    /// The slot of an origin's log, which is created if necessary. `None` if there are too many.
+    pub(super) fn ensure(&mut self, origin: Origin) -> Option<LogSlot> {
+        if let Some(slot) = self.slot(origin) {
+            return Some(slot);
+        }
+        let slot = self.allocate(origin)?;
+        self.list(slot);
+        Some(slot)
+    }
+
+    /// Creates an unlisted log. The caller must [release](Self::release) it once, whether or not it
+    /// has [listed](Self::list) it. `None` if there are too many logs.
+    pub(super) fn reserve(&mut self, origin: Origin) -> Option<LogSlot> {
+        let slot = self.allocate(origin)?;
+        self.hold(slot);
+        Some(slot)
+    }
+
+    fn allocate(&mut self, origin: Origin) -> Option<LogSlot> {
+        let log = OriginLog::new(origin);
+        let slot = match self.free.pop() {
+            Some(slot) => {
+                *self.at_mut(slot)? = log;
+                slot
+            }
+            None => {
+                let slot = LogSlot::try_from(self.logs.len()).ok()?;
+                make_room(&mut self.logs, 1);
+                self.logs.push(log);
+                slot
+            }
+        };
+        Some(slot)
+    }
+
+    /// Adds an unlisted log to the version vector.
+    pub(super) fn list(&mut self, slot: LogSlot) {
+        let Some(log) = self.at_mut(slot) else { return };
+        log.is_listed = true;
+        let origin = log.origin;
+        let Err(place) = self.find(origin) else {
+            debug_assert!(false, "an origin has one listed log");
+            return;
+        };
+        make_room(&mut self.index, 1);
+        self.index.insert(place, slot);
+        self.touch(origin);
+    }
+
+    /// Records that a log's next writes are applied after `position`. Call this before applying
+    /// them and before raising the frontier.
+    pub(super) fn mark(&mut self, slot: LogSlot, position: u64) {
+        if let Some(log) = self.at_mut(slot) {
+            log.mark(position);
+        }
+    }
+
+    /// Raises a frontier. Returns whether it rose.
+    pub(super) fn raise(&mut self, slot: LogSlot, frontier: u64) -> bool {
+        let Some(log) = self.at(slot) else {
+            return false;
+        };
+        if frontier <= log.frontier {
+            return false;
+        }
+        let (origin, before) = (log.origin, log.frontier);
+        self.hash = self
+            .hash
+            .wrapping_sub(self.contribution(origin, before))
+            .wrapping_add(self.contribution(origin, frontier));
+        if let Some(log) = self.at_mut(slot) {
+            log.frontier = frontier;
+        }
+        self.touch(origin);
+        true
+    }
+
+    /// Raises a GC watermark. Returns whether it rose. While writes are being applied, the
+    /// watermark may exceed the frontier, which rises after them.
+    pub(super) fn raise_floor(&mut self, slot: LogSlot, floor: u64) -> bool {
+        let Some(log) = self.at_mut(slot) else {
+            return false;
+        };
+        let (origin, rises) = (log.origin, floor > log.floor);
+        log.floor = log.floor.max(floor);
+        if rises {
+            self.touch(origin);
+        }
+        rises
+    }
+
+    /// Records the position in the apply order at which a log's frontier has just risen. Returns
+    /// the previous position, or 0.
+    pub(super) fn set_position(&mut self, slot: LogSlot, position: u64) -> u64 {
+        self.at_mut(slot).map_or(0, |log| {
+            debug_assert!(log.position < position, "positions only rise");
+            core::mem::replace(&mut log.position, position)
+        })
+    }
+
+    /// Counts one more held write, so the log is no longer empty.
+    pub(super) fn hold(&mut self, slot: LogSlot) {
+        let Some(log) = self.at_mut(slot) else {
+            return;
+        };
+        log.held = log.held.saturating_add(1);
+        let origin = log.origin;
+        if log.empty_since.take().is_some() {
+            debug_assert!(self.empty > 0, "every empty log is counted");
+            self.empty = self.empty.saturating_sub(1);
+            self.touch(origin);
+        }
+    }
+
+    /// Counts one held write less. An unlisted log is freed with its last write.
+    pub(super) fn release(&mut self, slot: LogSlot) {
+        if let Some(log) = self.at_mut(slot) {
+            debug_assert!(log.held > 0, "every held write is counted");
+            log.held = log.held.saturating_sub(1);
+            if log.held == 0 && !log.is_listed {
+                self.free.push(slot);
+            }
+        }
+    }
+
+    /// Marks a log that has lost its writer as empty, if it holds no writes.
+    pub(super) fn close(&mut self, origin: Origin, wall: UnixTime) {
+        let Some(slot) = self.slot(origin) else {
+            return;
+        };
+        if let Some(log) = self.at_mut(slot)
+            && log.held == 0
+            && log.empty_since.is_none()
+        {
+            log.empty_since = Some(wall);
+            self.empty = self.empty.saturating_add(1);
+            self.touch(origin);
+        }
+    }
+
+    /// Removes a log that holds no visible write.
+    pub(super) fn remove(&mut self, origin: Origin) -> Option<OriginLog> {
+        let slot = self.index.remove(self.find(origin).ok()?);
+        self.at_mut(slot)?.is_listed = false;
+        let log = self.at(slot)?.clone();
+        if log.empty_since.is_some() {
+            debug_assert!(self.empty > 0, "every empty log is counted");
+            self.empty = self.empty.saturating_sub(1);
+        }
+        self.hash = self
+            .hash
+            .wrapping_sub(self.contribution(origin, log.frontier));
+        if log.held == 0 {
+            self.free.push(slot);
+        }
+        self.touch(origin);
+        Some(log)
+    }
+
+    /// All listed logs, ordered by origin.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &OriginLog> {
+        self.index.iter().filter_map(|slot| self.at(*slot))
+    }
+
+    /// The logs after an origin, in order.
+    pub(super) fn after(&self, origin: Option<Origin>) -> impl Iterator<Item = &OriginLog> {
+        let start = origin.map_or(0, |origin| match self.find(origin) {
+            Ok(at) => at.saturating_add(1),
+            Err(at) => at,
+        });
+        let after = self.index.get(start..).unwrap_or_default();
+        after.iter().filter_map(|slot| self.at(*slot))
+    }
+
+    /// Checks the invariants of this module. O(n).
+    #[cfg(test)]
+    pub(super) fn check(&self) {
+        let sum = |sum: u128, log: &OriginLog| {
+            sum.wrapping_add(self.contribution(log.origin, log.frontier))
+        };
+        assert_eq!(self.iter().fold(0, sum), self.hash);
+        assert!(self.iter().is_sorted_by(|a, b| a.origin < b.origin));
+        let unlisted = self
+            .logs
+            .iter()
+            .filter(|log| !log.is_listed && log.held > 0);
+        let used = self.index.len() + unlisted.count();
+        assert_eq!(used + self.free.len(), self.logs.len());
+        let is_empty = |log: &&OriginLog| log.empty_since.is_some();
+        assert_eq!(self.iter().filter(is_empty).count(), self.empty);
+        assert!(self.iter().filter(is_empty).all(|log| log.held == 0));
+        for log in self.iter() {
+            assert!(log.floor <= log.frontier, "{log:?}");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::hlc::Stamp;
+
+    fn origin(id: u64) -> Origin {
+        Origin {
+            id: NodeId::from_u64(id),
+            generation: Generation::new(Stamp::from_bits(id)),
+        }
+    }
+
+    #[test]
+    fn a_removed_log_leaves_no_trace_in_the_hash_and_its_slot_is_used_again() {
+        let mut logs = Logs::new(HashKey::of("test"));
+        let first = logs.ensure(origin(1)).unwrap();
+        logs.raise(first, 7);
+        let hash = logs.hash();
+        let second = logs.ensure(origin(2)).unwrap();
+        assert!(logs.raise(second, 3) && !logs.raise(second, 2));
+        logs.close(origin(2), UnixTime::from_millis(9));
+        assert_eq!((logs.len(), logs.empty()), (2, 1));
+        logs.check();
+        assert_eq!(logs.remove(origin(2)).unwrap().frontier, 3);
+        assert_eq!((logs.hash(), logs.empty()), (hash, 0));
+        assert_eq!(logs.ensure(origin(3)), Some(second));
+        assert_eq!(logs.frontier(origin(3)), 0);
+        logs.check();
+    }
+
+    #[test]
+    fn a_log_that_holds_a_write_again_is_not_empty() {
+        let mut logs = Logs::new(HashKey::of("test"));
+        let slot = logs.ensure(origin(1)).unwrap();
+        logs.close(origin(1), UnixTime::from_millis(9));
+        logs.hold(slot);
+        assert_eq!(logs.empty(), 0);
+        logs.close(origin(1), UnixTime::from_millis(10));
+        assert_eq!(logs.empty(), 0, "it holds a write");
+        logs.release(slot);
+        logs.check();
+    }
+
+    #[test]
+    fn marks_precede_every_later_version() {
+        let mut logs = Logs::new(HashKey::of("test"));
+        let slot = logs.ensure(origin(1)).unwrap();
+        for version in 1..=1000 {
+            logs.mark(slot, version * 10);
+            logs.raise(slot, version);
+        }
+        let log = logs.get(origin(1)).unwrap();
+        assert!(log.marks.len() <= MAX_LOG_MARKS);
+        for known in 0..1000 {
+            // Version `known + 1` was applied after position `(known + 1) * 10`.
+            assert!(log.applied_after(known) <= (known + 1) * 10);
+        }
+        assert_eq!(log.applied_after(999), 10_000);
+    }
+}

@@ -1,0 +1,176 @@
+//! The end of a log's lifecycle: closed, empty, pruned and finally forgotten.
+//!
+//! [`pruned_origins`](super::pruned_origins) explains why this needs prune markers.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::budget::{Budget, LOOKUP_COST, write_cost};
+use super::pruned_origins::exceeds_with_slack;
+use super::write::{CausalContext, Write};
+use super::{DotList, Map};
+use crate::base::hlc::Stamp;
+use crate::base::origin::Origin;
+use crate::base::time::{UnixTime, millis};
+
+/// The number of removed logs that triggers a pass to trim their dots from all contexts.
+const PRUNED_LOGS_PER_TRIM: usize = 64;
+
+/// Retention limits for empty logs and pruned origins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PruneLimits {
+    /// How long an empty log stays in the version vector.
+    pub after: Duration,
+    /// The maximum number of empty logs.
+    pub empty_logs: usize,
+    /// The maximum number of pruned origins.
+    pub pruned_origins: usize,
+    /// The current time, which the prune stamp never reaches.
+    pub now: Stamp,
+}
+
+impl Map {
+    /// Reports that an origin no longer writes. If its log holds no writes, it becomes an empty
+    /// log.
+    pub fn close(&mut self, origin: Origin) {
+        if origin != self.own && !self.is_busy() {
+            self.logs.close(origin, self.wall);
+        }
+    }
+
+    /// Prunes the empty logs that are due and the oldest of those beyond the limit, unless the own
+    /// log is outdated. Forgets the oldest pruned origins beyond their limit. Returns the number of
+    /// logs pruned.
+    pub fn prune(&mut self, limits: PruneLimits) -> usize {
+        if self.is_busy() {
+            return 0;
+        }
+        let pruned = if self.is_outdated() {
+            0
+        } else {
+            self.prune_empty_logs(limits)
+        };
+        if self.pruned_origins.limit(limits.pruned_origins, limits.now) {
+            self.begin_epoch();
+        }
+        self.trim_contexts(&mut self.budget());
+        pruned
+    }
+
+    fn prune_empty_logs(&mut self, limits: PruneLimits) -> usize {
+        let due = self.wall.as_millis().checked_sub(millis(limits.after));
+        let (empty, max) = (self.logs.empty(), limits.empty_logs);
+        let beyond = if self.has_more_empty_logs_than(max) {
+            empty.saturating_sub(max)
+        } else {
+            0
+        };
+        let mut logs: Vec<(Origin, UnixTime)> = self
+            .logs
+            .iter()
+            .filter_map(|log| Some((log.origin, log.empty_since?)))
+            .collect();
+        debug_assert_eq!(logs.len(), empty, "every empty log is counted");
+        logs.sort_unstable_by_key(|(origin, _)| (origin.generation, origin.id));
+        let is_due = |since: UnixTime| due.is_some_and(|due| since.as_millis() <= due);
+        let pruned: Vec<Origin> = logs
+            .iter()
+            .enumerate()
+            .filter(|(n, (_, since))| *n < beyond || is_due(*since))
+            .map(|(_, (origin, _))| *origin)
+            .collect();
+        let count = pruned.len();
+        if count > 0 {
+            for origin in pruned {
+                self.prune_log(origin);
+            }
+            self.write_prune_marker();
+        }
+        count
+    }
+
+    /// Whether the empty logs exceed `max` by enough to prune some.
+    pub(crate) const fn has_more_empty_logs_than(&self, max: usize) -> bool {
+        exceeds_with_slack(self.logs.empty(), max)
+    }
+
+    /// Whether the pruned origins exceed `max` by enough to forget some.
+    #[must_use]
+    pub fn has_more_pruned_origins_than(&self, max: usize) -> bool {
+        self.pruned_origins.has_more_than(max)
+    }
+
+    /// Turns a log without writes into a pruned origin.
+    pub(super) fn prune_log(&mut self, origin: Origin) {
+        self.pruned_origins.insert(origin, self.frontier(origin));
+        self.remove_log(origin);
+    }
+
+    /// Writes a prune marker: an empty version of the own log, which raises its GC watermark. A
+    /// replica that lacks the marker is sent the live set, so one that has it has dropped every
+    /// unlisted write.
+    pub(super) fn write_prune_marker(&mut self) {
+        let version = self.known(self.own).saturating_add(1);
+        let Some(log) = self.open(self.own) else {
+            debug_assert!(false, "there is room for the own log");
+            return;
+        };
+        self.raise(log, version);
+        self.note_collected(log, version);
+        // A pushed batch that spans the marker would deliver it without the live set.
+        self.drop_unpushed();
+        self.owes_marker = false;
+    }
+
+    /// Removes a log whose writes have all been dropped.
+    pub(super) fn remove_log(&mut self, origin: Origin) {
+        let Some(log) = self.logs.remove(origin) else {
+            debug_assert!(false, "a log is removed once");
+            return;
+        };
+        if origin == self.own {
+            // A merge frees these writes later, when they no longer count as the own log's.
+            self.drop_unpushed();
+        }
+        self.apply_order.vacate(log.position);
+        self.begin_epoch();
+        self.pruned_since_trim = self.pruned_since_trim.saturating_add(1);
+        if self.pruned_since_trim >= PRUNED_LOGS_PER_TRIM {
+            self.pruned_since_trim = 0;
+            self.trim_from = Some(0);
+        }
+    }
+
+    /// Continues removing the dots of rejected origins from all contexts.
+    pub(super) fn trim_contexts(&mut self, budget: &mut Budget) {
+        while budget.is_left()
+            && let Some(slot) = self.trim_from
+        {
+            budget.spend(LOOKUP_COST);
+            self.trim_from = slot.checked_add(1).filter(|next| *next < self.slab.end());
+            let Some(held) = self.slab.get(slot) else {
+                continue;
+            };
+            let write = held.write();
+            let context = CausalContext(write.context);
+            if !context
+                .into_iter()
+                .any(|(origin, _)| self.rejects_origin(origin))
+            {
+                continue;
+            }
+            let dots: DotList = context
+                .into_iter()
+                .filter(|(origin, _)| !self.rejects_origin(*origin))
+                .collect();
+            let context = CausalContext::encode(&dots);
+            let bytes = Write {
+                context: &context,
+                ..write
+            }
+            .encode();
+            budget.spend(write_cost(bytes.len()));
+            self.rewrite(slot, bytes);
+        }
+    }
+}

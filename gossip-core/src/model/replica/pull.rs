@@ -1,0 +1,122 @@
+//! Delta requests, in which a replica advertises its version vector.
+//!
+//! The header holds the hash of all frontiers. The items that follow list either the frontiers that
+//! the peer cannot guess, or all of them. A full version vector may span several requests.
+
+use serde::{Deserialize, Serialize};
+
+use super::Map;
+use super::chunk::Cursor;
+use super::delta_codec::EncodedItems;
+use crate::base::identity::Generation;
+use crate::base::origin::Origin;
+use crate::base::{codec, fixed};
+
+/// The header of a request. [`VectorItem`]s follow it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pull {
+    /// The stream to resume, or 0 for a new one.
+    pub session: u32,
+    /// Where the stream continues.
+    pub cursor: Cursor,
+    /// The hash of the sender's version vector.
+    pub hash: [u8; 16],
+    /// The sender's prune stamp.
+    #[serde(with = "fixed")]
+    pub prune_stamp: Generation,
+    /// What the sender asks for.
+    pub ask: Ask,
+}
+
+/// What a request asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ask {
+    /// Nothing: the sender only advertises its frontiers, so that the peer can send a request.
+    Nothing,
+    /// The writes that the sender lacks.
+    News,
+    /// The writes that the sender lacks, as a delta. The sender is not synced, so a synced peer
+    /// responds even if the delta is empty.
+    Delta,
+}
+
+/// A part of a version vector on the wire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VectorItem {
+    /// The sender's frontier for an origin, or 0 if it does not know the origin.
+    Frontier(Origin, u64),
+    /// The request lists all of the sender's origins in this range, which excludes the first bound
+    /// and includes the second. `None` is unbounded.
+    Complete(Option<Origin>, Option<Origin>),
+}
+
+impl VectorItem {
+    /// Whether this item is the frontier of `origin`.
+    #[must_use]
+    pub fn is_about(&self, origin: Origin) -> bool {
+        matches!(self, Self::Frontier(other, _) if *other == origin)
+    }
+}
+
+/// The maximum size of a [`VectorItem::Frontier`]: its tag, an origin and a varint. A
+/// [`VectorItem::Complete`] is at most twice as large.
+const MAX_FRONTIER_ITEM_BYTES: usize = 1 + 16 + 10;
+
+/// Decodes a request's header and items. `None` unless all of `bytes` is valid.
+#[must_use]
+pub fn read_pull(bytes: &[u8]) -> Option<(Pull, EncodedItems<'_, VectorItem>)> {
+    let (pull, rest) = codec::take(bytes)?;
+    Some((pull, EncodedItems::read(rest, |_| true)?))
+}
+
+/// Encodes a request with as many of `items` as fit. Returns its length and the number of items
+/// written. `None` if not even the header fits.
+#[must_use]
+pub fn write_pull(pull: &Pull, items: &[VectorItem], buffer: &mut [u8]) -> Option<(usize, usize)> {
+    let mut writer = codec::Writer::new(buffer);
+    if !writer.put(pull) {
+        return None;
+    }
+    let written = items.iter().take_while(|item| writer.put(item)).count();
+    Some((writer.len(), written))
+}
+
+impl Map {
+    /// The header of a request for a new delta. Without `ask`, the request only advertises.
+    #[must_use]
+    pub fn pull(&self, ask: bool) -> Pull {
+        let pull = self.summary().to_pull(ask);
+        let ask = if ask && !self.is_synced {
+            Ask::Delta
+        } else {
+            pull.ask
+        };
+        Pull { ask, ..pull }
+    }
+
+    /// Encodes a request with as many of the frontiers after `after` as fit. Returns its length
+    /// and, if frontiers remain, the `after` of the next request. `None` if not even one fits.
+    #[must_use]
+    pub fn write_vector(
+        &self,
+        pull: &Pull,
+        after: Option<Origin>,
+        buffer: &mut [u8],
+    ) -> Option<(usize, Option<Origin>)> {
+        let mut writer = codec::Writer::new(buffer);
+        if !writer.put(pull) {
+            return None;
+        }
+        let fitting = writer
+            .room()
+            .saturating_sub(2 * MAX_FRONTIER_ITEM_BYTES)
+            .div_euclid(MAX_FRONTIER_ITEM_BYTES)
+            .max(1);
+        let mut rest = self.origins_after(after).skip(fitting.saturating_sub(1));
+        let upto = rest.next().filter(|_| rest.next().is_some());
+        let mut frontiers = self.frontiers_after(after).take(fitting);
+        let is_written = writer.put(&VectorItem::Complete(after, upto))
+            && frontiers.all(|item| writer.put(&item));
+        is_written.then(|| (writer.len(), upto))
+    }
+}

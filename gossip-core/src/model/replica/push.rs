@@ -1,0 +1,294 @@
+//! Pushed write batches.
+//!
+//! A batch (`Run`) covers the versions `(after, upto]` of one origin and contains all of them, even
+//! dead ones. A replica may therefore apply its writes one by one, advancing its frontier, if
+//! - its frontier is at least `after`, and
+//! - each write's context is covered by the replica's frontiers or by the batch itself.
+//!
+//! The replica stops at the first write whose context is not covered. It does not defer the whole
+//! batch, because two batches may each contain a write that depends on the other batch.
+//!
+//! The remainder is *early*, and is buffered among the [recent batches](super::recent_runs).
+
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use postcard::take_from_bytes;
+use serde::{Deserialize, Serialize};
+
+use super::slab::WriteSlot;
+use super::write::{CausalContext, Write};
+use super::{Map, overhead};
+use crate::base::codec;
+use crate::base::memory_budget::MemoryBudget;
+use crate::base::origin::Origin;
+
+/// A batch of consecutive writes from one origin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Run<'a> {
+    /// The origin of the writes.
+    pub origin: Origin,
+    /// The version before the first write.
+    pub after: u64,
+    /// The version of the last write.
+    pub upto: u64,
+    /// The length-prefixed writes, in version order.
+    #[serde(serialize_with = "codec::bytes")]
+    pub writes: &'a [u8],
+}
+
+impl<'a> Run<'a> {
+    /// Iterates over the encoded writes. Stops early at malformed bytes.
+    pub fn writes(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let mut rest = self.writes;
+        core::iter::from_fn(move || {
+            if rest.is_empty() {
+                return None;
+            }
+            let (write, after): (&[u8], _) = take_from_bytes(rest).ok()?;
+            rest = after;
+            Some(write)
+        })
+    }
+
+    /// The memory overhead of applying the batch, in bytes.
+    #[must_use]
+    pub fn overhead(&self) -> usize {
+        self.writes()
+            .map(|bytes| overhead::of_write(Write::decode(bytes).as_ref()))
+            .fold(overhead::LOG_OVERHEAD_BYTES, usize::saturating_add)
+    }
+
+    /// Whether the batch consists of valid writes with ascending versions in `(after, upto]`, ends
+    /// at `upto`, and has no trailing bytes.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        let mut last = self.after;
+        let mut read = 0_usize;
+        for bytes in self.writes() {
+            let Some(write) = Write::decode(bytes) else {
+                return false;
+            };
+            if write.version <= last || write.version > self.upto {
+                return false;
+            }
+            last = write.version;
+            let prefix = if bytes.len() < 128 { 1 } else { 2 };
+            read = read.saturating_add(bytes.len()).saturating_add(prefix);
+        }
+        read == self.writes.len() && last == self.upto && self.after < self.upto
+    }
+}
+
+/// The result of applying a pushed batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pushed {
+    /// The batch was applied.
+    Applied,
+    /// The replica already knew it.
+    Known,
+    /// All or part of it is early: the replica lacks this version, which precedes the batch or is
+    /// in the next write's context.
+    Early(Origin, u64),
+    /// Its origin may have been pruned and forgotten.
+    Refused,
+    /// It has this replica's origin, but another process wrote it. The own log must be reopened.
+    Own,
+}
+
+/// Local writes that have not been pushed yet, with consecutive versions.
+///
+/// A write is pushed even if it has died since. A batch that omitted it could be applied only
+/// together with its replacement, which may come from another origin.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Unpushed {
+    writes: VecDeque<(u64, UnpushedWrite)>,
+    /// The number of writes left to anti-entropy.
+    skipped: u64,
+}
+
+/// Where an unpushed write is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum UnpushedWrite {
+    Held(WriteSlot),
+    /// The encoding of a write that has died.
+    Dead(Box<[u8]>),
+}
+
+/// The maximum number of unpushed writes. On overflow, all of them are left to anti-entropy.
+const MAX_UNPUSHED_WRITES: usize = 4096;
+
+impl Unpushed {
+    /// Queues the next version.
+    pub(super) fn add(&mut self, version: u64, slot: WriteSlot) {
+        debug_assert!(
+            (self.writes.back()).is_none_or(|(last, _)| last.checked_add(1) == Some(version)),
+            "versions are consecutive"
+        );
+        if self.writes.len() >= MAX_UNPUSHED_WRITES {
+            self.skip();
+        }
+        self.writes.push_back((version, UnpushedWrite::Held(slot)));
+    }
+
+    /// Leaves all queued writes to anti-entropy.
+    fn skip(&mut self) {
+        let skipped = u64::try_from(self.writes.len()).unwrap_or(u64::MAX);
+        self.skipped = self.skipped.saturating_add(skipped);
+        self.writes.clear();
+    }
+
+    /// Copies a write that is about to be dropped, if it is queued.
+    pub(super) fn keep(&mut self, version: u64, bytes: &[u8]) {
+        let first = self.writes.front().map_or(u64::MAX, |(first, _)| *first);
+        let index = version.checked_sub(first);
+        let index = index.and_then(|index| usize::try_from(index).ok());
+        if let Some((_, write)) = index.and_then(|index| self.writes.get_mut(index)) {
+            debug_assert!(matches!(write, UnpushedWrite::Held(_)), "a write dies once");
+            *write = UnpushedWrite::Dead(bytes.into());
+        }
+    }
+}
+
+impl Map {
+    /// Whether there are local writes to push.
+    #[must_use]
+    pub fn has_unpushed(&self) -> bool {
+        !self.unpushed.writes.is_empty()
+    }
+
+    /// The number of local writes that were not pushed, because the queue overflowed or a write was
+    /// larger than a datagram.
+    #[must_use]
+    pub const fn skipped_pushes(&self) -> u64 {
+        self.unpushed.skipped
+    }
+
+    /// Clears the push queue. Peers get those writes through anti-entropy.
+    pub fn drop_unpushed(&mut self) {
+        self.unpushed.writes.clear();
+    }
+
+    /// Encodes the next batch into `buffer`: at most `usual` bytes of writes, or a single write of
+    /// at most `most` bytes. `None` if the queue is empty, or if the next write is too large, in
+    /// which case the queue is left to anti-entropy.
+    pub fn poll_push<'b>(
+        &mut self,
+        usual: usize,
+        most: usize,
+        buffer: &'b mut Vec<u8>,
+    ) -> Option<Run<'b>> {
+        buffer.clear();
+        let first = self.unpushed.writes.front()?.0;
+        let after = first.saturating_sub(1);
+        let mut upto = after;
+        let mut len = 0;
+        let mut overhead_bytes = overhead::LOG_OVERHEAD_BYTES;
+        for (version, write) in &self.unpushed.writes {
+            let bytes: &[u8] = match write {
+                UnpushedWrite::Dead(bytes) => bytes,
+                UnpushedWrite::Held(slot) => match self.slab.get(*slot) {
+                    Some(held) => &held.bytes,
+                    None => break,
+                },
+            };
+            debug_assert_eq!(
+                Write::decode(bytes).map(|write| write.version),
+                Some(*version)
+            );
+            codec::append(buffer, &bytes);
+            overhead_bytes =
+                overhead_bytes.saturating_add(overhead::of_write(Write::decode(bytes).as_ref()));
+            let limit = if len == 0 { most } else { usual };
+            if buffer.len() > limit || overhead_bytes > MemoryBudget::of(buffer.len()).left() {
+                break;
+            }
+            (upto, len) = (*version, buffer.len());
+        }
+        if upto == after {
+            self.unpushed.skip();
+            return None;
+        }
+        self.unpushed.writes.drain(
+            ..self
+                .unpushed
+                .writes
+                .partition_point(|(version, _)| *version <= upto),
+        );
+        buffer.truncate(len);
+        Some(Run {
+            origin: self.own,
+            after,
+            upto,
+            writes: buffer,
+        })
+    }
+
+    /// Applies a valid batch up to the first write with an unknown dependency.
+    pub fn apply_push(&mut self, run: &Run<'_>) -> Pushed {
+        let known = self.known(run.origin);
+        if run.upto <= known {
+            return Pushed::Known;
+        }
+        if self.is_busy() {
+            // Remote frontiers must not advance during a merge. Waiting for its own last version
+            // keeps the batch buffered without triggering a repair request.
+            return Pushed::Early(run.origin, run.upto);
+        }
+        if self.rejects_origin(run.origin) {
+            return Pushed::Refused;
+        }
+        if run.origin == self.own {
+            return Pushed::Own;
+        }
+        if run.after > known {
+            return Pushed::Early(run.origin, run.after);
+        }
+        let mut writes = run
+            .writes()
+            .filter_map(|bytes| Some((Write::decode(bytes)?, bytes)))
+            .skip_while(|(write, _)| write.version <= known)
+            .peekable();
+        let first = writes.peek();
+        if let Some((origin, version)) =
+            first.and_then(|(write, _)| self.lacks_context_of(run.origin, write))
+        {
+            return Pushed::Early(origin, version);
+        }
+        let Some(log) = self.open(run.origin) else {
+            return Pushed::Refused;
+        };
+        let (mut applied, mut pushed) = (known, Pushed::Applied);
+        for (write, bytes) in writes {
+            if let Some((origin, version)) = self.lacks_context_of(run.origin, &write) {
+                pushed = Pushed::Early(origin, version);
+                break;
+            }
+            self.merged = self.merged.saturating_add(1);
+            self.insert(log, bytes.into());
+            applied = write.version;
+        }
+        debug_assert!(pushed != Pushed::Applied || applied == run.upto);
+        self.raise(log, applied);
+        pushed
+    }
+
+    /// Whether the version vector contains every origin in the batch's contexts.
+    pub(super) fn has_logs_in_contexts(&self, run: &Run<'_>) -> bool {
+        run.writes().filter_map(Write::decode).all(|write| {
+            let mut dots = CausalContext(write.context).into_iter();
+            dots.all(|(origin, _)| self.logs.slot(origin).is_some())
+        })
+    }
+
+    /// Returns an unknown version in a write's context, if any. Earlier versions of the write's own
+    /// origin arrive in the same batch and do not count.
+    fn lacks_context_of(&self, origin: Origin, write: &Write<'_>) -> Option<(Origin, u64)> {
+        let comes_along = |(other, version)| other == origin && version < write.version;
+        CausalContext(write.context).into_iter().find(|dot| {
+            let (other, version) = *dot;
+            self.known(other) < version && !self.rejects_origin(other) && !comes_along(*dot)
+        })
+    }
+}

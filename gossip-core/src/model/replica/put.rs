@@ -1,0 +1,270 @@
+//! Local writes: their contexts and sizes.
+
+use core::cmp::Reverse;
+
+use smallvec::SmallVec;
+
+use super::key_index::KeyPlace;
+use super::slab::WriteSlot;
+use super::{CausalContext, DotList, Map, Replaces, Write};
+use crate::base::hlc::Stamp;
+use crate::base::key_value::{Key, Policy};
+use crate::base::origin::Origin;
+
+/// The maximum size of a write, excluding its key, value and context.
+const MAX_WRITE_HEADER_BYTES: usize = 48;
+
+/// The maximum size of a dot in a context: an origin and a varint.
+const MAX_DOT_BYTES: usize = 26;
+
+/// A context that would have more dots than this lists only the directly replaced writes. Each dot
+/// costs 20 bytes per datagram; omitting dots costs a live set if a peer needs a delta.
+pub(super) const MAX_CONTEXT_DOTS: usize = 2;
+
+/// The maximum number of last-write-wins siblings that a write replaces. Later writes replace the
+/// rest.
+const MAX_REPLACED_SIBLINGS: usize = 32;
+
+/// The content of a local write.
+#[derive(Clone, Copy, Debug)]
+pub struct Put<'a> {
+    /// The value, or `None` to delete.
+    pub value: Option<&'a [u8]>,
+    /// How concurrent writes of the key are resolved.
+    pub policy: Policy,
+    /// The TTL in milliseconds, measured from the stamp.
+    pub lifetime: Option<u64>,
+}
+
+impl<'a> Put<'a> {
+    /// A value without a TTL.
+    #[must_use]
+    pub const fn value(value: &'a [u8], policy: Policy) -> Self {
+        Self {
+            value: Some(value),
+            policy,
+            lifetime: None,
+        }
+    }
+
+    /// A tombstone.
+    #[must_use]
+    pub const fn delete(policy: Policy) -> Self {
+        Self {
+            value: None,
+            policy,
+            lifetime: None,
+        }
+    }
+}
+
+/// How a write that replaces live values changes the size of the map.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Overwrite {
+    /// Encoded size of the write.
+    pub(crate) added: usize,
+    /// Encoded size of the writes that it replaces.
+    pub(crate) freed: usize,
+    /// The part of `freed` that their values take.
+    pub(crate) freed_value_bytes: usize,
+}
+
+/// Adds a dot to a version vector.
+fn note(dots: &mut DotList, (origin, version): (Origin, u64)) {
+    match dots.iter_mut().find(|(other, _)| *other == origin) {
+        Some((_, upto)) => *upto = version.max(*upto),
+        None => dots.push((origin, version)),
+    }
+}
+
+impl Map {
+    /// Writes a key and returns the new version. The write replaces all known siblings, except
+    /// last-write-wins losers beyond the newest 32.
+    pub fn put(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
+        let key = key.as_str().as_bytes();
+        self.move_retiring_key(key);
+        let place = self.key_index.find(&self.slab, key);
+        let dots = match place {
+            Ok(place) => self.context_to_replace(self.key_index.first(place), stamp),
+            Err(_) => DotList::new(),
+        };
+        self.append(stamp, (key, place), put, Replaces::Own, &dots, None)
+    }
+
+    /// Like [`put`](Self::put), but replaces only this replica's own writes of the key.
+    pub fn put_beside(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
+        let key = key.as_str().as_bytes();
+        self.move_retiring_key(key);
+        let place = self.key_index.find(&self.slab, key);
+        let dots = match place {
+            Ok(place) => self.context_beside(self.key_index.first(place)),
+            Err(_) => DotList::new(),
+        };
+        self.append(stamp, (key, place), put, Replaces::Own, &dots, None)
+    }
+
+    /// The context of [`put_beside`](Self::put_beside): what the last own write replaced.
+    fn context_beside(&self, first: WriteSlot) -> DotList {
+        self.context_of(first, Replaces::Own, |origin, _| origin == self.own)
+    }
+
+    /// What [`put`](Self::put) would add and free. `None` if it would replace no live value.
+    pub(crate) fn overwrite(&self, stamp: Stamp, key: &Key, put: Put<'_>) -> Option<Overwrite> {
+        let first = self.first_of(key.as_str().as_bytes())?;
+        self.measure(stamp, first, put, &self.context_to_replace(first, stamp))
+    }
+
+    /// Like [`overwrite`](Self::overwrite), for [`put_beside`](Self::put_beside).
+    pub(crate) fn overwrite_beside(
+        &self,
+        stamp: Stamp,
+        key: &Key,
+        put: Put<'_>,
+    ) -> Option<Overwrite> {
+        let first = self.first_of(key.as_str().as_bytes())?;
+        self.measure(stamp, first, put, &self.context_beside(first))
+    }
+
+    fn measure(
+        &self,
+        stamp: Stamp,
+        first: WriteSlot,
+        put: Put<'_>,
+        dots: &DotList,
+    ) -> Option<Overwrite> {
+        let write = Write {
+            key: self.slab.get(first)?.key(),
+            stamp,
+            version: self.known(self.own).saturating_add(1),
+            policy: put.policy,
+            replaces: Replaces::Own,
+            lifetime: put.lifetime,
+            value: put.value,
+            context: &CausalContext::encode(dots),
+        };
+        let (mut freed, mut freed_value_bytes) = (0_usize, 0_usize);
+        for (_, held) in self.slab.siblings(first) {
+            let old = held.write();
+            if !self.is_dead(&old) && write.replaces(self.own, self.origin_of(held)?, old.version) {
+                freed = freed.saturating_add(held.bytes.len());
+                freed_value_bytes = freed_value_bytes.saturating_add(old.value?.len());
+            }
+        }
+        (freed > 0).then(|| Overwrite {
+            added: write.encode().len(),
+            freed,
+            freed_value_bytes,
+        })
+    }
+
+    /// Returns the number of readable siblings of a key, and an upper bound on the size of a write
+    /// of `value` at `stamp`.
+    #[must_use]
+    pub fn weigh(&self, stamp: Stamp, key: &Key, value: Option<&[u8]>) -> (usize, usize) {
+        let key = key.as_str().as_bytes();
+        let (siblings, context) = match self.first_of(key) {
+            Some(first) => {
+                let dots = self.context_to_replace(first, stamp);
+                (self.read(first).len(), dots.len())
+            }
+            None => (0, 0),
+        };
+        let size = context
+            .saturating_mul(MAX_DOT_BYTES)
+            .saturating_add(key.len())
+            .saturating_add(value.map_or(0, <[u8]>::len))
+            .saturating_add(MAX_WRITE_HEADER_BYTES);
+        (siblings, size)
+    }
+
+    /// The context of a write that replaces the known writes of a key.
+    ///
+    /// Many concurrent writers leave many siblings. Under last-write-wins only the newest is read,
+    /// so the oldest can safely be left to later writes. Kept siblings must all be replaced,
+    /// because they would be read alongside the new write. So must siblings with future stamps,
+    /// which would win over `stamp`.
+    fn context_to_replace(&self, first: WriteSlot, stamp: Stamp) -> DotList {
+        let is_hidden = |write: &Write<'_>| write.policy == Policy::LastWriteWins;
+        let mut stamps: SmallVec<[Stamp; 4]> = self
+            .writes_of(first)
+            .filter(|(_, write)| is_hidden(write))
+            .map(|(_, write)| write.stamp)
+            .collect();
+        stamps.sort_unstable_by_key(|stamp| Reverse(*stamp));
+        let earliest = stamps.get(MAX_REPLACED_SIBLINGS).copied();
+        self.context_of(first, Replaces::Own, |_, write| {
+            !is_hidden(write) || Some(write.stamp) > earliest || write.stamp >= stamp
+        })
+    }
+
+    /// The context of a write that replaces the `chosen` writes of a key: their dots, plus their
+    /// contexts if the total stays within `max_context`.
+    pub(super) fn context_of(
+        &self,
+        first: WriteSlot,
+        replaces: Replaces,
+        chosen: impl Fn(Origin, &Write<'_>) -> bool,
+    ) -> DotList {
+        let is_named = |origin: Origin| {
+            let is_implied = origin == self.own && replaces == Replaces::Own;
+            !is_implied && !self.rejects_origin(origin)
+        };
+        let mut direct = DotList::new();
+        let mut whole = DotList::new();
+        for (origin, write) in self
+            .writes_of(first)
+            .filter(|(origin, write)| chosen(*origin, write))
+        {
+            let dot = (origin, write.version);
+            if is_named(origin) {
+                note(&mut direct, dot);
+                note(&mut whole, dot);
+            }
+            let context = CausalContext(write.context).into_iter();
+            for dot in context.filter(|(origin, _)| is_named(*origin)) {
+                note(&mut whole, dot);
+            }
+        }
+        if whole.len() > self.max_context {
+            direct
+        } else {
+            whole
+        }
+    }
+
+    /// Appends a write to the own log. `place` is the result of the key lookup. Drops the
+    /// equivalent write in the slot `moved`.
+    pub(super) fn append(
+        &mut self,
+        stamp: Stamp,
+        (key, place): (&[u8], Result<KeyPlace, KeyPlace>),
+        put: Put<'_>,
+        replaces: Replaces,
+        dots: &DotList,
+        moved: Option<WriteSlot>,
+    ) -> u64 {
+        let version = self.known(self.own).saturating_add(1);
+        let context = CausalContext::encode(dots);
+        let write = Write {
+            key,
+            stamp,
+            version,
+            policy: put.policy,
+            replaces,
+            lifetime: put.lifetime,
+            value: put.value,
+            context: &context,
+        };
+        let Some(log) = self.open(self.own) else {
+            debug_assert!(false, "there is room for the own log");
+            return version;
+        };
+        let slot = self.insert_at(place, log, write.encode(), moved);
+        self.raise(log, version);
+        debug_assert!(slot.is_some(), "nothing replaces the latest write");
+        if let Some(slot) = slot {
+            self.unpushed.add(version, slot);
+        }
+        version
+    }
+}

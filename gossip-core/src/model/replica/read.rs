@@ -1,0 +1,209 @@
+//! Reads by key and by prefix, and the choice among siblings.
+
+use core::cmp::Reverse;
+
+use smallvec::SmallVec;
+
+use super::key_index::KeyPlace;
+use super::slab::WriteSlot;
+use super::{Map, Write};
+use crate::base::hlc::Stamp;
+use crate::base::key_value::{Policy, Value};
+use crate::base::origin::Origin;
+
+/// A value with its metadata.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Reading<'a> {
+    /// The value.
+    pub value: &'a [u8],
+    /// The origin that wrote it.
+    pub writer: Origin,
+    /// The time of the write, by the writer's clock.
+    pub stamp: Stamp,
+    /// How concurrent writes of the key are resolved.
+    pub policy: Policy,
+}
+
+impl Reading<'_> {
+    /// One incarnation's running total, if this value is part of a counter.
+    pub(super) fn counted(&self) -> Option<i64> {
+        let text = core::str::from_utf8(self.value).ok();
+        let number = text.and_then(|text| text.parse().ok());
+        number.filter(|_| self.policy == Policy::Merge)
+    }
+}
+
+impl Map {
+    /// The value of a key, or the newest one if there are several.
+    #[must_use]
+    pub fn get(&self, key: &[u8]) -> Option<Reading<'_>> {
+        self.latest_of(self.first_of(key)?)
+    }
+
+    /// The first write of a key, if any is held.
+    pub(super) fn first_of(&self, key: &[u8]) -> Option<WriteSlot> {
+        let place = self.key_index.find(&self.slab, key).ok()?;
+        let first = self.key_index.first(place);
+        self.slab.siblings(first).next().map(|_| first)
+    }
+
+    /// Whether a key has no value, but its tombstone or expired write is still held.
+    #[must_use]
+    pub fn is_deleted(&self, key: &[u8]) -> bool {
+        let first = self.first_of(key);
+        first.is_some_and(|first| self.latest_of(first).is_none())
+    }
+
+    /// The policy of a key's newest held value, even if that value is hidden or expired.
+    pub(crate) fn held_policy(&self, key: &[u8]) -> Option<Policy> {
+        let writes = self.writes_of(self.first_of(key)?);
+        let values = writes.filter(|(_, write)| write.value.is_some());
+        let (_, latest) = values.max_by_key(|(origin, write)| (write.stamp, *origin))?;
+        Some(latest.policy)
+    }
+
+    /// The first result of [`read`](Self::read). O(siblings), without allocating.
+    pub(super) fn latest_of(&self, first: WriteSlot) -> Option<Reading<'_>> {
+        let at = |(origin, write): &(Origin, Write<'_>)| (write.stamp, *origin);
+        let mut kept: Option<(Origin, Write<'_>)> = None;
+        let mut last: Option<(Origin, Write<'_>)> = None;
+        for sibling in self.writes_of(first) {
+            let latest = match sibling.1.policy {
+                Policy::KeepSiblings | Policy::Merge if self.is_dead(&sibling.1) => continue,
+                Policy::KeepSiblings | Policy::Merge => &mut kept,
+                Policy::LastWriteWins => &mut last,
+            };
+            if latest.as_ref().is_none_or(|held| at(held) < at(&sibling)) {
+                *latest = Some(sibling);
+            }
+        }
+        let last = last.filter(|(_, write)| !self.is_dead(write));
+        let latest = [kept, last].into_iter().flatten().max_by_key(at);
+        latest.and_then(|(origin, write)| self.reading(origin, &write))
+    }
+
+    /// All readable values of a key, newest first.
+    #[must_use]
+    pub fn siblings(&self, key: &[u8]) -> SmallVec<[Reading<'_>; 2]> {
+        let first = self.first_of(key);
+        first.map(|first| self.read(first)).unwrap_or_default()
+    }
+
+    /// The value of a counter: the saturating sum of all incarnations' totals. `None` if the key
+    /// holds anything other than a counter.
+    #[must_use]
+    pub fn count(&self, key: &[u8]) -> Option<i64> {
+        let siblings = self.siblings(key);
+        let mut parts = siblings.iter().map(Reading::counted);
+        let sum = parts.try_fold(0_i128, |sum, part| Some(sum.saturating_add(part?.into())))?;
+        let (least, greatest) = (i128::from(i64::MIN), i128::from(i64::MAX));
+        i64::try_from(sum.clamp(least, greatest)).ok()
+    }
+
+    /// This incarnation's running total for a counter.
+    #[must_use]
+    pub fn counted_here(&self, key: &[u8]) -> i64 {
+        let siblings = self.siblings(key);
+        let own = siblings
+            .iter()
+            .filter(|reading| self.is_own(reading.writer));
+        own.filter_map(Reading::counted)
+            .fold(0, i64::saturating_add)
+    }
+
+    /// The keys that start with `prefix`, in order, with their values.
+    pub fn prefix<'a>(
+        &'a self,
+        prefix: &'a [u8],
+    ) -> impl Iterator<Item = (&'a str, Reading<'a>)> + 'a {
+        self.prefix_after(prefix, &[])
+    }
+
+    /// Like [`Map::prefix`], starting at the first key greater than `after`.
+    pub fn prefix_after<'a>(
+        &'a self,
+        prefix: &'a [u8],
+        after: &'a [u8],
+    ) -> impl Iterator<Item = (&'a str, Reading<'a>)> + 'a {
+        let keys = self.scan_after(prefix, after);
+        keys.filter_map(|(key, reading)| Some((key, reading?)))
+    }
+
+    /// Like [`Map::prefix_after`], but also yields held keys that have no value.
+    pub fn scan_after<'a>(
+        &'a self,
+        prefix: &'a [u8],
+        after: &'a [u8],
+    ) -> impl Iterator<Item = (&'a str, Option<Reading<'a>>)> + 'a {
+        let (Ok(start) | Err(start)) = self.key_index.find(&self.slab, prefix.max(after));
+        self.key_index
+            .from(start)
+            .map_while(move |first| {
+                let key = self.slab.get(first)?.key();
+                key.starts_with(prefix).then_some((key, first))
+            })
+            .filter(move |(key, _)| *key != after)
+            .filter_map(|(key, first)| {
+                let key = core::str::from_utf8(key).ok()?;
+                Some((key, self.latest_of(first)))
+            })
+    }
+
+    /// The readable values in the list that starts at `first`, newest first.
+    pub(super) fn read(&self, first: WriteSlot) -> SmallVec<[Reading<'_>; 2]> {
+        let mut readings: SmallVec<[Reading<'_>; 2]> = SmallVec::new();
+        let mut last: Option<((Stamp, Origin), Write<'_>)> = None;
+        for (origin, write) in self.writes_of(first) {
+            match write.policy {
+                Policy::KeepSiblings | Policy::Merge => {
+                    readings.extend(self.reading(origin, &write))
+                }
+                Policy::LastWriteWins => {
+                    let at = (write.stamp, origin);
+                    if last.as_ref().is_none_or(|(latest, _)| *latest < at) {
+                        last = Some((at, write));
+                    }
+                }
+            }
+        }
+        if let Some(((_, origin), write)) = last {
+            readings.extend(self.reading(origin, &write));
+        }
+        if readings.len() > 1 {
+            readings.sort_unstable_by_key(|reading| Reverse((reading.stamp, reading.writer)));
+        }
+        readings
+    }
+
+    pub(super) fn reading<'a>(&self, writer: Origin, write: &Write<'a>) -> Option<Reading<'a>> {
+        if self.is_dead(write) {
+            return None;
+        }
+        Some(Reading {
+            value: write.value?,
+            writer,
+            stamp: write.stamp,
+            policy: write.policy,
+        })
+    }
+
+    /// Whether a write is a tombstone or has expired.
+    pub(super) fn is_dead(&self, write: &Write<'_>) -> bool {
+        write
+            .dies_at()
+            .is_some_and(|at| write.value.is_none() || at <= self.wall.as_millis())
+    }
+
+    /// The writes of one key from `first` on, each with its origin.
+    pub(super) fn writes_of(&self, first: WriteSlot) -> impl Iterator<Item = (Origin, Write<'_>)> {
+        self.slab
+            .siblings(first)
+            .filter_map(|(_, held)| Some((self.origin_of(held)?, held.write())))
+    }
+
+    /// The value that `get` returns for the key at `place`.
+    pub(super) fn first_value(&self, place: KeyPlace) -> Option<Value> {
+        Value::new(self.latest_of(self.key_index.first(place))?.value).ok()
+    }
+}

@@ -1,0 +1,347 @@
+//! Storage for all writes that a replica holds.
+//!
+//! A write keeps its slot while it is held. The writes of one key form a linked list, whose head is
+//! in the key index. The free slots form another list.
+//!
+//! While a [delta is merged](super::delta_apply), the slab holds two versions of the map. *Hidden*
+//! writes are not part of the current version, and *doomed* writes are not part of the next. Only
+//! [`Slab::get`], [`Slab::linked`] and [`Slab::next_siblings`] return hidden writes.
+
+use alloc::boxed::Box;
+
+use super::logs::LogSlot;
+use super::marks::{Marks, Totals};
+use super::paged::Paged;
+use super::write::{Replaces, Write, key_of};
+use crate::base::hlc::Stamp;
+use crate::base::key_value::Policy;
+
+/// A write's index in the slab, which is stable while the write is held.
+pub(super) type WriteSlot = u32;
+
+/// No slot: the end of a list.
+pub(super) const NONE: WriteSlot = WriteSlot::MAX;
+
+/// The exclusive upper bound on slots. The apply order uses the top bit as a tag.
+const MAX: WriteSlot = 1 << 31;
+
+/// A write that is held.
+#[derive(Clone, Debug)]
+pub(super) struct Held {
+    /// The write in wire format. Empty in a free slot.
+    pub(super) bytes: Box<[u8]>,
+    pub(super) version: u64,
+    /// Its position in the apply order.
+    pub(super) position: u64,
+    pub(super) log: LogSlot,
+    /// The next write of the same key. In a free slot, the next free slot.
+    pub(super) next: WriteSlot,
+}
+
+impl Held {
+    /// Decodes the write, which was validated before it was stored.
+    pub(super) fn write(&self) -> Write<'_> {
+        let write = postcard::from_bytes(&self.bytes);
+        debug_assert!(write.is_ok(), "a held write was decoded before");
+        write.unwrap_or(Write {
+            key: &[],
+            stamp: Stamp::ZERO,
+            version: 0,
+            policy: Policy::LastWriteWins,
+            replaces: Replaces::Own,
+            lifetime: None,
+            value: None,
+            context: &[],
+        })
+    }
+
+    pub(super) fn key(&self) -> &[u8] {
+        key_of(&self.bytes)
+    }
+
+    fn size(&self) -> Totals {
+        let bytes = self.bytes.len();
+        let is_dead = self.write().value.is_none();
+        Totals {
+            writes: 1,
+            bytes,
+            dead: if is_dead { bytes } else { 0 },
+        }
+    }
+}
+
+/// All writes that are held.
+#[derive(Clone, Debug)]
+pub(super) struct Slab {
+    held: Paged<Held>,
+    free: WriteSlot,
+    /// Includes the hidden writes.
+    totals: Totals,
+    hidden: Marks,
+    doomed: Marks,
+}
+
+impl Slab {
+    pub(super) fn new() -> Self {
+        Self {
+            held: Paged::new(),
+            free: NONE,
+            totals: Totals::default(),
+            hidden: Marks::default(),
+            doomed: Marks::default(),
+        }
+    }
+
+    const fn visible(&self) -> Totals {
+        self.totals.minus(self.hidden.totals())
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.visible().writes
+    }
+
+    /// The total size of the visible writes.
+    pub(super) const fn bytes(&self) -> usize {
+        self.visible().bytes
+    }
+
+    /// The total size of the visible writes without a value.
+    pub(super) const fn dead_bytes(&self) -> usize {
+        self.visible().dead
+    }
+
+    /// Bytes of the writes with a value that will be visible after [`commit`](Self::commit).
+    pub(super) const fn next_value_bytes(&self) -> usize {
+        let next = self.totals.minus(self.doomed.totals());
+        next.bytes.saturating_sub(next.dead)
+    }
+
+    /// The number of slots, used or free. It never decreases.
+    pub(super) fn end(&self) -> WriteSlot {
+        WriteSlot::try_from(self.held.len()).unwrap_or(MAX)
+    }
+
+    /// The write in a slot, unless it is hidden.
+    pub(super) fn get_visible(&self, slot: WriteSlot) -> Option<&Held> {
+        self.get(slot).filter(|_| !self.is_hidden(slot))
+    }
+
+    pub(super) fn get(&self, slot: WriteSlot) -> Option<&Held> {
+        self.held
+            .get(usize::try_from(slot).ok()?)
+            .filter(|held| !held.bytes.is_empty())
+    }
+
+    pub(super) fn get_mut(&mut self, slot: WriteSlot) -> Option<&mut Held> {
+        self.held
+            .get_mut(usize::try_from(slot).ok()?)
+            .filter(|held| !held.bytes.is_empty())
+    }
+
+    /// Every visible write.
+    pub(super) fn slots(&self) -> impl Iterator<Item = (WriteSlot, &Held)> {
+        (0..self.end()).filter_map(|slot| Some((slot, self.get_visible(slot)?)))
+    }
+
+    /// Stores a write, without a position in the apply order yet. `None` if the slab is full.
+    pub(super) fn insert(
+        &mut self,
+        bytes: Box<[u8]>,
+        log: LogSlot,
+        version: u64,
+    ) -> Option<WriteSlot> {
+        debug_assert!(!bytes.is_empty(), "a slot without bytes is free");
+        let held = Held {
+            bytes,
+            version,
+            position: 0,
+            log,
+            next: NONE,
+        };
+        let size = held.size();
+        let slot = self.free;
+        let slot = if let Some(place) = self.held.get_mut(usize::try_from(slot).ok()?) {
+            debug_assert!(place.bytes.is_empty(), "a free slot holds nothing");
+            self.free = place.next;
+            *place = held;
+            slot
+        } else {
+            let slot = WriteSlot::try_from(self.held.len())
+                .ok()
+                .filter(|slot| *slot < MAX)?;
+            self.held.push(held);
+            slot
+        };
+        self.totals = self.totals.plus(size);
+        Some(slot)
+    }
+
+    /// Replaces the encoding of a held write, for example after its context was trimmed.
+    pub(super) fn rewrite(&mut self, slot: WriteSlot, bytes: Box<[u8]>) {
+        let Some(held) = self.get_mut(slot) else {
+            debug_assert!(false, "only a held write is rewritten");
+            return;
+        };
+        debug_assert_eq!(held.key(), key_of(&bytes), "a write keeps its key");
+        let before = held.size();
+        held.bytes = bytes;
+        let after = held.size();
+        self.totals = self.totals.minus(before).plus(after);
+        for marks in [&mut self.hidden, &mut self.doomed] {
+            if marks.contains(slot) {
+                marks.remove(slot, before);
+                marks.insert(slot, after);
+            }
+        }
+    }
+
+    pub(super) fn remove(&mut self, slot: WriteSlot) -> Option<Held> {
+        let free = self.free;
+        let place = self.get_mut(slot)?;
+        let vacant = Held {
+            bytes: Box::default(),
+            version: 0,
+            position: 0,
+            log: 0,
+            next: free,
+        };
+        let held = core::mem::replace(place, vacant);
+        self.free = slot;
+        let size = held.size();
+        self.totals = self.totals.minus(size);
+        self.hidden.remove(slot, size);
+        self.doomed.remove(slot, size);
+        Some(held)
+    }
+
+    /// The visible writes of one key, from `first` on.
+    pub(super) fn siblings(&self, first: WriteSlot) -> impl Iterator<Item = (WriteSlot, &Held)> {
+        self.linked(first)
+            .filter(|(slot, _)| !self.is_hidden(*slot))
+    }
+
+    /// The writes of one key that will be visible after [`commit`](Self::commit).
+    pub(super) fn next_siblings(
+        &self,
+        first: WriteSlot,
+    ) -> impl Iterator<Item = (WriteSlot, &Held)> {
+        self.linked(first)
+            .filter(|(slot, _)| !self.doomed.contains(*slot))
+    }
+
+    /// The writes of one key, visible or hidden, from `first` on.
+    pub(super) fn linked(&self, first: WriteSlot) -> impl Iterator<Item = (WriteSlot, &Held)> {
+        let mut next = first;
+        core::iter::from_fn(move || {
+            let slot = next;
+            let held = self.get(slot);
+            debug_assert!(held.is_some() || slot == NONE, "lists link held writes");
+            next = held?.next;
+            held.map(|held| (slot, held))
+        })
+    }
+
+    /// Makes `next` the write that follows `slot` in the list of their key.
+    pub(super) fn link(&mut self, slot: WriteSlot, next: WriteSlot) {
+        debug_assert_ne!(slot, next, "a list does not run in a circle");
+        let held = self.get_mut(slot);
+        debug_assert!(held.is_some(), "only held writes are linked");
+        if let Some(held) = held {
+            held.next = next;
+        }
+    }
+
+    pub(super) fn is_hidden(&self, slot: WriteSlot) -> bool {
+        self.hidden.contains(slot)
+    }
+
+    /// The lowest slot with a hidden write.
+    pub(super) fn first_hidden(&mut self) -> Option<WriteSlot> {
+        self.hidden.first()
+    }
+
+    /// Hides a new write until [`commit`](Self::commit).
+    pub(super) fn hide(&mut self, slot: WriteSlot) {
+        if let Some(size) = self.get(slot).map(Held::size) {
+            self.hidden.insert(slot, size);
+        }
+    }
+
+    /// Marks a visible write to be hidden by [`commit`](Self::commit).
+    pub(super) fn doom(&mut self, slot: WriteSlot) {
+        if let Some(size) = self.get_visible(slot).map(Held::size) {
+            self.doomed.insert(slot, size);
+        }
+    }
+
+    /// Switches to the next version: hidden writes become visible, and doomed ones hidden. O(1).
+    pub(super) fn commit(&mut self) {
+        self.hidden = core::mem::take(&mut self.doomed);
+    }
+
+    /// Abandons the next version. Its new writes stay hidden.
+    pub(super) fn abort(&mut self) {
+        self.doomed = Marks::default();
+    }
+
+    /// Every write, visible or hidden.
+    #[cfg(test)]
+    pub(super) fn all_slots(&self) -> impl Iterator<Item = (WriteSlot, &Held)> {
+        (0..self.end()).filter_map(|slot| Some((slot, self.get(slot)?)))
+    }
+
+    /// Checks the counts. O(n).
+    #[cfg(test)]
+    pub(super) fn check(&self) {
+        let sizes = self.slots().map(|(_, held)| held.size());
+        assert_eq!(sizes.fold(Totals::default(), Totals::plus), self.visible());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::vec::Vec;
+
+    fn hold(slab: &mut Slab, key: &[u8], version: u64) -> WriteSlot {
+        let write = Write {
+            key,
+            stamp: Stamp::ZERO,
+            version,
+            policy: Policy::LastWriteWins,
+            replaces: Replaces::Own,
+            lifetime: None,
+            value: None,
+            context: &[],
+        };
+        slab.insert(write.encode(), 0, version).unwrap()
+    }
+
+    #[test]
+    fn slots_are_used_again_and_the_counts_follow() {
+        let mut slab = Slab::new();
+        let slots: Vec<_> = (1..=10).map(|n| hold(&mut slab, b"key", n)).collect();
+        for slot in &slots[3..6] {
+            assert_eq!(slab.remove(*slot).unwrap().key(), b"key");
+            assert!(slab.get(*slot).is_none() && slab.remove(*slot).is_none());
+        }
+        slab.check();
+        assert_eq!(slab.len(), 7);
+        for n in 11..=14 {
+            hold(&mut slab, b"other", n);
+        }
+        slab.check();
+        assert_eq!((slab.len(), slab.held.len()), (11, 11));
+    }
+
+    #[test]
+    fn the_writes_of_a_key_are_linked_in_a_list() {
+        let mut slab = Slab::new();
+        let [a, b, c] = [1, 2, 3].map(|n| hold(&mut slab, b"key", n));
+        slab.link(c, b);
+        slab.link(b, a);
+        let versions: Vec<u64> = slab.siblings(c).map(|(_, held)| held.version).collect();
+        assert_eq!(versions, [3, 2, 1]);
+        assert_eq!(slab.siblings(NONE).count(), 0);
+    }
+}

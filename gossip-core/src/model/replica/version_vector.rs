@@ -1,0 +1,242 @@
+//! Reconstructing and comparing a peer's version vector.
+//!
+//! A version vector grows with the number of writers, but replicas usually differ in only a few
+//! origins. A peer therefore sends its 16-byte hash and its recently advanced frontiers, which the
+//! replica overlays on its own. If the result has the peer's hash, it is the peer's vector.
+//! Otherwise one side sends its full vector.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+use smallvec::SmallVec;
+
+use super::Map;
+use super::apply_order::Applied;
+use super::chunk::Cursor;
+use super::logs::OriginLog;
+use super::pull::{Ask, Pull, VectorItem};
+use super::recent_runs::Wanted;
+use crate::base::identity::Generation;
+use crate::base::origin::Origin;
+
+/// A replica's digest. Replicas with equal digests know the same writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub struct ReplicaSummary {
+    /// The hash of the version vector.
+    pub hash: u128,
+    /// The prune stamp: unknown origins up to this generation are rejected.
+    pub prune_stamp: Generation,
+}
+
+impl ReplicaSummary {
+    /// The digest as the header of a request for a new delta. Without `ask`, the request only
+    /// advertises.
+    #[must_use]
+    pub fn to_pull(self, ask: bool) -> Pull {
+        Pull {
+            session: 0,
+            cursor: Cursor::default(),
+            hash: self.hash.to_le_bytes(),
+            prune_stamp: self.prune_stamp,
+            ask: if ask { Ask::News } else { Ask::Nothing },
+        }
+    }
+}
+
+/// A peer's frontiers and prune stamp. They are assumed to equal the local ones until the peer
+/// advertises otherwise.
+#[derive(Clone, Debug)]
+pub(super) struct VersionVector {
+    frontiers: BTreeMap<Origin, u64>,
+    hash: u128,
+    pub(super) prune_stamp: Generation,
+}
+
+impl VersionVector {
+    /// The frontiers of `map` itself.
+    pub(super) fn of(map: &Map) -> Self {
+        Self {
+            frontiers: map
+                .logs
+                .iter()
+                .map(|log| (log.origin, log.frontier))
+                .collect(),
+            hash: map.logs.hash(),
+            prune_stamp: map.pruned_origins.prune_stamp(),
+        }
+    }
+
+    pub(super) const fn hash(&self) -> u128 {
+        self.hash
+    }
+
+    pub(super) fn frontier(&self, origin: Origin) -> u64 {
+        self.frontiers.get(&origin).copied().unwrap_or(0)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Origin, u64)> {
+        self.frontiers.iter().map(|(origin, upto)| (*origin, *upto))
+    }
+
+    /// Sets a frontier and updates the hash.
+    fn set(&mut self, map: &Map, origin: Origin, frontier: u64) {
+        let before = if frontier == 0 {
+            self.frontiers.remove(&origin)
+        } else {
+            self.frontiers.insert(origin, frontier)
+        };
+        self.hash = self
+            .hash
+            .wrapping_sub(map.logs.contribution(origin, before.unwrap_or(0)))
+            .wrapping_add(map.logs.contribution(origin, frontier));
+    }
+
+    /// Applies the items that the peer has advertised.
+    pub(super) fn learn(&mut self, map: &Map, items: impl Iterator<Item = VectorItem> + Clone) {
+        for item in items.clone() {
+            let VectorItem::Complete(after, upto) = item else {
+                continue;
+            };
+            // `range` panics on an inverted range.
+            if matches!((after, upto), (Some(after), Some(upto)) if upto <= after) {
+                continue;
+            }
+            let bounds = (
+                after.map_or(Bound::Unbounded, Bound::Excluded),
+                upto.map_or(Bound::Unbounded, Bound::Included),
+            );
+            let untold: Vec<Origin> = self.frontiers.range(bounds).map(|(o, _)| *o).collect();
+            for origin in untold {
+                self.set(map, origin, 0);
+            }
+        }
+        for item in items {
+            if let VectorItem::Frontier(origin, frontier) = item {
+                self.set(map, origin, frontier);
+            }
+        }
+    }
+}
+
+impl Map {
+    /// This replica's digest.
+    #[must_use]
+    pub const fn summary(&self) -> ReplicaSummary {
+        ReplicaSummary {
+            hash: self.logs.hash(),
+            prune_stamp: self.pruned_origins.prune_stamp(),
+        }
+    }
+
+    /// The latest position in the apply order. It increases with every change.
+    #[must_use]
+    pub fn latest_position(&self) -> u64 {
+        self.apply_order.latest()
+    }
+
+    /// Up to `limit` frontiers that advanced after a position, newest first.
+    #[must_use]
+    pub fn recent(&self, after: u64, limit: usize) -> SmallVec<[VectorItem; 16]> {
+        self.apply_order
+            .backwards()
+            .take_while(|(position, _)| *position > after)
+            .take(limit.saturating_mul(16))
+            .filter_map(|(_, applied)| match applied {
+                Applied::Frontier(log) => self.logs.at(log),
+                Applied::Write(_) => None,
+            })
+            .map(|log| VectorItem::Frontier(log.origin, log.frontier))
+            .take(limit)
+            .collect()
+    }
+
+    /// The frontiers of all origins after `after`, in order.
+    pub fn frontiers_after(&self, after: Option<Origin>) -> impl Iterator<Item = VectorItem> {
+        self.logs
+            .after(after)
+            .map(|log| VectorItem::Frontier(log.origin, log.frontier))
+    }
+
+    /// The origins after `after` that have logs, in order.
+    pub(crate) fn origins_after(&self, after: Option<Origin>) -> impl Iterator<Item = Origin> {
+        self.logs.after(after).map(|log| log.origin)
+    }
+
+    /// The frontiers of this replica that differ from a peer's.
+    pub(super) fn difference(&self, peer: &VersionVector) -> Vec<VectorItem> {
+        let known_here = self
+            .logs
+            .iter()
+            .filter(|log| peer.frontier(log.origin) != log.frontier)
+            .map(|log| VectorItem::Frontier(log.origin, log.frontier));
+        let unknown_here = peer
+            .iter()
+            .filter(|(origin, _)| self.logs.slot(*origin).is_none())
+            .map(|(origin, _)| VectorItem::Frontier(origin, 0));
+        known_here.chain(unknown_here).collect()
+    }
+
+    /// Whether a peer with this vector lacks a version, has a lower prune stamp, or does not know
+    /// that an origin has been pruned.
+    pub(super) fn has_updates_for(&self, peer: &VersionVector) -> bool {
+        let lacks = |log: &OriginLog| peer.frontier(log.origin) < log.frontier;
+        self.logs.iter().any(lacks) || self.has_pruned_more_than(peer)
+    }
+
+    /// The versions that a peer with this vector lacks. `None` if batches cannot help because it
+    /// - does not know that an origin has been pruned,
+    /// - would reject an origin as forgotten, or
+    /// - lacks writes of its own log, which another process must have written.
+    pub(super) fn lacking(&self, vector: &VersionVector, peer: Origin) -> Option<Vec<Wanted>> {
+        if self.has_pruned_more_than(vector) {
+            return None;
+        }
+        let mut lacking = Vec::new();
+        for log in self.logs.iter() {
+            let wanted = Wanted {
+                origin: log.origin,
+                after: vector.frontier(log.origin),
+                upto: log.frontier,
+            };
+            if wanted.after < wanted.upto {
+                let is_refused = wanted.after == 0 && log.origin.generation <= vector.prune_stamp;
+                if is_refused || log.origin == peer {
+                    return None;
+                }
+                lacking.push(wanted);
+            }
+        }
+        Some(lacking)
+    }
+
+    /// Whether a peer with this vector has something that this replica lacks.
+    pub(super) fn is_behind_peer(&self, peer: &VersionVector) -> bool {
+        let is_forgotten_there = |log: &OriginLog| {
+            log.origin.generation <= peer.prune_stamp && peer.frontier(log.origin) == 0
+        };
+        peer.prune_stamp > self.pruned_origins.prune_stamp()
+            || peer
+                .iter()
+                .any(|(origin, upto)| upto > self.known(origin) && !self.rejects_origin(origin))
+            || self.logs.iter().any(is_forgotten_there)
+    }
+
+    /// Whether a peer with this vector needs the live set: it is below a GC watermark, or does not
+    /// know that an origin has been pruned.
+    pub(super) fn needs_live_set(&self, peer: &VersionVector) -> bool {
+        let is_below = |log: &OriginLog| peer.frontier(log.origin) < log.floor;
+        self.logs.iter().any(is_below) || self.has_pruned_more_than(peer)
+    }
+
+    /// Whether this replica has a higher prune stamp than a peer, or has pruned one of its origins.
+    fn has_pruned_more_than(&self, peer: &VersionVector) -> bool {
+        let is_gone = |(origin, upto)| self.is_pruned(origin, upto) || self.rejects_origin(origin);
+        self.pruned_origins.prune_stamp() > peer.prune_stamp || peer.iter().any(is_gone)
+    }
+
+    /// Whether an origin has been pruned at `upto` or later.
+    pub(super) fn is_pruned(&self, origin: Origin, upto: u64) -> bool {
+        self.logs.slot(origin).is_none() && upto <= self.pruned_origins.upto(origin)
+    }
+}

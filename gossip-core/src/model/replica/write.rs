@@ -1,0 +1,282 @@
+//! A single write and its encoding, which is the same in memory, in the store and on the wire.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use postcard::{take_from_bytes, to_extend};
+use serde::{Deserialize, Serialize};
+
+use super::delta_codec::EncodedItems;
+use crate::base::hlc::Stamp;
+use crate::base::key_value::{MAX_KEY, MAX_VALUE, Policy};
+use crate::base::origin::Origin;
+use crate::base::{codec, fixed};
+
+/// The wire encoding of [`Policy`], whose own serde form is the public one.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Policy")]
+enum PolicyTag {
+    LastWriteWins,
+    KeepSiblings,
+    Merge,
+}
+
+/// What a write replaces.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Replaces {
+    /// All earlier writes of its own origin, and those in its context.
+    #[default]
+    Own,
+    /// Only the writes in its context. Used by tombstones that remove hidden siblings (M15), so
+    /// that they leave other writes of their own origin intact.
+    Context,
+}
+
+/// A write as its origin made it. Its **dot**, the pair (origin, version), is its permanent id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Write<'a> {
+    /// The key. It comes first and is shorter than 128 bytes, so it can be read without decoding
+    /// the rest.
+    #[serde(serialize_with = "codec::bytes")]
+    pub key: &'a [u8],
+    /// The origin's HLC timestamp: later than every stamp that it had seen, except future ones.
+    #[serde(with = "fixed")]
+    pub stamp: Stamp,
+    /// The sequence number in the origin's log, starting at 1.
+    pub version: u64,
+    /// How concurrent writes of the key are resolved.
+    #[serde(with = "PolicyTag")]
+    pub policy: Policy,
+    /// Whether it replaces earlier writes of its own origin.
+    pub replaces: Replaces,
+    /// The TTL in milliseconds, measured from the stamp.
+    pub lifetime: Option<u64>,
+    /// The value, or `None` for a tombstone.
+    #[serde(serialize_with = "codec::optional_bytes")]
+    pub value: Option<&'a [u8]>,
+    /// The key's version vector as the origin knew it; see [`CausalContext`].
+    #[serde(serialize_with = "codec::bytes")]
+    pub context: &'a [u8],
+}
+
+impl<'a> Write<'a> {
+    /// Decodes an untrusted write. `None` unless it spans all of `bytes`, every field is within its
+    /// limits, and every varint is minimal, so [`encode`](Self::encode) reproduces the same bytes.
+    #[must_use]
+    pub fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let (write, rest): (Self, _) = codec::take(bytes)?;
+        let key = core::str::from_utf8(write.key).ok()?;
+        let legal = rest.is_empty()
+            && (1..=MAX_KEY).contains(&key.len())
+            && !key.chars().any(char::is_control)
+            && write.version > 0
+            && write.value.is_none_or(|value| value.len() <= MAX_VALUE)
+            && CausalContext(write.context).is_valid();
+        legal.then_some(write)
+    }
+
+    /// Encodes the write.
+    #[must_use]
+    pub fn encode(&self) -> Box<[u8]> {
+        let value = self.value.map_or(0, <[u8]>::len);
+        let size = [self.key.len(), value, self.context.len(), 24]
+            .into_iter()
+            .fold(0, usize::saturating_add);
+        let encoded = to_extend(self, Vec::with_capacity(size));
+        debug_assert!(encoded.is_ok(), "extending a Vec cannot fail");
+        encoded.unwrap_or_default().into_boxed_slice()
+    }
+
+    /// Encodes the write without its value.
+    pub(super) fn encode_expired(self) -> Box<[u8]> {
+        let value = None;
+        Self { value, ..self }.encode()
+    }
+
+    /// Whether this write, made by `origin`, replaces the write with the dot (`other`, `version`).
+    #[must_use]
+    pub fn replaces(&self, origin: Origin, other: Origin, version: u64) -> bool {
+        origin == other && version < self.version && self.replaces == Replaces::Own
+            || CausalContext(self.context).covers(other, version)
+    }
+
+    /// The key as text. A valid write has a UTF-8 key.
+    #[must_use]
+    pub fn key_text(&self) -> &'a str {
+        core::str::from_utf8(self.key).unwrap_or_default()
+    }
+
+    /// When the write dies, in Unix milliseconds. A tombstone without a TTL is dead from its stamp
+    /// on. `None` for a value without a TTL.
+    pub(crate) const fn dies_at(&self) -> Option<u64> {
+        let written = self.stamp.time().as_millis();
+        match (self.value, self.lifetime) {
+            // A tombstone with a TTL is an erased value, or supersedes a hider (M16).
+            (_, Some(lifetime)) => Some(written.saturating_add(lifetime)),
+            (None, None) => Some(written),
+            (Some(_), None) => None,
+        }
+    }
+}
+
+/// Extracts the key from an encoded write.
+pub(super) fn key_of(bytes: &[u8]) -> &[u8] {
+    let length = bytes.first().map_or(0, |length| usize::from(*length));
+    bytes.get(1..length.saturating_add(1)).unwrap_or_default()
+}
+
+/// The causal context of a write: for each origin, the version up to which the write replaces that
+/// origin's writes of the key.
+///
+/// It usually omits the writer's own origin: see [`Replaces`]. It is encoded as a sequence of dots,
+/// each a 16-byte origin and a varint.
+#[derive(Clone, Copy, Debug)]
+pub struct CausalContext<'a>(pub &'a [u8]);
+
+impl CausalContext<'_> {
+    /// Whether it covers the write with this dot.
+    #[must_use]
+    pub fn covers(self, origin: Origin, version: u64) -> bool {
+        self.into_iter()
+            .any(|(other, upto)| other == origin && version <= upto)
+    }
+
+    fn is_valid(self) -> bool {
+        EncodedItems::read(self.0, |(_, version): &(Origin, u64)| *version > 0).is_some()
+    }
+
+    /// Encodes a context from its dots.
+    #[must_use]
+    pub fn encode(dots: &[(Origin, u64)]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for dot in dots {
+            codec::append(&mut bytes, dot);
+        }
+        bytes
+    }
+}
+
+impl<'a> IntoIterator for CausalContext<'a> {
+    type Item = (Origin, u64);
+    type IntoIter = ContextDots<'a>;
+
+    fn into_iter(self) -> ContextDots<'a> {
+        ContextDots(self.0)
+    }
+}
+
+/// The dots of a [`CausalContext`].
+#[derive(Clone, Debug)]
+pub struct ContextDots<'a>(&'a [u8]);
+
+impl Iterator for ContextDots<'_> {
+    type Item = (Origin, u64);
+
+    fn next(&mut self) -> Option<(Origin, u64)> {
+        if self.0.is_empty() {
+            return None;
+        }
+        let (dot, rest) = take_from_bytes(self.0).ok()?;
+        self.0 = rest;
+        Some(dot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::identity::{Generation, NodeId};
+    use proptest::prelude::*;
+
+    const LEGAL: Write<'_> = Write {
+        key: b"k",
+        stamp: Stamp::ZERO,
+        version: 1,
+        policy: Policy::LastWriteWins,
+        replaces: Replaces::Own,
+        lifetime: None,
+        value: None,
+        context: &[],
+    };
+
+    fn origin(id: u64) -> Origin {
+        Origin {
+            id: NodeId::from_u64(id),
+            generation: Generation::new(Stamp::from_bits(9)),
+        }
+    }
+
+    #[test]
+    fn an_encoded_write_is_decoded_as_it_was() {
+        let context = CausalContext::encode(&[(origin(1), 3), (origin(2), 900)]);
+        let write = Write {
+            key: b"user/123",
+            stamp: Stamp::from_bits(77),
+            version: 5,
+            policy: Policy::KeepSiblings,
+            replaces: Replaces::Context,
+            lifetime: Some(1000),
+            value: Some(b"x"),
+            context: &context,
+        };
+        let bytes = write.encode();
+        assert_eq!(Write::decode(&bytes), Some(write));
+        assert_eq!(key_of(&bytes), b"user/123");
+        let context = CausalContext(&context);
+        assert!(context.covers(origin(1), 3) && !context.covers(origin(1), 4));
+        assert!(context.covers(origin(2), 1) && !context.covers(origin(3), 1));
+    }
+
+    #[test]
+    fn an_illegal_write_is_not_decoded() {
+        assert!(Write::decode(&LEGAL.encode()).is_some());
+        let long = [b'k'; MAX_KEY + 1];
+        let large = [0; MAX_VALUE + 1];
+        for wrong in [
+            Write { key: b"", ..LEGAL },
+            Write {
+                key: &long,
+                ..LEGAL
+            },
+            Write {
+                key: b"\n",
+                ..LEGAL
+            },
+            Write {
+                key: b"\xff",
+                ..LEGAL
+            },
+            Write {
+                version: 0,
+                ..LEGAL
+            },
+            Write {
+                value: Some(&large),
+                ..LEGAL
+            },
+            Write {
+                context: &[1, 2, 3],
+                ..LEGAL
+            },
+        ] {
+            assert_eq!(Write::decode(&wrong.encode()), None, "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn a_key_length_of_two_bytes_is_refused() {
+        let mut bytes = LEGAL.encode().into_vec();
+        bytes.splice(..1, [0x81, 0]);
+        assert_eq!(Write::decode(&bytes), None);
+    }
+
+    proptest! {
+        #[test]
+        fn what_is_decoded_encodes_to_the_same_bytes(bytes: Vec<u8>) {
+            if let Some(write) = Write::decode(&bytes) {
+                prop_assert_eq!(&*write.encode(), &bytes[..]);
+                prop_assert_eq!(key_of(&bytes), write.key);
+            }
+        }
+    }
+}

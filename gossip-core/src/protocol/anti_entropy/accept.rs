@@ -1,0 +1,381 @@
+//! Decides whether an incoming delta is applied, staged or rejected.
+
+use super::apply::{MemberChange, apply};
+use super::staging::{Acceptance, Sent};
+use super::{AntiEntropy, DeltaOutcome, MemoryBudget, held};
+use crate::base::identity::{Name, NodeId};
+use crate::context::{Effects, Env, Members, count};
+use crate::model::member_log::attribute::{
+    HELD_VOTE_BYTES, NAME, VOTES, decode_votes, last_address, max_log_bytes,
+};
+use crate::model::member_log::entry::Entries;
+use crate::model::member_log::log::{Claim, Log};
+use crate::model::membership::capacity::Account;
+use crate::wire::message::Delta;
+
+/// The bytes that a new member takes in the table, excluding its log.
+pub(crate) const NEW_MEMBER_BYTES: usize = 112;
+
+impl AntiEntropy {
+    /// Processes a delta about another member, which the caller has checked is ahead of the local
+    /// log. Returns the outcome and, if the delta was applied, what it changed.
+    ///
+    /// `is_pruned` is whether it describes a member at or before the prune time.
+    pub(crate) fn accept(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        delta: &Delta<'_>,
+        sent: Sent,
+        is_pruned: bool,
+        room: &mut MemoryBudget,
+    ) -> (DeltaOutcome, Option<MemberChange>) {
+        let nothing = (DeltaOutcome::Done, None);
+        let (generation, frontier) = members.known(delta.origin);
+        debug_assert!((delta.generation, delta.frontier) > (generation, frontier));
+        debug_assert_ne!(delta.origin, env.own_id, "only this node writes its log");
+        debug_assert!(delta.is_consistent(), "decoding has checked it");
+        if delta.generation > generation
+            && let Err(refused) = effects
+                .hlc
+                .observe(&env.clock, env.now, delta.generation.stamp())
+        {
+            let address = last_address(delta.entries);
+            effects.reject_stamp(env, members, delta.origin, address, refused.ahead);
+            return nothing;
+        }
+        if self.relocations.holds_back(env, members, effects, delta) {
+            return nothing;
+        }
+        let is_unknown = frontier == 0;
+        if is_unknown && is_pruned {
+            return nothing;
+        }
+        // The member's capacity pool is certain only once the delta is complete.
+        if !has_capacity_for(env, members, delta.origin, Account::Living)
+            && !has_capacity_for(env, members, delta.origin, Account::Gone)
+        {
+            refuse(env, effects, delta.origin, delta.entries, Account::Living);
+            return nothing;
+        }
+        let newcomer = if is_unknown { NEW_MEMBER_BYTES } else { 0 };
+        if !room.take(votes_in(delta.entries).saturating_add(newcomer)) {
+            count(&mut effects.metrics.refused_members);
+            return (DeltaOutcome::Full, None);
+        }
+        let held = held(&members.table, delta.origin);
+        let most = max_log_bytes(env.config.max_state);
+        match self.staging.accept(held, delta, sent, most) {
+            Acceptance::Whole(claim) => (
+                DeltaOutcome::Done,
+                place_and_apply(env, members, effects, delta.origin, &claim, most),
+            ),
+            Acceptance::Completed(staged) => (
+                DeltaOutcome::Done,
+                place_and_apply(env, members, effects, delta.origin, &staged.claim(), most),
+            ),
+            Acceptance::Stale => nothing,
+            // A node that is far behind expects duplicates from several peers (T8).
+            Acceptance::Again if self.is_behind() => nothing,
+            Acceptance::Again => (DeltaOutcome::Lacks, None),
+            Acceptance::Kept if sent == Sent::InParts => (DeltaOutcome::Waits, None),
+            Acceptance::Kept | Acceptance::Gap => (DeltaOutcome::Lacks, None),
+            Acceptance::TooLarge => {
+                count(&mut effects.metrics.refused_state);
+                self.staging.discard(delta.origin);
+                nothing
+            }
+        }
+    }
+}
+
+/// Applies a complete delta if the table has capacity for the member and the log stays within
+/// `most` bytes.
+fn place_and_apply(
+    env: &Env,
+    members: &mut Members,
+    effects: &mut Effects,
+    id: NodeId,
+    claim: &Claim<'_>,
+    most: usize,
+) -> Option<MemberChange> {
+    let account = Account::from_entries(claim.run, claim.after == 0);
+    if !has_capacity_for(env, members, id, account) {
+        refuse(env, effects, id, claim.run, account);
+        None
+    } else if outgrows(held(&members.table, id), claim, most) {
+        count(&mut effects.metrics.refused_state);
+        None
+    } else {
+        apply(env, members, effects, id, claim)
+    }
+}
+
+/// Whether applying a complete delta would make a log larger than `most`. The delta may overwrite
+/// entries, so if the sum of the sizes exceeds the limit, it is applied to a copy.
+fn outgrows(held: Option<&Log>, claim: &Claim<'_>, most: usize) -> bool {
+    let size = held.map_or(0, Log::size);
+    if size.saturating_add(claim.run.len()) <= most {
+        return false;
+    }
+    let mut log = held.cloned().unwrap_or_default();
+    log.apply(claim);
+    log.size() > most
+}
+
+/// Whether the table has capacity for a member.
+pub(crate) fn has_capacity_for(env: &Env, members: &Members, id: NodeId, account: Account) -> bool {
+    let held = members.table.condition(id);
+    members.table.has_capacity_for(&env.config, held, account)
+}
+
+/// Counts a member that was rejected for lack of capacity, and reports it if it is live.
+fn refuse(env: &Env, effects: &mut Effects, id: NodeId, entries: &[u8], account: Account) {
+    count(&mut effects.metrics.refused_members);
+    if account == Account::Living {
+        let name = Entries::new(entries).find(|entry| entry.key == NAME);
+        let name = name.and_then(|entry| core::str::from_utf8(entry.value?).ok());
+        let name = name.and_then(|name| Name::new(name).ok());
+        effects.emit_table_full(env, id, name.unwrap_or_else(Name::placeholder));
+    }
+}
+
+/// The additional memory, in bytes, for storing the votes in these encoded entries.
+fn votes_in(run: &[u8]) -> usize {
+    let lists = Entries::new(run).filter(|entry| entry.key == VOTES);
+    let ballots = lists.flat_map(|entry| decode_votes(entry.value.unwrap_or_default()));
+    ballots.count().saturating_mul(HELD_VOTE_BYTES)
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use crate::api::event::Event;
+    use crate::base::hlc::Stamp;
+    use crate::base::identity::Generation;
+    use crate::base::time::UnixTime;
+    use crate::model::member_log::attribute::Declared;
+    use crate::model::member_log::log::Log;
+    use crate::model::membership::MemberState;
+    use crate::protocol::anti_entropy::step::CatchUpProgress;
+    use crate::protocol::testing::{Context, WALL, address, context, generation, log_of};
+
+    pub(in crate::protocol::anti_entropy) const ID: NodeId = NodeId::from_u64(1);
+
+    /// The delta of a log for the versions in `(after, upto]`.
+    pub(in crate::protocol::anti_entropy) fn delta(log: &Log, after: u64, upto: u64) -> Delta<'_> {
+        let rest = log.after(after).rest();
+        let tail = log.after(upto).rest();
+        Delta {
+            origin: ID,
+            generation: log.generation(),
+            after,
+            upto,
+            frontier: log.frontier(),
+            floor: log.floor(),
+            entries: &rest[..rest.len() - tail.len()],
+        }
+    }
+
+    /// Returns the outcome for a delta, and whether it was applied.
+    fn accept(
+        context: &mut Context,
+        sync: &mut AntiEntropy,
+        delta: &Delta<'_>,
+        sent: Sent,
+    ) -> (DeltaOutcome, bool) {
+        let mut room = MemoryBudget::of(1400);
+        let (taken, change) = sync.accept(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            delta,
+            sent,
+            false,
+            &mut room,
+        );
+        (taken, change.is_some())
+    }
+
+    fn member() -> Log {
+        log_of(generation(), 1, Declared::Up)
+    }
+
+    #[test]
+    fn a_whole_delta_takes_effect_at_once() {
+        let mut context = context(|_| ());
+        let (mut sync, log) = (AntiEntropy::default(), member());
+        let mut room = MemoryBudget::of(1400);
+        let all = delta(&log, 0, 2);
+        let (taken, change) = sync.accept(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            &all,
+            Sent::Alone,
+            false,
+            &mut room,
+        );
+        assert_eq!(taken, DeltaOutcome::Done);
+        assert!(change.unwrap().is_new);
+        assert_eq!(context.members.known(ID), (generation(), 2));
+        assert_eq!(
+            context.members.table.get(ID).unwrap().condition,
+            MemberState::Live
+        );
+    }
+
+    #[test]
+    fn parts_wait_for_one_another_and_a_part_alone_is_asked_about() {
+        let mut context = context(|_| ());
+        let (mut sync, log) = (AntiEntropy::default(), member());
+        let (first, second) = (delta(&log, 0, 1), delta(&log, 1, 2));
+        let sent = Sent::InParts;
+        assert_eq!(
+            accept(&mut context, &mut sync, &second, sent),
+            (DeltaOutcome::Waits, false)
+        );
+        assert_eq!(
+            accept(&mut context, &mut sync, &first, sent),
+            (DeltaOutcome::Done, true)
+        );
+        let mut sync = AntiEntropy::default();
+        let mut other = crate::protocol::testing::context(|_| ());
+        let alone = accept(&mut other, &mut sync, &first, Sent::Alone);
+        assert_eq!(alone, (DeltaOutcome::Lacks, false));
+        assert_eq!(
+            sync.resume(&other.members, ID).map(|begun| begun.upto),
+            Some(1)
+        );
+        sync.discard(ID);
+        assert_eq!(sync.resume(&other.members, ID), None);
+    }
+
+    #[test]
+    fn a_part_that_comes_again_is_asked_about_but_by_a_node_that_is_far_behind() {
+        for is_behind in [false, true] {
+            let mut context = context(|_| ());
+            let (mut sync, log) = (AntiEntropy::default(), member());
+            if is_behind {
+                let progress = CatchUpProgress::LeavesMore;
+                context.learn(8);
+                sync.catch_up.on_leg(
+                    &context.env,
+                    &context.members,
+                    &mut context.effects,
+                    address(9),
+                    progress,
+                );
+            }
+            assert_eq!(sync.is_behind(), is_behind);
+            let part = delta(&log, 1, 2);
+            let sent = Sent::InParts;
+            assert_eq!(
+                accept(&mut context, &mut sync, &part, sent),
+                (DeltaOutcome::Waits, false)
+            );
+            let again = accept(&mut context, &mut sync, &part, sent);
+            let expected = if is_behind {
+                DeltaOutcome::Done
+            } else {
+                DeltaOutcome::Lacks
+            };
+            assert_eq!(again, (expected, false));
+        }
+    }
+
+    #[test]
+    fn a_generation_from_the_far_future_is_refused_counted_and_told() {
+        let mut context = context(|_| ());
+        let mut sync = AntiEntropy::default();
+        let year = UnixTime::from_millis(WALL.as_millis() + 365 * 86_400_000);
+        let log = log_of(Generation::new(Stamp::at(year)), 1, Declared::Up);
+        let all = delta(&log, 0, 2);
+        let taken = accept(&mut context, &mut sync, &all, Sent::Alone);
+        assert_eq!(taken, (DeltaOutcome::Done, false));
+        assert_eq!(context.effects.metrics.refused_skew, 1);
+        let told = context.effects.drain_events().next();
+        assert!(matches!(told, Some(Event::ClockSkew { id: ID, .. })));
+    }
+
+    #[test]
+    fn a_full_table_and_a_pruned_tombstone_keep_out_unknown_members_alone() {
+        let mut context = context(|config| config.max_members = 2);
+        let mut sync = AntiEntropy::default();
+        let log = member();
+        let all = delta(&log, 0, 2);
+        let mut room = MemoryBudget::of(1400);
+        let (_, change) = sync.accept(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            &all,
+            Sent::Alone,
+            true,
+            &mut room,
+        );
+        assert!(change.is_none(), "it was pruned");
+        context.learn(2);
+        let refused = accept(&mut context, &mut sync, &all, Sent::Alone);
+        assert_eq!(refused, (DeltaOutcome::Done, false));
+        assert_eq!(context.effects.metrics.refused_members, 1);
+        let known = log_of(generation(), 2, Declared::Leaving);
+        let mut news = known.clone();
+        news.write(0, b"a", None);
+        let news = Delta {
+            origin: NodeId::from_u64(2),
+            ..delta(&news, 0, 3)
+        };
+        let taken = accept(&mut context, &mut sync, &news, Sent::Alone);
+        assert_eq!(taken, (DeltaOutcome::Done, true));
+    }
+
+    #[test]
+    fn a_datagram_brings_only_as_many_members_as_it_has_room_for() {
+        let mut context = context(|_| ());
+        let (mut sync, log) = (AntiEntropy::default(), member());
+        let mut room = MemoryBudget::of(0);
+        let mut brought = 0;
+        for n in 1..100 {
+            let all = Delta {
+                origin: NodeId::from_u64(n),
+                ..delta(&log, 0, 2)
+            };
+            let (taken, change) = sync.accept(
+                &context.env,
+                &mut context.members,
+                &mut context.effects,
+                &all,
+                Sent::Alone,
+                false,
+                &mut room,
+            );
+            assert_eq!(taken == DeltaOutcome::Full, change.is_none());
+            brought += usize::from(change.is_some());
+        }
+        assert_eq!(brought, 1024 / NEW_MEMBER_BYTES);
+    }
+
+    #[test]
+    fn a_log_that_outgrows_its_limit_is_refused_with_all_its_parts() {
+        let mut context = context(|config| config.max_state = 0);
+        let mut sync = AntiEntropy::default();
+        let mut log = member();
+        for n in 0..40_u8 {
+            log.write(0, &[n + 32], Some(&[0; 1000]));
+        }
+        let frontier = log.frontier();
+        let part = accept(&mut context, &mut sync, &delta(&log, 0, 1), Sent::InParts);
+        assert_eq!(part, (DeltaOutcome::Waits, false));
+        let all = accept(
+            &mut context,
+            &mut sync,
+            &delta(&log, 0, frontier),
+            Sent::Alone,
+        );
+        assert_eq!(all, (DeltaOutcome::Done, false));
+        assert_eq!(context.effects.metrics.refused_state, 1);
+        assert_eq!(sync.resume(&context.members, ID), None);
+    }
+}

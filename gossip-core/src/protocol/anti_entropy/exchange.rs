@@ -1,0 +1,593 @@
+//! The anti-entropy exchange, in which two nodes find their differences and send each other the
+//! newer data.
+//!
+//! - SYN: the table hash, and the origins that changed recently.
+//! - ACK: omitted if the hashes match. Otherwise what the peer lacks, and requests for what this
+//!   node lacks.
+//! - ACK2: the requested data.
+//!
+//! Steps are stateless: a [`ExchangeStep`] determines from one datagram whether it explains the difference
+//! between the tables (E1). If not, the next step advertises this node's [recent
+//! changes](super::news). Later steps [narrow down the difference](super::narrowing) by comparing
+//! hashes of regions, until the regions are small enough to list. The exchange ends at
+//! [`LAST_EXCHANGE_STEP`], and any remaining difference is left to the next one.
+
+use core::net::SocketAddr;
+
+use smallvec::SmallVec;
+
+use super::AntiEntropy;
+use super::accept::has_capacity_for;
+use super::narrowing::{narrow_down, send_logs_not_in_filter, send_unlisted_logs};
+use super::news::delta_size;
+use super::step::{
+    ExchangeStep, FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP, Learned, MAX_STEP_DATAGRAMS, capacity,
+};
+use crate::base::identity::{Generation, Name, NodeId};
+use crate::base::rng::below;
+use crate::context::{Answer, Effects, Env, Members, Outgoing, Planned, Receiver};
+use crate::model::member_log::table_hash::Salt;
+use crate::model::membership::MemberState;
+use crate::model::membership::capacity::Account;
+use crate::protocol::path_mtu::PathMtu;
+use crate::wire::message::{ExchangeHead, Extent, Item, Sender, Summary};
+
+/// The response budget in bytes between two rounds, beyond which each response is limited to one
+/// datagram (E11b). A peer that is far behind continues with the members that it learns, so the
+/// seeds do not carry a whole mass join.
+const RESPONSE_BYTES_PER_ROUND: usize = 500_000;
+
+impl AntiEntropy {
+    /// Starts processing a step that does not end the exchange. Call [`AntiEntropy::on_item`] for each
+    /// item, then [`AntiEntropy::conclude`] and [`AntiEntropy::answer`].
+    pub(crate) fn begin_step(
+        members: &Members,
+        from: SocketAddr,
+        sender: Sender,
+        head: ExchangeHead,
+    ) -> ExchangeStep {
+        let mut leg = ExchangeStep::new(members, from, sender, head);
+        // The sender has a later generation that it forgot when its clock went back, shares its
+        // name with a live member, or was removed here. Its writes are ignored until it learns
+        // that, so send it the log in every mode.
+        let is_behind = members.known(sender.id).0 > sender.generation;
+        let is_unheard =
+            is_behind || is_removed(members, sender) || lives_elsewhere(members, from, sender);
+        if head.leg == FIRST_EXCHANGE_STEP && is_unheard {
+            let origin = sender.id;
+            leg.plan.push(Planned::Delta { origin, after: 0 });
+        }
+        leg
+    }
+
+    /// Handles an item other than a delta.
+    pub(crate) fn on_item(
+        &self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        leg: &mut ExchangeStep,
+        item: Item<'_>,
+    ) {
+        match item {
+            Item::Summary(told) => match leg.recognise(members, told) {
+                Some((origin, generation)) => {
+                    leg.on_known(env, members, origin, generation, told.frontier);
+                }
+                None => self.on_unrecognised(leg, told),
+            },
+            Item::Want(told) => leg.on_want(members, told),
+            Item::Resume(resume) => leg.on_resume(members, resume),
+            Item::Split(split) => leg.on_split(members, split),
+            Item::Complete(region) => leg.on_complete(region),
+            Item::Filter(bytes) => send_logs_not_in_filter(env, members, effects, leg, bytes),
+            // `Node` handles deltas, and has already read the items about the shared map, address
+            // validation and the sender's clock.
+            Item::Delta(_)
+            | Item::Removed(_)
+            | Item::MapSummary(_)
+            | Item::MapTold(_)
+            | Item::MapRun(_)
+            | Item::Full(_)
+            | Item::Echo(_)
+            | Item::Prove(_)
+            | Item::Beat(_)
+            | Item::Clock(_) => {}
+        }
+    }
+
+    /// Requests the log for a summary of an unknown origin or generation.
+    fn on_unrecognised(&self, leg: &mut ExchangeStep, told: Summary) {
+        if !leg.may_ask {
+            return;
+        }
+        leg.narrows = true;
+        let partial = self.recognise_partial(leg.salt, told);
+        leg.plan.push(match partial {
+            Some(origin) => Planned::Want(origin),
+            None => Planned::WantUnknown(told.prefix),
+        });
+    }
+
+    /// Resolves a summary to an origin with a staged partial delta.
+    fn recognise_partial(&self, salt: Salt, told: Summary) -> Option<NodeId> {
+        let mut partials = self.staging.origins();
+        let hinted = |(id, generation): &(NodeId, Generation)| {
+            id.prefix() == told.prefix && salt.check(*id, *generation) == told.check
+        };
+        let (origin, _) = partials.find(hinted)?;
+        Some(origin)
+    }
+
+    /// Completes the response plan after all items were read, and returns whether this node has
+    /// learned the whole table. `loss` is the current loss rate.
+    pub(crate) fn conclude(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        path_mtu: &PathMtu,
+        effects: &mut Effects,
+        leg: &mut ExchangeStep,
+        loss: f64,
+    ) -> Learned {
+        for region in core::mem::take(&mut leg.complete) {
+            send_unlisted_logs(env, members, effects, leg, region);
+        }
+        if !has_capacity_for(env, members, leg.sender.id, Account::Living) {
+            reject_sender(env, effects, leg);
+        } else {
+            request_unknown_sender(members, leg);
+        }
+        if leg.head.extent == Extent::Truncated {
+            self.request_truncated_logs(members, leg);
+        }
+        if !leg.is_explained() && self.may_explain(members, leg.head.leg) {
+            self.explain(env, members, path_mtu, leg, loss);
+        }
+        // The last step is never answered.
+        if leg.head.leg.saturating_add(1) < LAST_EXCHANGE_STEP && !self.awaits_withdrawals() {
+            narrow_down(env, members, path_mtu, effects, leg);
+        }
+        leg.learned(members)
+    }
+
+    /// Whether to look for differences that this step leaves unexplained (E10). In a large, busy
+    /// cluster tables always differ, so only the SYN and the ACK qualify, and the ACK not during
+    /// catch-up. Other steps cover only part of the table.
+    const fn may_explain(&self, members: &Members, leg: u8) -> bool {
+        let speaks_of_all = leg == FIRST_EXCHANGE_STEP + 1 && !self.catch_up.is_behind();
+        leg == FIRST_EXCHANGE_STEP || speaks_of_all || !members.table.is_large()
+    }
+
+    /// Queues the response to a step and requests what is still missing. Returns whether the step
+    /// completed a catch-up.
+    pub(crate) fn answer(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        mut leg: ExchangeStep,
+    ) -> bool {
+        let head = leg.head;
+        let greet = leg.is_stranger && head.leg == FIRST_EXCHANGE_STEP;
+        if greet && !leg.may_ask {
+            self.meet_stranger(effects, &leg);
+        }
+        let answers =
+            head.leg < LAST_EXCHANGE_STEP && (greet || leg.is_filtered || !leg.plan.is_empty());
+        if leg.brings_news() {
+            self.catch_up.note_news();
+        }
+        let progress = leg.progress(members);
+        let is_done = !self.awaits_withdrawals()
+            && self
+                .catch_up
+                .on_leg(env, members, effects, leg.contacted, progress);
+        let differs = leg.theirs() != members.table.hash();
+        let insists = members.is_joining(env) && differs && !members.table.is_large();
+        if is_done && (self.healing.take_repeat(differs) || insists) {
+            self.catch_up.go_on(env, members, effects);
+        }
+        let most = self.most_for(env, members, &leg);
+        let to = Receiver::Peer(leg.from, leg.sender);
+        if let Some(token) = leg.challenge.filter(|_| answers) {
+            effects.send(Outgoing::Challenge { to, token });
+            return is_done;
+        }
+        if answers {
+            // The encoder pops items from the end of the plan.
+            leg.plan.reverse();
+            if self.catch_up.is_behind() {
+                // Peers that are asked concurrently should deliver different logs.
+                let start = below(&mut effects.rng, leg.plan.len());
+                leg.plan.rotate_left(start);
+            }
+            effects.send(Outgoing::Answer(Answer {
+                to,
+                echo: leg.echo,
+                leg: head.leg.saturating_add(1),
+                mode: head.mode,
+                plan: leg.plan,
+                sent: 0,
+                most,
+                truncated: leg.truncated,
+            }));
+        }
+        is_done
+    }
+
+    /// Returns the maximum number of datagrams for a response, and charges the response budget.
+    fn most_for(&mut self, env: &Env, members: &Members, leg: &ExchangeStep) -> u32 {
+        if self.answered >= RESPONSE_BYTES_PER_ROUND {
+            return 1;
+        }
+        let sizes = leg.plan.iter().map(|planned| match planned {
+            Planned::Delta { origin, after } => delta_size(members, *origin, *after),
+            _ => 0,
+        });
+        let size = sizes.fold(0, usize::saturating_add);
+        self.answered = self.answered.saturating_add(size.min(capacity(env)));
+        MAX_STEP_DATAGRAMS
+    }
+
+    /// Requests the remainder of logs that a truncated step cut off (E12). Repeating the original
+    /// request would be cut off at the same point.
+    fn request_truncated_logs(&self, members: &Members, leg: &mut ExchangeStep) {
+        let is_partial = |origin: &NodeId| self.resume(members, *origin).is_some();
+        let named = leg.named.iter().copied();
+        let partial: SmallVec<[NodeId; 4]> = named.filter(is_partial).collect();
+        for origin in partial {
+            if !leg.plan.contains(&Planned::Want(origin)) {
+                leg.ask(origin);
+            }
+        }
+    }
+
+    /// Handles the catch-up timer.
+    pub(crate) fn on_catch_up_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        self.catch_up.ask(env, members, effects);
+    }
+}
+
+/// Answers a SYN with `Full`, since there is no capacity for the sender's log.
+fn reject_sender(env: &Env, effects: &mut Effects, leg: &mut ExchangeStep) {
+    if leg.head.leg == FIRST_EXCHANGE_STEP {
+        leg.plan.push(Planned::Full);
+        effects.emit_table_full(env, leg.sender.id, Name::placeholder());
+    }
+}
+
+/// Requests the log of a SYN's sender if its current generation is unknown (E13). Finding it by
+/// comparing tables would take more steps.
+fn request_unknown_sender(members: &Members, leg: &mut ExchangeStep) {
+    let (head, sender) = (leg.head, leg.sender);
+    let known = members.known(sender.id).0 >= sender.generation;
+    if known || head.leg != FIRST_EXCHANGE_STEP || !leg.may_ask {
+        return;
+    }
+    let prefix = sender.id.prefix();
+    let asked = leg.plan.iter().any(|planned| match planned {
+        Planned::Want(id) => *id == sender.id,
+        Planned::WantUnknown(asked) => *asked == prefix,
+        _ => false,
+    });
+    if !asked {
+        leg.plan.push(Planned::WantUnknown(prefix));
+    }
+}
+
+/// Whether a live member has the sender's id, under another generation and at another address.
+fn lives_elsewhere(members: &Members, from: SocketAddr, sender: Sender) -> bool {
+    members.table.get(sender.id).is_some_and(|record| {
+        record.condition == MemberState::Live
+            && record.log.generation() != sender.generation
+            && record.address().is_some_and(|address| address != from)
+    })
+}
+
+/// Whether this node has removed the sender's current generation.
+fn is_removed(members: &Members, sender: Sender) -> bool {
+    members.table.get(sender.id).is_some_and(|record| {
+        record.condition == MemberState::Removed && record.log.generation() == sender.generation
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::member_log::attribute::Declared;
+    use crate::model::membership::Region;
+    use crate::protocol::anti_entropy::staging::Sent;
+    use crate::protocol::anti_entropy::step::testing::{STRANGER, head, leg, summary};
+    use crate::protocol::testing::{Context, OWN, address, context, generation, log_of};
+    use crate::wire::message::{Delta, ModeTag};
+    use alloc::vec::Vec;
+
+    const BOTH: ModeTag = ModeTag::PushPull;
+    const HASH: u128 = 5;
+
+    fn sync() -> AntiEntropy {
+        AntiEntropy::default()
+    }
+
+    /// The queued responses, each as its step number and its plan in sending order.
+    fn answers(context: &mut Context) -> Vec<(u8, Vec<Planned>)> {
+        let answers = context
+            .effects
+            .drain_messages()
+            .filter_map(|message| match message {
+                Outgoing::Answer(answer) => {
+                    Some((answer.leg, answer.plan.into_iter().rev().collect()))
+                }
+                _ => None,
+            });
+        answers.collect()
+    }
+
+    fn member(context: &mut Context) -> Sender {
+        let id = context.learn(1);
+        let generation = generation();
+        Sender { id, generation }
+    }
+
+    #[test]
+    fn only_a_leg_that_does_nothing_else_asks_for_what_was_missed() {
+        let mut context = context(|_| ());
+        let (sync, id) = (sync(), context.learn(1));
+        let mut asks = |number, item: Item<'_>| {
+            let mut leg = leg(&context, number, BOTH, HASH);
+            sync.on_item(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                &mut leg,
+                item,
+            );
+            leg.only_asks()
+        };
+        let want = || Item::Want(summary(HASH, id, generation(), 1));
+        assert!(asks(LAST_EXCHANGE_STEP - 1, want()));
+        assert!(
+            !asks(LAST_EXCHANGE_STEP - 3, want()),
+            "the end of an exchange"
+        );
+        assert!(!asks(LAST_EXCHANGE_STEP - 1, Item::Complete(Region::ALL)));
+    }
+
+    #[test]
+    fn response_budget_limits_a_mass_join() {
+        let mut context = context(|_| ());
+        for member in 1..=400 {
+            context.learn(member);
+        }
+        let mut sync = sync();
+        let mut joins = || {
+            let mut leg = leg(&context, 1, BOTH, HASH);
+            sync.on_item(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                &mut leg,
+                Item::Complete(Region::ALL),
+            );
+            sync.conclude(
+                &context.env,
+                &context.members,
+                &context.path_mtu,
+                &mut context.effects,
+                &mut leg,
+                0.0,
+            );
+            sync.answer(&context.env, &context.members, &mut context.effects, leg);
+            let most = context
+                .effects
+                .drain_messages()
+                .find_map(|message| match message {
+                    Outgoing::Answer(answer) => Some(answer.most),
+                    _ => None,
+                });
+            most.unwrap()
+        };
+        let most: Vec<u32> = (0..100).map(|_| joins()).collect();
+        let full = most
+            .iter()
+            .take_while(|most| **most == MAX_STEP_DATAGRAMS)
+            .count();
+        assert!((20..90).contains(&full), "{full}");
+        assert!(most[full..].iter().all(|most| *most == 1));
+        sync.begin_round();
+        let mut leg = leg(&context, 1, BOTH, HASH);
+        sync.conclude(
+            &context.env,
+            &context.members,
+            &context.path_mtu,
+            &mut context.effects,
+            &mut leg,
+            0.0,
+        );
+        assert_eq!(
+            sync.most_for(&context.env, &context.members, &leg),
+            MAX_STEP_DATAGRAMS
+        );
+    }
+
+    #[test]
+    fn in_a_large_cluster_later_legs_are_not_asked_to_explain_a_difference() {
+        let explains = |members: u16| {
+            let mut context = context(|_| ());
+            for member in 1..=members {
+                context.learn(member);
+            }
+            let legs = 1..LAST_EXCHANGE_STEP;
+            let explained = legs.filter(|number| {
+                let mut leg = leg(&context, *number, BOTH, HASH);
+                sync().conclude(
+                    &context.env,
+                    &context.members,
+                    &context.path_mtu,
+                    &mut context.effects,
+                    &mut leg,
+                    0.0,
+                );
+                leg.plan
+                    .iter()
+                    .any(|planned| matches!(planned, Planned::Split(_)))
+            });
+            explained.collect::<Vec<_>>()
+        };
+        assert_eq!(explains(300), [1, 2]);
+        assert_eq!(explains(100), [1, 2, 3, 4, 5, 6]);
+    }
+
+    #[test]
+    fn a_stranger_is_asked_for_itself_once_and_answered_in_any_case() {
+        let mut context = context(|_| ());
+        let (mut sync, hash) = (sync(), context.members.table.hash());
+        let ask = Planned::WantUnknown(STRANGER.id.prefix());
+        for tells_of_itself in [false, true] {
+            let mut leg = leg(&context, 1, BOTH, hash);
+            if tells_of_itself {
+                let told = summary(hash, STRANGER.id, STRANGER.generation, 1);
+                sync.on_item(
+                    &context.env,
+                    &context.members,
+                    &mut context.effects,
+                    &mut leg,
+                    Item::Summary(told),
+                );
+            }
+            sync.conclude(
+                &context.env,
+                &context.members,
+                &context.path_mtu,
+                &mut context.effects,
+                &mut leg,
+                0.0,
+            );
+            sync.answer(&context.env, &context.members, &mut context.effects, leg);
+            assert_eq!(answers(&mut context), [(2, Vec::from([ask]))]);
+        }
+    }
+
+    #[test]
+    fn unknown_pull_peer_triggers_one_exchange_per_round() {
+        let mut context = context(|_| ());
+        let (mut sync, hash) = (sync(), context.members.table.hash());
+        let mut met = |is_round| {
+            if is_round {
+                sync.begin_round();
+            }
+            let leg = leg(&context, 1, ModeTag::Pull, hash);
+            sync.answer(&context.env, &context.members, &mut context.effects, leg);
+            let messages = context.effects.drain_messages();
+            let is_syn = |message| match message {
+                Outgoing::Syn { to } => {
+                    assert_eq!(to, Receiver::Peer(address(9), STRANGER));
+                    Some(true)
+                }
+                Outgoing::Answer(_) => Some(false),
+                _ => None,
+            };
+            messages.filter_map(is_syn).collect::<Vec<_>>()
+        };
+        assert_eq!(met(false), [true, false]);
+        assert_eq!(met(false), [false]);
+        assert_eq!(met(true), [true, false]);
+    }
+
+    #[test]
+    fn a_removed_member_is_told_so_and_a_forgotten_generation_is_given_back() {
+        let mut context = context(|_| ());
+        let sender = member(&mut context);
+        let begin = |context: &Context, sender| {
+            AntiEntropy::begin_step(&context.members, address(1), sender, head(1, BOTH, HASH)).plan
+        };
+        assert_eq!(begin(&context, sender), []);
+        let earlier = Sender {
+            generation: STRANGER.generation,
+            ..sender
+        };
+        let origin = sender.id;
+        let all = Planned::Delta { origin, after: 0 };
+        assert_eq!(begin(&context, earlier), [all]);
+        let now = context.env.now;
+        context
+            .members
+            .table
+            .set_state(sender.id, now, MemberState::Removed);
+        assert_eq!(begin(&context, sender), [all]);
+    }
+
+    #[test]
+    fn the_last_leg_is_not_answered() {
+        let mut context = context(|_| ());
+        for number in 2..=LAST_EXCHANGE_STEP {
+            let mut leg = leg(&context, number, BOTH, HASH);
+            leg.plan.push(Planned::Want(OWN));
+            sync().answer(&context.env, &context.members, &mut context.effects, leg);
+        }
+        let legs: Vec<u8> = answers(&mut context).iter().map(|(leg, _)| *leg).collect();
+        assert_eq!(legs, (3..=LAST_EXCHANGE_STEP).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn the_rest_of_a_log_that_was_cut_off_is_asked_for() {
+        let mut context = context(|_| ());
+        let mut sync = sync();
+        let id = NodeId::from_u64(1);
+        let log = log_of(generation(), 1, Declared::Up);
+        let mut entries = log.entries();
+        entries.next();
+        let first = log.size() - entries.rest().len();
+        let delta = Delta {
+            origin: id,
+            generation: log.generation(),
+            after: 0,
+            upto: 1,
+            frontier: log.frontier(),
+            floor: 0,
+            entries: &log.entries().rest()[..first],
+        };
+        let mut leg = leg(&context, 2, BOTH, HASH);
+        leg.head.extent = Extent::Truncated;
+        let before = leg.before_delta(&context.members, &delta);
+        let mut room = crate::protocol::anti_entropy::MemoryBudget::of(1400);
+        let (taken, _) = sync.accept(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            &delta,
+            Sent::InParts,
+            false,
+            &mut room,
+        );
+        leg.applied(&context.env, &context.members, &delta, before, taken);
+        assert!(leg.brought_new > 0);
+        assert_eq!(
+            sync.conclude(
+                &context.env,
+                &context.members,
+                &context.path_mtu,
+                &mut context.effects,
+                &mut leg,
+                0.0
+            ),
+            Learned::Part
+        );
+        assert_eq!(leg.plan, [Planned::Want(id)]);
+    }
+
+    #[test]
+    fn a_node_that_is_behind_asks_another_peer_at_once() {
+        let mut context = context(|_| ());
+        let mut sync = sync();
+        let peer = context.learn(2);
+        let mut leg = leg(&context, 2, BOTH, HASH);
+        leg.head.extent = Extent::Last;
+        (leg.brought, leg.brought_new) = (1000, 1000);
+        sync.answer(&context.env, &context.members, &mut context.effects, leg);
+        assert!(sync.is_behind());
+        let asked = context.effects.drain_messages().last();
+        assert!(matches!(asked, Some(Outgoing::Syn { to }) if to == Receiver::Member(peer)));
+    }
+}

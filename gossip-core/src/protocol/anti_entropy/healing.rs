@@ -1,0 +1,197 @@
+//! When most logs change at once, a node waits for the pushes and catches up afterwards (E11c).
+//!
+//! - *A partition heals.* Most of what each side has written is votes against the other, which are
+//!   obsolete a round trip later. Comparing tables immediately would fetch all of them, and then
+//!   their withdrawals.
+//! - *A mass join.* Pushes use one tree, over member lists that differ between nodes, so every node
+//!   misses a few.
+//!
+//! Invariant: whatever it receives, a node does this at most once per [`HEALING_SPACING_INTERVALS`] intervals, with at
+//! most [`MAX_HEALING_PASSES`] further passes.
+
+use super::AntiEntropy;
+use crate::base::time::{Instant, part};
+use crate::context::recent_changes::CAPACITY;
+use crate::context::{Effects, Env, Members, Timer};
+use crate::model::membership::{MemberState, Record};
+use crate::wire::message::Sender;
+
+/// The wait is an interval divided by this: enough for pings to go around the ring, and pushes down
+/// the trees.
+const HEALING_WAIT_DIVISOR: u32 = 4;
+
+/// The minimum number of intervals between two waits. Under partial connectivity, down members are
+/// heard constantly.
+const HEALING_SPACING_INTERVALS: u32 = 12;
+
+/// The maximum number of further passes while tables differ. Peers catch up concurrently and
+/// filters have false positives, but in a busy cluster tables always differ.
+const MAX_HEALING_PASSES: u8 = 4;
+
+/// The wait before a catch-up. See the [module](self).
+#[derive(Debug, Default)]
+pub(super) struct Healing {
+    awaited: Option<Awaited>,
+    /// The earliest start of the next wait.
+    next: Instant,
+    /// The remaining number of passes.
+    repeats: u8,
+}
+
+/// What a node waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Awaited {
+    /// The withdrawal of votes. There is no narrowing in the meantime.
+    Withdrawals,
+    /// The end of a burst of joins. Holds the number of joins so far.
+    Calm(usize),
+}
+
+impl Healing {
+    /// Returns whether to start another pass after a completed catch-up, and counts it.
+    pub(super) const fn take_repeat(&mut self, tables_differ: bool) -> bool {
+        let repeats = tables_differ && self.repeats > 0;
+        self.repeats = if repeats {
+            self.repeats.saturating_sub(1)
+        } else {
+            0
+        };
+        repeats
+    }
+
+    fn wait(&mut self, env: &Env, effects: &mut Effects, awaited: Awaited) {
+        self.awaited = Some(awaited);
+        let wait = part(env.config.interval, HEALING_WAIT_DIVISOR);
+        let until = env.now.saturating_add(wait);
+        effects.timers.set(Timer::Healing, Some(until));
+    }
+}
+
+impl AntiEntropy {
+    /// Starts the wait if a message suggests that a partition is healing: the sender is down, and
+    /// so are more members than the list of recent changes can hold. Returns whether it did.
+    pub(crate) fn begin_healing(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        sender: Sender,
+    ) -> bool {
+        let is_down = |record: &Record| {
+            record.condition == MemberState::Down && record.log.generation() == sender.generation
+        };
+        let begins = members.table.down_len() > CAPACITY
+            && self.may_wait(env)
+            && !self.is_behind()
+            && members.table.get(sender.id).is_some_and(is_down);
+        if begins {
+            self.healing.wait(env, effects, Awaited::Withdrawals);
+        }
+        begins
+    }
+
+    /// Handles a push that announces a new member.
+    pub(crate) fn on_newcomer(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        if self.may_wait(env) && members.is_churning(env) {
+            let joined = match self.healing.awaited {
+                Some(Awaited::Calm(joined)) => joined.saturating_add(1),
+                _ => 1,
+            };
+            self.healing.wait(env, effects, Awaited::Calm(joined));
+        }
+    }
+
+    fn may_wait(&self, env: &Env) -> bool {
+        !self.awaits_withdrawals() && env.now >= self.healing.next
+    }
+
+    /// Whether a partition has just healed and this node is waiting for votes to be withdrawn.
+    pub(super) fn awaits_withdrawals(&self) -> bool {
+        self.healing.awaited == Some(Awaited::Withdrawals)
+    }
+
+    /// Ends the wait and starts the catch-up.
+    pub(crate) fn on_healing_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        if let Some(Awaited::Calm(joined)) = self.healing.awaited.take() {
+            // Recent changes cover a few joins, and if no table differed, little was missed.
+            if joined <= CAPACITY || !self.differs(env, env.now) {
+                return;
+            }
+        }
+        self.healing = Healing {
+            awaited: None,
+            next: env.in_intervals(HEALING_SPACING_INTERVALS),
+            repeats: MAX_HEALING_PASSES,
+        };
+        self.catch_up.begin_anew(env, members, effects);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::identity::NodeId;
+    use crate::protocol::testing::{context, generation};
+
+    #[test]
+    fn a_few_newcomers_make_no_node_of_a_busy_cluster_catch_up() {
+        for (newcomers, catches_up) in [(32, false), (33, true)] {
+            let (mut context, mut sync) = (context(|_| ()), AntiEntropy::default());
+            for n in 1..300 {
+                let id = context.learn(n);
+                context.members.recent_changes.note(id, context.env.now);
+            }
+            sync.differed = Some(context.env.now);
+            (0..newcomers).for_each(|_| {
+                sync.on_newcomer(&context.env, &context.members, &mut context.effects)
+            });
+            sync.on_healing_due(&context.env, &context.members, &mut context.effects);
+            assert_eq!(sync.is_behind(), catches_up);
+        }
+    }
+
+    #[test]
+    fn however_often_members_that_are_down_are_heard_a_node_waits_seldom() {
+        // In push mode, no catch-up can block the next wait.
+        let mut context = context(|config| config.mode = crate::Mode::Push);
+        let mut sync = AntiEntropy::default();
+        let sender = Sender {
+            id: NodeId::from_u64(1),
+            generation: generation(),
+        };
+        for n in 1..=33 {
+            assert!(
+                !sync.begin_healing(&context.env, &context.members, &mut context.effects, sender),
+                "few are down"
+            );
+            let id = context.learn(n);
+            context
+                .members
+                .table
+                .set_state(id, context.env.now, MemberState::Down);
+        }
+        for _ in 0..2 {
+            assert!(sync.begin_healing(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                sender
+            ));
+            assert!(
+                !sync.begin_healing(&context.env, &context.members, &mut context.effects, sender),
+                "it waits already"
+            );
+            sync.on_healing_due(&context.env, &context.members, &mut context.effects);
+            let repeats = (0..100).filter(|_| sync.healing.take_repeat(true));
+            assert_eq!(repeats.count(), 4);
+            context.env.now = context.env.in_intervals(11);
+            assert!(!sync.begin_healing(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                sender
+            ));
+            context.env.now = context.env.in_intervals(1);
+        }
+    }
+}

@@ -1,0 +1,363 @@
+//! Narrowing: locates a difference that recent changes do not explain (E6).
+//!
+//! A region is compared by the hashes of its parts, recursively, until a differing region is small
+//! enough to list. A peer that lists a region lacks everything that it omits. If most of a large
+//! region differs, a [filter](super::filter) replaces the lists.
+
+use super::filter::{self, Filter};
+use super::step::{ExchangeStep, SUMMARY, capacity};
+use crate::base::rng::below;
+use crate::context::{Effects, Env, MAX_MESSAGE_HEADER_BYTES, Members, Planned, count};
+use crate::model::member_log::table_hash::DIGEST;
+use crate::model::membership::Region;
+use crate::model::membership::region::PARTS;
+use crate::protocol::path_mtu::PathMtu;
+use crate::wire::frame::MAX_FRAME_OVERHEAD_BYTES;
+
+/// The maximum size, in members, of a region that is listed instead of split when few regions
+/// differ. Such a list takes about twice the bytes of a split and saves a step.
+const MAX_LISTED_MEMBERS: usize = 32;
+
+/// The typical size of a summary in bytes.
+const TYPICAL_SUMMARY_BYTES: usize = 8;
+
+/// The minimum size of a delta in bytes: kind, origin, generation and five numbers.
+const MIN_DELTA_BYTES: usize = 1 + 8 + 8 + 5;
+
+/// Plans to send the logs that the peer's complete list of a region omits (E9). Starts at a random
+/// one, so that a new node that asks several peers gets different logs from each.
+pub(super) fn send_unlisted_logs(
+    env: &Env,
+    members: &Members,
+    effects: &mut Effects,
+    leg: &mut ExchangeStep,
+    region: Region,
+) {
+    // If the plan cannot grow, nothing would bound the loop below.
+    if !leg.may_give {
+        return;
+    }
+    leg.named.sort_unstable();
+    let records = members.table.region(region);
+    let start = below(&mut effects.rng, records.len());
+    for record in records.clone().skip(start).chain(records.take(start)) {
+        // A step cannot carry more. Without this limit, each empty list from a peer would make this
+        // node queue its whole table.
+        if leg.plan.len() >= max_planned(env) {
+            break;
+        }
+        if leg.named.binary_search(&record.id).is_err() {
+            leg.give(record.id, 0);
+        }
+    }
+}
+
+/// Plans to send the logs that the peer's filter does not contain. Starts at a random one, like
+/// [`send_unlisted_logs`]. Only one filter per step is read, since each scans a whole region.
+pub(super) fn send_logs_not_in_filter(
+    env: &Env,
+    members: &Members,
+    effects: &mut Effects,
+    leg: &mut ExchangeStep,
+    bytes: &[u8],
+) {
+    let is_first = !core::mem::replace(&mut leg.is_filtered, true);
+    leg.narrows = true;
+    let Some(filter) = Filter::read(bytes, leg.salt).filter(|_| is_first && leg.may_give) else {
+        return;
+    };
+    let records = members.table.region(filter.region);
+    let start = below(&mut effects.rng, records.len());
+    for record in records.clone().skip(start).chain(records.take(start)) {
+        if leg.plan.len() >= max_planned(env) {
+            break;
+        }
+        let (generation, frontier) = record.log.known();
+        let known = filter.known(record.id, generation, frontier);
+        if known < frontier {
+            leg.give(record.id, record.log.serve_from(generation, known));
+        }
+    }
+}
+
+/// Lists the small differing regions and splits the large ones.
+///
+/// Takes as many as fit in one datagram, from a random start, so that exchanges with several peers
+/// deliver different data (E8). Each datagram gets a full step in response, so sending more would
+/// let a new node fetch everything from one peer.
+pub(super) fn narrow_down(
+    env: &Env,
+    members: &Members,
+    path_mtu: &PathMtu,
+    effects: &mut Effects,
+    leg: &mut ExchangeStep,
+) {
+    // Where most regions differ, most of their parts would differ as well.
+    let dense = leg.differing.len().saturating_mul(2) > leg.compared;
+    let fill = path_mtu.fill_to(env, leg.from);
+    let start = below(&mut effects.rng, leg.differing.len());
+    leg.differing.rotate_left(start);
+    if dense && leg.compared > 0 && leg.may_ask && !lists_fit(members, leg, fill) {
+        return ask_by_filter(members, leg, fill);
+    }
+    let limit = list_limit(fill);
+    let listed = if dense {
+        limit
+    } else {
+        MAX_LISTED_MEMBERS.min(limit)
+    };
+    let mut room = fill;
+    for region in &leg.differing {
+        let in_region = members.table.region(*region).len();
+        let (planned, size) = if in_region <= listed {
+            (
+                Planned::List(*region),
+                in_region.saturating_mul(TYPICAL_SUMMARY_BYTES),
+            )
+        } else {
+            let around = members.table.crowded(*region);
+            if around != *region {
+                count(&mut effects.metrics.regions_crowded);
+            }
+            (Planned::Split(around), DIGEST.saturating_mul(PARTS))
+        };
+        let Some(rest) = room.checked_sub(size) else {
+            leg.truncated = true;
+            break;
+        };
+        room = rest;
+        leg.plan.push(planned);
+    }
+}
+
+/// Whether the lists of all differing regions fit in a datagram of `fill` bytes.
+fn lists_fit(members: &Members, leg: &ExchangeStep, fill: usize) -> bool {
+    let in_region = |region: &Region| members.table.region(*region).len();
+    let in_region: usize = leg.differing.iter().map(in_region).sum();
+    in_region.saturating_mul(TYPICAL_SUMMARY_BYTES) <= fill
+}
+
+/// Plans a filter of the largest region around a difference that fits in one datagram. The peer
+/// requests what it lacks in its own exchanges, so little is transferred twice when many nodes are
+/// behind.
+fn ask_by_filter(members: &Members, leg: &mut ExchangeStep, fill: usize) {
+    let room = fill.saturating_sub(MAX_FRAME_OVERHEAD_BYTES + MAX_MESSAGE_HEADER_BYTES);
+    let fits = |region: &Region| filter::fits(&members.table, *region, room);
+    let region = leg.differing.first();
+    let region = region.and_then(|region| region.enclosing().find(fits));
+    leg.plan.extend(region.map(Planned::Filter));
+}
+
+/// An upper bound on the number of deltas in one step.
+pub(super) fn max_planned(env: &Env) -> usize {
+    capacity(env).div_euclid(MIN_DELTA_BYTES)
+}
+
+/// The maximum number of origins that can be listed in a datagram of `fill` bytes.
+fn list_limit(fill: usize) -> usize {
+    let room = fill.saturating_sub(MAX_FRAME_OVERHEAD_BYTES + MAX_MESSAGE_HEADER_BYTES);
+    room.div_euclid(SUMMARY).saturating_sub(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::identity::NodeId;
+    use crate::model::member_log::attribute::Declared;
+    use crate::model::member_log::table_hash::Salt;
+    use crate::protocol::anti_entropy::step::testing::leg;
+    use crate::protocol::testing::{context, generation, log_of};
+    use crate::wire::message::ModeTag;
+    use std::collections::BTreeSet;
+
+    const MODE: ModeTag = ModeTag::PushPull;
+
+    #[test]
+    fn what_a_peer_does_not_name_it_is_given() {
+        let mut context = context(|_| ());
+        for member in 1..=5 {
+            context.learn(member);
+        }
+        let mut leg = leg(&context, 2, MODE, 5);
+        leg.named.extend([5, 2].map(NodeId::from_u64));
+        send_unlisted_logs(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            &mut leg,
+            Region::ALL,
+        );
+        let given: BTreeSet<NodeId> = leg
+            .plan
+            .iter()
+            .map(|planned| match planned {
+                Planned::Delta { origin, after: 0 } => *origin,
+                other => panic!("{other:?}"),
+            })
+            .collect();
+        let expected = [1, 3, 4].map(NodeId::from_u64).into_iter();
+        assert_eq!(given, expected.chain([context.env.own_id]).collect());
+        assert_eq!(leg.plan.len(), 4, "each once");
+    }
+
+    #[test]
+    fn what_a_filter_does_not_hold_is_given() {
+        let mut context = context(|_| ());
+        let [known, behind] = [1, 2].map(|member| context.learn(member));
+        let theirs = filter::write(
+            &context.members.table,
+            Region::ALL,
+            Salt::of(&5_u128.to_le_bytes()),
+            99,
+        );
+        let (_, after) = context.members.known(behind);
+        context
+            .members
+            .table
+            .change_log(behind, |log| log.write(0, b"k", None));
+        let lacking = context.learn(3);
+        let mut leg = leg(&context, 1, MODE, 5);
+        send_logs_not_in_filter(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            &mut leg,
+            &theirs,
+        );
+        let origin = behind;
+        let given = [Planned::Delta { origin, after }, whole(lacking)];
+        assert_eq!(leg.plan.len(), 2);
+        assert!(given.iter().all(|planned| leg.plan.contains(planned)));
+        assert!(!leg.plan.contains(&whole(known)));
+        // A second filter is ignored, since each scans the whole table.
+        send_logs_not_in_filter(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            &mut leg,
+            &theirs,
+        );
+        assert_eq!(leg.plan.len(), 2);
+    }
+
+    const fn whole(origin: NodeId) -> Planned {
+        Planned::Delta { origin, after: 0 }
+    }
+
+    #[test]
+    fn where_most_of_a_large_region_differs_a_filter_takes_the_place_of_lists() {
+        let mut context = context(|_| ());
+        for member in 1..=400_u64 {
+            let log = log_of(generation(), 1, Declared::Up);
+            let id = NodeId::from_u64(member << 55 | 1);
+            context
+                .members
+                .table
+                .apply(id, context.env.now, &log.claim_after(0));
+        }
+        let planned = |differing: usize, mode| {
+            let mut leg = leg(&context, 3, mode, 5);
+            leg.differing.extend(Region::ALL.parts().take(differing));
+            leg.compared = PARTS;
+            leg
+        };
+        let mut most = planned(20, MODE);
+        let mut few = planned(4, MODE);
+        let mut gives = planned(20, ModeTag::Push);
+        gives.may_ask = false;
+        for leg in [&mut most, &mut few, &mut gives] {
+            narrow_down(
+                &context.env,
+                &context.members,
+                &context.path_mtu,
+                &mut context.effects,
+                leg,
+            );
+        }
+        assert_eq!(most.plan, [Planned::Filter(Region::ALL)]);
+        let lists = |leg: &ExchangeStep| leg.plan.iter().all(|p| matches!(p, Planned::List(_)));
+        assert!(lists(&few) && lists(&gives));
+    }
+
+    #[test]
+    fn a_node_plans_no_more_than_a_leg_can_carry() {
+        let mut context = context(|config| config.max_datagram = 512);
+        let most = max_planned(&context.env);
+        for member in 1..=u16::try_from(most).unwrap() + 50 {
+            context.learn(member);
+        }
+        let mut leg = leg(&context, 2, MODE, 5);
+        send_unlisted_logs(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            &mut leg,
+            Region::ALL,
+        );
+        assert_eq!(leg.plan.len(), most);
+    }
+
+    #[test]
+    fn a_small_region_is_listed_and_a_large_one_is_split() {
+        let mut context = context(|_| ());
+        context.learn(1);
+        let mut small = leg(&context, 3, MODE, 5);
+        small.differing.push(Region::ALL);
+        small.compared = PARTS;
+        narrow_down(
+            &context.env,
+            &context.members,
+            &context.path_mtu,
+            &mut context.effects,
+            &mut small,
+        );
+        assert_eq!(small.plan, [Planned::List(Region::ALL)]);
+        for member in 2..=40 {
+            context.learn(member);
+        }
+        let mut large = leg(&context, 3, MODE, 5);
+        large.differing.push(Region::ALL);
+        large.compared = PARTS;
+        narrow_down(
+            &context.env,
+            &context.members,
+            &context.path_mtu,
+            &mut context.effects,
+            &mut large,
+        );
+        assert!(matches!(large.plan[..], [Planned::Split(_)]));
+        // All ids in this test share a prefix, so a smaller region around them is split.
+        assert_eq!(context.effects.metrics.regions_crowded, 1);
+        let mut dense = leg(&context, 3, MODE, 5);
+        dense.differing.push(Region::ALL);
+        dense.compared = 1;
+        narrow_down(
+            &context.env,
+            &context.members,
+            &context.path_mtu,
+            &mut context.effects,
+            &mut dense,
+        );
+        assert_eq!(dense.plan, [Planned::List(Region::ALL)]);
+    }
+
+    #[test]
+    fn oversized_narrowing_is_marked_truncated() {
+        let mut context = context(|config| config.max_datagram = 512);
+        for member in 1..=40 {
+            context.learn(member);
+        }
+        let mut leg = leg(&context, 3, MODE, 5);
+        leg.differing.extend([Region::ALL; 10]);
+        leg.compared = PARTS;
+        narrow_down(
+            &context.env,
+            &context.members,
+            &context.path_mtu,
+            &mut context.effects,
+            &mut leg,
+        );
+        assert_eq!(leg.plan.len(), 512 / (DIGEST * PARTS));
+        assert!(leg.truncated);
+    }
+}

@@ -1,0 +1,259 @@
+//! Advertising recent changes.
+//!
+//! Recent changes explain most differences between two tables, so a SYN advertises them. If a SYN
+//! does not explain the difference, the response contains the recent changes that it omitted (E5).
+
+use core::time::Duration;
+
+use smallvec::SmallVec;
+
+use super::AntiEntropy;
+use super::step::{ExchangeStep, FIRST_EXCHANGE_STEP};
+use crate::api::config::Mode;
+use crate::base::identity::NodeId;
+use crate::base::time::Instant;
+use crate::context::recent_changes::CAPACITY;
+use crate::context::{Env, Members, Planned};
+use crate::model::membership::Region;
+use crate::protocol::path_mtu::PathMtu;
+use crate::wire::message::MAX_DELTA_HEADER_BYTES;
+
+/// Intervals for which a change is advertised.
+const ADVERTISE_INTERVALS: u32 = 4;
+
+/// Intervals for which a change is advertised while tables differ.
+const MAX_ADVERTISE_INTERVALS: u32 = 60;
+
+/// In push mode, one change in this many may miss a member and be left to narrowing.
+const CHANGES_PER_MISS: f64 = 1000.0;
+
+/// The maximum number of unrequested deltas in a response, as far as they fit in one datagram. The
+/// most recent changes are sent, since they best explain a difference. Large ones are only
+/// summarised, because the peer may have them.
+pub(crate) const GIVEN: usize = 12;
+
+impl AntiEntropy {
+    /// Handles an unexplained difference by planning to send recent changes or to narrow it down.
+    pub(super) fn explain(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        path_mtu: &PathMtu,
+        leg: &mut ExchangeStep,
+        loss: f64,
+    ) {
+        self.differed = Some(env.now);
+        if leg.head.leg == FIRST_EXCHANGE_STEP
+            && self.plan_recent_changes(env, members, path_mtu, leg, loss)
+        {
+            return;
+        }
+        leg.differing.push(Region::ALL);
+    }
+
+    /// Plans to send the recent changes that the peer did not mention. Returns whether they can
+    /// explain the difference.
+    fn plan_recent_changes(
+        &self,
+        env: &Env,
+        members: &Members,
+        path_mtu: &PathMtu,
+        leg: &mut ExchangeStep,
+        loss: f64,
+    ) -> bool {
+        let news = self.advertising_period(env, members, env.now, loss);
+        let recent = members.recent_changes.since(env.now, news);
+        let unnamed: SmallVec<[NodeId; 16]> = recent.filter(|id| !leg.named.contains(id)).collect();
+        let fresh = members.changed_within(env, ADVERTISE_INTERVALS).count();
+        // If every slot is recent, the list is probably incomplete.
+        if unnamed.is_empty() || fresh >= CAPACITY {
+            return false;
+        }
+        let mut room = path_mtu.fill_to(env, leg.from);
+        for (n, origin) in unnamed.into_iter().enumerate() {
+            let (_, frontier) = members.known(origin);
+            let after = frontier.saturating_sub(1);
+            let rest = room.checked_sub(delta_size(members, origin, after));
+            if let Some(rest) = rest.filter(|_| leg.may_give && n < GIVEN) {
+                // The peer did not mention the change, so it probably lacks it. Sending it saves
+                // two steps.
+                leg.give(origin, after);
+                room = rest;
+            } else {
+                leg.plan.push(Planned::Summary(origin));
+            }
+        }
+        true
+    }
+
+    /// Whether a log has changed or tables have differed recently.
+    pub(crate) fn has_news(&self, env: &Env, members: &Members) -> bool {
+        let lately = env.intervals_ago(ADVERTISE_INTERVALS);
+        let mut changes = members.changed_within(env, ADVERTISE_INTERVALS);
+        changes.next().is_some() || self.differed.is_some_and(|at| at >= lately)
+    }
+
+    /// Whether an exchange in the last two intervals found an unexplained difference.
+    pub(super) fn differs(&self, env: &Env, now: Instant) -> bool {
+        self.differed >= Some(now.saturating_sub(env.intervals(2)))
+    }
+
+    /// Returns how long SYNs advertise a change, given the current loss rate (E16).
+    ///
+    /// Each round reaches several peers, so within four rounds almost every node that missed the
+    /// push has contacted one that did not. If tables still differ, loss is high and the period is
+    /// extended.
+    pub(crate) fn advertising_period(
+        &self,
+        env: &Env,
+        members: &Members,
+        now: Instant,
+        loss: f64,
+    ) -> Duration {
+        match env.config.mode {
+            _ if self.differs(env, now) => env.intervals(MAX_ADVERTISE_INTERVALS),
+            Mode::Push => {
+                let live = members.table.home(env.own_id).live().len();
+                let fresh = rounds_of_pushing(live, env.config.fanout, loss);
+                env.config.interval.mul_f64(fresh)
+            }
+            Mode::Pull | Mode::PushPull => env.intervals(ADVERTISE_INTERVALS),
+        }
+    }
+}
+
+/// Returns the number of rounds for which a change is advertised in push mode, which gives no
+/// feedback on who missed it.
+///
+/// Once most members have a change, each receives it `fanout * (1 - loss)` times per round, and
+/// misses it for `h` rounds with probability `exp(-h * fanout * (1 - loss))`. The result reaches
+/// every member for all but one in [`CHANGES_PER_MISS`] changes.
+fn rounds_of_pushing(members: usize, fanout: u8, loss: f64) -> f64 {
+    let members = f64::from(u32::try_from(members).unwrap_or(u32::MAX).max(1));
+    let told = f64::from(fanout) * (1.0 - loss);
+    let rounds = libm::log(members * CHANGES_PER_MISS) / told.max(0.1);
+    rounds.clamp(
+        f64::from(ADVERTISE_INTERVALS),
+        f64::from(MAX_ADVERTISE_INTERVALS),
+    )
+}
+
+/// Returns the start version of a delta, lowered past dead versions that the peer may have missed
+/// (P8d). Zero, the whole log, if the GC watermark has passed `after` since it was planned.
+pub(crate) fn lowest_equivalent_start(members: &Members, origin: NodeId, after: u64) -> u64 {
+    let record = members.table.get(origin);
+    record.map_or(0, |record| record.log.lowest_equivalent_start(after))
+}
+
+/// An upper bound on the encoded size of an origin's delta above `after`.
+pub(super) fn delta_size(members: &Members, origin: NodeId, after: u64) -> usize {
+    let after = lowest_equivalent_start(members, origin, after);
+    let log = members.table.get(origin).map(|record| &record.log);
+    let entries = log.map_or(0, |log| log.after(after).rest().len());
+    entries.saturating_add(MAX_DELTA_HEADER_BYTES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::anti_entropy::step::testing::leg;
+    use crate::protocol::testing::{Context, at, context};
+    use crate::wire::message::ModeTag;
+    use std::vec::Vec;
+
+    const MODE: ModeTag = ModeTag::PushPull;
+
+    /// The plan in response to a SYN that does not explain the difference.
+    fn explained(context: &Context) -> (Vec<Planned>, usize) {
+        let mut sync = AntiEntropy::default();
+        let mut leg = leg(context, 1, MODE, 5);
+        sync.explain(
+            &context.env,
+            &context.members,
+            &context.path_mtu,
+            &mut leg,
+            0.0,
+        );
+        (leg.plan, leg.differing.len())
+    }
+
+    #[test]
+    fn the_latest_changes_are_given_and_further_ones_are_named() {
+        let mut context = context(|_| ());
+        for member in 1..=15 {
+            let id = context.learn(member);
+            context.members.recent_changes.note(id, context.env.now);
+        }
+        let (plan, differing) = explained(&context);
+        assert_eq!((plan.len(), differing), (15, 0));
+        let given = |planned: &Planned| matches!(planned, Planned::Delta { after: 1, .. });
+        assert!(plan[..GIVEN].iter().all(given));
+        let named = [3, 2, 1].map(|n| Planned::Summary(NodeId::from_u64(n)));
+        assert_eq!(plan[GIVEN..], named);
+    }
+
+    #[test]
+    fn what_would_not_fit_one_datagram_is_named() {
+        let mut context = context(|_| ());
+        for member in 1..=4 {
+            let id = context.learn(member);
+            context.members.recent_changes.note(id, context.env.now);
+            context.members.table.change_log(id, |log| {
+                log.write(0, b"large", Some(&[b'v'; 500]));
+            });
+        }
+        let (plan, _) = explained(&context);
+        let given = |planned: &&Planned| matches!(planned, Planned::Delta { .. });
+        assert_eq!(plan.iter().filter(given).count(), 2);
+        assert_eq!(plan.len(), 4);
+    }
+
+    #[test]
+    fn without_news_or_with_too_much_of_it_the_difference_is_narrowed_down() {
+        let mut context = context(|_| ());
+        assert_eq!(explained(&context), (Vec::new(), 1));
+        for member in 0..u16::try_from(CAPACITY).unwrap() {
+            let id = context.learn(member);
+            context.members.recent_changes.note(id, context.env.now);
+        }
+        assert_eq!(explained(&context), (Vec::new(), 1));
+    }
+
+    #[test]
+    fn a_change_is_told_for_longer_while_tables_differ() {
+        let mut context = context(|_| ());
+        let mut sync = AntiEntropy::default();
+        let interval = context.env.config.interval;
+        assert_eq!(
+            sync.advertising_period(&context.env, &context.members, context.env.now, 0.0),
+            interval * ADVERTISE_INTERVALS
+        );
+        context.env.now = at(60_000);
+        sync.explain(
+            &context.env,
+            &context.members,
+            &context.path_mtu,
+            &mut leg(&context, 2, MODE, 5),
+            0.0,
+        );
+        let lasts = |after| {
+            sync.advertising_period(
+                &context.env,
+                &context.members,
+                context.env.in_intervals(after),
+                0.0,
+            )
+        };
+        assert_eq!(lasts(2), interval * MAX_ADVERTISE_INTERVALS);
+        assert_eq!(lasts(3), interval * ADVERTISE_INTERVALS);
+    }
+
+    #[test]
+    fn a_node_that_only_pushes_tells_a_change_for_longer_the_more_is_lost() {
+        let rounds = |members, loss| rounds_of_pushing(members, 3, loss);
+        assert!(rounds(1_000, 0.0) < rounds(1_000, 0.3));
+        assert!(rounds(10, 0.0) < rounds(10_000, 0.0));
+        assert_eq!(rounds(0, 0.0), f64::from(ADVERTISE_INTERVALS));
+        assert_eq!(rounds(10_000, 1.0), f64::from(MAX_ADVERTISE_INTERVALS));
+    }
+}

@@ -1,0 +1,144 @@
+//! Address changes on restart: a later generation of a live member has a different address (N20).
+//!
+//! A process that starts under a live member's name must not take over that member. The node
+//! therefore rejects such a log at first and pings the old address. If the member responds, it
+//! keeps its name and address, and the new process is sent its log. Otherwise the member has moved,
+//! and the node requests the log from the new address.
+//!
+//! A down member moves immediately. A restart at the same address needs no check.
+//!
+//! Invariants: the list is bounded and holds each member at most once. While it is full, further
+//! such logs are rejected without a ping.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use crate::base::identity::{NodeId, is_reachable};
+use crate::base::time::Instant;
+use crate::context::{Effects, Env, Members, Timer};
+use crate::model::member_log::attribute::last_address;
+use crate::model::membership::{MemberState, Record};
+use crate::wire::message::{Delta, Sender};
+
+/// The maximum number of concurrent checks. More members move only if a network is renumbered.
+const MAX_RELOCATIONS: usize = 8;
+
+/// The number of pings to the old address. At 50 % loss, a response arrives in two cases out of
+/// three.
+const RELOCATION_PINGS: u8 = 4;
+
+/// The time between two pings.
+const RELOCATION_PING_SPACING: Duration = Duration::from_millis(100);
+
+/// Intervals for which the result of a check is reused without pinging again.
+const RELOCATION_RESULT_INTERVALS: u32 = 3;
+
+/// A member that appears to have moved.
+#[derive(Clone, Copy, Debug)]
+struct Relocation {
+    id: NodeId,
+    /// The address in the later log.
+    to: SocketAddr,
+    state: RelocationState,
+    /// When the current state expires.
+    until: Instant,
+}
+
+/// The state of a check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RelocationState {
+    /// The number of unanswered pings to the old address so far.
+    Asked(u8),
+    /// The member responded.
+    Stays,
+    /// The member did not respond.
+    Moves,
+}
+
+/// The members that appear to have moved. See the [module](self).
+#[derive(Debug, Default)]
+pub(crate) struct Relocations(Vec<Relocation>);
+
+impl Relocations {
+    /// Whether to reject a delta for now because it would move a live member. Starts a check if
+    /// needed.
+    pub(super) fn holds_back(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        delta: &Delta<'_>,
+    ) -> bool {
+        let Some(to) = moves_to(members, delta) else {
+            return false;
+        };
+        let (id, now) = (delta.origin, env.now);
+        self.0
+            .retain(|known| known.until > now || matches!(known.state, RelocationState::Asked(_)));
+        if let Some(known) = self.0.iter().find(|known| known.id == id) {
+            return known.state != RelocationState::Moves || known.to != to;
+        }
+        let asked = Relocation {
+            id,
+            to,
+            state: RelocationState::Asked(1),
+            until: now.saturating_add(RELOCATION_PING_SPACING),
+        };
+        if self.0.len() < MAX_RELOCATIONS {
+            self.0.push(asked);
+            effects.ping(id);
+            effects.timers.advance(Timer::Relocation, asked.until);
+        }
+        true
+    }
+
+    /// Handles a message from a member: if its known generation is alive, it keeps its address.
+    pub(crate) fn on_liveness(&mut self, env: &Env, members: &Members, sender: Sender) {
+        let Some(known) = self.0.iter_mut().find(|known| known.id == sender.id) else {
+            return;
+        };
+        if members.known(sender.id).0 == sender.generation {
+            known.state = RelocationState::Stays;
+            known.until = env.in_intervals(RELOCATION_RESULT_INTERVALS);
+        }
+    }
+
+    /// Handles the timer: pings old addresses again, or concludes that the members have moved.
+    pub(crate) fn on_due(&mut self, env: &Env, effects: &mut Effects) {
+        let now = env.now;
+        let next = now.saturating_add(RELOCATION_PING_SPACING);
+        let mut is_open = false;
+        for known in &mut self.0 {
+            let RelocationState::Asked(pings) = known.state else {
+                continue;
+            };
+            if known.until > now {
+                is_open = true;
+            } else if pings < RELOCATION_PINGS {
+                known.state = RelocationState::Asked(pings.saturating_add(1));
+                known.until = next;
+                effects.ping(known.id);
+                is_open = true;
+            } else {
+                known.state = RelocationState::Moves;
+                known.until = env.in_intervals(RELOCATION_RESULT_INTERVALS);
+                effects.begin_exchange(env, known.to);
+            }
+        }
+        if is_open {
+            effects.timers.advance(Timer::Relocation, next);
+        }
+    }
+}
+
+/// Returns the new address if the delta is of a later generation and would move a live member.
+fn moves_to(members: &Members, delta: &Delta<'_>) -> Option<SocketAddr> {
+    let record = members.table.get(delta.origin)?;
+    let is_later = delta.generation > record.log.generation();
+    let lives_at = Some(record)
+        .filter(|record| is_later && record.condition == MemberState::Live)
+        .and_then(Record::address)?;
+    let to = last_address(delta.entries).filter(is_reachable)?;
+    (to != lives_at).then_some(to)
+}

@@ -1,0 +1,511 @@
+//! One incoming exchange step, and the plan of the response.
+//!
+//! A [`ExchangeStep`] overlays the local table with every frontier that the datagram mentions. If the hash
+//! of the overlay equals the sender's table hash, the difference is explained (E1).
+//!
+//! # Invariants
+//!
+//! - `overlay` is the hash of the local table with each origin in `named` at the sender's frontier.
+//! - The plan sends and requests data only as the mode allows. There are three exceptions, without
+//!   which the sender's writes would be ignored: this node's own log, a later generation of the
+//!   sender, and the sender's removal.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use smallvec::SmallVec;
+
+use super::DeltaOutcome;
+use super::staging::Sent;
+use crate::base::identity::{Generation, NodeId};
+use crate::context::{Env, Members, Planned};
+use crate::model::member_log::table_hash::{DIGEST, Salt};
+use crate::model::membership::Region;
+use crate::model::membership::region::PARTS;
+use crate::wire::message::{
+    Delta, ExchangeHead, Extent, MAX_DELTA_HEADER_BYTES, ModeTag, Resume, Sender, Split, Summary,
+};
+
+/// The SYN.
+pub(crate) const FIRST_EXCHANGE_STEP: u8 = 1;
+
+/// The last step, which is never answered. Narrowing a difference among a million members takes
+/// four steps after the SYN, followed by requests and deltas.
+pub(crate) const LAST_EXCHANGE_STEP: u8 = 8;
+
+/// The maximum number of datagrams per step, 17 kB at 1400 bytes each. That fits a socket buffer
+/// and limits the sender's load, yet lets a new node catch up in a second or two.
+pub(crate) const MAX_STEP_DATAGRAMS: u32 = 12;
+
+/// A datagram is a large gain if it delivers more than `1 / LARGE_GAIN_DIVISOR` of all known bytes (E11a).
+const LARGE_GAIN_DIVISOR: usize = 16;
+
+/// The maximum size of a summary in bytes.
+pub(crate) const SUMMARY: usize = 1 + 4 + 2 + 10;
+
+/// The maximum expected delay of a reordered datagram.
+pub(crate) const MAX_REORDER_DELAY: Duration = Duration::from_millis(50);
+
+/// The maximum number of origins examined per 32-bit id prefix. With 10,000 origins, one cluster in
+/// a hundred has two that share a prefix.
+const MAX_ORIGINS_PER_PREFIX: usize = 4;
+
+/// An incoming exchange step and the planned response. See the [module](self).
+#[derive(Debug)]
+pub(crate) struct ExchangeStep {
+    pub(super) head: ExchangeHead,
+    pub(super) from: SocketAddr,
+    /// The address at which this node contacted the sender. It may differ from the source address.
+    pub(crate) contacted: SocketAddr,
+    pub(super) sender: Sender,
+    /// Whether the sender is not a live member under its generation.
+    pub(super) is_stranger: bool,
+    /// The salt of the sender's truncated hashes.
+    pub(super) salt: Salt,
+    /// The hash of the local table, overlaid with the sender's frontiers.
+    overlay: u128,
+    /// The origins that the sender mentioned.
+    pub(super) named: SmallVec<[NodeId; 16]>,
+    /// The origins that the sender requested as unknown. It may still mention another generation of
+    /// them.
+    unknown: SmallVec<[NodeId; 8]>,
+    /// The regions that the sender listed completely.
+    pub(super) complete: SmallVec<[Region; 2]>,
+    /// Whether the sender sent a filter, and so waits for a response.
+    pub(super) is_filtered: bool,
+    /// Whether the step narrows down a difference, or mentions something that can only be
+    /// requested.
+    pub(super) narrows: bool,
+    /// The bytes of all deltas in the step, and of those that were new.
+    pub(super) brought: usize,
+    pub(super) brought_new: usize,
+    /// Whether the step exceeded the memory budget of a datagram.
+    pub(super) full: bool,
+    /// The regions that differ.
+    pub(super) differing: SmallVec<[Region; PARTS]>,
+    /// How many regions the sender compared.
+    pub(super) compared: usize,
+    /// Whether the plan omits something for lack of space.
+    pub(super) truncated: bool,
+    pub(super) may_give: bool,
+    pub(super) may_ask: bool,
+    /// The token to echo to the sender.
+    pub(crate) echo: Option<u32>,
+    /// The token that an unvalidated sender must echo before it gets a response.
+    pub(crate) challenge: Option<u32>,
+    /// The response, in sending order.
+    pub(super) plan: Vec<Planned>,
+}
+
+/// Whether a step has given a joining node the whole table (N2).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Learned {
+    /// The node knows the whole table.
+    All,
+    /// The node will know the whole table once reordered datagrams arrive, if none is lost.
+    AllSoon,
+    /// The node may not know the whole table.
+    Part,
+}
+
+/// The effect of a step on catch-up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CatchUpProgress {
+    /// The exchange continues.
+    GoesOn,
+    /// The exchange ends.
+    Ends,
+    /// The exchange ends with a large gain, so other peers may have more.
+    BringsMuch,
+    /// The exchange ends, but the response was truncated or exceeded this node's memory budget.
+    LeavesMore,
+}
+
+impl ExchangeStep {
+    pub(super) fn new(
+        members: &Members,
+        from: SocketAddr,
+        sender: Sender,
+        head: ExchangeHead,
+    ) -> Self {
+        // The initiator sends the odd steps.
+        let i_began = head.leg.is_multiple_of(2);
+        let (may_give, may_ask) = match head.mode {
+            ModeTag::PushPull => (true, true),
+            ModeTag::Push => (i_began, !i_began),
+            ModeTag::Pull => (!i_began, i_began),
+        };
+        Self {
+            head,
+            from,
+            contacted: from,
+            sender,
+            is_stranger: !members.table.is_live_under(sender.id, sender.generation),
+            salt: Salt::of(&head.hash),
+            overlay: members.table.hash(),
+            named: SmallVec::new(),
+            unknown: SmallVec::new(),
+            complete: SmallVec::new(),
+            is_filtered: false,
+            narrows: false,
+            brought: 0,
+            brought_new: 0,
+            full: false,
+            differing: SmallVec::new(),
+            compared: 0,
+            // The response to a truncated step is truncated too.
+            truncated: head.extent == Extent::Truncated,
+            may_give,
+            may_ask,
+            echo: None,
+            challenge: None,
+            plan: Vec::new(),
+        }
+    }
+
+    /// The sender's table hash.
+    pub(super) const fn theirs(&self) -> u128 {
+        u128::from_le_bytes(self.head.hash)
+    }
+
+    /// Whether the sender's table needs no further explanation now.
+    pub(super) fn is_explained(&self) -> bool {
+        self.overlay == self.theirs() || self.narrows || self.head.extent != Extent::Whole
+    }
+
+    /// Adds the local clock to the response to a SYN if the sender's clock is skewed, or if the
+    /// sender is unknown, which may be due to skew (C1).
+    pub(crate) fn tell_clock_if(&mut self, is_skewed: bool) {
+        if self.head.leg == FIRST_EXCHANGE_STEP && (is_skewed || self.is_stranger) {
+            self.plan.push(Planned::Clock);
+        }
+    }
+
+    /// Whether the step is a repair request for missed pushes (P8). A narrowing step may have the
+    /// same number.
+    pub(crate) const fn only_asks(&self) -> bool {
+        self.head.leg == LAST_EXCHANGE_STEP.saturating_sub(1) && !self.narrows && self.brought == 0
+    }
+
+    /// Whether the step delivered new data.
+    pub(crate) const fn brings_news(&self) -> bool {
+        self.brought_new > 0
+    }
+
+    /// Whether the plan contains anything other than deltas.
+    fn asks(&self) -> bool {
+        let gives = |planned: &Planned| matches!(planned, Planned::Delta { .. });
+        !self.plan.iter().all(gives)
+    }
+
+    /// Returns the effect of the step on catch-up.
+    pub(super) fn progress(&self, members: &Members) -> CatchUpProgress {
+        let asks = self.head.leg < LAST_EXCHANGE_STEP && self.asks();
+        if self.head.extent == Extent::Part || asks {
+            return CatchUpProgress::GoesOn;
+        }
+        let differs = self.overlay != self.theirs();
+        let brings_much =
+            self.brought_new.saturating_mul(LARGE_GAIN_DIVISOR) > members.table.state_bytes();
+        if self.brings_news() && (self.head.extent == Extent::Truncated || self.full) {
+            CatchUpProgress::LeavesMore
+        } else if differs && brings_much {
+            CatchUpProgress::BringsMuch
+        } else {
+            CatchUpProgress::Ends
+        }
+    }
+
+    /// Whether the step spans several datagrams.
+    pub(crate) fn sent(&self) -> Sent {
+        if self.head.extent == Extent::Whole {
+            Sent::Alone
+        } else {
+            Sent::InParts
+        }
+    }
+
+    /// Adds the sender's frontier of an origin to the overlay.
+    fn name(&mut self, members: &Members, origin: NodeId, generation: Generation, frontier: u64) {
+        let theirs = members.table.contribution(origin, generation, frontier);
+        let ours = if self.unknown.contains(&origin) {
+            0
+        } else {
+            members.table.own_contribution(origin)
+        };
+        self.overlay = self.overlay.wrapping_sub(ours).wrapping_add(theirs);
+        self.named.push(origin);
+    }
+
+    /// Plans to send an origin's entries above `after`, if the mode allows.
+    pub(super) fn give(&mut self, origin: NodeId, after: u64) {
+        if self.may_give {
+            self.plan.push(Planned::Delta { origin, after });
+        }
+    }
+
+    /// Plans to request an origin's newer entries, if the mode allows.
+    pub(super) fn ask(&mut self, origin: NodeId) {
+        if self.may_ask {
+            self.plan.push(Planned::Want(origin));
+        }
+    }
+
+    /// Call before applying a delta. Returns the origin's current generation and frontier, for
+    /// [`ExchangeStep::applied`].
+    pub(crate) fn before_delta(
+        &mut self,
+        members: &Members,
+        delta: &Delta<'_>,
+    ) -> (Generation, u64) {
+        self.name(members, delta.origin, delta.generation, delta.frontier);
+        members.known(delta.origin)
+    }
+
+    /// Records the outcome of a delta.
+    pub(crate) fn applied(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        delta: &Delta<'_>,
+        before: (Generation, u64),
+        taken: DeltaOutcome,
+    ) {
+        let origin = delta.origin;
+        let told = (delta.generation, delta.frontier);
+        match taken {
+            DeltaOutcome::Lacks => self.ask(origin),
+            DeltaOutcome::Full => self.full = true,
+            // Only a delta reveals which of two generations is newer.
+            DeltaOutcome::Done if told < before && !self.unknown.contains(&origin) => {
+                self.compare(env, members, origin, told);
+            }
+            DeltaOutcome::Waits | DeltaOutcome::Done => {}
+        }
+        let known = members.known(origin);
+        debug_assert!(known >= before, "applying a delta forgets nothing");
+        let is_new = known > before || taken == DeltaOutcome::Waits;
+        let size = delta.entries.len().saturating_add(MAX_DELTA_HEADER_BYTES);
+        self.brought = self.brought.saturating_add(size);
+        self.brought_new = self
+            .brought_new
+            .saturating_add(if is_new { size } else { 0 });
+    }
+
+    /// Handles the sender's summary of a known origin.
+    pub(super) fn on_known(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        origin: NodeId,
+        generation: Generation,
+        frontier: u64,
+    ) {
+        self.name(members, origin, generation, frontier);
+        self.compare(env, members, origin, (generation, frontier));
+    }
+
+    /// Handles a request for the entries above the sender's frontier.
+    pub(super) fn on_want(&mut self, members: &Members, told: Summary) {
+        let known = self.recognise(members, told);
+        let Some((origin, generation)) = known.filter(|_| told.frontier > 0) else {
+            return self.send_logs_with_prefix(members, told.prefix);
+        };
+        self.name(members, origin, generation, told.frontier);
+        if let Some(record) = members.table.get(origin)
+            && told.frontier < record.log.frontier()
+        {
+            let after = record.log.serve_from(generation, told.frontier);
+            self.give(origin, after);
+        }
+    }
+
+    /// Handles a request for the rest of a partial delta (T8).
+    pub(super) fn on_resume(&mut self, members: &Members, resume: Resume) {
+        self.narrows = true;
+        let told = resume.told;
+        let Some((origin, generation)) = self.recognise(members, told) else {
+            // This node knows another generation of the origin, if any.
+            return self.send_logs_with_prefix(members, told.prefix);
+        };
+        let Some(record) = members.table.get(origin) else {
+            debug_assert!(false, "only an origin in the table is recognised");
+            return;
+        };
+        let log = &record.log;
+        let after = log.resume_from(generation, told.frontier, resume.least_frontier);
+        if self.may_give {
+            // The rest of a partial delta may start below the GC watermark.
+            self.plan.push(Planned::Rest { origin, after });
+        }
+    }
+
+    /// Compares the sender's digests of the parts of a region.
+    pub(super) fn on_split(&mut self, members: &Members, split: Split<'_>) {
+        self.narrows = true;
+        let (digests, _) = split.digests.as_chunks::<DIGEST>();
+        if digests.len() != PARTS {
+            return;
+        }
+        self.compared = self.compared.saturating_add(PARTS);
+        for (part, theirs) in split.region.parts().zip(digests) {
+            if self.salt.digest(members.table.region_hash(part)) != *theirs {
+                self.differing.push(part);
+            }
+        }
+        debug_assert!(self.differing.len() <= self.compared);
+    }
+
+    /// Records that the sender has listed a region completely.
+    pub(super) fn on_complete(&mut self, region: Region) {
+        self.narrows = true;
+        self.complete.push(region);
+    }
+
+    /// Plans to send what the sender lacks of an origin, or to request what this node lacks.
+    fn compare(&mut self, env: &Env, members: &Members, origin: NodeId, theirs: (Generation, u64)) {
+        let ours = members.known(origin);
+        if origin == env.own_id && theirs > ours {
+            // The log will show who wrote it: an earlier process of this node, or another node with
+            // its name.
+            self.plan.push(Planned::Want(origin));
+        } else if theirs > ours {
+            self.ask(origin);
+        } else if ours > theirs {
+            let (generation, frontier) = theirs;
+            let log = members.table.get(origin).map(|record| &record.log);
+            debug_assert!(log.is_some(), "something is known of the origin");
+            let after = log.map_or(0, |log| log.serve_from(generation, frontier));
+            self.give(origin, after);
+        }
+    }
+
+    /// Plans to send the whole logs of the origins with an id prefix that the sender does not know.
+    fn send_logs_with_prefix(&mut self, members: &Members, prefix: u32) {
+        let region = Region::with_prefix(prefix);
+        for record in members.table.region(region).take(MAX_ORIGINS_PER_PREFIX) {
+            self.name(members, record.id, Generation::ZERO, 0);
+            self.unknown.push(record.id);
+            self.give(record.id, 0);
+        }
+    }
+
+    /// Resolves a summary to an origin that this node knows under the same generation.
+    pub(super) fn recognise(
+        &self,
+        members: &Members,
+        told: Summary,
+    ) -> Option<(NodeId, Generation)> {
+        recognise(members, self.salt, told)
+    }
+
+    /// Whether a joining node has learned the whole table (N2): a member has the same table, or a
+    /// response explains the whole difference and leaves nothing to request in a mode that allows
+    /// requests.
+    ///
+    /// The last of several datagrams may arrive first, and others may be lost, so it is not proof.
+    pub(super) fn learned(&self, members: &Members) -> Learned {
+        // The step itself may have made its sender known.
+        let Sender { id, generation } = self.sender;
+        if self.theirs() == members.table.hash() && members.table.is_live_under(id, generation) {
+            return Learned::All;
+        }
+        let answers_me = self.head.leg.is_multiple_of(2) && self.head.extent != Extent::Part;
+        if !answers_me
+            || !self.may_ask
+            || self.head.extent == Extent::Truncated
+            || self.asks()
+            || self.full
+        {
+            Learned::Part
+        } else if self.head.extent == Extent::Last {
+            Learned::AllSoon
+        } else if self.overlay == self.theirs() {
+            Learned::All
+        } else {
+            // The step answers a single request, or narrows down a difference.
+            Learned::Part
+        }
+    }
+}
+
+/// The maximum size of one step in bytes.
+pub(crate) fn capacity(env: &Env) -> usize {
+    let datagrams = usize::try_from(MAX_STEP_DATAGRAMS).unwrap_or(usize::MAX);
+    datagrams.saturating_mul(env.fill_bytes())
+}
+
+/// Resolves a summary to an origin that this node knows under the same generation.
+pub(crate) fn recognise(
+    members: &Members,
+    salt: Salt,
+    told: Summary,
+) -> Option<(NodeId, Generation)> {
+    let alike = members.table.region(Region::with_prefix(told.prefix));
+    let identities = alike.map(|record| (record.id, record.log.generation()));
+    identities
+        .take(MAX_ORIGINS_PER_PREFIX)
+        .find(|(id, generation)| salt.check(*id, *generation) == told.check)
+}
+
+/// Shared helpers for tests of exchange steps.
+#[cfg(test)]
+pub(super) mod testing {
+    use super::*;
+    use crate::base::hlc::Stamp;
+    use crate::protocol::testing::{Context, address};
+
+    /// The sender of all steps in tests, unknown to every node.
+    pub(in crate::protocol::anti_entropy) const STRANGER: Sender = Sender {
+        id: NodeId::from_u64(77 << 32),
+        generation: Generation::new(Stamp::from_bits(1)),
+    };
+
+    /// The header of a step from a sender with this table hash.
+    pub(in crate::protocol::anti_entropy) fn head(
+        leg: u8,
+        mode: ModeTag,
+        hash: u128,
+    ) -> ExchangeHead {
+        ExchangeHead {
+            leg,
+            mode,
+            extent: Extent::Whole,
+            hash: hash.to_le_bytes(),
+            prune_time: 0,
+        }
+    }
+
+    /// A step from a sender with this table hash.
+    pub(in crate::protocol::anti_entropy) fn leg(
+        context: &Context,
+        number: u8,
+        mode: ModeTag,
+        hash: u128,
+    ) -> ExchangeStep {
+        ExchangeStep::new(
+            &context.members,
+            address(9),
+            STRANGER,
+            head(number, mode, hash),
+        )
+    }
+
+    /// The summary of an origin from a sender with this table hash.
+    pub(in crate::protocol::anti_entropy) fn summary(
+        hash: u128,
+        id: NodeId,
+        generation: Generation,
+        frontier: u64,
+    ) -> Summary {
+        Summary {
+            prefix: id.prefix(),
+            check: Salt::of(&hash.to_le_bytes()).check(id, generation),
+            frontier,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

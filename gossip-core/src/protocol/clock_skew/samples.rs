@@ -1,0 +1,340 @@
+//! Samples of peers' wall clocks, from which the local skew is estimated (C2).
+//!
+//! Each sample is stored as an offset from the local monotonic clock, so a step of the local wall
+//! clock shows immediately, without any message. The estimate is the median, which a few skewed
+//! clocks cannot move. Only [`PeerClocks::range`] uses the extremes.
+//!
+//! A sample is as old as its datagram, so offsets are too small by the network delay. Deviations
+//! below [`MAX_NETWORK_DELAY`] are therefore ignored.
+//!
+//! Invariant: at most [`MAX_CLOCK_SAMPLES`] offsets are stored, one per peer.
+
+use core::time::Duration;
+
+use crate::api::event::ClockDeviation;
+use crate::base::identity::NodeId;
+use crate::base::time::{Instant, UnixTime, part};
+
+/// The maximum number of samples. It takes five skewed clocks out of nine to move the median.
+const MAX_CLOCK_SAMPLES: usize = 9;
+
+/// How long a sample is kept. A monotonic clock drifts by less than a second in that time.
+const CLOCK_SAMPLE_TTL: Duration = Duration::from_secs(600);
+
+/// The maximum expected delay of a datagram.
+const MAX_NETWORK_DELAY: Duration = Duration::from_secs(2);
+
+/// A sample of a peer's clock.
+#[derive(Clone, Copy, Debug)]
+struct Offset {
+    peer: NodeId,
+    at: Instant,
+    /// Milliseconds from this node's monotonic time to the peer's Unix time.
+    millis: i64,
+}
+
+impl Offset {
+    /// A clock that shows `wall` now.
+    fn of(peer: NodeId, at: Instant, wall: UnixTime) -> Self {
+        let millis = millis(wall).saturating_sub(monotonic(at));
+        Self { peer, at, millis }
+    }
+}
+
+/// The clocks of a few peers. See the [module](self).
+#[derive(Debug, Default)]
+pub(super) struct PeerClocks {
+    offsets: heapless::Vec<Offset, MAX_CLOCK_SAMPLES>,
+    /// The local clock before its last step.
+    before: Option<Offset>,
+    /// Whether a deviation of the local clock has been reported.
+    is_told: bool,
+}
+
+/// A change of the local clock to report to the application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OwnClock {
+    /// It deviates from the peers' clocks by this amount.
+    Deviates(ClockDeviation),
+    /// It agrees with them again.
+    IsRight,
+}
+
+/// Inserts into a sorted list with spare capacity. `core`'s sort would take 4 kB of flash.
+fn insert(sorted: &mut heapless::Vec<i64, MAX_CLOCK_SAMPLES>, number: i64) {
+    let at = sorted.partition_point(|other| *other < number);
+    let is_kept = sorted.insert(at, number).is_ok();
+    debug_assert!(is_kept, "there is room");
+}
+
+impl PeerClocks {
+    /// Records a sample of a peer's clock.
+    pub(super) fn note(&mut self, now: Instant, peer: NodeId, wall: UnixTime) {
+        self.offsets.retain(|known| {
+            known.peer != peer && now.saturating_since(known.at) < CLOCK_SAMPLE_TTL
+        });
+        if self.offsets.is_full() {
+            // The oldest sample is first.
+            self.offsets.remove(0);
+        }
+        let is_kept = self.offsets.push(Offset::of(peer, now, wall)).is_ok();
+        debug_assert!(is_kept, "there is room");
+    }
+
+    /// Records that the local clock was set from `before` to `wall`. Ignores the tiny adjustments
+    /// that adapters make routinely.
+    pub(super) fn note_step(
+        &mut self,
+        now: Instant,
+        own: NodeId,
+        before: UnixTime,
+        wall: UnixTime,
+    ) {
+        let by = before.as_millis().abs_diff(wall.as_millis());
+        if Duration::from_millis(by) > MAX_NETWORK_DELAY {
+            self.before = Some(Offset::of(own, now, before));
+        }
+    }
+
+    /// Forgets the clocks of some peers.
+    pub(super) fn forget(&mut self, of: impl Fn(NodeId) -> bool) {
+        self.offsets.retain(|known| !of(known.peer));
+    }
+
+    /// Returns how far `time` is ahead of the median of the peers' clocks, in milliseconds. Any of
+    /// the `peers` without a sample count as agreeing with `time`, up to [`MAX_CLOCK_SAMPLES`] in all.
+    pub(super) fn ahead(&self, now: Instant, time: UnixTime, peers: usize) -> i64 {
+        let mut ahead = heapless::Vec::new();
+        for by in each_ahead(&self.offsets, now, time) {
+            insert(&mut ahead, by);
+        }
+        while ahead.len() < peers.min(MAX_CLOCK_SAMPLES) {
+            insert(&mut ahead, 0);
+        }
+        let last = ahead.len().saturating_sub(1);
+        // With an even count, use the middle value that is closer to `time`.
+        let middle = [last.div_euclid(2), last.div_ceil(2)];
+        let middle = middle.iter().filter_map(|at| ahead.get(*at));
+        let middle = middle.copied().min_by_key(|ahead| ahead.unsigned_abs());
+        middle.unwrap_or_default()
+    }
+
+    /// Whether a time is within `max_skew` of the clocks of most peers.
+    pub(super) fn agree(
+        &self,
+        now: Instant,
+        time: UnixTime,
+        peers: usize,
+        max_skew: Duration,
+    ) -> bool {
+        let known = each_ahead(&self.offsets, now, time);
+        let near = |ahead: &i64| Duration::from_millis(ahead.unsigned_abs()) <= max_skew;
+        let agree = known.clone().filter(near).count();
+        agree.saturating_mul(2) > known.count().max(peers.min(MAX_CLOCK_SAMPLES))
+    }
+
+    /// Whether the clock of any peer is known.
+    pub(super) fn is_any_known(&self, now: Instant, time: UnixTime) -> bool {
+        each_ahead(&self.offsets, now, time).next().is_some()
+    }
+
+    /// Returns the earliest and latest of `time` and the known clocks of peers. Without samples,
+    /// the latest may be the local clock before its last step.
+    pub(super) fn range(&self, now: Instant, time: UnixTime) -> [UnixTime; 2] {
+        let own = time.as_millis();
+        let shown = |ahead: i64| own.saturating_add_signed(ahead.saturating_neg());
+        let [mut earliest, mut latest] = [own; 2];
+        let mut is_alone = true;
+        for shown in each_ahead(&self.offsets, now, time).map(shown) {
+            (earliest, latest) = (earliest.min(shown), latest.max(shown));
+            is_alone = false;
+        }
+        if is_alone && let Some(before) = each_ahead(self.before.as_slice(), now, time).next() {
+            latest = latest.max(shown(before));
+        }
+        [earliest, latest].map(UnixTime::from_millis)
+    }
+
+    /// Returns the change to report about the local clock, which shows `wall`. A deviation is
+    /// reported above half of `max_skew`, before peers reject anything, and ends below a quarter.
+    pub(super) fn review(
+        &mut self,
+        now: Instant,
+        wall: UnixTime,
+        peers: usize,
+        max_skew: Duration,
+    ) -> Option<OwnClock> {
+        let ahead = self.ahead(now, wall, peers);
+        let by = Duration::from_millis(ahead.unsigned_abs());
+        let limit = part(max_skew, if self.is_told { 4 } else { 2 });
+        let deviates = by > limit.max(MAX_NETWORK_DELAY);
+        if deviates == self.is_told {
+            return None;
+        }
+        self.is_told = deviates;
+        Some(if deviates {
+            OwnClock::Deviates(ClockDeviation::of(ahead))
+        } else {
+            OwnClock::IsRight
+        })
+    }
+}
+
+/// How far `time` is ahead of each unexpired sample, in milliseconds.
+fn each_ahead(
+    clocks: &[Offset],
+    now: Instant,
+    time: UnixTime,
+) -> impl Iterator<Item = i64> + Clone + '_ {
+    let own = millis(time).saturating_sub(monotonic(now));
+    let is_young = move |known: &&Offset| now.saturating_since(known.at) < CLOCK_SAMPLE_TTL;
+    let young = clocks.iter().filter(is_young);
+    young.map(move |known| own.saturating_sub(known.millis))
+}
+
+/// Whether peers reject a stamp that is `ahead` of their clocks by this many milliseconds.
+#[cfg(feature = "map")]
+pub(super) fn is_refused(ahead: i64, max_skew: Duration) -> bool {
+    u64::try_from(ahead).is_ok_and(|ahead| {
+        Duration::from_millis(ahead) > max_skew.saturating_add(MAX_NETWORK_DELAY)
+    })
+}
+
+fn millis(time: UnixTime) -> i64 {
+    i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
+}
+
+fn monotonic(now: Instant) -> i64 {
+    i64::try_from(now.as_nanos().div_euclid(1_000_000)).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WALL: u64 = 1_800_000_000_000;
+    const SKEW: Duration = Duration::from_secs(60);
+
+    fn wall(ahead: i64) -> UnixTime {
+        UnixTime::from_millis(WALL.saturating_add_signed(ahead))
+    }
+
+    /// Samples of peers whose clocks are ahead of the true time by these milliseconds.
+    fn clocks(ahead: &[i64]) -> PeerClocks {
+        let mut clocks = PeerClocks::default();
+        for (peer, ahead) in (1..).zip(ahead) {
+            clocks.note(Instant::ORIGIN, NodeId::from_u64(peer), wall(*ahead));
+        }
+        clocks
+    }
+
+    #[test]
+    fn what_the_own_clock_showed_before_it_was_set_counts_for_a_while() {
+        let mut clocks = PeerClocks::default();
+        let own = NodeId::from_u64(1);
+        let range = |clocks: &PeerClocks, now| clocks.range(now, wall(-9000));
+        clocks.note_step(Instant::ORIGIN, own, wall(0), wall(-9000));
+        assert_eq!(range(&clocks, Instant::ORIGIN), [-9000, 0].map(wall));
+        clocks.note_step(Instant::ORIGIN, own, wall(-9000), wall(-9010));
+        assert_eq!(
+            range(&clocks, Instant::ORIGIN),
+            [-9000, 0].map(wall),
+            "a clock that is hardly moved is not set"
+        );
+        let later = Instant::ORIGIN.saturating_add(CLOCK_SAMPLE_TTL);
+        assert_eq!(range(&clocks, later), [-9000; 2].map(wall));
+        clocks.note(Instant::ORIGIN, NodeId::from_u64(2), wall(-8000));
+        let known = range(&clocks, Instant::ORIGIN);
+        assert_eq!(known, [-9000, -8000].map(wall), "a peer knows better");
+    }
+
+    #[test]
+    fn the_range_of_clocks_includes_the_own_one() {
+        for (known, earliest, latest) in [
+            (&[][..], 0, 0),
+            (&[5], 0, 5),
+            (&[-5], -5, 0),
+            (&[3, -7, 9], -7, 9),
+        ] {
+            let range = clocks(known).range(Instant::ORIGIN, wall(0));
+            assert_eq!(range, [earliest, latest].map(wall), "{known:?}");
+        }
+    }
+
+    #[test]
+    fn the_middle_clock_counts_and_unknown_ones_agree() {
+        let hour = 3_600_000;
+        for (known, peers, expected) in [
+            (&[][..], 5, 0),
+            (&[-hour], 0, hour),
+            (&[-hour], 1, hour),
+            (&[-hour], 2, 0),
+            (&[-hour, -hour], 3, hour),
+            (&[-hour, 0], 2, 0),
+            (&[-hour, 0, 0], 3, 0),
+            (&[-hour, -hour, 0], 3, hour),
+            (&[hour, hour, -5000], 3, -hour),
+            (&[-hour; 5], 9999, hour),
+            (&[-hour; 4], 9999, 0),
+        ] {
+            let ahead = clocks(known).ahead(Instant::ORIGIN, wall(0), peers);
+            assert_eq!(ahead, expected, "{known:?} of {peers}");
+        }
+    }
+
+    #[test]
+    fn the_clock_of_a_peer_that_is_gone_is_forgotten() {
+        let mut clocks = clocks(&[0, 3_600_000]);
+        assert!(!clocks.agree(Instant::ORIGIN, wall(0), 1, SKEW));
+        clocks.forget(|peer| peer == NodeId::from_u64(2));
+        assert!(clocks.agree(Instant::ORIGIN, wall(0), 1, SKEW));
+    }
+
+    #[test]
+    fn most_peers_have_to_agree() {
+        for (known, peers, expected) in [
+            (&[][..], 0, false),
+            (&[], 5, false),
+            (&[0], 1, true),
+            (&[0], 2, false),
+            (&[0, 50_000], 3, true),
+            (&[0, 70_000], 2, false),
+            (&[0; 5], 9999, true),
+        ] {
+            let agree = clocks(known).agree(Instant::ORIGIN, wall(0), peers, SKEW);
+            assert_eq!(agree, expected, "{known:?} of {peers}");
+        }
+    }
+
+    #[test]
+    fn a_deviation_and_its_end_are_told_once_each() {
+        let mut clocks = clocks(&[0, 0, 0]);
+        let mut review = |ahead| clocks.review(Instant::ORIGIN, wall(ahead), 3, SKEW);
+        assert_eq!(review(29_000), None);
+        let by = ClockDeviation::Behind(Duration::from_millis(31_000));
+        assert_eq!(review(-31_000), Some(OwnClock::Deviates(by)));
+        assert_eq!(review(-40_000), None);
+        assert_eq!(review(20_000), None, "it is not right yet");
+        assert_eq!(review(14_000), Some(OwnClock::IsRight));
+        assert_eq!(review(0), None);
+    }
+
+    #[test]
+    fn a_clock_is_remembered_for_a_while_one_of_each_peer_and_nine_at_most() {
+        let later = Instant::ORIGIN.saturating_add(CLOCK_SAMPLE_TTL);
+        let mut clocks = clocks(&[0; 20]);
+        assert_eq!(clocks.offsets.len(), MAX_CLOCK_SAMPLES);
+        clocks.note(Instant::ORIGIN, NodeId::from_u64(20), wall(7));
+        let of = |peer| move |known: &&Offset| known.peer == NodeId::from_u64(peer);
+        assert_eq!(clocks.offsets.iter().filter(of(20)).count(), 1);
+        assert_eq!(each_ahead(&clocks.offsets, later, wall(0)).count(), 0);
+    }
+
+    #[cfg(feature = "map")]
+    #[test]
+    fn a_stamp_is_refused_beyond_the_skew_and_the_delay() {
+        for (ahead, expected) in [(62_001, true), (61_999, false), (-99_999, false)] {
+            assert_eq!(is_refused(ahead, SKEW), expected, "{ahead}");
+        }
+    }
+}

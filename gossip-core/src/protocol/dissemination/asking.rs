@@ -1,0 +1,206 @@
+//! Timing and peer selection for requests that repair missed pushes (P8a).
+//!
+//! Missing data has usually just been reordered, so a node waits briefly before it requests it. It
+//! retries at the measured RTT, each time with another peer. While this node or a peer is missing
+//! data, pushes also carry summaries of other logs (P8b), so a node that missed a push entirely
+//! finds out from the next one, whoever wrote it.
+
+use core::time::Duration;
+
+use crate::base::identity::NodeId;
+use crate::base::time::{Instant, part};
+use crate::context::{Effects, Env, Members};
+use crate::model::membership::peers::sample;
+use crate::model::membership::{MemberState, Record};
+
+/// How long data must be missing before it is requested, to allow for reordering.
+pub(crate) const GRACE: Duration = Duration::from_millis(15);
+
+/// The initial RTT estimate. `MIN_REPAIR_RTT` is the lower bound.
+const INITIAL_REPAIR_RTT: Duration = Duration::from_millis(20);
+const MIN_REPAIR_RTT: Duration = Duration::from_millis(5);
+
+/// The retry delay doubles after this many attempts.
+pub(crate) const TRIES: u32 = 8;
+
+/// The maximum retry delay, in intervals.
+const MAX_REPAIR_BACKOFF_INTERVALS: u32 = 4;
+
+/// The maximum number of requests sent at once.
+pub(crate) const MESSAGES: usize = 8;
+
+/// Intervals for which pushes carry summaries after data was missed.
+const PIGGYBACK_INTERVALS: u32 = 3;
+
+/// How many of the newest changes a push advertises, and how many older ones in rotation.
+pub(crate) const ADVERTISED_NEWEST: usize = 2;
+pub(crate) const ADVERTISED_ROTATING: usize = 2;
+
+/// The timing of repair requests. See the [module](self).
+#[derive(Debug)]
+pub(crate) struct Asking {
+    /// The receiver and time of the last request.
+    last: Option<(NodeId, Instant)>,
+    /// The smoothed RTT.
+    rtt: Duration,
+    /// Until when pushes carry summaries.
+    telling: Instant,
+}
+
+impl Default for Asking {
+    fn default() -> Self {
+        Self {
+            last: None,
+            rtt: INITIAL_REPAIR_RTT,
+            telling: Instant::ORIGIN,
+        }
+    }
+}
+
+impl Asking {
+    /// Records a request to a peer.
+    pub(crate) fn note_asked(&mut self, env: &Env, to: NodeId) {
+        self.last = Some((to, env.now));
+        self.note_missed(env);
+    }
+
+    /// Records that this node or a peer is missing data.
+    pub(crate) fn note_missed(&mut self, env: &Env) {
+        self.telling = env.in_intervals(PIGGYBACK_INTERVALS);
+    }
+
+    /// Whether data was missed recently.
+    pub(crate) fn has_missed(&self, now: Instant) -> bool {
+        now < self.telling
+    }
+
+    /// Updates the RTT estimate from a response. One that takes an interval or more is not a
+    /// sample.
+    pub(crate) fn on_answer(&mut self, env: &Env, from: NodeId) {
+        let Some((_, at)) = self.last.take_if(|(to, _)| *to == from) else {
+            return;
+        };
+        let rtt = env.now.saturating_since(at);
+        if rtt < env.config.interval {
+            let smooth = part(self.rtt.saturating_mul(7).saturating_add(rtt), 8);
+            self.rtt = smooth.max(MIN_REPAIR_RTT);
+        }
+    }
+
+    /// The timeout for a response.
+    #[cfg(feature = "map")]
+    pub(crate) fn patience(&self) -> Duration {
+        self.rtt.saturating_mul(3)
+    }
+
+    /// Returns when to retry after `tries` attempts. Requests sent together are retried together.
+    pub(crate) fn next(&self, env: &Env, tries: u32) -> Instant {
+        let doublings = tries.div_euclid(TRIES);
+        let pause = self.rtt.saturating_mul(2);
+        let pause = pause.saturating_mul(1_u32.checked_shl(doublings).unwrap_or(u32::MAX));
+        let pause = pause.min(env.intervals(MAX_REPAIR_BACKOFF_INTERVALS));
+        env.now.saturating_add(pause)
+    }
+}
+
+/// The earliest time of the next requests, so that a burst of losses is repaired together.
+pub(crate) fn earliest(now: Instant) -> Instant {
+    now.saturating_add(MIN_REPAIR_RTT)
+}
+
+/// Selects a random other live member of the local datacenter.
+pub(crate) fn any_other(env: &Env, members: &Members, effects: &mut Effects) -> Option<NodeId> {
+    let live = members.table.home(env.own_id).live();
+    let drawn = sample(live, env.own_id, 1, &mut effects.rng);
+    drawn.first().copied()
+}
+
+/// Selects the peer for an attempt: first the node that revealed the gap, then `other`, and every
+/// third time the writer.
+pub(crate) fn whom(
+    env: &Env,
+    members: &Members,
+    tries: u32,
+    shown_by: NodeId,
+    writer: NodeId,
+    other: Option<NodeId>,
+) -> Option<NodeId> {
+    let named = match tries {
+        0 => Some(shown_by),
+        _ if tries.is_multiple_of(3) => Some(writer),
+        _ => None,
+    };
+    let lives = |record: &&Record| record.condition == MemberState::Live && record.id != env.own_id;
+    let is_reachable = |id: &NodeId| {
+        let record = members.table.get(*id).filter(lives);
+        record.and_then(Record::address).is_some()
+    };
+    let named = named.filter(is_reachable);
+    named.or_else(|| other.filter(is_reachable))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::testing::{at, context};
+
+    const MEMBER: NodeId = NodeId::from_u64(2);
+    const OTHER: NodeId = NodeId::from_u64(3);
+
+    #[test]
+    fn the_pace_follows_round_trips_and_no_late_answer() {
+        let mut context = context(|_| ());
+        let mut asking = Asking::default();
+        asking.note_asked(&context.env, MEMBER);
+        context.env.now = at(5);
+        asking.on_answer(&context.env, OTHER);
+        assert_eq!(asking.rtt, INITIAL_REPAIR_RTT, "it was not asked");
+        asking.on_answer(&context.env, MEMBER);
+        assert!(asking.rtt < INITIAL_REPAIR_RTT);
+        let quick = asking.rtt;
+        asking.note_asked(&context.env, MEMBER);
+        context.env.now = context.env.in_intervals(1);
+        asking.on_answer(&context.env, MEMBER);
+        assert_eq!(asking.rtt, quick, "that is no answer");
+    }
+
+    #[test]
+    fn the_pause_doubles_after_every_eighth_request_up_to_a_bound() {
+        let context = context(|_| ());
+        let asking = Asking::default();
+        let pause = |tries| {
+            let next = asking.next(&context.env, tries);
+            next.saturating_since(context.env.now)
+        };
+        for (tries, trips) in [(0, 2), (7, 2), (8, 4), (23, 8), (24, 16)] {
+            assert_eq!(pause(tries), INITIAL_REPAIR_RTT * trips, "{tries}");
+        }
+        assert_eq!(
+            pause(u32::MAX),
+            context.env.intervals(MAX_REPAIR_BACKOFF_INTERVALS)
+        );
+    }
+
+    #[test]
+    fn repair_asks_the_sender_first_and_the_writer_every_third_time() {
+        let mut context = context(|_| ());
+        let (by, writer, other) = (context.learn(2), context.learn(3), context.learn(4));
+        let asked = |tries| {
+            whom(
+                &context.env,
+                &context.members,
+                tries,
+                by,
+                writer,
+                Some(other),
+            )
+        };
+        let expected = [by, other, other, writer, other, other, writer].map(Some);
+        assert_eq!([0, 1, 2, 3, 4, 5, 6].map(asked), expected);
+        let own = context.env.own_id;
+        assert_eq!(
+            whom(&context.env, &context.members, 0, own, writer, Some(other)),
+            Some(other)
+        );
+    }
+}

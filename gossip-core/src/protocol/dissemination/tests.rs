@@ -1,0 +1,310 @@
+//! Tests of `Push` in isolation: which updates are forwarded.
+
+use super::*;
+use crate::model::member_log::attribute::{Declared, STATUS};
+use crate::model::member_log::log::Log;
+use crate::protocol::testing::{Context, at, context, generation, log_of};
+
+fn whole(log: &Log, origin: NodeId) -> Delta<'_> {
+    Delta {
+        origin,
+        generation: log.generation(),
+        after: 0,
+        upto: log.frontier(),
+        frontier: log.frontier(),
+        floor: log.floor(),
+        entries: log.after(0).rest(),
+    }
+}
+
+#[test]
+fn a_push_is_passed_on_once_in_each_tree() {
+    let mut context = context(|_| {});
+    let origin = context.learn(9);
+    let mut log = log_of(generation(), 9, Declared::Up);
+    let earlier = log.clone();
+    let news = whole(&earlier, origin);
+    assert!(note_served(
+        &context.env,
+        &mut context.members,
+        0,
+        &news,
+        false
+    ));
+    assert!(
+        !note_served(&context.env, &mut context.members, 0, &news, false),
+        "repeated"
+    );
+    assert!(
+        note_served(&context.env, &mut context.members, 1, &news, false),
+        "another tree"
+    );
+    assert!(
+        !note_served(&context.env, &mut context.members, 200, &news, false),
+        "no tree"
+    );
+
+    log.write(1, b"k", Some(b"v"));
+    let later = whole(&log, origin);
+    assert!(
+        !note_served(&context.env, &mut context.members, 0, &later, false),
+        "not held"
+    );
+    context
+        .members
+        .table
+        .apply(origin, context.env.now, &log.claim_after(0));
+    context.members.table.get_mut(origin).unwrap().served = 0;
+    assert!(note_served(
+        &context.env,
+        &mut context.members,
+        0,
+        &later,
+        false
+    ));
+    assert!(
+        !note_served(&context.env, &mut context.members, 1, &news, false),
+        "no longer news"
+    );
+}
+
+#[test]
+fn what_changes_a_log_is_passed_on_even_if_more_of_it_is_known_already() {
+    let mut context = context(|_| {});
+    let origin = context.learn(9);
+    let mut log = log_of(generation(), 9, Declared::Joining);
+    let earlier = log.clone();
+    log.write(1, b"k", Some(b"v"));
+    context
+        .members
+        .table
+        .apply(origin, context.env.now, &log.claim_after(0));
+    let news = whole(&earlier, origin);
+    assert!(!note_served(
+        &context.env,
+        &mut context.members,
+        0,
+        &news,
+        false
+    ));
+    assert!(note_served(
+        &context.env,
+        &mut context.members,
+        0,
+        &news,
+        true
+    ));
+}
+
+/// The origins and start versions of the queued pushes.
+fn pushed(context: &mut Context) -> Vec<(NodeId, u64)> {
+    let pushed = context
+        .effects
+        .drain_messages()
+        .filter_map(|message| match message {
+            Outgoing::Push { news, .. } => Some(news),
+            _ => None,
+        });
+    pushed.flatten().collect()
+}
+
+const HEAD: PushHead = PushHead {
+    tree: 0,
+    segment: Segment::ALL,
+};
+
+#[test]
+fn a_write_is_pushed_whatever_passes_through() {
+    let mut context = context(|_| {});
+    let (own, origin) = (context.env.own_id, context.learn(9));
+    let (mut push, votes) = (Push::default(), Votes::default());
+    context
+        .effects
+        .publish(&context.env, &mut context.members, b"first", Some(b"value"));
+    context.effects.publish(
+        &context.env,
+        &mut context.members,
+        b"second",
+        Some(b"value"),
+    );
+    let log = log_of(generation(), 9, Declared::Up);
+    let mut arrived = Arrived::default();
+    arrived.serve(&whole(&log, origin));
+    push.on_push(
+        &context.env,
+        &context.members,
+        &mut context.effects,
+        &votes,
+        HEAD,
+        arrived,
+    );
+    assert!(pushed(&mut context).contains(&(origin, 0)));
+    assert_eq!(context.effects.timers.next(), Some(at(2)));
+    context.env.now = at(2);
+    push.flush(
+        &context.env,
+        &context.members,
+        &mut context.effects,
+        &votes,
+        false,
+    );
+    assert!(pushed(&mut context).contains(&(own, 0)), "both writes");
+}
+
+#[test]
+fn what_came_too_early_is_passed_on_once_the_rest_is_known() {
+    let mut context = context(|_| {});
+    let origin = context.learn(9);
+    let (mut push, votes) = (Push::default(), Votes::default());
+    let mut log = log_of(generation(), 9, Declared::Up);
+    log.write(1, b"first", Some(b"value"));
+    log.write(1, b"second", Some(b"value"));
+    let early = Delta {
+        after: 3,
+        entries: log.after(3).rest(),
+        ..whole(&log, origin)
+    };
+    let mut arrived = Arrived::default();
+    arrived.serve_later(HEAD, &early);
+    push.on_push(
+        &context.env,
+        &context.members,
+        &mut context.effects,
+        &votes,
+        HEAD,
+        arrived,
+    );
+    push.serve_early(&context.env, &context.members, &mut context.effects, &votes);
+    assert_eq!(pushed(&mut context), []);
+    context
+        .members
+        .table
+        .apply(origin, context.env.now, &log.claim_after(0));
+    push.serve_early(&context.env, &context.members, &mut context.effects, &votes);
+    assert!(pushed(&mut context).contains(&(origin, 3)));
+    push.serve_early(&context.env, &context.members, &mut context.effects, &votes);
+    assert_eq!(pushed(&mut context), [], "once");
+    for _ in 0..200 {
+        let mut arrived = Arrived::default();
+        arrived.serve_later(HEAD, &early);
+        push.on_push(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            &votes,
+            HEAD,
+            arrived,
+        );
+    }
+    assert_eq!(push.early.len(), MAX_EARLY_DELTAS);
+}
+
+/// The number of trees with a queued push.
+fn trees(context: &mut Context) -> usize {
+    let trees = context
+        .effects
+        .drain_messages()
+        .map(|message| match message {
+            Outgoing::Push { tree, .. } => tree,
+            other => panic!("{other:?}"),
+        });
+    let mut trees: Vec<u8> = trees.collect();
+    trees.sort_unstable();
+    trees.dedup();
+    trees.len()
+}
+
+#[test]
+fn a_node_that_joins_pushes_its_log_once_and_down_one_tree_where_it_spares_datagrams() {
+    for (uses_single_tree, up) in [(false, 2), (true, 1)] {
+        let mut context = context(|_| {});
+        for member in 2..10 {
+            context.learn(member);
+        }
+        let (mut push, votes) = (Push::default(), Votes::default());
+        let declared = [Declared::Joining, Declared::Up].map(|declared| {
+            context.effects.publish(
+                &context.env,
+                &mut context.members,
+                STATUS,
+                Some(declared.encode()),
+            );
+            push.flush(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                &votes,
+                uses_single_tree,
+            );
+            trees(&mut context)
+        });
+        assert_eq!(declared, [0, up]);
+    }
+}
+
+#[test]
+fn a_large_cluster_churns_while_more_logs_change_than_a_node_remembers() {
+    let churns = |members: u16, changes: u16| {
+        let mut context = context(|_| ());
+        for number in 2..=members {
+            let id = context.learn(number);
+            if number <= changes + 1 {
+                context.members.recent_changes.note(id, context.env.now);
+            }
+        }
+        let churned = context.members.is_churning(&context.env);
+        context.env.now = at(5000);
+        assert!(
+            !context.members.is_churning(&context.env),
+            "that was long ago"
+        );
+        churned
+    };
+    assert_eq!(
+        [(100, 40), (300, 20), (300, 40)].map(|(m, c)| churns(m, c)),
+        [false, false, true]
+    );
+}
+
+#[test]
+fn a_newcomer_is_made_known_by_members_that_it_has_met() {
+    let mut context = context(|_| {});
+    let met = [7, 3, 5].map(|member| context.learn(member));
+    for member in 10..60 {
+        context.learn(member);
+    }
+    let (mut push, votes) = (Push::default(), Votes::default());
+    context.effects.publish(
+        &context.env,
+        &mut context.members,
+        STATUS,
+        Some(Declared::Joining.encode()),
+    );
+    for id in met {
+        push.note_acquaintance(&context.env, &context.members, id);
+    }
+    let mut receivers = |context: &mut Context, key, value| {
+        context
+            .effects
+            .publish(&context.env, &mut context.members, key, Some(value));
+        push.flush(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            &votes,
+            false,
+        );
+        let pushed = context
+            .effects
+            .drain_messages()
+            .map(|message| match message {
+                Outgoing::Push { delegation, .. } => delegation,
+                other => panic!("{other:?}"),
+            });
+        pushed.collect::<Vec<Delegation>>()
+    };
+    let first = receivers(&mut context, STATUS, Declared::Up.encode());
+    assert_eq!(first, [met[1], met[2]].map(all_of_it), "the latest two");
+    let later = receivers(&mut context, b"key", b"value");
+    assert!(later.len() > 10, "the members know it now");
+}

@@ -1,0 +1,151 @@
+//! Selects the members to probe, and decides which down members may be removed.
+//!
+//! A verdict rests on votes and on this node's own observations. Both may be missing for a failed
+//! member, so such members are probed directly.
+
+use alloc::vec::Vec;
+
+use super::probes::PROBE_SAMPLE_MEMBERS;
+use super::verdict::Evidence;
+use crate::base::identity::NodeId;
+use crate::model::membership::datacenter::DatacenterId;
+use crate::model::membership::ring::Ring;
+
+impl Evidence<'_> {
+    /// Returns the live members that have lost half of the observers that could vouch for them.
+    ///
+    /// The remaining observers may be too few for a verdict, and without observers there are no
+    /// votes.
+    pub(super) fn members_that_lost_observers(&self) -> Vec<NodeId> {
+        let lost = self
+            .recently_down()
+            .iter()
+            .copied()
+            .chain(self.found_silent());
+        let mut beside: Vec<NodeId> = lost.flat_map(|id| self.observers(id)).collect();
+        beside.sort_unstable();
+        beside.dedup();
+        beside.retain(|id| {
+            self.table.is_live(*id) && *id != self.own && self.tally_alone(*id).is_doubtful()
+        });
+        beside
+    }
+
+    /// Returns the members to probe in datacenters whose bridges are all silent, since votes cast
+    /// there cannot reach this node (D7).
+    ///
+    /// For a large datacenter this is a sample, different on each node. If any member there is
+    /// heard after all, it is the whole datacenter.
+    pub(super) fn members_to_probe_behind_silent_bridges(&self) -> Vec<NodeId> {
+        let mut to_probe = Vec::new();
+        for (datacenter, ring) in self.behind_silent_bridges() {
+            let live = ring.live();
+            debug_assert!(live.is_sorted(), "members of a ring are sorted");
+            let (before, after) = live.split_at(live.partition_point(|id| *id < self.own));
+            let around = after.iter().chain(before).copied();
+            if self.silent_in(datacenter) < PROBE_SAMPLE_MEMBERS {
+                to_probe.extend(around.take(PROBE_SAMPLE_MEMBERS));
+            } else if self.hears_any(live) {
+                to_probe.extend(around);
+            }
+        }
+        to_probe
+    }
+
+    /// Returns the members of unreachable datacenters: the bridges are silent, a full sample was
+    /// probed without response, and no member there was heard recently.
+    ///
+    /// If one member in ten were reachable, a sample would miss them all once in 800 times. A node
+    /// that does not cross datacenters relies on its bridges' votes.
+    pub(super) fn unreachable_members(&self) -> Vec<NodeId> {
+        let crosses = self.table.may_cross(self.own);
+        let out_of_reach = self.behind_silent_bridges().filter(|(datacenter, ring)| {
+            !crosses
+                || self.silent_in(*datacenter) >= PROBE_SAMPLE_MEMBERS
+                    && !self.hears_any(ring.live())
+        });
+        out_of_reach
+            .flat_map(|(_, ring)| ring.live().iter().copied())
+            .collect()
+    }
+
+    /// Whether a bridge of the local datacenter votes against a member.
+    pub(super) fn is_silent_to_own_bridges(&self, id: NodeId) -> bool {
+        let datacenters = self.table.datacenters();
+        let bridges = datacenters.bridges_of(self.table.datacenter_of(self.own));
+        self.valid_votes(id)
+            .any(|vote| bridges.contains(&vote.observer))
+    }
+
+    /// Returns the other datacenters that have live members but only silent bridges. A node that
+    /// does not cross datacenters judges silence by its own bridges' votes.
+    fn behind_silent_bridges(&self) -> impl Iterator<Item = (DatacenterId, &Ring)> {
+        let (datacenters, crosses) = (self.table.datacenters(), self.table.may_cross(self.own));
+        let others = datacenters.others(self.table.datacenter_of(self.own), 0);
+        others.filter(move |(datacenter, ring)| {
+            let bridges = datacenters.bridges_of(*datacenter);
+            let is_silent = |id: &NodeId| {
+                if crosses {
+                    self.finds_silent(*id)
+                } else {
+                    self.is_silent_to_own_bridges(*id)
+                }
+            };
+            !ring.live().is_empty() && bridges.iter().all(is_silent)
+        })
+    }
+
+    /// Counts the members of a datacenter that probes have found silent.
+    fn silent_in(&self, datacenter: DatacenterId) -> usize {
+        let silent = self.probes.silent();
+        silent
+            .filter(|id| self.table.datacenter_of(*id) == datacenter)
+            .count()
+    }
+
+    fn hears_any(&self, members: &[NodeId]) -> bool {
+        members.iter().any(|id| self.hears(*id))
+    }
+
+    /// Returns the members of other datacenters that are down without a valid vote, although others
+    /// there are live. This node may be the only one that has marked them down.
+    pub(super) fn unvoted_elsewhere(&self) -> Vec<NodeId> {
+        let datacenters = self.table.datacenters();
+        let others = datacenters.others(self.table.datacenter_of(self.own), 0);
+        let inhabited = others.filter(|(_, ring)| !ring.live().is_empty());
+        let down = inhabited.flat_map(|(_, ring)| ring.down().iter().copied());
+        down.filter(|id| !self.has_valid_vote(*id)).collect()
+    }
+
+    /// Returns the members of the local datacenter that are down without a valid vote.
+    pub(super) fn unvoted_here(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let down = self.table.home(self.own).down().iter().copied();
+        down.filter(|id| !self.has_valid_vote(*id))
+    }
+
+    /// Whether a down member's own datacenter supports the verdict. This is the case if:
+    ///
+    /// - this node is in that datacenter;
+    /// - the datacenter is small enough to be observed from outside (D6); or
+    /// - a member there votes against it.
+    pub(super) fn is_down_at_home(&self, id: NodeId) -> bool {
+        let home = self.table.datacenter_of(id);
+        home == self.table.datacenter_of(self.own)
+            || self.table.datacenters().is_small(home)
+            || self
+                .valid_votes(id)
+                .any(|vote| self.table.datacenter_of(vote.observer) == home)
+    }
+
+    /// Whether a down member may be removed. This is the case if:
+    ///
+    /// - its own datacenter supports the verdict; or
+    /// - other members there are live, and it did not answer this node's probe.
+    ///
+    /// If a whole datacenter is unreachable, no node here knows which of its members are alive, and
+    /// removing them would mean restoring them all later (D9).
+    pub(super) fn may_be_removed(&self, id: NodeId) -> bool {
+        let others_live = !self.table.home(id).live().is_empty();
+        self.is_down_at_home(id) || others_live && self.probes.is_silent(id)
+    }
+}

@@ -1,0 +1,553 @@
+//! Heartbeats, other evidence of liveness, and the suspicion that follows from their absence.
+
+use super::loss::{Loss, probe_timeout};
+use super::observation::{Beat, Due, LivenessChange, Observation, position};
+use super::verdicts::damping;
+use super::{Failure, MAX_OBSERVED, Sign};
+use crate::api::event::{Event, SuspicionReason};
+use crate::base::identity::{Generation, NodeId};
+use crate::context::{Effects, Env, Members, Outgoing, Receiver, Timer, count};
+use crate::model::membership::observers::{down_nearby, neighbours};
+use crate::model::membership::ring::Neighbours;
+use crate::model::membership::{Contact, MemberState, Record, Table, Told};
+use crate::wire::message::{Hint, Sender};
+
+/// Intervals for which a former neighbour still gets heartbeats, so that ring changes do not cause
+/// suspicion (F3).
+const FORMER_NEIGHBOUR_INTERVALS: u32 = 5;
+
+/// The maximum number of former neighbours that still get heartbeats.
+const MAX_FORMER_NEIGHBOURS: usize = 32;
+
+/// Intervals for which any message is evidence of liveness after its sender last proved that it
+/// hears this node (F4a). At 50 % loss, all heartbeats and responses are lost for that long once in
+/// a billion times.
+const HEARING_INTERVALS: u32 = 30;
+
+/// The maximum number of pings in a burst. All are sent within half a second.
+const MAX_BURST_PINGS: u32 = 40;
+
+impl Failure {
+    /// Records a message as evidence of liveness (F4a).
+    ///
+    /// Sending does not prove that a member can receive. Only proof that it hears this node ends a
+    /// silence or a probe, or revives a down member. Any other message from such a member triggers
+    /// a reciprocal ping, except that a ping only gets its `Pong`, which the member confirms. One
+    /// datagram never triggers two. For all other members, any message counts for
+    /// `HEARING_INTERVALS` after the last such proof.
+    pub(crate) fn on_liveness(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        sender: Sender,
+        sign: Sign,
+    ) {
+        self.note_heard(env);
+        if sign != Sign::Hearing && self.must_prove_hearing(members, sender) {
+            match sign {
+                Sign::Answer => effects.confirm_pong(sender.id),
+                Sign::Sending => return effects.ping_reciprocally(sender.id),
+                Sign::Hearing | Sign::ReciprocalPing | Sign::Question => return,
+            }
+        }
+        let hears = matches!(sign, Sign::Hearing | Sign::Answer);
+        let observation = self.observation_mut(sender.id);
+        let observed = observation.filter(|observed| observed.generation == sender.generation);
+        if let Some(observation) = observed {
+            let is_first = observation.heard().is_none();
+            if sign == Sign::ReciprocalPing {
+                observation.gets_no_heartbeats();
+            }
+            let relief = if hears {
+                observation.shows_hearing(env.now)
+            } else {
+                observation.sends(env.now, env.intervals_ago(HEARING_INTERVALS))
+            };
+            self.on_liveness_change(members, effects, sender.id, relief);
+            // Fast path for neighbours: skip the table lookup unless a member is down, probed or
+            // unreported. The first contact must be recorded, because it proves that the member
+            // exists (N12a).
+            let is_awaited = !self.probes.is_empty() || self.introductions.are_due();
+            if members.table.down_len() == 0 && !is_awaited && !is_first {
+                return;
+            }
+        }
+        self.note_heard_near(env, members, sender.id);
+        let lately = env.intervals_ago(1);
+        let Some(record) = members.table.get_mut(sender.id) else {
+            return;
+        };
+        if record.log.generation() != sender.generation {
+            return;
+        }
+        debug_assert!(record.heard() <= Some(env.now), "time went back");
+        // `Contact::Hears` holds for an interval, whatever else the member sends.
+        if hears {
+            record.record_contact(env.now, Contact::Hears);
+        } else if record.contact != Contact::Hears || record.heard() <= Some(lately) {
+            record.record_contact(env.now, Contact::Sends);
+        }
+        // This node now hears the member, so it stays down only if a majority is still against it.
+        let down = record.condition == MemberState::Down;
+        let answer = probe_timeout(env.config.interval);
+        if let Some(lost) = self.probes.unanswered(sender.id, answer) {
+            self.answers.note(lost);
+        }
+        if self.probes.heard(sender.id) || down {
+            self.revivable.push(sender.id);
+            effects.stale.verdicts = true;
+        }
+    }
+
+    /// Whether this generation of a member must prove that it hears this node before its other
+    /// messages count: it is down, silent, or being probed without being observed.
+    fn must_prove_hearing(&self, members: &Members, sender: Sender) -> bool {
+        let is_calm = self.probes.is_empty() && !self.is_anybody_silent();
+        if members.table.down_len() == 0 && is_calm {
+            return false;
+        }
+        let is_asked = || match self.observation(sender.id) {
+            Some(observation) => observation.is_silent() || self.probes.is_silent(sender.id),
+            None => self.probes.awaits(sender.id),
+        };
+        let record = members.table.get(sender.id);
+        record.is_some_and(|record| {
+            record.log.generation() == sender.generation
+                && (record.condition == MemberState::Down || is_asked())
+        })
+    }
+
+    /// Resolves a heartbeat's hint to a member and its known generation.
+    pub(crate) fn recognise(&self, table: &Table, hint: Hint) -> Option<Sender> {
+        let is_meant = |(id, generation): &(NodeId, Generation)| Hint::at(*id, *generation) == hint;
+        // The sender is usually a neighbour.
+        let mut observed = self.observations.iter().map(|o| (o.id, o.generation));
+        let found = observed.find(is_meant).or_else(|| {
+            let alike = table.region(hint.region());
+            alike
+                .map(|record| (record.id, record.log.generation()))
+                .find(is_meant)
+        });
+        found.map(|(id, generation)| Sender { id, generation })
+    }
+
+    /// Whether a member is live under this generation. In steady state it is a neighbour, which
+    /// saves the table lookup.
+    pub(crate) fn is_live(&self, members: &Members, effects: &Effects, life: Sender) -> bool {
+        let table = &members.table;
+        let is_observed = |observed: &Observation| observed.generation == life.generation;
+        let is_at_rest = table.are_all_live() && !effects.stale.neighbours;
+        if is_at_rest && self.observation(life.id).is_some_and(is_observed) {
+            debug_assert!(table.is_live_under(life.id, life.generation));
+            return true;
+        }
+        table.is_live_under(life.id, life.generation)
+    }
+
+    /// Handles a heartbeat. The caller has already recorded it as evidence of liveness.
+    pub(crate) fn on_heartbeat(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        sender: Sender,
+        counter: u64,
+    ) {
+        let Ok(at) = position(&self.observations, sender.id) else {
+            return;
+        };
+        let Some(observation) = self.observations.get_mut(at) else {
+            return;
+        };
+        if observation.generation != sender.generation {
+            return;
+        }
+        // Avoids a wakeup for a heartbeat that has already arrived.
+        effects.stale.deadlines = true;
+        match observation.heartbeat(env.now, counter, &self.detector) {
+            Beat::Counted(expected) => self.loss.heartbeat(expected),
+            Beat::Jumped => count(&mut effects.metrics.heartbeats_leapt),
+            Beat::Repeated => {}
+        }
+    }
+
+    /// Applies the state change that a message from an observed member caused.
+    fn on_liveness_change(
+        &mut self,
+        members: &Members,
+        effects: &mut Effects,
+        id: NodeId,
+        relief: LivenessChange,
+    ) {
+        match relief {
+            LivenessChange::None => {}
+            LivenessChange::Cleared => self.end_suspicion(members, effects, id),
+            LivenessChange::Revived => {
+                self.end_suspicion(members, effects, id);
+                self.revivable.push(id);
+                effects.stale.all_of_liveness();
+            }
+        }
+    }
+
+    /// Ends a suspicion, and emits the clearing event if the suspicion was reported.
+    fn end_suspicion(&mut self, members: &Members, effects: &mut Effects, id: NodeId) {
+        if self
+            .observation_mut(id)
+            .is_some_and(Observation::end_suspicion)
+        {
+            effects.emit_cleared(members, id);
+        }
+    }
+
+    /// Sends this interval's heartbeats. The one to the neighbour `met` is a SYN (E18b).
+    ///
+    /// A heartbeat implies that this node hears the receiver, so a live member that is silent gets
+    /// a reciprocal ping instead until it responds (F16).
+    pub(crate) fn on_heartbeat_due(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        met: Option<NodeId>,
+    ) {
+        let next = effects.next_interval(env);
+        effects.timers.set(Timer::Heartbeat, Some(next));
+        self.beats = self.beats.saturating_add(1);
+        self.former_neighbours.retain(|(_, until)| *until > env.now);
+        let former = self.former_neighbours.iter().map(|(former, _)| former);
+        for id in self.neighbours.iter().chain(former) {
+            let observation = self.observation(*id);
+            if !observation.is_some_and(Observation::is_silent) {
+                let to = observation.map_or(Receiver::Member(*id), Observation::receiver);
+                debug_assert_eq!(
+                    members.locate(to),
+                    members.locate(Receiver::Member(*id)),
+                    "it has moved"
+                );
+                if met == Some(*id) {
+                    count(&mut effects.metrics.exchanges);
+                    effects.send(Outgoing::SynWithBeat { to });
+                } else {
+                    effects.send(Outgoing::Heartbeat { to });
+                }
+            }
+        }
+        for observation in &self.observations {
+            let id = observation.id;
+            if observation.is_silent() && members.table.is_live(id) {
+                effects.ping_reciprocally(id);
+            }
+        }
+    }
+
+    /// Selects the local neighbour for an idle node's next exchange, in rotation (E18b). An overdue
+    /// neighbour comes first, since it may have restarted and know no members.
+    pub(crate) fn idle_exchange_peer(&self, env: &Env, members: &Members) -> Option<NodeId> {
+        let table = &members.table;
+        let is_here =
+            |id: &NodeId| table.datacenters().len() <= 1 || table.share_datacenter(*id, env.own_id);
+        let overdue = self.observations.iter().filter(|o| o.is_overdue());
+        let neighbours = self.neighbours.iter().copied();
+        // The offset keeps nodes that start together from all selecting the same neighbour.
+        let turn = self.beats.wrapping_add(env.own_id.as_u64());
+        let turn = turn.checked_rem(u64::try_from(neighbours.len()).ok()?)?;
+        let in_turn = neighbours.clone().skip(usize::try_from(turn).ok()?);
+        let mut all = overdue.map(|o| o.id).chain(in_turn).chain(neighbours);
+        all.find(is_here)
+    }
+
+    /// Pings all silent observed members when a partition appears to heal, so that the votes
+    /// against them are withdrawn together.
+    pub(crate) fn ping_silent(&self, effects: &mut Effects) {
+        for observation in self.observations.iter().filter(|o| o.is_silent()) {
+            effects.ping(observation.id);
+        }
+    }
+
+    /// Advances the observations whose deadlines have passed.
+    pub(crate) fn on_observations_due(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) {
+        let missing = self.missing(env);
+        effects.stale.deadlines = true;
+        for at in 0..self.observations.len() {
+            // Several steps may be due. Each step sets a later deadline.
+            while self.step(env, members, effects, at, missing) != Due::Nothing {}
+        }
+    }
+
+    /// Advances one observation by a step, if one is due. `missing` is the number of overdue
+    /// heartbeats from all observed members.
+    fn step(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        at: usize,
+        missing: u64,
+    ) -> Due {
+        let Some(observation) = self.observations.get_mut(at) else {
+            debug_assert!(false, "no observation is at this position");
+            return Due::Nothing;
+        };
+        if observation.deadline().is_none_or(|due| due > env.now) {
+            return Due::Nothing;
+        }
+        let id = observation.id;
+        // The member's own missing heartbeats do not count as loss, since they may never have been
+        // sent.
+        let own_missing = observation.missing(env.now, env.config.interval);
+        debug_assert!(own_missing <= missing, "part of a sum");
+        let of_others = missing.saturating_sub(own_missing);
+        let pings = self.loss.and_missing(of_others).pings();
+        let pings = pings.unwrap_or(MAX_BURST_PINGS).min(MAX_BURST_PINGS);
+        let is_down = members.table.is_down(id);
+        let due = observation.take_step(env.now, pings, is_down);
+        match due {
+            Due::Nothing => {}
+            Due::Ping => effects.ping(id),
+            Due::Suspected => {
+                self.emit_suspected(env, members, effects, id);
+                effects.ping(id);
+            }
+            Due::Silent => {
+                count(&mut effects.metrics.votes_cast);
+                effects.stale.verdicts = true;
+                effects.stale.own_votes = true;
+            }
+        }
+        due
+    }
+
+    /// Emits `MemberSuspected` if the member was reported as up.
+    fn emit_suspected(&mut self, env: &Env, members: &Members, effects: &mut Effects, id: NodeId) {
+        let is_told_up = |record: &Record| {
+            record.condition == MemberState::Live && record.told == Told::Up && !record.returns
+        };
+        if !members.table.get(id).is_some_and(is_told_up) {
+            return;
+        }
+        let Some(phi) = self.phi(env.now, id) else {
+            debug_assert!(false, "a member that is not observed is suspect");
+            return;
+        };
+        count(&mut effects.metrics.suspicions);
+        // Samples are whole microseconds, so phi may be a little below the threshold at the
+        // deadline.
+        let reason = if phi > env.config.phi_suspect - 0.01 {
+            SuspicionReason::Phi
+        } else {
+            SuspicionReason::LongestSilence
+        };
+        let votes = self.count_votes(env, members, id);
+        let name = members.name_of(id);
+        effects.emit(Event::MemberSuspected {
+            id,
+            name,
+            phi,
+            votes,
+            reason,
+        });
+        if let Some(observation) = self.observation_mut(id) {
+            observation.note_suspicion();
+        }
+    }
+
+    /// Returns the current loss estimate (F32). Overdue heartbeats count as lost unless their
+    /// sender is silent, so that:
+    ///
+    /// - sudden loss shows within two intervals;
+    /// - a partition from half of the neighbours is not mistaken for loss.
+    pub(crate) fn loss_now(&self, env: &Env) -> Loss {
+        self.loss.and_missing(self.missing(env))
+    }
+
+    /// Returns the loss rate measured from received heartbeats. Unlike [`Failure::loss_now`], it
+    /// ignores overdue ones.
+    pub(crate) fn measured_loss_share(&self) -> f64 {
+        self.loss.share()
+    }
+
+    /// Whether recent heartbeat counters show no gaps.
+    pub(crate) const fn measures_no_loss(&self) -> bool {
+        self.loss.is_none()
+    }
+
+    /// Counts the overdue heartbeats of all observed members.
+    fn missing(&self, env: &Env) -> u64 {
+        let observations = self.observations.iter();
+        let missing = observations.map(|o| o.missing(env.now, env.config.interval));
+        missing.fold(0, u64::saturating_add)
+    }
+
+    /// Updates the neighbours and observations after a ring change.
+    pub(crate) fn refresh_neighbours(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) {
+        let k = usize::from(env.config.neighbours);
+        let new = neighbours(&members.table, env.own_id, k);
+        debug_assert!(new.is_sorted(), "neighbours are sorted");
+        debug_assert!(!new.contains(&env.own_id), "a neighbour of itself");
+        self.refresh_former_neighbours(env, members, &new);
+        self.refresh_observations(env, members, effects, &new);
+        if !self.neighbours.iter().eq(new.iter()) {
+            self.neighbours_since = env.now;
+            self.neighbours = new.iter().copied().collect();
+        }
+        effects.stale.deadlines = true;
+        effects.stale.own_votes = true;
+    }
+
+    /// Keeps sending heartbeats to former neighbours for a while, at most to the latest
+    /// `MAX_FORMER_NEIGHBOURS`.
+    fn refresh_former_neighbours(&mut self, env: &Env, members: &Members, new: &Neighbours) {
+        let until = env.in_intervals(FORMER_NEIGHBOUR_INTERVALS);
+        let all_former = &mut self.former_neighbours;
+        for old in &self.neighbours {
+            let is_known = all_former.iter().any(|(former, _)| former == old);
+            if !new.contains(old) && !is_known {
+                all_former.push((*old, until));
+            }
+        }
+        let beyond = all_former.len().saturating_sub(MAX_FORMER_NEIGHBOURS);
+        all_former.drain(..beyond);
+        all_former.retain(|(former, _)| members.table.is_live(*former) && !new.contains(former));
+        debug_assert!(all_former.len() <= MAX_FORMER_NEIGHBOURS);
+    }
+
+    fn refresh_observations(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        new: &Neighbours,
+    ) {
+        let k = usize::from(env.config.neighbours);
+        let fallen = down_nearby(&members.table, env.own_id, k);
+        self.observations.retain_mut(|observation| {
+            let id = observation.id;
+            // A forgotten member may be learned again under an earlier generation.
+            if observation.generation != members.known(id).0 {
+                return false;
+            }
+            // A down member stays observed: others may still need this node's vote, and this node
+            // may be the first to hear it again. A vote stands until its subject is heard.
+            let is_open = match members.table.condition(id) {
+                Some(MemberState::Down) => true,
+                Some(MemberState::Live) => observation.is_silent(),
+                _ => false,
+            };
+            let stays = is_open || new.contains(&id);
+            let is_live = members.table.is_live(id);
+            if !stays && observation.end_suspicion() && is_live {
+                effects.emit_cleared(members, id);
+            }
+            stays
+        });
+        let room = MAX_OBSERVED.saturating_sub(self.observations.len());
+        for id in new.iter().chain(fallen.iter().take(room)) {
+            if let Err(at) = position(&self.observations, *id) {
+                let (generation, _) = members.known(*id);
+                let window = env.config.window;
+                let mut observation =
+                    Observation::new(*id, generation, window, &self.detector, env.now);
+                observation.locate(&members.table);
+                observation.damp(damping(env, members, *id));
+                self.observations.insert(at, observation);
+            }
+        }
+        debug_assert!(
+            self.observations.is_sorted_by(|one, next| one.id < next.id),
+            "observations are sorted and of distinct members"
+        );
+    }
+
+    /// Handles a new entry in a member's log, which may have arrived through other nodes.
+    pub(crate) fn on_progress(&mut self, members: &Members, effects: &mut Effects, id: NodeId) {
+        self.probes.refuted(id);
+        if let Some(observation) = self.observation_mut(id) {
+            observation.locate(&members.table);
+        }
+        if members.table.is_down(id) {
+            self.revivable.push(id);
+            effects.stale.verdicts = true;
+        }
+        // The member is alive, but this node may still not hear it. This node's vote is now void
+        // but stays published, so that others know that it cannot vouch (F16).
+        if self.observes_silence(id) {
+            effects.ping(id);
+        }
+    }
+
+    /// Handles a member's change of generation.
+    pub(crate) fn on_restart(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        id: NodeId,
+        generation: Generation,
+    ) {
+        debug_assert_eq!(
+            members.known(id).0,
+            generation,
+            "the table knows it already"
+        );
+        if let Ok(at) = position(&self.observations, id)
+            && let Some(observation) = self.observations.get_mut(at)
+        {
+            observation.restarted(generation, &self.detector, env.now);
+        }
+        self.probes.restarted(id);
+        if let Some(record) = members.table.get_mut(id) {
+            record.recent_flaps = 0;
+        }
+        effects.stale.all_of_liveness();
+    }
+
+    /// Sets the timer for the next step of an observation.
+    pub(crate) fn schedule_observations(&self, env: &Env, effects: &mut Effects) {
+        let due = self.observations.iter().filter_map(Observation::deadline);
+        let due = due.min().map(|due| due.max(env.next_instant()));
+        effects.timers.set(Timer::Observation, due);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::hlc::Stamp;
+    use crate::model::member_log::log::Log;
+    use crate::protocol::testing::{Context, context, generation};
+
+    #[test]
+    fn hint_resolves_to_matching_generation() {
+        let mut context = context(|_| ());
+        context.learn(1);
+        // This id has the same prefix as the first, but the member started slightly later.
+        let id = context.learn(2);
+        let stamp = generation().stamp().to_bits();
+        let [earlier, later] = [stamp, stamp + 1].map(|bits| Sender {
+            id,
+            generation: Generation::new(Stamp::from_bits(bits)),
+        });
+        let failure = Failure::new(&context.env.config);
+        let recognised = |context: &Context, life: Sender| {
+            failure.recognise(&context.members.table, Hint::at(life.id, life.generation))
+        };
+        assert_eq!(recognised(&context, later), None);
+        context
+            .members
+            .table
+            .change_log(id, |log| *log = Log::new(later.generation));
+        assert_eq!(recognised(&context, later), Some(later));
+        assert_ne!(recognised(&context, earlier), Some(earlier));
+    }
+}

@@ -1,0 +1,540 @@
+//! The failure detector's state for one observed member.
+//!
+//! An observation has four states: `Alive → Overdue → Suspect → Silent`. Any message returns it to
+//! `Alive`, but from `Silent` only one that proves that the member hears this node.
+//!
+//! - Any message is evidence of liveness. Only heartbeats are samples.
+//! - *Overdue*: the heartbeat is late, and the node pings the member once. If only the heartbeat
+//!   was lost, the response arrives a second before the member would be suspected, and a subsequent
+//!   pause does not add to the loss.
+//! - *Suspect*: the silence has reached the suspicion threshold, and the node sends a short burst
+//!   of pings. When loss starts suddenly, a window of clean samples would convict by chance. The
+//!   burst distinguishes loss from failure within half a second.
+//! - *Silent*: the burst went unanswered, and either the silence has reached the conviction
+//!   threshold or the member is down. The node votes against the member. In this module,
+//!   *conviction* means that vote.
+//!
+//! # Invariants
+//!
+//! - A member is always suspected and pinged before it is found silent.
+//! - The thresholds always correspond to the current window.
+//! - Flap damping doubles the timeouts at most [`MAX_FLAP_DOUBLINGS`] times.
+
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use super::detector::{Detector, Thresholds, Window};
+use super::loss::{BURST_TIMEOUT, Loss};
+use crate::base::identity::{Generation, NodeId};
+#[cfg(feature = "serde")]
+use crate::base::seconds;
+use crate::base::time::{Instant, nanos, part};
+use crate::context::Receiver;
+use crate::model::membership::{Record, Table};
+use crate::wire::message::Sender;
+
+/// The duration of a ping burst.
+const BURST_TIME: Duration = Duration::from_millis(400);
+/// The maximum counter increase that is interpreted as loss (F10). Beyond it counting restarts, or
+/// one forged counter would make all later heartbeats look like duplicates.
+const MAX_COUNTER_STEP: u64 = 64;
+/// The maximum reordering of heartbeats, which are sent an interval apart.
+const MAX_REORDERED_HEARTBEATS: u64 = 4;
+/// The maximum number of times that flaps double a member's timeouts (F43). The first flap has no
+/// effect, because a partition makes every member flap.
+const MAX_FLAP_DOUBLINGS: u32 = 2;
+
+/// Heartbeat statistics of an observed member, and the timeouts that follow from them.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Heartbeats {
+    /// The mean inter-arrival time.
+    #[cfg_attr(feature = "serde", serde(rename = "mean_s", with = "seconds"))]
+    pub mean: Duration,
+    /// The standard deviation of the inter-arrival time, at least `min_deviation`.
+    #[cfg_attr(feature = "serde", serde(rename = "deviation_s", with = "seconds"))]
+    pub deviation: Duration,
+    /// The number of samples. Below eight, the mean and deviation also depend on `interval`.
+    pub samples: u32,
+    /// The time since the member's last message.
+    #[cfg_attr(feature = "serde", serde(rename = "silence_s", with = "seconds"))]
+    pub silence: Duration,
+    /// The silence after which the node suspects the member.
+    #[cfg_attr(feature = "serde", serde(rename = "suspect_after_s", with = "seconds"))]
+    pub suspect_after: Duration,
+    /// The silence after which the node votes against the member, unless it answers a ping.
+    #[cfg_attr(feature = "serde", serde(rename = "convict_after_s", with = "seconds"))]
+    pub convict_after: Duration,
+}
+
+/// The failure detector's state for one observed member.
+// Each heartbeat reads the id and deadline of every observation, so the fields up to the first
+// threshold share a cache line. The fields that a heartbeat modifies come next. Microcontrollers
+// have no cache lines and no memory to spare for alignment.
+#[derive(Debug)]
+#[cfg_attr(target_pointer_width = "64", repr(C, align(64)))]
+pub(crate) struct Observation {
+    pub(super) id: NodeId,
+    pub(super) generation: Generation,
+    state: State,
+    /// The start of the current silence: the last evidence of liveness, or the start of the
+    /// observation.
+    silent_from: Instant,
+    /// The last proof that the member hears this node, or the start of the observation.
+    last_hearing: Instant,
+    thresholds: Thresholds,
+    /// The counter of the latest heartbeat.
+    counter: Option<u64>,
+    /// When the latest heartbeat arrived. `None` if the gap to the next one is not a sample.
+    last_beat: Option<Instant>,
+    /// The last evidence of liveness.
+    heard: Option<Instant>,
+    /// The loss of the member's heartbeats.
+    loss: Loss,
+    /// The additional silence tolerated because of that loss.
+    loss_tolerance: Duration,
+    /// Heartbeats before this time are not samples: they were queued during a process pause.
+    samples_from: Instant,
+    /// When the observation of this generation began.
+    observed_from: Instant,
+    window: Window,
+    /// The address in the member's log, cached because a lookup would dominate the cost of a
+    /// heartbeat.
+    address: Option<SocketAddr>,
+    /// Whether a suspicion was reported to the application and has not ended yet.
+    is_suspected: bool,
+    damping: Damping,
+}
+
+#[cfg(target_pointer_width = "64")]
+const _: () = assert!(
+    core::mem::offset_of!(Observation, thresholds.suspect) <= 64,
+    "what is read of all observations fits a cache line"
+);
+
+/// Flap damping: the extension of the timeouts for a member that recently flapped.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Damping {
+    /// How many times the timeouts are doubled.
+    pub(super) doublings: u32,
+    /// Silences that begin at or after this time are not affected.
+    pub(super) until: Instant,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Alive,
+    Overdue,
+    /// `pinged` pings of the burst have been sent, and the next step is due at `next`.
+    Suspect {
+        pinged: u32,
+        next: Instant,
+    },
+    Silent {
+        since: Instant,
+    },
+}
+
+/// The interpretation of a heartbeat counter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Beat {
+    /// The heartbeat is a duplicate or arrived out of order.
+    Repeated,
+    /// The number of heartbeats sent since the previous one, including this one.
+    Counted(u64),
+    /// The counter jumped: an outage has ended, or one of the two counters was forged. Counting
+    /// restarts, and the heartbeat contributes to neither loss nor timing.
+    Jumped,
+}
+
+/// The state change caused by evidence of liveness.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LivenessChange {
+    /// The member was neither suspect nor silent.
+    None,
+    /// The member was suspect.
+    Cleared,
+    /// The member was silent, so the vote against it must be withdrawn.
+    Revived,
+}
+
+/// The step that is due for an observed member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Due {
+    /// No step is due.
+    Nothing,
+    /// The member has become suspect: emit an event and ping it.
+    Suspected,
+    /// Ping the member.
+    Ping,
+    /// The member is silent: vote against it.
+    Silent,
+}
+
+/// Returns a member's index in a list sorted by id, or the index at which to insert it.
+pub(super) fn position(observations: &[Observation], id: NodeId) -> Result<usize, usize> {
+    // Observations are few and large. A linear count loads them in parallel, whereas the loads of a
+    // binary search depend on each other.
+    let at = observations.iter().filter(|other| other.id < id).count();
+    match observations.get(at) {
+        Some(observation) if observation.id == id => Ok(at),
+        _ => Err(at),
+    }
+}
+
+/// Finds a member's observation in a list sorted by id.
+pub(super) fn find(observations: &[Observation], id: NodeId) -> Option<&Observation> {
+    observations.get(position(observations, id).ok()?)
+}
+
+/// Returns the silent members, in list order.
+pub(super) fn silent(observations: &[Observation]) -> impl Iterator<Item = NodeId> + Clone {
+    observations.iter().filter(|o| o.is_silent()).map(|o| o.id)
+}
+
+impl Observation {
+    /// Starts observing a member.
+    pub(super) fn new(
+        id: NodeId,
+        generation: Generation,
+        capacity: u8,
+        detector: &Detector,
+        now: Instant,
+    ) -> Self {
+        let window = Window::new(capacity);
+        Self {
+            id,
+            generation,
+            address: None,
+            thresholds: detector.thresholds(&window),
+            window,
+            loss: Loss::default(),
+            loss_tolerance: Duration::ZERO,
+            counter: None,
+            last_beat: None,
+            samples_from: now,
+            observed_from: now,
+            silent_from: now,
+            heard: None,
+            last_hearing: now,
+            state: State::Alive,
+            is_suspected: false,
+            damping: Damping::default(),
+        }
+    }
+
+    /// Refreshes the cached address. Must be called whenever the member's log changes.
+    pub(super) fn locate(&mut self, table: &Table) {
+        self.address = table.get(self.id).and_then(Record::address);
+    }
+
+    /// The destination of heartbeats.
+    pub(super) const fn receiver(&self) -> Receiver {
+        let Self { id, generation, .. } = *self;
+        match self.address {
+            Some(address) => Receiver::Peer(address, Sender { id, generation }),
+            None => Receiver::Member(id),
+        }
+    }
+
+    /// Records a heartbeat. The caller has already recorded it as evidence of liveness.
+    pub(super) fn heartbeat(&mut self, now: Instant, counter: u64, detector: &Detector) -> Beat {
+        debug_assert_eq!(self.state, State::Alive, "a heartbeat is a sign of life");
+        debug_assert!(self.silent_from >= now, "a heartbeat is a sign of life");
+        let expected = match self.counter {
+            None => 1,
+            Some(last)
+                if counter <= last && last.saturating_sub(counter) < MAX_REORDERED_HEARTBEATS =>
+            {
+                return Beat::Repeated;
+            }
+            Some(last) => counter.saturating_sub(last),
+        };
+        self.counter = Some(counter);
+        let last_beat = self.last_beat.replace(now);
+        if !(1..=MAX_COUNTER_STEP).contains(&expected) {
+            return Beat::Jumped;
+        }
+        self.loss.heartbeat(expected);
+        if let Some(last_beat) = last_beat.filter(|_| now >= self.samples_from) {
+            let spanned = u32::try_from(expected).unwrap_or(u32::MAX);
+            let interval = now.saturating_since(last_beat).checked_div(spanned);
+            // Cap the sample at the suspicion threshold, so that a brief outage has a limited
+            // effect on the statistics.
+            self.window
+                .push(interval.unwrap_or_default().min(self.thresholds.suspect));
+            self.thresholds = detector.thresholds(&self.window);
+        }
+        self.loss_tolerance = detector.loss_tolerance(&self.window, self.loss.share());
+        Beat::Counted(expected)
+    }
+
+    /// Records a message that proves that the member hears this node.
+    pub(super) fn shows_hearing(&mut self, now: Instant) -> LivenessChange {
+        self.last_hearing = self.last_hearing.max(now);
+        self.sign_of_life(now)
+    }
+
+    /// Records any other message. It is evidence of liveness only if the member has proved since
+    /// `since` that it hears this node.
+    pub(super) fn sends(&mut self, now: Instant, since: Instant) -> LivenessChange {
+        debug_assert!(!self.is_silent(), "only hearing ends a silence");
+        if self.last_hearing < since {
+            return LivenessChange::None;
+        }
+        self.sign_of_life(now)
+    }
+
+    fn sign_of_life(&mut self, now: Instant) -> LivenessChange {
+        self.silent_from = self.silent_from.max(now);
+        self.heard = Some(self.silent_from);
+        match core::mem::replace(&mut self.state, State::Alive) {
+            State::Alive | State::Overdue => LivenessChange::None,
+            State::Suspect { .. } => LivenessChange::Cleared,
+            State::Silent { .. } => {
+                // The silence was an outage: it is not a sample, and the missing heartbeats are not
+                // packet loss. Counting half a minute of them as lost would raise the loss
+                // tolerance by many intervals.
+                self.last_beat = None;
+                self.counter = None;
+                LivenessChange::Revived
+            }
+        }
+    }
+
+    /// Excludes the heartbeats sent during a process pause from the samples.
+    pub(super) fn skip_sample(&mut self, now: Instant, interval: Duration) {
+        self.last_beat = None;
+        self.samples_from = now.saturating_add(part(interval, 2));
+    }
+
+    /// Discounts a process pause of `gap` from the member's silence.
+    ///
+    /// Messages sent during the pause may still be queued. In any case, the next heartbeat is due
+    /// within an interval.
+    pub(super) fn restart_silence(&mut self, now: Instant, gap: Duration, interval: Duration) {
+        let grace = self
+            .thresholds
+            .suspect
+            .saturating_sub(interval.saturating_mul(2));
+        self.last_hearing = self.last_hearing.saturating_add(gap).min(now);
+        self.silent_from = self
+            .silent_from
+            .saturating_add(gap)
+            .max(now.saturating_sub(grace))
+            .min(now);
+        if self.is_suspect() {
+            self.state = State::Alive;
+        }
+    }
+
+    /// Starts or speeds up the ping burst when the member goes down, because this node appears to
+    /// vouch for it until it votes (F15). Does nothing if heartbeats arrive on time. The ping for
+    /// an overdue heartbeat counts as the first of the burst.
+    pub(super) fn hasten(&mut self, now: Instant) {
+        let answered = now.saturating_add(BURST_TIMEOUT);
+        let (pinged, next) = match self.state {
+            State::Alive if self.heard.is_none() => (0, now),
+            State::Overdue => (1, now),
+            State::Suspect { pinged, next } => (pinged, next.min(answered)),
+            State::Alive | State::Silent { .. } => return,
+        };
+        self.state = State::Suspect { pinged, next };
+    }
+
+    /// Records that the suspicion was reported to the application.
+    pub(super) const fn note_suspicion(&mut self) {
+        self.is_suspected = true;
+    }
+
+    /// Ends the suspicion, whether cleared or superseded by another event. Returns whether it had
+    /// been reported.
+    pub(super) const fn end_suspicion(&mut self) -> bool {
+        core::mem::replace(&mut self.is_suspected, false)
+    }
+
+    /// Resets the observation for a new generation of the member.
+    pub(super) fn restarted(&mut self, generation: Generation, detector: &Detector, now: Instant) {
+        debug_assert!(generation > self.generation, "an older generation");
+        self.generation = generation;
+        self.window.clear();
+        self.thresholds = detector.thresholds(&self.window);
+        self.loss = Loss::default();
+        self.loss_tolerance = Duration::ZERO;
+        self.counter = None;
+        self.last_beat = None;
+        self.observed_from = now;
+        self.silent_from = now;
+        self.heard = None;
+        self.last_hearing = now;
+        self.state = State::Alive;
+        self.is_suspected = false;
+        self.damping = Damping::default();
+    }
+
+    /// Extends the timeouts after the member has flapped.
+    pub(super) const fn damp(&mut self, damping: Damping) {
+        self.damping = damping;
+    }
+
+    /// When the observation of this generation began.
+    pub(super) const fn observed_from(&self) -> Instant {
+        self.observed_from
+    }
+
+    /// When the member was last heard directly under this generation.
+    pub(super) const fn heard(&self) -> Option<Instant> {
+        self.heard
+    }
+
+    /// The counter of the member's latest heartbeat.
+    pub(crate) const fn counter(&self) -> Option<u64> {
+        self.counter
+    }
+
+    /// Whether a heartbeat is late and the resulting ping is still unanswered.
+    pub(super) const fn is_overdue(&self) -> bool {
+        matches!(self.state, State::Overdue | State::Suspect { .. })
+    }
+
+    pub(crate) fn is_suspect(&self) -> bool {
+        matches!(self.state, State::Suspect { .. })
+    }
+
+    pub(crate) const fn is_silent(&self) -> bool {
+        self.silent_since().is_some()
+    }
+
+    /// Records that the member finds this node silent. It sends no heartbeats meanwhile, so the gap
+    /// is not loss.
+    pub(super) const fn gets_no_heartbeats(&mut self) {
+        self.last_beat = None;
+        self.counter = None;
+    }
+
+    /// When this node found the member silent, if it is.
+    pub(super) const fn silent_since(&self) -> Option<Instant> {
+        match self.state {
+            State::Silent { since } => Some(since),
+            State::Alive | State::Overdue | State::Suspect { .. } => None,
+        }
+    }
+
+    /// The phi of the current silence.
+    pub(super) fn phi(&self, detector: &Detector, now: Instant) -> f64 {
+        let silence = now.saturating_since(self.silent_from);
+        detector.phi(&self.window, silence.saturating_sub(self.loss_tolerance))
+    }
+
+    /// Counts the member's overdue heartbeats, given one per `interval`. Returns zero if they were
+    /// probably never sent:
+    ///
+    /// - while the member is silent;
+    /// - once [`MAX_COUNTER_STEP`] would be missing. The member still answers pings, so it no longer
+    ///   considers this node a neighbour. Under partial connectivity, rings can differ permanently.
+    pub(super) fn missing(&self, now: Instant, interval: Duration) -> u64 {
+        let last_beat = self.last_beat.filter(|_| !self.is_silent());
+        let silence = last_beat.map_or(Duration::ZERO, |beat| now.saturating_since(beat));
+        let overdue = silence.saturating_sub(part(interval, 4));
+        let missing = nanos(overdue).checked_div(nanos(interval));
+        missing
+            .filter(|missing| *missing < MAX_COUNTER_STEP)
+            .unwrap_or(0)
+    }
+
+    /// When [`Observation::take_step`] is next due.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        match self.state {
+            State::Alive => Some(self.overdue_at()),
+            State::Overdue => Some(self.crosses(self.thresholds.suspect)),
+            State::Suspect { next, .. } => Some(next),
+            State::Silent { .. } => None,
+        }
+    }
+
+    /// Takes the next step if it is due. `pings` is the burst length at the current loss rate; if
+    /// it has grown since the burst began, the burst is extended.
+    ///
+    /// Delayed pings keep their spacing, since simultaneous ones may be lost together. If the
+    /// member `is_down`, they catch up instead, or a process that is always late would never finish
+    /// the burst.
+    pub(super) fn take_step(&mut self, now: Instant, pings: u32, is_down: bool) -> Due {
+        let spacing = BURST_TIME.checked_div(pings).unwrap_or(BURST_TIME);
+        match self.state {
+            State::Alive if now >= self.overdue_at() => {
+                self.state = State::Overdue;
+                Due::Ping
+            }
+            State::Overdue if now >= self.crosses(self.thresholds.suspect) => {
+                self.state = State::Suspect {
+                    pinged: 1,
+                    next: now.saturating_add(spacing),
+                };
+                Due::Suspected
+            }
+            State::Suspect { pinged, next } if now >= next => {
+                if pinged < pings {
+                    let pinged = pinged.saturating_add(1);
+                    let is_last = pinged == pings;
+                    let wait = if is_last { BURST_TIMEOUT } else { spacing };
+                    let from = if is_down && !is_last { next } else { now };
+                    self.state = State::Suspect {
+                        pinged,
+                        next: from.saturating_add(wait),
+                    };
+                    return Due::Ping;
+                }
+                let convict_at = self.crosses(self.thresholds.convict);
+                if is_down || now >= convict_at {
+                    self.state = State::Silent { since: now };
+                    return Due::Silent;
+                }
+                self.state = State::Suspect {
+                    pinged,
+                    next: convict_at,
+                };
+                Due::Nothing
+            }
+            _ => Due::Nothing,
+        }
+    }
+
+    /// Returns the member's heartbeat statistics and current silence.
+    pub(super) fn heartbeats(&self, detector: &Detector, now: Instant) -> Heartbeats {
+        let (mean, deviation) = detector.mean_and_deviation(&self.window);
+        let after = |threshold| self.crosses(threshold).saturating_since(self.silent_from);
+        Heartbeats {
+            mean,
+            deviation,
+            samples: self.window.moments().count(),
+            silence: now.saturating_since(self.silent_from),
+            suspect_after: after(self.thresholds.suspect),
+            convict_after: after(self.thresholds.convict),
+        }
+    }
+
+    /// When the next heartbeat is overdue. Loss tolerance and flap damping delay only the
+    /// suspicion, not this first ping.
+    fn overdue_at(&self) -> Instant {
+        self.silent_from.saturating_add(self.thresholds.overdue)
+    }
+
+    /// When the current silence reaches a threshold, including loss tolerance and flap damping.
+    ///
+    /// The detector bounds only the threshold. The loss tolerance is added to it, and damping
+    /// doubles the sum up to [`MAX_FLAP_DOUBLINGS`] times.
+    fn crosses(&self, threshold: Duration) -> Instant {
+        let is_damped = self.silent_from < self.damping.until;
+        let doublings = if is_damped { self.damping.doublings } else { 0 };
+        let patience = 1_u32
+            .checked_shl(doublings.min(MAX_FLAP_DOUBLINGS))
+            .unwrap_or(1);
+        let silence = threshold.saturating_add(self.loss_tolerance);
+        self.silent_from
+            .saturating_add(silence.saturating_mul(patience))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,476 @@
+//! Publishes this node's votes and ingests those of other members.
+//!
+//! A node votes against each member that it observes and finds silent.
+//!
+//! # Invariants
+//!
+//! - The list has at most one vote per subject.
+//! - A new vote never evicts an existing one, which peers would interpret as a withdrawal (F21).
+//! - A withdrawn vote may revive its subject. A vote that ends for another reason never does.
+
+use core::time::Duration;
+
+use smallvec::SmallVec;
+
+use super::observation::silent;
+use super::{Failure, SETTLING_INTERVALS, STEADY_INTERVALS};
+use crate::base::identity::NodeId;
+use crate::base::time::{Instant, UnixTime, millis, part};
+use crate::context::{Effects, Env, Members, Timer};
+use crate::model::member_log::attribute::{
+    MAX_VOTES, PublishedVote, VOTES, decode_votes, encode_votes,
+};
+use crate::model::membership::{MemberState, Record, Told};
+
+/// The maximum rate of publishing lists that only withdraw votes (F18a).
+const WITHDRAWALS_PER_INTERVAL: u32 = 5;
+
+/// The age in intervals beyond which an arriving vote is late (F20).
+pub(super) const LATE_VOTE_INTERVALS: u32 = 2;
+
+/// The maximum encoded size of a vote in its author's first year, against a member that was
+/// mistakenly removed at most seven times: id 8, generation 8, frontier 5, age 5, plus one byte. If
+/// longer votes do not fit, the list is truncated.
+pub(super) const MAX_VOTE_BYTES: usize = 27;
+
+/// How an author's log has changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LogChange {
+    /// The log was extended or is new. Missing votes were withdrawn.
+    Continued,
+    /// The author has restarted or was removed. Missing votes were not withdrawn.
+    Replaced,
+}
+
+/// A list of votes to be published.
+type List = SmallVec<[PublishedVote; 8]>;
+
+impl Failure {
+    /// Publishes the votes that follow from the observations, if they have changed.
+    pub(crate) fn publish_votes(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+    ) {
+        let lapsing = self.votes.own.iter().filter(|vote| {
+            !self.observes_silence(vote.subject) && self.is_kept_for_now(env, members, vote)
+        });
+        let mut list: List = lapsing.copied().collect();
+        self.add_votes_against_silent(env, members, &mut list);
+        debug_assert!(has_distinct_subjects(&list), "two votes against one member");
+        self.publish(env, members, effects, list);
+    }
+
+    /// Adds votes against silent members, up to the capacity of the list.
+    ///
+    /// In a small minority, more members fall silent than a list can hold. Existing votes take
+    /// priority, because peers would interpret an eviction as a withdrawal.
+    fn add_votes_against_silent(&self, env: &Env, members: &Members, list: &mut List) {
+        let standing = |record: &Record| {
+            self.votes.own.iter().find(|vote| {
+                vote.subject == record.id && vote.generation == record.log.generation()
+            })
+        };
+        let silent = silent(&self.observations).filter_map(|id| members.table.get(id));
+        let stand = silent.clone().filter(|record| standing(record).is_some());
+        let taken = list.len().saturating_add(stand.count());
+        let mut room = max_votes(env).saturating_sub(taken);
+        for record in silent {
+            if let Some(vote) = standing(record) {
+                list.push(*vote);
+            } else if let Some(less) = room.checked_sub(1) {
+                room = less;
+                list.push(vote_against(env, record));
+            }
+        }
+    }
+
+    /// Whether a vote stays published although this node no longer finds its subject silent,
+    /// because peers would misinterpret an immediate withdrawal (F47). There are three cases:
+    ///
+    /// - The subject recently changed its generation. The vote is void on every node that knows the
+    ///   new one.
+    /// - This node recently removed the subject, and others may not know that yet.
+    /// - The subject is down or has restarted, and this node no longer observes it because other
+    ///   members have come up between them. The new observers need time to find it silent.
+    fn is_kept_for_now(&self, env: &Env, members: &Members, vote: &PublishedVote) -> bool {
+        let lately = |since| env.now.saturating_since(since) < env.intervals(SETTLING_INTERVALS);
+        match self.observation(vote.subject) {
+            Some(observation) => {
+                observation.generation > vote.generation && lately(observation.observed_from())
+            }
+            None => members.table.get(vote.subject).is_some_and(|record| {
+                let generation = record.log.generation();
+                let is_down =
+                    record.condition == MemberState::Down && generation == vote.generation;
+                let is_removed = record.condition == MemberState::Removed && lately(record.since);
+                is_removed
+                    || (is_down || generation > vote.generation) && lately(self.neighbours_since)
+            }),
+        }
+    }
+
+    /// Returns how long a down member is kept before removal.
+    ///
+    /// The time is shortened if the vote against it takes a slot in a crowded vote list (F41), or
+    /// if there are more down members than free slots in the table (N9c).
+    ///
+    /// A refuted vote does not shorten it: the member is alive, and only unreachable from this
+    /// node.
+    pub(crate) fn kept_for(&self, env: &Env, members: &Members, down: &Record) -> Duration {
+        let own = &self.votes.own;
+        let places = max_votes(env).saturating_mul(3);
+        let is_crowded = own.len().saturating_mul(4) >= places;
+        let takes_a_place = is_crowded
+            && own
+                .iter()
+                .any(|vote| vote.subject == down.id && vote.frontier >= down.log.frontier());
+        let patience = env.config.remove_after;
+        let is_table_full = members.table.is_crowded(&env.config);
+        if takes_a_place || is_table_full {
+            patience.min(env.intervals(STEADY_INTERVALS))
+        } else {
+            patience
+        }
+    }
+
+    /// Publishes a vote list, unless it is unchanged or is delayed for batching.
+    fn publish(&mut self, env: &Env, members: &mut Members, effects: &mut Effects, list: List) {
+        if list != self.votes.own && self.waits_for_more(env, members, effects, &list) {
+            return;
+        }
+        self.waits_until = None;
+        effects.timers.set(Timer::OwnVotes, None);
+        if list != self.votes.own {
+            let value = encode_votes(list.iter(), vote_list_budget(env));
+            self.votes.own = list;
+            effects.publish(env, members, VOTES, Some(&value));
+        }
+    }
+
+    /// Whether to delay a list so that further changes can be batched, since every list goes to
+    /// every member (F18a). A vote that could take a member down is never delayed, nor is an empty
+    /// list. Two kinds of change come in series:
+    ///
+    /// - Withdrawals, when a partition heals and an observer hears many members again.
+    /// - Votes against members that are already down, when the survivors of a mass failure become
+    ///   their observers one by one.
+    fn waits_for_more(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        list: &List,
+    ) -> bool {
+        let stands = |vote: &PublishedVote| self.votes.own.contains(vote);
+        let waits = |vote| stands(vote) || is_long_down(env, members, vote);
+        if list.is_empty() || !list.iter().all(waits) {
+            return false;
+        }
+        let pause = match list.iter().all(stands) {
+            true => part(env.config.interval, WITHDRAWALS_PER_INTERVAL),
+            false => env.config.interval,
+        };
+        let at = env.now.saturating_add(pause);
+        let at = self.waits_until.map_or(at, |until| until.min(at));
+        self.waits_until = Some(at);
+        effects.timers.set(Timer::OwnVotes, Some(at));
+        at > env.now
+    }
+
+    /// Ingests an author's votes after its log has changed. Returns the votes against this node.
+    ///
+    /// A subject may be revived if the author withdrew its vote, but not if the vote was lost in a
+    /// restart.
+    pub(crate) fn on_votes(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        author: NodeId,
+        log_change: LogChange,
+        old: &[u8],
+        new: &[u8],
+    ) -> SmallVec<[PublishedVote; 1]> {
+        let mut against_own = SmallVec::new();
+        if old == new {
+            return against_own;
+        }
+        let (now, most) = (env.now, max_votes(env));
+        let counts_from = counts_from(env, members, author);
+        let (old, votes) = (decode_votes(old), decode_votes(new));
+        let withdrawn = self
+            .votes
+            .replace(now, author, most, old, votes, counts_from);
+        // Votes against members that are already down wait for the next round (F26).
+        effects.stale.verdicts |= log_change == LogChange::Replaced || !withdrawn.is_empty();
+        if log_change == LogChange::Continued {
+            let revivable = withdrawn
+                .into_iter()
+                .filter(|id| !is_overdue(env, members, *id));
+            for id in revivable {
+                // A node that cannot probe the member has inferred its silence from the votes of
+                // its bridges. If that inference outlasted them, it would keep the member down.
+                if !members.table.reaches(env.own_id, id)
+                    && !self.evidence(env, members).is_silent_to_own_bridges(id)
+                {
+                    self.probes.refuted(id);
+                }
+                self.revivable.push(id);
+            }
+        }
+        for vote in decode_votes(new) {
+            if vote.subject == env.own_id {
+                against_own.push(vote);
+            }
+            effects.stale.verdicts |= members.table.is_live(vote.subject);
+        }
+        against_own
+    }
+
+    /// Drops all votes of a member that no longer counts as a voter. This revives no member.
+    pub(crate) fn withdraw_all_votes_of(&mut self, env: &Env, members: &Members, author: NodeId) {
+        let record = members.table.get(author);
+        let published = record.and_then(|record| record.log.get(VOTES));
+        let published = decode_votes(published.unwrap_or_default());
+        let (now, most) = (env.now, max_votes(env));
+        let none = core::iter::empty();
+        self.votes
+            .replace(now, author, most, published, none, |_| now);
+    }
+}
+
+/// Creates a vote against a member's currently known generation and frontier.
+fn vote_against(env: &Env, subject: &Record) -> PublishedVote {
+    PublishedVote {
+        subject: subject.id,
+        generation: subject.log.generation(),
+        frontier: subject.log.frontier(),
+        age: env.age(),
+    }
+}
+
+/// Whether a vote's subject has been down so long that the vote matters only to nodes that learn of
+/// the subject later.
+fn is_long_down(env: &Env, members: &Members, vote: &PublishedVote) -> bool {
+    members.table.get(vote.subject).is_some_and(|record| {
+        record.condition == MemberState::Down
+            && env.now.saturating_since(record.since) >= env.config.interval
+    })
+}
+
+/// Returns a function that gives the time at which an arriving vote takes effect (F20). A late vote
+/// is delayed by an interval, so that its refutation can arrive first. A vote against an unreported
+/// member takes effect immediately, since there is no event to retract.
+fn counts_from<'a>(
+    env: &'a Env,
+    members: &'a Members,
+    author: NodeId,
+) -> impl Fn(&PublishedVote) -> Instant + use<'a> {
+    let record = members.table.get(author);
+    debug_assert!(record.is_some(), "votes of a member that is unknown");
+    let generation_start = record.map_or(UnixTime::default(), |record| {
+        record.log.generation().stamp().time()
+    });
+    let (now, second_thought) = (env.now, env.in_intervals(1));
+    let wall = env.clock.wall(now).as_millis();
+    let late = millis(env.intervals(LATE_VOTE_INTERVALS));
+    move |vote| {
+        let voted_at = generation_start.as_millis().saturating_add(vote.age);
+        let subject = members.table.get(vote.subject);
+        let is_known = subject.is_some_and(|subject| subject.told != Told::Never);
+        if is_known && wall.saturating_sub(voted_at) > late {
+            second_thought
+        } else {
+            now
+        }
+    }
+}
+
+/// Whether a member has been in its current state so long that the voters have removed it (F40).
+fn is_overdue(env: &Env, members: &Members, id: NodeId) -> bool {
+    let record = members.table.get(id);
+    record.is_none_or(|record| env.now.saturating_since(record.since) >= env.config.remove_after)
+}
+
+/// The byte budget of this node's vote list, which is one entry and must fit in a datagram.
+fn vote_list_budget(env: &Env) -> usize {
+    env.max_batch_bytes().saturating_sub(VOTES.len())
+}
+
+/// The maximum number of votes that this node can publish at once.
+fn max_votes(env: &Env) -> usize {
+    vote_list_budget(env)
+        .div_euclid(MAX_VOTE_BYTES)
+        .min(MAX_VOTES)
+}
+
+fn has_distinct_subjects(list: &[PublishedVote]) -> bool {
+    let mut rest = list;
+    while let Some((first, others)) = rest.split_first() {
+        if others.iter().any(|other| other.subject == first.subject) {
+            return false;
+        }
+        rest = others;
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::testing::{Context, at, context};
+
+    #[test]
+    fn votes_against_long_down_members_are_batched() {
+        let mut context = context(|_| ());
+        let mut failure = Failure::new(&context.env.config);
+        let ids = [1, 2, 3, 4].map(|member| context.learn(member));
+        let votes =
+            ids.map(|id| vote_against(&context.env, context.members.table.get(id).unwrap()));
+        let lists = |context: &Context| context.members.known(context.env.own_id).1;
+        let before = lists(&context);
+        let fallen = context.env.now;
+        for id in &ids[..3] {
+            context
+                .members
+                .table
+                .set_state(*id, fallen, MemberState::Down);
+        }
+        failure.publish(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            List::from_slice(&votes[..1]),
+        );
+        assert_eq!(lists(&context), before + 1, "others may need it still");
+        context.env.now = context.env.in_intervals(1);
+        let first = context.env.now;
+        failure.publish(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            List::from_slice(&votes[..2]),
+        );
+        context.env.now = first.saturating_add(context.env.config.interval / 2);
+        failure.publish(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            List::from_slice(&votes[..3]),
+        );
+        assert_eq!(lists(&context), before + 1, "others may follow");
+        context.env.now = first.saturating_add(context.env.config.interval);
+        assert!(
+            context
+                .effects
+                .timers
+                .take_due(Timer::OwnVotes, context.env.now)
+        );
+        failure.publish(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            List::from_slice(&votes[..3]),
+        );
+        assert_eq!(lists(&context), before + 2);
+        failure.publish(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            List::from_slice(&votes),
+        );
+        assert_eq!(lists(&context), before + 3, "a death does not wait");
+    }
+
+    #[test]
+    fn successive_withdrawals_are_batched() {
+        let mut context = context(|_| ());
+        let mut failure = Failure::new(&context.env.config);
+        let mut vote = |member| {
+            let id = context.learn(member);
+            vote_against(&context.env, context.members.table.get(id).unwrap())
+        };
+        let votes = [1, 2, 3].map(&mut vote);
+        let lists = |context: &Context| context.members.known(context.env.own_id).1;
+        failure.publish(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            List::from_slice(&votes),
+        );
+        let first = lists(&context);
+        context.env.now = at(100);
+        failure.publish(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            List::from_slice(&votes[..2]),
+        );
+        context.env.now = at(299);
+        failure.publish(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            List::from_slice(&votes[..1]),
+        );
+        assert_eq!(lists(&context), first, "others may follow");
+        assert!(!context.effects.timers.take_due(Timer::OwnVotes, at(299)));
+        assert!(context.effects.timers.take_due(Timer::OwnVotes, at(300)));
+        context.env.now = at(300);
+        failure.publish(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            List::from_slice(&votes[..1]),
+        );
+        assert_eq!(lists(&context), first + 1);
+        failure.publish(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            List::from_slice(&votes[..2]),
+        );
+        assert_eq!(lists(&context), first + 2, "a new vote does not wait");
+        failure.publish(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            List::from_slice(&votes[1..2]),
+        );
+        failure.publish(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            List::new(),
+        );
+        assert_eq!(lists(&context), first + 3, "nor does the end of the last");
+        assert!(!context.effects.timers.take_due(Timer::OwnVotes, at(900)));
+    }
+
+    #[test]
+    fn own_vote_counts_before_others_vote() {
+        let mut context = context(|_| ());
+        let mut failure = Failure::new(&context.env.config);
+        let [dead, other] = [1, 2].map(|member| context.learn(member));
+        let vote = vote_against(&context.env, context.members.table.get(dead).unwrap());
+        failure.publish(
+            &context.env,
+            &mut context.members,
+            &mut context.effects,
+            List::from_slice(&[vote]),
+        );
+        assert!(
+            failure
+                .votes()
+                .has_any_against(&context.members.table, dead),
+            "no news goes by way of it"
+        );
+        assert!(
+            !failure
+                .votes()
+                .has_any_against(&context.members.table, other)
+        );
+    }
+}

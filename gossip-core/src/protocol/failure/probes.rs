@@ -1,0 +1,412 @@
+//! Probes: direct pings to members for which observations and votes are inconclusive.
+//!
+//! There are two reasons to probe:
+//!
+//! - The votes against a member are not a majority. Half of its observers may have died with it.
+//! - A quarter of this node's neighbours are silent. It may be in a minority that contains no
+//!   observer of most other members, so it *sweeps*: it probes every member not heard recently.
+//!
+//! A probed member gets enough pings to rule out chance at the current loss rate. The resulting
+//! silence is local evidence and is never published.
+//!
+//! At 25 members per second, probing half of a large cluster would delay the verdicts too long.
+//! Once a [sample](PROBE_SAMPLE_MEMBERS) of members has failed a full probe, the silence of the others is
+//! therefore *inferred* (F34):
+//!
+//! - Without loss, one unanswered ping counts as silence.
+//! - Without loss, a member with an unrefuted vote against it is silent without any ping.
+//! - Under loss, both cases need the additional pings that the loss rate always requires.
+//!
+//! The sample consists of the members that follow this node on the ring, so that different nodes
+//! probe different members.
+
+use core::time::Duration;
+
+use heapless::Vec;
+
+use super::loss::{MIN_PROBE_PINGS, PINGS_AT_HALF_LOSS};
+use crate::base::identity::NodeId;
+use crate::base::time::{Instant, nanos};
+
+/// The time between two pings to the same member.
+const PROBE_PING_SPACING: Duration = Duration::from_millis(80);
+/// The time between two probe turns. A turn sends as many pings as one full probe takes, so 25
+/// members are probed per second regardless of loss.
+pub(super) const PROBE_TURN_PERIOD: Duration = Duration::from_millis(40);
+/// The maximum number of pings per turn: a full probe at 33 % loss. This amounts to 500 pings or 16
+/// kB per second.
+const MAX_PINGS_PER_TURN: usize = 20;
+
+/// The number of members of a datacenter that must fail a full probe before the silence of the
+/// others is inferred.
+///
+/// At 25 members per second, this takes no longer than a single verdict. If one member in ten were
+/// reachable, a sample would miss them all once in 800 times.
+pub(super) const PROBE_SAMPLE_MEMBERS: usize = 64;
+/// The ping count that marks an inferred silence. A higher loss estimate never reopens it.
+const INFERRED: u32 = u32::MAX;
+
+/// What can be inferred about a probed member from other evidence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Inference {
+    /// The member is in another datacenter, so silence in this one implies nothing about it.
+    Elsewhere,
+    /// The silence of others implies nothing about the member (F35), because either:
+    ///
+    /// - it is down and is being checked for recovery; or
+    /// - it has voted recently, so it is alive on this side of any partition.
+    Independent,
+    /// Nothing else is known.
+    None,
+    /// The member has not refuted a vote against itself.
+    Unrefuted,
+}
+
+/// The state of one probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Probe {
+    /// The probe is in progress: `pings` have been sent, the last one at `last`.
+    Asked { pings: u32, last: Instant },
+    /// The member answered none of `pings` pings.
+    Silent { pings: u32, since: Instant },
+}
+
+impl Probe {
+    /// A probe that begins now.
+    const fn begin(now: Instant) -> Self {
+        Self::Asked {
+            pings: 0,
+            last: now,
+        }
+    }
+
+    const fn is_asked(&self) -> bool {
+        matches!(self, Self::Asked { .. })
+    }
+
+    const fn is_silent(&self) -> bool {
+        matches!(self, Self::Silent { .. })
+    }
+
+    /// Whether the silence was inferred from that of other members.
+    const fn is_inferred(&self) -> bool {
+        matches!(self, Self::Silent { pings, .. } if *pings == INFERRED)
+    }
+}
+
+/// The members that are being probed, and those that did not answer. Sorted by id.
+#[derive(Debug, Default)]
+pub(super) struct Probes(alloc::vec::Vec<(NodeId, Probe)>);
+
+/// The outcome of a probe turn.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Turn {
+    /// The members to ping now.
+    pub(super) ping: Vec<NodeId, MAX_PINGS_PER_TURN>,
+    /// Whether a member was found silent.
+    pub(super) found_silent: bool,
+}
+
+impl Probes {
+    fn position(&self, id: NodeId) -> Result<usize, usize> {
+        self.0.binary_search_by_key(&id, |(id, _)| *id)
+    }
+
+    fn get(&self, id: NodeId) -> Option<&Probe> {
+        Some(&self.0.get(self.position(id).ok()?)?.1)
+    }
+
+    fn set(&mut self, id: NodeId, probe: Probe) {
+        let (Ok(at) | Err(at)) = self.position(id);
+        match self.0.get_mut(at) {
+            Some((known, old)) if *known == id => *old = probe,
+            _ => self.0.insert(at, (id, probe)),
+        }
+    }
+
+    fn remove(&mut self, id: NodeId) -> Option<Probe> {
+        Some(self.0.remove(self.position(id).ok()?).1)
+    }
+
+    /// Releases spare capacity.
+    pub(super) fn trim(&mut self) {
+        self.0.shrink_to_fit();
+    }
+
+    /// Probes a member, unless it is being probed or is silent already.
+    pub(super) fn ask(&mut self, id: NodeId, now: Instant) {
+        if !self.awaits(id) {
+            self.set(id, Probe::begin(now));
+        }
+    }
+
+    /// Restarts a probe, even of a silent member. A probe in progress keeps its timing but counts
+    /// only its last ping, since all may have been sent before the partition healed (F45).
+    pub(super) fn ask_again(&mut self, id: NodeId, now: Instant) {
+        let probe = match self.get(id) {
+            Some(&Probe::Asked { pings, last }) => Probe::Asked {
+                pings: pings.min(1),
+                last,
+            },
+            _ => Probe::begin(now),
+        };
+        self.set(id, probe);
+    }
+
+    /// Marks a member silent without a full probe.
+    pub(super) fn infer_silence(&mut self, id: NodeId, now: Instant) {
+        if !self.is_silent(id) {
+            let silent = Probe::Silent {
+                pings: INFERRED,
+                since: now,
+            };
+            self.set(id, silent);
+        }
+    }
+
+    /// Counts the pings of a probe in progress that are older than the timeout `answer`.
+    pub(super) fn unanswered(&self, id: NodeId, answer: Duration) -> Option<u32> {
+        let Probe::Asked { pings, .. } = *self.get(id)? else {
+            return None;
+        };
+        let under_way = u32::try_from(nanos(answer).div_ceil(nanos(PROBE_PING_SPACING))).ok()?;
+        (pings > 0).then_some(pings.saturating_sub(under_way))
+    }
+
+    /// Ends the probe of a member that has responded. Returns whether it was silent.
+    pub(super) fn heard(&mut self, id: NodeId) -> bool {
+        self.remove(id).is_some_and(|probe| probe.is_silent())
+    }
+
+    /// Ends an inferred silence because the member has published something new (F46).
+    pub(super) fn refuted(&mut self, id: NodeId) {
+        if self.get(id).is_some_and(Probe::is_inferred) {
+            self.remove(id);
+        }
+    }
+
+    /// Discards the probe of a member's previous generation.
+    pub(super) fn restarted(&mut self, id: NodeId) {
+        self.remove(id);
+    }
+
+    /// Cancels a probe in progress because other evidence has marked the member up or down. A
+    /// silent member stays silent.
+    pub(super) fn cancel_probe(&mut self, id: NodeId) {
+        if self.get(id).is_some_and(Probe::is_asked) {
+            self.remove(id);
+        }
+    }
+
+    /// Whether a member is being probed, or did not answer.
+    pub(super) fn awaits(&self, id: NodeId) -> bool {
+        self.position(id).is_ok()
+    }
+
+    /// Whether a member did not answer.
+    pub(super) fn is_silent(&self, id: NodeId) -> bool {
+        self.get(id).is_some_and(Probe::is_silent)
+    }
+
+    /// The members that did not answer, in the order of their ids.
+    pub(super) fn silent(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let silent = self.0.iter().filter(|(_, probe)| probe.is_silent());
+        silent.map(|(id, _)| *id)
+    }
+
+    /// Whether no member is being probed and none is silent.
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether any member is being probed.
+    pub(super) fn is_asking(&self) -> bool {
+        self.0.iter().any(|(_, probe)| probe.is_asked())
+    }
+
+    /// Reviews silences older than `lasting`. Drops those that were inferred or are `settled` by
+    /// other evidence, and returns the rest to be pinged; they stay silent until they respond. Also
+    /// drops the members that are `gone`.
+    pub(super) fn renew(
+        &mut self,
+        now: Instant,
+        lasting: Duration,
+        gone: impl Fn(NodeId) -> bool,
+        settled: impl Fn(NodeId) -> bool,
+    ) -> alloc::vec::Vec<NodeId> {
+        let mut asked = alloc::vec::Vec::new();
+        self.0.retain_mut(|(id, probe)| {
+            if gone(*id) {
+                return false;
+            }
+            match probe {
+                Probe::Silent { pings, since } if now.saturating_since(*since) >= lasting => {
+                    if *pings == INFERRED || settled(*id) {
+                        return false;
+                    }
+                    *since = now;
+                    asked.push(*id);
+                    true
+                }
+                _ => true,
+            }
+        });
+        asked
+    }
+
+    /// Resumes the probes that ended with fewer than `enough` pings, since at the current loss
+    /// estimate their silence may be chance.
+    pub(super) fn reopen_doubtful(&mut self, enough: Option<u32>) {
+        for (_, probe) in &mut self.0 {
+            if let Probe::Silent { pings, since } = *probe
+                && enough.is_none_or(|enough| pings < enough)
+            {
+                *probe = Probe::Asked { pings, last: since };
+            }
+        }
+    }
+
+    /// Runs one turn: marks members silent and selects the next pings.
+    ///
+    /// A member is silent after `enough` unanswered pings and the timeout `answer`. If `enough` is
+    /// `None`, all probes are suspended.
+    ///
+    /// Members that follow `own` on the ring come first. Until the sample is complete, their probes
+    /// finish before others start. After that, every member gets its first ping before any gets its
+    /// second. Members known to be down or alive get the remaining pings.
+    pub(super) fn turn(
+        &mut self,
+        now: Instant,
+        own: NodeId,
+        enough: Option<u32>,
+        answer: Duration,
+        inference: impl Fn(NodeId) -> Inference,
+    ) -> Turn {
+        let Some(enough) = enough else {
+            return Turn::default();
+        };
+        let is_here = |id: &NodeId| inference(*id) != Inference::Elsewhere;
+        let last_of_sample = self
+            .failed_full_probe()
+            .filter(is_here)
+            .nth(PROBE_SAMPLE_MEMBERS - 1);
+        let is_sampled = last_of_sample.is_some();
+        Turn {
+            found_silent: self.conclude(now, enough, answer, is_sampled, &inference),
+            ping: self.next_pings(now, own, enough, answer, is_sampled, &inference),
+        }
+    }
+
+    /// Marks members silent after enough unanswered pings. Returns whether there were any.
+    fn conclude(
+        &mut self,
+        now: Instant,
+        enough: u32,
+        answer: Duration,
+        is_sampled: bool,
+        inference: impl Fn(NodeId) -> Inference,
+    ) -> bool {
+        // Sampling does not replace the pings that compensate for loss.
+        let for_loss = enough.saturating_sub(MIN_PROBE_PINGS);
+        let mut found_silent = false;
+        for (id, probe) in &mut self.0 {
+            let Probe::Asked { pings, last } = *probe else {
+                continue;
+            };
+            if pings < for_loss || !has_waited(now, pings, last, answer) {
+                continue;
+            }
+            let inferred = match is_sampled.then(|| inference(*id)) {
+                Some(Inference::None) => Some(for_loss.saturating_add(1)),
+                Some(Inference::Unrefuted) => Some(for_loss),
+                _ => None,
+            };
+            if pings >= inferred.unwrap_or(enough) {
+                *probe = Probe::Silent {
+                    pings: inferred.map_or(pings, |_| INFERRED),
+                    since: now,
+                };
+                found_silent = true;
+            }
+        }
+        found_silent
+    }
+
+    /// Selects the members to ping next, and records the pings.
+    fn next_pings(
+        &mut self,
+        now: Instant,
+        own: NodeId,
+        enough: u32,
+        answer: Duration,
+        is_sampled: bool,
+        inference: impl Fn(NodeId) -> Inference,
+    ) -> Vec<NodeId, MAX_PINGS_PER_TURN> {
+        let most = pings_per_turn(enough);
+        let mut first: Vec<((bool, bool, u64), NodeId), MAX_PINGS_PER_TURN> = Vec::new();
+        for (id, probe) in &self.0 {
+            let Probe::Asked { pings, last } = probe else {
+                continue;
+            };
+            let awaits_all = *pings >= enough || is_sampled;
+            let pause = if awaits_all {
+                answer
+            } else {
+                PROBE_PING_SPACING
+            };
+            if !has_waited(now, *pings, *last, pause) {
+                continue;
+            }
+            let waits = is_sampled == (*pings > 0);
+            let entry = |is_known| ((is_known, waits, own.distance_to(*id)), *id);
+            // Inference is expensive, and most members miss the cut whatever its result.
+            if first.len() == most && first.last() < Some(&entry(false)) {
+                continue;
+            }
+            let entry = entry(inference(*id) == Inference::Independent);
+            let at = first.partition_point(|other| *other < entry);
+            if at < most {
+                first.truncate(most.saturating_sub(1));
+                let inserted = first.insert(at, entry);
+                debug_assert!(inserted.is_ok(), "there is room for one more");
+            }
+        }
+        let chosen: Vec<NodeId, MAX_PINGS_PER_TURN> = first.iter().map(|(_, id)| *id).collect();
+        for id in &chosen {
+            if let Some(&Probe::Asked { pings, .. }) = self.get(*id) {
+                debug_assert!(pings != INFERRED, "a conclusion was due");
+                let pings = pings.saturating_add(1);
+                self.set(*id, Probe::Asked { pings, last: now });
+            }
+        }
+        chosen
+    }
+
+    /// The members that failed a full probe.
+    fn failed_full_probe(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let in_vain = |probe: &Probe| probe.is_silent() && !probe.is_inferred();
+        let probes = self.0.iter().filter(move |(_, probe)| in_vain(probe));
+        probes.map(|(id, _)| *id)
+    }
+}
+
+/// Returns the number of pings per turn if a full probe takes `enough`.
+///
+/// At 50 % loss or more, a node uses the slowest rate. It may be the degraded one and underestimate
+/// its loss, so any completed probe could produce a false silence.
+fn pings_per_turn(enough: u32) -> usize {
+    let pings = if enough < PINGS_AT_HALF_LOSS {
+        enough
+    } else {
+        MIN_PROBE_PINGS
+    };
+    usize::try_from(pings).map_or(MAX_PINGS_PER_TURN, |pings| pings.min(MAX_PINGS_PER_TURN))
+}
+
+/// Whether `pause` has elapsed since the last ping. True before the first.
+fn has_waited(now: Instant, pings: u32, last: Instant, pause: Duration) -> bool {
+    pings == 0 || now.saturating_since(last) >= pause
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,495 @@
+//! The verdict rule: which members are down in this node's view (F22, F24).
+//!
+//! The *observers* of a member are its neighbours on the ring. Its *witnesses* are:
+//!
+//! - its observers, except those that are down, those that this node finds silent, and those that
+//!   neither vote nor can vouch: their vote list is full, they keep a refuted vote published, or
+//!   they are new after a mass failure;
+//! - this node, if it has evidence of its own.
+//!
+//! The member is down if a strict majority of its witnesses is against it. The clearest case is
+//! decided first. A down member stops being a witness, and the evaluation repeats until it reaches
+//! a fixed point. As a result:
+//!
+//! - One degraded node cannot take a member down, however it votes.
+//! - One broken link cannot take a member down while another observer vouches for it.
+//! - Both sides of a partition reach a stable view.
+//!
+//! # Invariants
+//!
+//! - Each contested member is decided at most once, and the decision is final.
+//! - No witness is both against a member and vouching for it.
+
+use alloc::vec::Vec;
+use core::cell::OnceCell;
+
+use super::observation::{Observation, find, silent};
+use super::probes::Probes;
+use super::votes::{HeldVote, Votes};
+use crate::base::identity::NodeId;
+use crate::base::time::{Instant, UnixTime};
+use crate::model::membership::observers::{down_since, observers};
+use crate::model::membership::ring::{Liveness, Neighbours};
+use crate::model::membership::{MemberState, Record, Table};
+
+/// The inputs of a verdict.
+#[derive(Debug)]
+pub(super) struct Evidence<'a> {
+    pub(super) own: NodeId,
+    pub(super) table: &'a Table,
+    pub(super) votes: &'a Votes,
+    /// Sorted by id.
+    pub(super) observations: &'a [Observation],
+    pub(super) probes: &'a Probes,
+    /// How many neighbours a member has on its ring.
+    pub(super) neighbours: usize,
+    pub(super) now: Instant,
+    /// A member that has been down since this time or earlier is no longer an observer.
+    pub(super) settled_before: Instant,
+    /// The members that went down after `settled_before`, sorted by id. Computed lazily and cached,
+    /// because each verdict needs them many times.
+    pub(super) recently_down: OnceCell<Vec<NodeId>>,
+    /// A member counts as heard if it was heard directly after this moment.
+    pub(super) heard_after: Instant,
+}
+
+/// What this node concludes about a contested member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// A majority of witnesses is against the member.
+    Down,
+    /// The member is not down, but is in doubt and should be probed (F30).
+    Doubtful,
+    /// The member is not down.
+    Cleared,
+}
+
+/// A member that some node finds silent.
+#[derive(Debug)]
+struct Contested {
+    subject: NodeId,
+    tally: Tally,
+    is_down: bool,
+    /// The index of the member's last testimony about others.
+    last_testimony: Option<usize>,
+}
+
+/// The evidence of one contested member as a witness of another. It stops counting if the witness
+/// is found down.
+#[derive(Clone, Copy, Debug)]
+struct Testimony {
+    /// The index of the contested member that it concerns.
+    about: usize,
+    votes_against: bool,
+    /// The index of the same witness's previous testimony.
+    previous: Option<usize>,
+}
+
+/// The counts of witnesses for and against a member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Tally {
+    witnesses: usize,
+    /// The witnesses against the member, this node included.
+    against: usize,
+    /// The observers that are witnesses and do not vote.
+    vouching: usize,
+    /// All observers, whether or not they are witnesses.
+    observers: usize,
+    /// The votes from other datacenters by members that are not observers.
+    from_elsewhere: usize,
+    /// The votes against a live member from non-observers in its datacenter, whose rings differ
+    /// from this node's.
+    from_afar: usize,
+}
+
+impl Tally {
+    /// Lets `enough` votes from other datacenters decide if the member has no witness (D5). Nodes
+    /// that cannot probe it would otherwise never learn of its failure.
+    fn hear_own_bridges(&mut self, enough: Option<usize>) {
+        if self.witnesses == 0 && enough.is_some_and(|enough| self.from_elsewhere >= enough) {
+            (self.witnesses, self.against) = (self.from_elsewhere, self.from_elsewhere);
+        }
+    }
+
+    /// Counts an observer that is a witness.
+    fn count_observer(&mut self, votes_against: bool) {
+        self.witnesses = self.witnesses.saturating_add(1);
+        if votes_against {
+            self.against = self.against.saturating_add(1);
+        } else {
+            self.vouching = self.vouching.saturating_add(1);
+        }
+    }
+
+    /// Removes a witness that was found down.
+    fn dismiss(&mut self, votes_against: bool) {
+        debug_assert!(self.witnesses > 0, "a witness that was not counted");
+        self.witnesses = self.witnesses.saturating_sub(1);
+        if votes_against {
+            debug_assert!(self.against > 0, "a vote that was not counted");
+            self.against = self.against.saturating_sub(1);
+        } else {
+            debug_assert!(self.vouching > 0, "a witness that was not counted");
+            self.vouching = self.vouching.saturating_sub(1);
+        }
+        self.check();
+    }
+
+    fn check(&self) {
+        debug_assert!(
+            self.against.saturating_add(self.vouching) <= self.witnesses,
+            "a witness is counted twice: {self:?}"
+        );
+        debug_assert!(self.vouching <= self.observers, "not an observer: {self:?}");
+    }
+
+    fn is_majority(self) -> bool {
+        self.against.saturating_mul(2) > self.witnesses
+    }
+
+    /// Whether the evidence exceeds what one degraded observer could produce: there are two votes,
+    /// or at most half of the observers still vouch for the member.
+    ///
+    /// Votes from other datacenters count, because observers may vouch for a member that is
+    /// unreachable from outside. So do those of local non-observers, because all observers may be
+    /// dead.
+    pub(super) fn is_doubtful(self) -> bool {
+        let others = self.from_elsewhere.saturating_add(self.from_afar);
+        self.against.saturating_add(others) >= 2
+            || self.vouching.saturating_mul(2) <= self.observers
+    }
+
+    /// Returns the tally with the greater share against its member.
+    fn clearer(self, other: Self) -> Self {
+        if other.is_clearer_than(self) {
+            other
+        } else {
+            self
+        }
+    }
+
+    /// Whether the share against the member is greater than in another tally.
+    fn is_clearer_than(self, other: Self) -> bool {
+        self.against.saturating_mul(other.witnesses) > other.against.saturating_mul(self.witnesses)
+    }
+}
+
+impl Evidence<'_> {
+    /// Returns the verdict on each contested member, sorted by id.
+    ///
+    /// Each tally is computed once. When a member is found down, only the tallies in which it is a
+    /// witness are updated.
+    pub(super) fn verdicts(&self) -> Vec<(NodeId, Verdict)> {
+        let (mut contested, testimonies) = self.contested();
+        // The last testimonies of the members that have just been found down.
+        let mut decided: Vec<usize> = Vec::new();
+        loop {
+            let open = contested.iter().filter(|case| !case.is_down);
+            let majorities = open.map(|case| case.tally).filter(|t| t.is_majority());
+            let Some(clearest) = majorities.reduce(Tally::clearer) else {
+                break;
+            };
+            for case in &mut contested {
+                let tally = case.tally;
+                if !case.is_down && tally.is_majority() && !clearest.is_clearer_than(tally) {
+                    case.is_down = true;
+                    decided.extend(case.last_testimony);
+                }
+            }
+            for last in decided.drain(..) {
+                dismiss(&mut contested, &testimonies, last);
+            }
+        }
+        let verdict = |case: &Contested| {
+            if case.is_down {
+                Verdict::Down
+            } else if case.tally.is_doubtful() {
+                Verdict::Doubtful
+            } else {
+                Verdict::Cleared
+            }
+        };
+        contested
+            .iter()
+            .map(|case| (case.subject, verdict(case)))
+            .collect()
+    }
+
+    /// Returns the contested members with their tallies, sorted by id, and their testimonies about
+    /// each other.
+    fn contested(&self) -> (Vec<Contested>, Vec<Testimony>) {
+        let subjects = self.contested_subjects();
+        let case = |subject: &NodeId| Contested {
+            subject: *subject,
+            tally: Tally::default(),
+            is_down: false,
+            last_testimony: None,
+        };
+        let mut contested: Vec<Contested> = subjects.iter().map(case).collect();
+        let mut testimonies: Vec<Testimony> = Vec::new();
+        for (about, subject) in subjects.iter().enumerate() {
+            let tally = self.tally(*subject, &subjects, |witness, votes_against| {
+                if let Some(witness) = contested.get_mut(witness) {
+                    let previous = witness.last_testimony.replace(testimonies.len());
+                    testimonies.push(Testimony {
+                        about,
+                        votes_against,
+                        previous,
+                    });
+                }
+            });
+            if let Some(contested) = contested.get_mut(about) {
+                contested.tally = tally;
+            }
+        }
+        (contested, testimonies)
+    }
+
+    /// Returns the live or down members that have a valid or refuted vote against them, or that
+    /// this node finds silent. Sorted by id.
+    fn contested_subjects(&self) -> Vec<NodeId> {
+        let voted = self.votes.by_subject();
+        let voted = voted.filter(|(subject, votes)| self.is_spoken_against(*subject, votes));
+        let mut subjects: Vec<NodeId> = voted
+            .map(|(subject, _)| subject)
+            .chain(self.found_silent())
+            .collect();
+        subjects.sort_unstable();
+        subjects.dedup();
+        subjects.retain(|subject| *subject != self.own && self.table.is_living(*subject));
+        subjects
+    }
+
+    /// The observers of a member.
+    pub(super) fn observers(&self, id: NodeId) -> Neighbours {
+        observers(self.table, id, self.neighbours, self.recently_down())
+    }
+
+    pub(super) fn recently_down(&self) -> &[NodeId] {
+        let fallen = || down_since(self.table, self.settled_before);
+        self.recently_down.get_or_init(fallen)
+    }
+
+    /// The valid votes against a member. Empty if the member is unknown.
+    pub(super) fn valid_votes(&self, subject: NodeId) -> impl Iterator<Item = &HeldVote> {
+        self.votes.valid_against(self.table.get(subject), self.now)
+    }
+
+    pub(super) fn has_valid_vote(&self, subject: NodeId) -> bool {
+        self.votes
+            .has_valid_against(self.table.get(subject), self.now)
+    }
+
+    /// Whether any of the votes is valid or refuted. Either way, its author finds the member
+    /// silent.
+    fn is_spoken_against(&self, subject: NodeId, against: &[HeldVote]) -> bool {
+        let record = self.table.get(subject);
+        record.is_some_and(|record| {
+            let speaks = |vote: &HeldVote| {
+                vote.is_valid(&record.log, self.now) || vote.is_refuted(&record.log)
+            };
+            against.iter().any(speaks)
+        })
+    }
+
+    /// Counts the witnesses of a member while none of the contested members is down yet.
+    ///
+    /// Calls `testify` for each witness that is contested itself, with its position in `contested`
+    /// and whether it votes against the member.
+    fn tally(
+        &self,
+        subject: NodeId,
+        contested: &[NodeId],
+        mut testify: impl FnMut(usize, bool),
+    ) -> Tally {
+        let mut tally = Tally::default();
+        let Some(record) = self.table.get(subject) else {
+            debug_assert!(false, "a member that is unknown takes no part");
+            return tally;
+        };
+        let held = self.votes.against(subject);
+        let observers = self.observers(subject);
+        tally.observers = observers.len();
+        for observer in observers.iter().copied() {
+            let position = contested.binary_search(&observer).ok();
+            if observer == self.own || self.is_out(observer, position.is_some()) {
+                continue;
+            }
+            let vote = held.iter().find(|vote| vote.observer == observer);
+            let votes_against = vote.is_some_and(|vote| vote.is_valid(&record.log, self.now));
+            let cannot_vouch = || {
+                vote.is_some_and(|vote| vote.is_refuted(&record.log))
+                    || self.votes.is_full(observer)
+                    || self.is_new_among_dead(observer)
+            };
+            if !votes_against && cannot_vouch() {
+                continue;
+            }
+            tally.count_observer(votes_against);
+            if let Some(position) = position {
+                testify(position, votes_against);
+            }
+        }
+        let is_of_other = |vote: &&HeldVote| {
+            !observers.contains(&vote.observer) && vote.is_valid(&record.log, self.now)
+        };
+        for vote in held.iter().filter(is_of_other) {
+            if self.table.datacenter_of(vote.observer) != record.datacenter_id {
+                tally.from_elsewhere = tally.from_elsewhere.saturating_add(1);
+            } else if record.condition == MemberState::Live {
+                tally.from_afar = tally.from_afar.saturating_add(1);
+            }
+        }
+        if self.table.datacenters().len() > 1 {
+            tally.hear_own_bridges(self.votes_that_decide());
+        }
+        if self.finds_silent(subject) {
+            tally.witnesses = tally.witnesses.saturating_add(1);
+            tally.against = tally.against.saturating_add(1);
+        } else if self.hears(subject) {
+            tally.witnesses = tally.witnesses.saturating_add(1);
+        }
+        tally.check();
+        tally
+    }
+
+    /// Counts the witnesses of a member as if no other member were contested.
+    pub(super) fn tally_alone(&self, subject: NodeId) -> Tally {
+        self.tally(subject, &[], |_, _| ())
+    }
+
+    /// Whether an observer is new or in doubt while more members have died than there are votes. A
+    /// new observer starts with the dead members that have no votes against them, and one in doubt
+    /// is probably dead itself.
+    fn is_new_among_dead(&self, observer: NodeId) -> bool {
+        let is_new = |record: &Record| {
+            record.condition == MemberState::Live
+                && record.recent_flaps == 0
+                && record.since > self.settled_before
+        };
+        !self.votes.saturated().is_empty()
+            && self.table.get(observer).is_some_and(|record| {
+                (record.is_doubted || is_new(record)) && self.lacks_votes_around(observer)
+            })
+    }
+
+    /// Whether more members have died in this member's datacenter than a survivor can vote against.
+    pub(super) fn lacks_votes_around(&self, id: NodeId) -> bool {
+        let lives_there = |other: &NodeId| self.table.home(id).contains(Liveness::Live, *other);
+        self.votes.saturated().iter().any(lives_there)
+    }
+
+    /// Returns how many bridge votes decide on a remote member that this node cannot probe: two,
+    /// since one bridge may be degraded, or one if there is only one. `None` if this node can
+    /// probe.
+    fn votes_that_decide(&self) -> Option<usize> {
+        let home = self.table.datacenter_of(self.own);
+        let bridges = self.table.datacenters().bridges_of(home).len();
+        (!self.table.may_cross(self.own)).then_some(bridges.clamp(1, 2))
+    }
+
+    /// Whether an observer is excluded as a witness from the start: this node finds it silent, or
+    /// it is down and no longer contested.
+    fn is_out(&self, observer: NodeId, is_contested: bool) -> bool {
+        self.finds_silent(observer)
+            || !is_contested && self.recently_down().binary_search(&observer).is_ok()
+    }
+
+    fn observation(&self, id: NodeId) -> Option<&Observation> {
+        find(self.observations, id)
+    }
+
+    /// Whether there is evidence against a member that this node knows only indirectly (N4a):
+    ///
+    /// - this node finds it silent;
+    /// - there is a vote against it, even one that has not taken effect;
+    /// - no observer is left to vouch for it; or
+    /// - it is in another datacenter with a down member or a vote against a bridge, and this node
+    ///   hears no bridge there that started before `settled`. Newer ones have not had time to vote.
+    pub(super) fn has_evidence_against(&self, member: &Record, settled: UnixTime) -> bool {
+        let is_contested = self.finds_silent(member.id) || self.is_voted_against(member.id);
+        if is_contested || self.tally_alone(member.id).vouching == 0 {
+            return true;
+        }
+        let datacenters = self.table.datacenters();
+        let bridges = datacenters.bridges_of(member.datacenter_id);
+        let is_shaken = || {
+            let down = datacenters.ring(member.datacenter_id).down();
+            !down.is_empty() || bridges.iter().any(|bridge| self.is_voted_against(*bridge))
+        };
+        let began = |bridge: &Record| bridge.log.generation().stamp().time();
+        let heard = |id: &NodeId| {
+            self.table
+                .get(*id)
+                .is_some_and(|bridge| self.has_heard(bridge) && began(bridge) <= settled)
+        };
+        member.datacenter_id != self.table.datacenter_of(self.own)
+            && is_shaken()
+            && !bridges.iter().any(heard)
+    }
+
+    /// Whether there is a vote against a member's current generation, even a delayed or refuted
+    /// one. A refuted vote stays published as long as a link is broken, so it counts only if this
+    /// node can probe the member.
+    fn is_voted_against(&self, id: NodeId) -> bool {
+        let Some(record) = self.table.get(id) else {
+            return false;
+        };
+        let can_ask = self.table.reaches(self.own, id);
+        let mut votes = self.votes.against(id).iter();
+        votes.any(|vote| {
+            vote.is_against_generation_of(&record.log) && (can_ask || !vote.is_refuted(&record.log))
+        })
+    }
+
+    /// Returns the members to probe about a doubted member: itself if it is local or has a vote
+    /// against it, and its bridges if it is remote.
+    pub(super) fn asked_about(&self, member: &Record) -> impl Iterator<Item = NodeId> + '_ {
+        let is_here = member.datacenter_id == self.table.datacenter_of(self.own);
+        let bridges = self.table.datacenters().bridges_of(member.datacenter_id);
+        let bridges = if is_here { &[] } else { bridges };
+        let itself = is_here || self.is_voted_against(member.id);
+        bridges.iter().copied().chain(itself.then_some(member.id))
+    }
+
+    /// Whether this node has recently received a message from the member.
+    pub(super) fn has_heard(&self, member: &Record) -> bool {
+        member.heard().is_some_and(|heard| heard > self.heard_after)
+    }
+
+    /// Whether this node finds a member silent, by its observation or by a probe.
+    pub(super) fn finds_silent(&self, id: NodeId) -> bool {
+        self.observation(id).is_some_and(Observation::is_silent) || self.probes.is_silent(id)
+    }
+
+    /// The members that this node finds silent. A member may occur twice.
+    pub(super) fn found_silent(&self) -> impl Iterator<Item = NodeId> + '_ {
+        silent(self.observations).chain(self.probes.silent())
+    }
+
+    /// Whether this node has heard a member recently.
+    pub(super) fn hears(&self, id: NodeId) -> bool {
+        let lately = |heard: Option<Instant>| heard.is_some_and(|heard| heard > self.heard_after);
+        lately(self.observation(id).and_then(Observation::heard))
+            || lately(self.table.get(id).and_then(Record::heard))
+    }
+}
+
+/// Dismisses the testimonies of a member that was found down. `last` is the index of its last one.
+fn dismiss(contested: &mut [Contested], testimonies: &[Testimony], last: usize) {
+    let mut at = Some(last);
+    while let Some(position) = at {
+        let Some(testimony) = testimonies.get(position) else {
+            debug_assert!(false, "no testimony is at this position");
+            return;
+        };
+        debug_assert!(testimony.previous < at, "testimonies run backwards");
+        if let Some(case) = contested.get_mut(testimony.about) {
+            case.tally.dismiss(testimony.votes_against);
+        }
+        at = testimony.previous;
+    }
+}
+
+#[cfg(test)]
+mod tests;

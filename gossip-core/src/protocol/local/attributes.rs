@@ -1,0 +1,132 @@
+//! Writes the application's attributes to this node's log.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use crate::api::command::CommandError;
+use crate::api::event::Event;
+use crate::base::key_value::{Key, Value};
+use crate::context::{Effects, Env, Members};
+use crate::model::member_log::attribute::{LOG_TOMBSTONE_DIVISOR, MEMBERSHIP_SETTINGS};
+use crate::model::member_log::log::Log;
+
+/// Writes or deletes several attributes atomically.
+///
+/// # Errors
+/// As for [`set`], for the first change that is rejected. Nothing is changed.
+pub(crate) fn set_many(
+    env: &Env,
+    members: &mut Members,
+    effects: &mut Effects,
+    changes: &[(Key, Option<Value>)],
+) -> Result<(), CommandError> {
+    let changes = changes.iter().map(|(key, value)| {
+        let value = value.as_ref().map(Value::as_bytes);
+        (key.as_str().as_bytes(), value)
+    });
+    let Some(mut trial) = members.own_log(env).cloned() else {
+        return Ok(());
+    };
+    for (key, value) in changes.clone() {
+        check(env, &trial, key, value)?;
+        trial.write(env.age(), key, value);
+    }
+    for (key, value) in changes {
+        set(env, members, effects, key, value)?;
+    }
+    Ok(())
+}
+
+/// Writes the stored attributes that fit, in their order, and reports the others.
+pub(crate) fn restore(
+    env: &Env,
+    members: &mut Members,
+    effects: &mut Effects,
+    stored: Vec<(Key, Value)>,
+) {
+    let mut attributes = BTreeMap::new();
+    for (key, value) in stored {
+        if set(
+            env,
+            members,
+            effects,
+            key.as_str().as_bytes(),
+            Some(value.as_bytes()),
+        )
+        .is_err()
+        {
+            attributes.insert(key, value);
+        }
+    }
+    if !attributes.is_empty() {
+        effects.emit(Event::AttributesNotRestored { attributes });
+    }
+}
+
+/// Writes or deletes an attribute. Does nothing if that would not change its value.
+///
+/// # Errors
+/// [`CommandError`] if the entry does not fit in a datagram or the state is full. Nothing is
+/// changed.
+pub(crate) fn set(
+    env: &Env,
+    members: &mut Members,
+    effects: &mut Effects,
+    key: &[u8],
+    value: Option<&[u8]>,
+) -> Result<(), CommandError> {
+    let own = members.own_log(env).filter(|own| own.get(key) != value);
+    let Some(own) = own else {
+        return Ok(());
+    };
+    check(env, own, key, value)?;
+    effects.publish(env, members, key, value);
+    collect_early(env, members);
+    Ok(())
+}
+
+/// Checks a write against the size limits.
+fn check(env: &Env, own: &Log, key: &[u8], value: Option<&[u8]>) -> Result<(), CommandError> {
+    let size = key.len().saturating_add(value.map_or(0, <[u8]>::len));
+    let limit = env.max_entry_bytes();
+    if size > limit {
+        return Err(CommandError::EntryTooLarge { size, limit });
+    }
+    // Tombstones do not count, since they are collected when live entries need the space. The
+    // membership digest is in the protocol's reserve, so that what fit in 0.2.0 still fits.
+    let exempt = own
+        .dead_size()
+        .saturating_add(own.size_of(MEMBERSHIP_SETTINGS));
+    let size = own.size_with(env.age(), key, value);
+    let size = size.saturating_sub(exempt);
+    let limit = max_state(env);
+    // A write that shrinks the state is allowed even if the state is over its limit.
+    if value.is_some() && size > limit && size > own.size().saturating_sub(exempt) {
+        return Err(CommandError::StateFull { size, limit });
+    }
+    Ok(())
+}
+
+fn max_state(env: &Env) -> usize {
+    usize::try_from(env.config.max_state).unwrap_or(usize::MAX)
+}
+
+/// Collects this node's oldest tombstones early if the log exceeds `max_state` (T4a). The most
+/// recent are kept, because a peer below the GC watermark must be sent the whole log.
+fn collect_early(env: &Env, members: &mut Members) {
+    let limit = max_state(env);
+    let Some(own) = members.own_log(env) else {
+        return;
+    };
+    let least = limit.div_euclid(LOG_TOMBSTONE_DIVISOR);
+    let (over, dead) = (own.size().checked_sub(limit), own.dead_size());
+    if let Some(over) = over.filter(|_| dead > least) {
+        // Collect an eighth more than necessary, so that collection happens in batches.
+        let bytes = over.saturating_add(limit.div_euclid(8));
+        let bytes = bytes.min(dead.saturating_sub(least.div_euclid(2)));
+        let own = env.own_id;
+        members
+            .table
+            .change_log(own, |log| log.collect_earliest(bytes));
+    }
+}

@@ -1,0 +1,324 @@
+//! Broadcasts: application events that every node delivers once, in their writer's order.
+//!
+//! A broadcast is an entry in its writer's log, so it is pushed and repaired like any other, and a
+//! node that applies a complete delta sees it exactly once. The writer expires it by its own clock
+//! ([`state::broadcast`](crate::model::member_log::broadcast)), and every replica then drops it. Only if the
+//! writer may be gone does a node decide expiry itself, by the earliest clock that it knows (B6).
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use super::attributes;
+use crate::api::command::{CommandError, MAX_BROADCASTS};
+use crate::api::event::Event;
+use crate::base::identity::{Generation, NodeId};
+use crate::base::key_value::{Key, MAX_VALUE, Value};
+use crate::base::time::{Instant, UnixTime};
+use crate::context::{Effects, Env, Members};
+use crate::model::member_log::broadcast;
+use crate::model::member_log::broadcast::{Body, BroadcastNumber};
+use crate::model::member_log::log::Log;
+use crate::model::membership::{MemberState, Record};
+use crate::protocol::clock_skew::ClockSkew;
+
+/// The maximum number of writers whose delivery position is remembered ahead of their logs (B3).
+const MAX_DELIVERY_POSITIONS: usize = 32;
+
+/// This node's unexpired broadcasts, and its delivery positions for other writers.
+#[derive(Debug, Default)]
+pub(crate) struct Broadcasts {
+    /// The incarnation start of the first broadcast. A clock correction changes the node's, but the
+    /// numbering continues.
+    since: Option<Generation>,
+    /// The number of the last broadcast.
+    last: u64,
+    /// The expiry times of the unexpired broadcasts, oldest first. The last has the number `last`.
+    expire: VecDeque<Instant>,
+    /// The last broadcast delivered per writer, oldest first, kept when an earlier log replaces the
+    /// writer's log. This prevents duplicates if the process rewrites its broadcasts after clocks
+    /// were set back.
+    outlived: Vec<(NodeId, BroadcastNumber)>,
+    /// Writers whose broadcasts look expired by the local clock alone, with the delivery position
+    /// before them. The decision waits for the clock of a peer.
+    undecided: Vec<(NodeId, BroadcastNumber)>,
+}
+
+/// What decides whether the broadcasts in a log have expired.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ExpiryAuthority {
+    Writer,
+    Clocks,
+    /// The clocks decide up to this broadcast, and the writer for later ones.
+    WriterAfter(BroadcastNumber),
+}
+
+/// A broadcast that has not expired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Broadcast<'a> {
+    /// The generation with which the writer's process started, even if it was raised since.
+    pub incarnation_start: Generation,
+    /// The sequence number among that process's broadcasts: 1, 2, 3, …
+    pub number: u64,
+    /// The name that the application gave it.
+    pub name: &'a str,
+    /// The application's payload.
+    pub payload: &'a [u8],
+}
+
+impl Broadcasts {
+    /// Writes a broadcast.
+    ///
+    /// # Errors
+    /// [`CommandError`] if there are too many broadcasts or this one is too large.
+    pub(crate) fn write(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        name: &Key,
+        payload: &Value,
+    ) -> Result<(), CommandError> {
+        if self.expire.len() >= MAX_BROADCASTS {
+            return Err(CommandError::TooManyBroadcasts);
+        }
+        let ttl = env.config.broadcast_ttl;
+        let [_, latest] = clocks.range(env);
+        let body = Body {
+            incarnation_start: self.since(env),
+            until: latest.saturating_add(ttl).as_millis(),
+            name: name.as_str(),
+            payload: payload.as_bytes(),
+        };
+        let value = body.encode();
+        if value.len() > MAX_VALUE {
+            let said = body.name.len().saturating_add(body.payload.len());
+            let excess = value.len().saturating_sub(MAX_VALUE);
+            return Err(CommandError::EntryTooLarge {
+                size: said,
+                limit: said.saturating_sub(excess),
+            });
+        }
+        let number = self.last.saturating_add(1);
+        attributes::set(env, members, effects, &broadcast::key(number), Some(&value))?;
+        self.last = number;
+        self.expire.push_back(env.now.saturating_add(ttl));
+        Ok(())
+    }
+
+    fn since(&mut self, env: &Env) -> Generation {
+        *self.since.get_or_insert(env.incarnation_start)
+    }
+
+    /// Rewrites all broadcasts in order if one was written while the clock was behind, since new
+    /// members would consider it expired. Nodes that know them do not deliver them again.
+    pub(crate) fn correct(
+        &self,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+    ) {
+        if self.expire.is_empty() {
+            return;
+        }
+        let now = env
+            .clock
+            .wall(env.now)
+            .max(clocks.cluster_time(env, members));
+        let own = || members.table.get(env.own_id).into_iter().flat_map(held);
+        if !own().any(|(body, _)| seems_old(env, &body, now)) {
+            return;
+        }
+        let mut anew = Vec::new();
+        for ((body, broadcast), at) in own().zip(&self.expire) {
+            let until = now.saturating_add(at.saturating_since(env.now)).as_millis();
+            anew.push((broadcast.number, Body { until, ..body }.encode()));
+        }
+        // A later expiry time may take one more byte.
+        let most = env.max_entry_bytes();
+        let fits = |(number, value): &(u64, Vec<u8>)| {
+            value.len() <= MAX_VALUE.min(most.saturating_sub(broadcast::key(*number).len()))
+        };
+        if anew.iter().all(fits) {
+            for (number, value) in anew {
+                effects.publish(env, members, &broadcast::key(number), Some(&value));
+            }
+        }
+    }
+
+    /// Returns a member's last broadcast that was delivered before its log changed from `old`.
+    fn told(&mut self, member: &Record, old: &Log) -> BroadcastNumber {
+        let nothing = BroadcastNumber::default();
+        let at = self.outlived.iter().position(|(id, _)| *id == member.id);
+        let outlived = at.map(|at| self.outlived.remove(at).1);
+        // Removing a member discards its delivery position (B4).
+        let outlived = outlived.filter(|_| old.frontier() > 0 && old.buried().is_none());
+        let told = outlived.unwrap_or_else(|| broadcast::latest(old.entries()));
+        let is_behind = |shown: BroadcastNumber| {
+            shown == nothing
+                || shown.incarnation_start == told.incarnation_start && shown.number < told.number
+        };
+        if told != nothing && is_behind(broadcast::latest(member.log.entries())) {
+            if self.outlived.len() >= MAX_DELIVERY_POSITIONS {
+                self.outlived.remove(0);
+            }
+            self.outlived.push((member.id, told));
+        }
+        told
+    }
+
+    /// Expires the broadcasts that are due, with a single entry (B5).
+    pub(crate) fn end(&mut self, env: &Env, members: &mut Members, effects: &mut Effects) {
+        let over = self.expire.partition_point(|at| *at <= env.now);
+        if over == 0 {
+            return;
+        }
+        self.expire.drain(..over);
+        let left = u64::try_from(self.expire.len()).unwrap_or(u64::MAX);
+        let over = BroadcastNumber {
+            incarnation_start: self.since(env),
+            number: self.last.saturating_sub(left),
+        };
+        effects.publish(env, members, broadcast::OVER, Some(&over.encode()));
+    }
+
+    /// Delivers the broadcasts in a member's log that follow those in its previous log, `old`.
+    pub(crate) fn tell(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        from: NodeId,
+        old: &Log,
+    ) {
+        let Some(record) = members.table.get(from) else {
+            return;
+        };
+        let told = self.told(record, old);
+        // A live writer expires its own broadcasts, so clocks do not matter. A newly learned member
+        // may have died long ago.
+        let ends_them = record.condition == MemberState::Live && old.frontier() > 0;
+        match self.undecided.iter().position(|(id, _)| *id == from) {
+            Some(at) => {
+                let (_, delivered) = self.undecided.swap_remove(at);
+                let judge = match ends_them {
+                    true => ExpiryAuthority::WriterAfter(told),
+                    false => ExpiryAuthority::Clocks,
+                };
+                self.deliver(env, members, clocks, effects, from, delivered, judge);
+            }
+            None if ends_them => self.deliver(
+                env,
+                members,
+                clocks,
+                effects,
+                from,
+                told,
+                ExpiryAuthority::Writer,
+            ),
+            None => self.deliver(
+                env,
+                members,
+                clocks,
+                effects,
+                from,
+                told,
+                ExpiryAuthority::Clocks,
+            ),
+        }
+    }
+
+    /// Reconsiders the broadcasts that only the local clock has found expired.
+    pub(crate) fn review_undecided(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+    ) {
+        for (from, told) in core::mem::take(&mut self.undecided) {
+            self.deliver(
+                env,
+                members,
+                clocks,
+                effects,
+                from,
+                told,
+                ExpiryAuthority::Clocks,
+            );
+        }
+    }
+
+    /// Emits a writer's unexpired broadcasts that follow `told`.
+    fn deliver(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        from: NodeId,
+        told: BroadcastNumber,
+        judge: ExpiryAuthority,
+    ) {
+        let Some(record) = members.table.get(from) else {
+            return;
+        };
+        let mut has_skipped = false;
+        // Under clock skew, delivering an old broadcast is preferred to skipping a new one.
+        let [earliest, _] = clocks.range(env);
+        let news = held(record).filter_map(|(body, broadcast)| {
+            let is_up_to = |last: BroadcastNumber| {
+                broadcast.incarnation_start == last.incarnation_start
+                    && broadcast.number <= last.number
+            };
+            let known = is_up_to(told);
+            let clocks_decide = match judge {
+                ExpiryAuthority::Writer => false,
+                ExpiryAuthority::Clocks => true,
+                ExpiryAuthority::WriterAfter(last) => is_up_to(last),
+            };
+            let expired = clocks_decide && seems_old(env, &body, earliest);
+            has_skipped |= expired && !known;
+            let name = Key::new(broadcast.name).ok()?;
+            let payload = Value::new(broadcast.payload).ok()?;
+            (!known && !expired).then_some(Event::Broadcast {
+                from,
+                incarnation_start: broadcast.incarnation_start,
+                number: broadcast.number,
+                name,
+                payload,
+            })
+        });
+        let news: Vec<Event> = news.collect();
+        // Once a later broadcast is delivered, the skipped ones would be out of order.
+        if has_skipped && news.is_empty() && !clocks.knows_peer_clock(env) {
+            self.undecided.push((from, told));
+        }
+        for event in news {
+            effects.emit(event);
+        }
+    }
+}
+
+/// Whether a broadcast expired more than `max_clock_skew` before `now`.
+fn seems_old(env: &Env, body: &Body<'_>, now: UnixTime) -> bool {
+    UnixTime::from_millis(body.until).saturating_add(env.config.max_clock_skew) < now
+}
+
+/// The broadcasts in a member's log, in their writer's order.
+pub(crate) fn held(record: &Record) -> impl Iterator<Item = (Body<'_>, Broadcast<'_>)> {
+    record.log.entries().filter_map(|entry| {
+        let number = broadcast::number(entry.key)?;
+        let body = Body::decode(entry.value?)?;
+        let broadcast = Broadcast {
+            incarnation_start: body.incarnation_start,
+            number,
+            name: body.name,
+            payload: body.payload,
+        };
+        Some((body, broadcast))
+    })
+}

@@ -1,0 +1,328 @@
+//! This node's lifecycle: joining, leaving, refuting votes and raising its generation.
+
+use core::time::Duration;
+
+use super::{Local, Standing};
+use crate::api::event::{Event, JoinCause};
+use crate::base::identity::Generation;
+use crate::base::time::{Instant, part};
+use crate::context::{Effects, Env, Members, Timer, count};
+use crate::model::member_log::attribute::{Declared, PublishedVote, STATUS, encode_up};
+use crate::model::member_log::log::Log;
+use crate::model::membership::MemberState;
+use crate::protocol::clock_skew::ClockSkew;
+
+/// Intervals without new information after which a joining node declares itself up anyway, since it
+/// may be the first (N3).
+const JOIN_IDLE_INTERVALS: u32 = 3;
+
+/// Intervals after which a joining node declares itself up even if new information still arrives.
+const MAX_JOIN_INTERVALS: u32 = 30;
+
+/// How many times `Left` is pushed. Three is reliable enough at 30 % loss.
+const LEAVE_PUSHES: u8 = 3;
+
+/// The state of a join.
+#[derive(Debug)]
+pub(super) struct Joining {
+    /// The cause to report if the join completes now.
+    cause: JoinCause,
+    /// The deadline of the join.
+    latest: Instant,
+    /// Whether the node is waiting for reordered parts of a response, and will then contact a seed
+    /// again.
+    asks_again: bool,
+    /// The position in the rotation of seeds.
+    turn: usize,
+    /// Whether the node is up but has not emitted `Joined` yet.
+    is_joined_pending: bool,
+}
+
+impl Default for Joining {
+    fn default() -> Self {
+        Self {
+            cause: JoinCause::NoAnswer,
+            latest: Instant::ORIGIN,
+            asks_again: false,
+            turn: 0,
+            is_joined_pending: false,
+        }
+    }
+}
+
+/// The action after a step of leaving.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LeaveStep {
+    /// Push the departure.
+    Push,
+    /// The departure has been pushed often enough. The node sends nothing more.
+    Silent,
+}
+
+impl Local {
+    /// Starts the join. A node without seeds, and with none to come, declares itself up
+    /// immediately.
+    pub(crate) fn begin_joining(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+    ) {
+        debug_assert_eq!(self.standing, Standing::Joining);
+        if env.config.seeds.is_empty() && !env.config.seeds_to_come {
+            self.joining.cause = JoinCause::NoSeeds;
+            self.announce(env, members, clocks, effects);
+        } else {
+            let at = env.in_intervals(JOIN_IDLE_INTERVALS);
+            effects.timers.set(Timer::Announce, Some(at));
+            self.joining.latest = env.in_intervals(MAX_JOIN_INTERVALS);
+        }
+    }
+
+    /// Records that another node of this cluster has responded.
+    pub(crate) fn on_answer(&mut self) {
+        if self.joining.cause == JoinCause::NoAnswer {
+            self.joining.cause = JoinCause::Incomplete;
+        }
+    }
+
+    /// Extends the join timeout because a response delivered new information.
+    pub(crate) fn on_news(&self, env: &Env, effects: &mut Effects) {
+        if self.standing == Standing::Joining && !self.joining.asks_again {
+            let at = env.in_intervals(JOIN_IDLE_INTERVALS);
+            let at = at.min(self.joining.latest).max(env.now);
+            effects.timers.set(Timer::Announce, Some(at));
+        }
+    }
+
+    /// Completes the join because the table has been learned.
+    pub(crate) fn on_learned(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+    ) {
+        if self.standing == Standing::Joining {
+            self.joining.cause = JoinCause::Learned;
+            self.announce(env, members, clocks, effects);
+        }
+    }
+
+    /// Makes a joining node contact a seed again at `at`, because parts of a response may have been
+    /// reordered or lost.
+    pub(crate) fn ask_again_at(&mut self, effects: &mut Effects, at: Instant) {
+        if self.standing == Standing::Joining {
+            self.joining.asks_again = true;
+            effects.timers.advance(Timer::Announce, at);
+        }
+    }
+
+    /// Contacts all seeds, or one in rotation in a large cluster, where many nodes may join at
+    /// once.
+    pub(crate) fn ask_seeds(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        debug_assert_eq!(self.standing, Standing::Joining);
+        if members.table.is_large() {
+            self.ask_next_seed(env, effects);
+        } else {
+            effects.contact_all_seeds(env);
+        }
+    }
+
+    fn ask_next_seed(&mut self, env: &Env, effects: &mut Effects) {
+        self.joining.turn = self.joining.turn.saturating_add(1);
+        effects.contact_seed(env, self.joining.turn);
+    }
+
+    /// Handles the join timer: contacts a seed again or completes the join.
+    pub(crate) fn on_announce_due(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+    ) {
+        if core::mem::take(&mut self.joining.asks_again) && env.now < self.joining.latest {
+            self.ask_next_seed(env, effects);
+            self.on_news(env, effects);
+        } else {
+            self.announce(env, members, clocks, effects);
+        }
+    }
+
+    /// Declares a joining node up, once it knows `Config::expect` members. Does nothing in other
+    /// states.
+    pub(crate) fn announce(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+    ) {
+        if self.standing != Standing::Joining {
+            return;
+        }
+        if awaits_members(env, members) {
+            let at = env.in_intervals(1);
+            return effects.timers.set(Timer::Announce, Some(at));
+        }
+        self.standing = Standing::Up;
+        self.joining.is_joined_pending = true;
+        self.up_since = clocks.cluster_time(env, members);
+        effects.timers.set(Timer::Announce, None);
+        self.declare(env, members, effects);
+    }
+
+    /// Emits `Joined` if it is pending, and returns whether it did. Call it after the verdicts are
+    /// evaluated and the members that are up have been reported.
+    pub(crate) fn emit_joined(&mut self, members: &Members, effects: &mut Effects) -> bool {
+        let tells =
+            self.standing == Standing::Up && core::mem::take(&mut self.joining.is_joined_pending);
+        if tells {
+            debug_assert!(members.table.live_len() >= 1, "a node counts itself");
+            let members = members.table.live_len().saturating_sub(1);
+            let cause = self.joining.cause;
+            effects.emit(Event::Joined { members, cause });
+        }
+        tells
+    }
+
+    /// Whether the node is up and has emitted [`Event::Joined`].
+    pub(super) fn has_joined(&self) -> bool {
+        self.standing == Standing::Up && !self.joining.is_joined_pending
+    }
+
+    /// Starts leaving. The caller pushes the latest entry.
+    pub(crate) fn leave(&mut self, env: &Env, members: &mut Members, effects: &mut Effects) {
+        debug_assert!(matches!(self.standing, Standing::Joining | Standing::Up));
+        self.standing = Standing::Leaving;
+        effects.timers.set(Timer::Announce, None);
+        self.declare(env, members, effects);
+        schedule_leave_step(env, effects);
+    }
+
+    /// Takes the next step of leaving: declares `Left`, repeats it, and then stops (N5).
+    ///
+    /// The caller pushes the departure in every mode. Rounds alone would be too slow, and the node
+    /// cannot repair a loss once it has stopped.
+    pub(crate) fn on_leave_due(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+    ) -> LeaveStep {
+        debug_assert_eq!(self.standing, Standing::Leaving);
+        debug_assert!(self.farewells <= LEAVE_PUSHES);
+        if self.farewells == LEAVE_PUSHES {
+            self.fall_silent(effects);
+            effects.emit(Event::LeaveCompleted);
+            return LeaveStep::Silent;
+        }
+        if self.farewells == 0 {
+            effects.publish(env, members, STATUS, Some(Declared::Left.encode()));
+            let (own, now) = (env.own_id, env.now);
+            members.table.set_state(own, now, MemberState::Left);
+        }
+        self.farewells = self.farewells.saturating_add(1);
+        schedule_leave_step(env, effects);
+        LeaveStep::Push
+    }
+
+    /// Stops the node permanently.
+    pub(super) fn fall_silent(&mut self, effects: &mut Effects) {
+        debug_assert!(!self.has_left());
+        self.standing = Standing::Left;
+        effects.timers.clear();
+    }
+
+    /// Refutes a vote against this node by writing one more entry (F19).
+    pub(crate) fn refute(
+        &self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        vote: &PublishedVote,
+    ) {
+        debug_assert_eq!(vote.subject, env.own_id);
+        let (generation, frontier) = members.known(env.own_id);
+        let stands = vote.generation == generation && vote.frontier >= frontier;
+        if !stands {
+            return;
+        }
+        if vote.frontier > frontier {
+            // No peer can know more of this log than its writer. The vote is forged, with a
+            // frontier that writes might never reach, or refers to an earlier process with the same
+            // generation.
+            return request_new_generation(env, members, effects, vote.generation);
+        }
+        count(&mut effects.metrics.refutations);
+        self.declare(env, members, effects);
+    }
+
+    /// Refutes this node's removal by writing an entry above its member tombstone (N11).
+    pub(super) fn refute_removal(&self, env: &Env, members: &mut Members, effects: &mut Effects) {
+        count(&mut effects.metrics.refutations);
+        members
+            .table
+            .change_log(env.own_id, Log::skip_tombstone_version);
+        self.declare(env, members, effects);
+    }
+
+    /// Writes this node's status, even if unchanged, since any new entry refutes a vote.
+    fn declare(&self, env: &Env, members: &mut Members, effects: &mut Effects) {
+        match self.declared() {
+            Declared::Up => effects.publish(env, members, STATUS, Some(&encode_up(self.up_since))),
+            other => effects.publish(env, members, STATUS, Some(other.encode())),
+        }
+    }
+}
+
+/// Whether the node knows fewer members than `Config::expect`.
+pub(super) fn awaits_members(env: &Env, members: &Members) -> bool {
+    let known = members.table.living_len();
+    known < usize::from(env.config.expect)
+}
+
+/// Schedules the next step of leaving, late enough for the update to cross the cluster while this
+/// node still responds.
+fn schedule_leave_step(env: &Env, effects: &mut Effects) {
+    let step: Duration = part(env.config.interval, 4);
+    let at = env.now.saturating_add(step);
+    effects.timers.set(Timer::Leave, Some(at));
+}
+
+/// Requests a generation above `generation`, because peers hold state under this node's id that
+/// this process did not write, such as that of an earlier process whose clock was ahead.
+///
+/// The generation is raised once at the end of the input, however many requests there are (N8). A
+/// generation too far in the future is rejected.
+pub(crate) fn request_new_generation(
+    env: &Env,
+    members: &Members,
+    effects: &mut Effects,
+    generation: Generation,
+) {
+    debug_assert!(generation >= env.generation, "it is outlived already");
+    match effects.hlc.observe(&env.clock, env.now, generation.stamp()) {
+        Ok(()) => effects.stale.generation = true,
+        Err(refused) => {
+            effects.reject_stamp(env, members, env.own_id, Some(env.address), refused.ahead);
+        }
+    }
+}
+
+/// Takes a new generation from the clock and rewrites this node's log under it. It is above every
+/// stamp that the clock has seen, unless the clock [was reset](crate::base::hlc::Clock::begin_anew).
+pub(crate) fn raise_generation(env: &mut Env, members: &mut Members, effects: &mut Effects) {
+    count(&mut effects.metrics.outlived);
+    let generation = Generation::new(effects.hlc.tick(&env.clock, env.now));
+    debug_assert_ne!(generation, env.generation);
+    env.generation = generation;
+    members
+        .table
+        .replace_log(env.own_id, |log| log.reissue(generation, 0));
+    effects.stale.own_votes = true;
+    members.recent_changes.note(env.own_id, env.now);
+    effects.flush_soon(env);
+}

@@ -1,0 +1,17 @@
+//! Layer 6: the protocol components. Each owns its state, and takes the parts of the
+//! [context](crate::context) that it needs.
+
+pub(crate) mod anti_entropy;
+pub(crate) mod clock_skew;
+pub(crate) mod dissemination;
+pub(crate) mod failure;
+pub(crate) mod local;
+pub(crate) mod path_mtu;
+pub(crate) mod query;
+pub(crate) mod removal;
+pub(crate) mod removed_addresses;
+#[cfg(feature = "map")]
+pub(crate) mod shared_map;
+#[cfg(test)]
+pub(crate) mod testing;
+pub(crate) mod trust;

@@ -1,0 +1,596 @@
+//! Path MTU discovery (W8a).
+//!
+//! Tunnels and some networks silently drop large datagrams. Datagrams are therefore filled only to
+//! a size that every path should carry ([`Config::safe_datagram`]), unless a single entry needs
+//! more. The only sign of a lower path MTU is that the receiver keeps requesting the same data, so
+//! a path is *searched* when large repair datagrams go to one address repeatedly.
+//!
+//! Each turn of a search sends a small and a large probe, both to be answered by a `Pong`. If only
+//! the small ones are answered, the search continues with a smaller size (RFC 8899, 5.3:
+//! packetization layer path MTU discovery). A result holds until a later search replaces it.
+//!
+//! # Invariants
+//!
+//! - One path is searched at a time, with one large probe per interval. An idle node probes only to
+//!   check whether a low path MTU has risen.
+//! - No limit is below [`MIN_PATH_BYTES`]. A cluster works over any path that carries that size.
+//! - Nothing is concluded if the small probes go unanswered too, since the peer is then gone. A
+//!   size fails only after enough large probes to rule out chance at the current loss rate.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use rand_chacha::ChaCha8Rng;
+use rand_core::Rng;
+use smallvec::SmallVec;
+
+use crate::api::config::Config;
+use crate::api::event::Event;
+use crate::base::time::Instant;
+use crate::context::{Effects, Env, Outgoing, PathProbe};
+
+/// The smallest result of a search, in bytes, which is the minimum of `max_datagram`.
+const MIN_PATH_BYTES: usize = 512;
+
+/// The sizes tried below the largest datagram sent: the default [`Config::safe_datagram`], then
+/// steps of about a fifth.
+const PATH_PROBE_SIZES: [usize; 5] = [1200, 1000, 800, 650, MIN_PATH_BYTES];
+
+/// The number of responses to small probes that shows that the peer is present.
+const MIN_SMALL_PROBE_RESPONSES: u32 = 3;
+
+/// The minimum number of intervals between a search without a new result and the next one.
+const PATH_SEARCH_SPACING_INTERVALS: u32 = 10;
+
+/// A path is searched only after it carried large datagrams in this many intervals, each within
+/// [`MAX_PATH_GAP_INTERVALS`] of the previous one.
+const MIN_PATH_ACTIVE_INTERVALS: u8 = 3;
+
+/// The minimum span of that traffic, in intervals. The transfers after a join or a healed partition
+/// have finished by then.
+const MIN_PATH_SPAN_INTERVALS: u32 = 10;
+
+/// The gap, in intervals, after which counting restarts. In a cluster of 1000 nodes, two members
+/// exchange about once in 160 intervals.
+const MAX_PATH_GAP_INTERVALS: u32 = 300;
+
+/// Intervals before a path is searched again. `LOW_MTU_RECHECK_INTERVALS` applies if its MTU is low, since an
+/// entry may be waiting for it to rise.
+const PATH_RECHECK_INTERVALS: u32 = 300;
+const LOW_MTU_RECHECK_INTERVALS: u32 = 60;
+
+/// The maximum number of candidates for a search. `MAX_LOW_MTU_PATHS` bounds the paths with a known low MTU.
+const MAX_PATH_CANDIDATES: usize = 32;
+const MAX_LOW_MTU_PATHS: usize = 4096;
+
+/// The datagram size limits for an address, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Lengths {
+    /// The size up to which datagrams are filled with entries.
+    pub(crate) fill: usize,
+    /// The maximum size for a single entry.
+    pub(crate) most: usize,
+}
+
+impl Lengths {
+    pub(crate) fn of(config: &Config) -> Self {
+        let most = usize::from(config.max_datagram);
+        let fill = usize::from(config.safe_datagram).min(most);
+        Self { fill, most }
+    }
+
+    fn within(self, limit: usize) -> Self {
+        Self {
+            fill: self.fill.min(limit),
+            most: self.most.min(limit),
+        }
+    }
+}
+
+/// The known path MTUs, and the search in progress.
+#[derive(Debug, Default)]
+pub(crate) struct PathMtu {
+    /// The paths with a low MTU and their limits, sorted by address. A `BTreeMap` would take 5 kB
+    /// of flash.
+    limits: Vec<(SocketAddr, usize)>,
+    /// The paths that recently carried large datagrams, or any datagram if their MTU is low.
+    suspects: Vec<Suspect>,
+    /// Whether any suspect has ever reached [`MIN_PATH_ACTIVE_INTERVALS`]. Until then, rounds skip the list.
+    has_frequent: bool,
+    search: Option<Search>,
+    /// When the next search may begin.
+    next: Instant,
+}
+
+/// A candidate for a search.
+#[derive(Debug)]
+struct Suspect {
+    to: SocketAddr,
+    /// When the traffic began, and the number of intervals with traffic. A search resets both.
+    since: Instant,
+    intervals: u8,
+    /// When `intervals` was last incremented.
+    counted: Instant,
+    /// The largest datagram sent.
+    longest: usize,
+    /// When the path was last searched, and the size up to which the result holds.
+    searched: Option<(Instant, usize)>,
+}
+
+impl Suspect {
+    const fn new(now: Instant, to: SocketAddr) -> Self {
+        Self {
+            to,
+            since: now,
+            intervals: 0,
+            counted: now,
+            longest: 0,
+            searched: None,
+        }
+    }
+}
+
+/// A changed path MTU.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Found {
+    address: SocketAddr,
+    /// The largest datagram that arrives. `None` if there is no limit.
+    limit: Option<usize>,
+}
+
+impl PathMtu {
+    /// The datagram size limits for this address.
+    pub(crate) fn limits(&self, env: &Env, to: SocketAddr) -> Lengths {
+        self.lengths(to, Lengths::of(&env.config))
+    }
+
+    /// The length up to which datagrams to this address are filled.
+    pub(crate) fn fill_to(&self, env: &Env, to: SocketAddr) -> usize {
+        self.limits(env, to).fill
+    }
+
+    /// Advances the search, sends its probes and reports its result. `required_pings` is the number
+    /// of unanswered pings that establishes silence.
+    pub(crate) fn on_interval(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        required_pings: Option<u32>,
+    ) {
+        let (interval, max) = (env.config.interval, env.max_datagram());
+        let (found, probes) =
+            self.on_round(env.now, interval, max, required_pings, &mut effects.rng);
+        for probe in probes.into_iter().flatten() {
+            effects.send(Outgoing::PathProbe(probe));
+        }
+        if let Some(Found { address, limit }) = found {
+            effects.emit(match limit {
+                Some(longest) => Event::PathNarrowed { address, longest },
+                None => Event::PathWidened { address },
+            });
+        }
+    }
+
+    /// Returns the size limits for an address, given the `usual` ones for an unrestricted path.
+    fn lengths(&self, to: SocketAddr, usual: Lengths) -> Lengths {
+        let limit = self.limit(to);
+        let tried = self.search.as_ref().filter(|search| search.to == to);
+        let tried = tried.and_then(Search::below_what_failed);
+        let limits = limit.into_iter().chain(tried);
+        limits.fold(usual, Lengths::within)
+    }
+
+    fn limit(&self, to: SocketAddr) -> Option<usize> {
+        let (_, limit) = self.limits.get(self.position(to).ok()?)?;
+        Some(*limit)
+    }
+
+    fn set_limit(&mut self, to: SocketAddr, limit: Option<usize>) {
+        if let Ok(at) = self.position(to) {
+            self.limits.remove(at);
+        }
+        if let (Err(at), Some(limit)) = (self.position(to), limit) {
+            self.limits.insert(at, (to, limit));
+        }
+    }
+
+    fn position(&self, to: SocketAddr) -> Result<usize, usize> {
+        self.limits
+            .binary_search_by_key(&to, |(address, _)| *address)
+    }
+
+    /// The number of paths with a known low MTU.
+    pub(crate) fn narrow(&self) -> usize {
+        self.limits.len()
+    }
+
+    /// Records a request or response of `len` bytes that was sent to an address.
+    pub(crate) fn note_sent(
+        &mut self,
+        now: Instant,
+        interval: Duration,
+        to: SocketAddr,
+        len: usize,
+    ) {
+        if len <= MIN_PATH_BYTES && self.limit(to).is_none() {
+            return;
+        }
+        let mut suspect = self.take_suspect(now, to);
+        suspect.longest = suspect.longest.max(len);
+        let since = now.saturating_since(suspect.counted);
+        if suspect.intervals == 0 || since > interval.saturating_mul(MAX_PATH_GAP_INTERVALS) {
+            (suspect.since, suspect.intervals, suspect.counted) = (now, 1, now);
+        } else if since >= interval {
+            (suspect.intervals, suspect.counted) = (suspect.intervals.saturating_add(1), now);
+        }
+        self.has_frequent |= suspect.intervals >= MIN_PATH_ACTIVE_INTERVALS;
+        self.suspects.push(suspect);
+    }
+
+    /// Removes and returns the suspect for an address. If there is none, creates one, evicting the
+    /// least recently active if the list is full.
+    fn take_suspect(&mut self, now: Instant, to: SocketAddr) -> Suspect {
+        if let Some(at) = self.suspects.iter().position(|suspect| suspect.to == to) {
+            return self.suspects.swap_remove(at);
+        }
+        let quiet = self.suspects.iter().enumerate();
+        let quiet = quiet.min_by_key(|(_, suspect)| suspect.counted);
+        if let Some((at, _)) = quiet.filter(|_| self.suspects.len() >= MAX_PATH_CANDIDATES) {
+            self.suspects.swap_remove(at);
+        }
+        Suspect::new(now, to)
+    }
+
+    /// Handles a `Pong`, which may answer a probe.
+    pub(crate) fn on_pong(&mut self, from: SocketAddr, token: u32) {
+        if let Some(search) = self.search.as_mut().filter(|search| search.to == from) {
+            search.on_pong(token);
+        }
+    }
+
+    /// Advances the search by one interval. Returns any changed MTU, and the probes to send.
+    ///
+    /// `most` is the maximum datagram size. `enough` is the number of unanswered pings that
+    /// establishes silence, or `None` if the loss is too high to conclude anything.
+    fn on_round(
+        &mut self,
+        now: Instant,
+        interval: Duration,
+        most: usize,
+        enough: Option<u32>,
+        rng: &mut ChaCha8Rng,
+    ) -> (Option<Found>, Option<[PathProbe; 2]>) {
+        let mut found = None;
+        if let Some(mut search) = self.search.take() {
+            match search.step(enough) {
+                SearchStep::GoOn => self.search = Some(search),
+                SearchStep::Over => {
+                    found = self.conclude(now, &search);
+                    if found.is_none() {
+                        self.next = now
+                            .saturating_add(interval.saturating_mul(PATH_SEARCH_SPACING_INTERVALS));
+                    }
+                }
+            }
+        }
+        if self.has_frequent && self.search.is_none() && self.next <= now {
+            self.search = self.begin(now, interval, most, rng);
+        }
+        (found, self.search.as_mut().map(Search::probe))
+    }
+
+    /// Starts a search of the due path with the most traffic.
+    fn begin(
+        &self,
+        now: Instant,
+        interval: Duration,
+        most: usize,
+        rng: &mut ChaCha8Rng,
+    ) -> Option<Search> {
+        let is_due = |suspect: &&Suspect| {
+            let sure = if self.limit(suspect.to).is_some() {
+                LOW_MTU_RECHECK_INTERVALS
+            } else {
+                PATH_RECHECK_INTERVALS
+            };
+            let is_in_doubt = suspect.searched.is_none_or(|(at, upto)| {
+                let since = now.saturating_since(at);
+                since >= interval.saturating_mul(sure) || suspect.longest > upto
+            });
+            let lasts = now.saturating_since(suspect.since);
+            let is_lasting = lasts >= interval.saturating_mul(MIN_PATH_SPAN_INTERVALS);
+            is_lasting && is_in_doubt
+        };
+        let frequent = self
+            .suspects
+            .iter()
+            .filter(|suspect| suspect.intervals >= MIN_PATH_ACTIVE_INTERVALS);
+        let due = frequent.filter(is_due);
+        let suspect = due.max_by_key(|suspect| suspect.intervals)?;
+        let limit = self.limit(suspect.to);
+        // If the MTU is low, the sizes sent are already capped, so start from the maximum.
+        let length = match limit {
+            Some(_) => most,
+            None => suspect.longest.min(most),
+        };
+        Some(Search {
+            to: suspect.to,
+            token: rng.next_u32(),
+            length,
+            limit,
+            sent: SmallVec::new(),
+            tried: 0,
+            heard: 0,
+            arrived: None,
+        })
+    }
+
+    /// Stores the result of a finished search, and returns it if it changed.
+    fn conclude(&mut self, now: Instant, search: &Search) -> Option<Found> {
+        let address = search.to;
+        let first = search.sent.first().copied();
+        // If nothing arrived, the peer is gone and the previous limit holds.
+        let limit = match search.arrived {
+            Some(arrived) => Some(arrived).filter(|_| Some(arrived) != first),
+            None => search.limit,
+        };
+        // With a low MTU, larger datagrams are never sent, so the result holds for all sizes.
+        let upto = search.arrived.filter(|_| limit.is_none());
+        self.take_suspect(now, address);
+        self.suspects.push(Suspect {
+            searched: Some((now, upto.unwrap_or(usize::MAX))),
+            ..Suspect::new(now, address)
+        });
+        self.set_limit(address, limit);
+        if self.limits.len() > MAX_LOW_MTU_PATHS {
+            self.limits.remove(0);
+        }
+        (search.limit != limit).then_some(Found { address, limit })
+    }
+}
+
+/// A search in progress.
+#[derive(Debug)]
+struct Search {
+    to: SocketAddr,
+    /// The token of the first probe. Later ones count up from it: each turn's small probe, then its
+    /// large one.
+    token: u32,
+    /// The size being tried.
+    length: usize,
+    /// The result of the previous search. Larger sizes are tried only once each.
+    limit: Option<usize>,
+    /// The size of each large probe so far.
+    sent: SmallVec<[usize; 8]>,
+    /// The number of turns at the current size.
+    tried: u32,
+    /// The number of small probes answered in those turns.
+    heard: u32,
+    /// The largest probe that has arrived.
+    arrived: Option<usize>,
+}
+
+/// Whether a search continues after a turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum SearchStep {
+    GoOn,
+    Over,
+}
+
+impl Search {
+    /// The size being tried, if a larger one has failed.
+    fn below_what_failed(&self) -> Option<usize> {
+        let first = self.sent.first()?;
+        (self.length < *first).then_some(self.length)
+    }
+
+    /// The probes of a turn.
+    fn probe(&mut self) -> [PathProbe; 2] {
+        let turn = u32::try_from(self.sent.len()).unwrap_or(u32::MAX);
+        let short = self.token.wrapping_add(turn.saturating_mul(2));
+        self.sent.push(self.length);
+        self.tried = self.tried.saturating_add(1);
+        let to = self.to;
+        [(short, 0), (short.wrapping_add(1), self.length)].map(|(token, len)| PathProbe {
+            to,
+            token,
+            len,
+        })
+    }
+
+    fn on_pong(&mut self, token: u32) {
+        let number = token.wrapping_sub(self.token);
+        let turn = usize::try_from(number.div_euclid(2)).unwrap_or(usize::MAX);
+        let Some(length) = self.sent.get(turn) else {
+            return;
+        };
+        if number.rem_euclid(2) == 1 {
+            self.arrived = self.arrived.max(Some(*length));
+        } else if *length == self.length {
+            self.heard = self.heard.saturating_add(1);
+        }
+    }
+
+    /// Evaluates the last turn.
+    fn step(&mut self, enough: Option<u32>) -> SearchStep {
+        if self.arrived.is_some() {
+            return SearchStep::Over;
+        }
+        let failed_before = self.limit.is_some_and(|limit| self.length > limit);
+        if !failed_before {
+            let Some(enough) = enough else {
+                return SearchStep::Over;
+            };
+            if self.tried < enough {
+                return SearchStep::GoOn;
+            }
+            if self.heard < MIN_SMALL_PROBE_RESPONSES {
+                return SearchStep::Over;
+            }
+        }
+        (self.tried, self.heard) = (0, 0);
+        match PATH_PROBE_SIZES.iter().find(|step| **step < self.length) {
+            Some(next) => {
+                self.length = *next;
+                SearchStep::GoOn
+            }
+            None => {
+                // This is already the minimum size.
+                self.arrived = Some(MIN_PATH_BYTES);
+                SearchStep::Over
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::testing::address;
+    use proptest::prelude::*;
+    use rand_chacha::rand_core::SeedableRng;
+
+    const INTERVAL: Duration = Duration::from_secs(1);
+    const USUAL: Lengths = Lengths {
+        fill: 1200,
+        most: 1400,
+    };
+
+    fn at(interval: u32) -> Instant {
+        Instant::ORIGIN.saturating_add(INTERVAL.saturating_mul(interval))
+    }
+
+    /// Sends a datagram of `len` bytes per interval over a path with the MTU `carries`, on which
+    /// `arrives` decides the loss. Returns each result with its interval.
+    fn play(
+        paths: &mut PathMtu,
+        intervals: core::ops::Range<u32>,
+        len: usize,
+        carries: usize,
+        enough: u32,
+        mut arrives: impl FnMut() -> bool,
+    ) -> Vec<(u32, Option<usize>)> {
+        let mut rng = ChaCha8Rng::seed_from_u64(1);
+        let mut all = Vec::new();
+        for n in intervals {
+            let lengths = paths.lengths(address(1), USUAL);
+            paths.note_sent(at(n), INTERVAL, address(1), len.min(lengths.most));
+            let (found, probes) =
+                paths.on_round(at(n), INTERVAL, USUAL.most, Some(enough), &mut rng);
+            all.extend(found.map(|found| (n, found.limit)));
+            for PathProbe { to, token, len } in probes.into_iter().flatten() {
+                assert!(len <= USUAL.most);
+                if len <= carries && arrives() {
+                    paths.on_pong(to, token);
+                }
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn the_least_length_is_the_least_that_may_be_configured() {
+        let mut config = Config::lan();
+        config.max_datagram = u16::try_from(MIN_PATH_BYTES).unwrap();
+        assert!(config.check().is_ok());
+        config.max_datagram -= 1;
+        assert!(config.check().is_err());
+    }
+
+    #[test]
+    fn a_path_that_carries_everything_is_probed_once() {
+        let mut paths = PathMtu::default();
+        assert_eq!(play(&mut paths, 0..200, 1200, 1400, 5, || true), []);
+        assert_eq!(paths.lengths(address(1), USUAL), USUAL);
+        assert_eq!(paths.suspects[0].searched, Some((at(11), 1200)));
+    }
+
+    #[test]
+    fn the_longest_length_that_arrives_is_found_and_found_anew_once_the_path_carries_more() {
+        let mut paths = PathMtu::default();
+        let found = play(&mut paths, 0..80, 1350, 900, 5, || true);
+        assert_eq!(found, [(26, Some(800))]);
+        let lengths = paths.lengths(address(1), USUAL);
+        assert_eq!((lengths.fill, lengths.most, paths.narrow()), (800, 800, 1));
+        assert_eq!(paths.lengths(address(2), USUAL), USUAL);
+        let found = play(&mut paths, 80..500, 300, 1400, 5, || true);
+        assert_eq!(found, [(87, None)]);
+        assert_eq!(
+            (paths.lengths(address(1), USUAL), paths.narrow()),
+            (USUAL, 0)
+        );
+    }
+
+    #[test]
+    fn probed_size_applies_during_search() {
+        let mut paths = PathMtu::default();
+        play(&mut paths, 0..16, 1200, 600, 5, || true);
+        assert_eq!(paths.lengths(address(1), USUAL).most, 1000);
+    }
+
+    #[test]
+    fn what_is_lost_by_chance_is_probed_again() {
+        let mut paths = PathMtu::default();
+        let mut probes = 0;
+        // The large probe of the first four pairs is lost.
+        let arrives = || {
+            probes += 1;
+            probes % 2 == 1 || probes > 8
+        };
+        assert_eq!(play(&mut paths, 0..30, 1200, 1400, 5, arrives), []);
+        assert_eq!(paths.lengths(address(1), USUAL), USUAL);
+    }
+
+    #[test]
+    fn nothing_is_found_of_a_peer_that_is_gone() {
+        let mut paths = PathMtu::default();
+        assert_eq!(play(&mut paths, 0..100, 1200, 0, 5, || false), []);
+        assert_eq!(paths.lengths(address(1), USUAL), USUAL);
+    }
+
+    #[test]
+    fn a_pong_that_was_not_asked_for_says_nothing() {
+        let mut paths = PathMtu::default();
+        for token in [0, 1, u32::MAX] {
+            paths.on_pong(address(1), token);
+        }
+        play(&mut paths, 0..12, 1200, 0, 5, || false);
+        let token = paths.search.as_ref().unwrap().token;
+        paths.on_pong(address(2), token.wrapping_add(1));
+        paths.on_pong(address(1), token.wrapping_add(100));
+        paths.on_pong(address(1), token.wrapping_sub(1));
+        let search = paths.search.as_ref().unwrap();
+        assert_eq!((search.heard, search.arrived), (0, None));
+    }
+
+    #[test]
+    fn a_bounded_number_of_paths_is_remembered() {
+        let mut paths = PathMtu::default();
+        let to = |n: u32| SocketAddr::from(([10, 0, 0, 1], u16::try_from(n).unwrap()));
+        for n in 0..1000 {
+            paths.note_sent(at(n), INTERVAL, to(n), 1200);
+        }
+        assert_eq!(paths.suspects.len(), MAX_PATH_CANDIDATES);
+        let has = |n| paths.suspects.iter().any(|suspect| suspect.to == to(n));
+        assert!(has(999) && !has(1));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
+        /// For any loss and path MTU, no limit is below `MIN_PATH_BYTES`, and none stays above the MTU.
+        #[test]
+        fn lengths_stay_within_their_bounds(
+            carries in MIN_PATH_BYTES..1400, len in MIN_PATH_BYTES + 1..1400, lost in 0_u32..4, seed in any::<u64>(),
+        ) {
+            let mut paths = PathMtu::default();
+            let mut rng = ChaCha8Rng::seed_from_u64(seed);
+            play(&mut paths, 0..1000, len, carries, 9 + 4 * lost, || rng.next_u32() % 10 >= lost);
+            let lengths = paths.lengths(address(1), USUAL);
+            prop_assert!(lengths.fill >= MIN_PATH_BYTES && lengths.most <= USUAL.most);
+            prop_assert!(len <= carries || lengths.most <= carries, "{lengths:?}");
+            prop_assert_eq!(paths.narrow(), usize::from(lengths != USUAL));
+        }
+    }
+}

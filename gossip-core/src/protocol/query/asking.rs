@@ -1,0 +1,389 @@
+//! Outgoing queries.
+//!
+//! Requests are sent in paced batches, so that neither they nor the answers overflow a socket
+//! buffer. An unanswered request is retransmitted after a timeout derived from the measured RTT
+//! (RFC 6298), with exponential backoff.
+
+use alloc::vec::Vec;
+use core::mem::take;
+use core::time::Duration;
+
+use rand_core::Rng;
+
+use super::MAX_QUERY_TIMEOUT;
+use crate::api::command::CommandError;
+use crate::api::event::Event;
+use crate::base::identity::NodeId;
+use crate::base::key_value::{Key, Value};
+use crate::base::query_id::{MAX_QUERIES, QueryId, TICKET, Targets, Ticket};
+use crate::base::time::{Instant, part};
+use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, Timer};
+use crate::model::member_log::attribute::Declared;
+use crate::model::membership::{MemberState, Record, Table, Told};
+use crate::wire::message::Sender;
+
+/// The maximum number of requests sent per [`QUERY_BATCH_PAUSE`]: 1,000 in 50 ms.
+const MAX_REQUESTS_PER_PAUSE: usize = 40;
+const QUERY_BATCH_PAUSE: Duration = Duration::from_millis(2);
+
+/// The initial RTT estimate and its deviation.
+const INITIAL_QUERY_RTT: Duration = Duration::from_millis(100);
+const INITIAL_QUERY_RTT_DEVIATION: Duration = Duration::from_millis(25);
+
+/// The bounds on the timeout before the first retransmission.
+const MIN_QUERY_RTO: Duration = Duration::from_millis(50);
+const MAX_QUERY_RTO: Duration = Duration::from_secs(1);
+
+/// The open queries. See the [module](self).
+#[derive(Debug, Default)]
+pub(crate) struct Asking {
+    open: Vec<Query>,
+    rtt: QueryRtt,
+    /// No request is sent before this time.
+    pauses_until: Instant,
+}
+
+/// An open query.
+#[derive(Debug)]
+struct Query {
+    id: QueryId,
+    /// The random part of this query's tickets.
+    secret: [u8; 4],
+    name: Key,
+    payload: Value,
+    until: Instant,
+    /// Indexed by the first part of the ticket.
+    targets: Vec<Target>,
+    /// The number of targets whose answers are outstanding.
+    awaited: usize,
+}
+
+#[derive(Debug)]
+struct Target {
+    id: NodeId,
+    state: TargetState,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TargetState {
+    /// The request has been sent `times` times, most recently at `at`.
+    Awaited { times: u8, at: Instant },
+    /// It has answered.
+    Answered,
+    /// It is down, has left, or is unknown.
+    Gone,
+}
+
+impl Asking {
+    /// Starts a query and sends the first requests.
+    ///
+    /// # Errors
+    /// [`CommandError`] if too many queries are open, the id is in use, or the request does not fit
+    /// a datagram.
+    pub(crate) fn begin(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        id: QueryId,
+        targets: &Targets,
+        (name, payload): (Key, Value),
+        timeout: Duration,
+    ) -> Result<(), CommandError> {
+        if self.open.iter().any(|query| query.id == id) {
+            return Err(CommandError::QueryOpen(id));
+        }
+        if self.open.len() >= MAX_QUERIES {
+            return Err(CommandError::TooManyQueries);
+        }
+        let size = name.as_str().len().saturating_add(payload.as_bytes().len());
+        let limit = env.max_entry_bytes();
+        if size > limit {
+            return Err(CommandError::EntryTooLarge { size, limit });
+        }
+        let secret = self.new_secret(effects);
+        let targets = choose(env, members, targets);
+        let awaited = targets.iter().filter(|target| target.is_awaited()).count();
+        self.open.push(Query {
+            id,
+            secret,
+            name,
+            payload,
+            until: env.now.saturating_add(timeout.min(MAX_QUERY_TIMEOUT)),
+            targets,
+            awaited,
+        });
+        self.on_due(env, effects);
+        Ok(())
+    }
+
+    /// Draws a secret that no open query uses.
+    fn new_secret(&self, effects: &mut Effects) -> [u8; 4] {
+        loop {
+            let secret = effects.rng.next_u32().to_le_bytes();
+            if self.open.iter().all(|query| query.secret != secret) {
+                return secret;
+            }
+        }
+    }
+
+    /// Ends finished queries, sends the requests that are due, and sets the timer.
+    pub(crate) fn on_due(&mut self, env: &Env, effects: &mut Effects) {
+        self.end_where(env, effects, |query, now| {
+            query.awaited == 0 || query.until <= now
+        });
+        let now = env.now;
+        let mut left = if self.pauses_until <= now {
+            MAX_REQUESTS_PER_PAUSE
+        } else {
+            0
+        };
+        let mut next: Option<Instant> = None;
+        for query in &mut self.open {
+            let secret = query.secret;
+            for (place, target) in query.targets.iter_mut().enumerate() {
+                let TargetState::Awaited { times, at } = &mut target.state else {
+                    continue;
+                };
+                let mut due = at.saturating_add(self.rtt.timeout_after(*times));
+                if due <= now && left > 0 {
+                    left = left.saturating_sub(1);
+                    (*times, *at) = (times.saturating_add(1), now);
+                    due = now.saturating_add(self.rtt.timeout_after(*times));
+                    let (to, ticket) = (target.id, ticket(place, secret));
+                    effects.send(Outgoing::Query(QueryOutgoing::Ask { to, ticket }));
+                }
+                next = Some(next.map_or(due, |next| next.min(due)));
+            }
+        }
+        if left < MAX_REQUESTS_PER_PAUSE && self.pauses_until <= now {
+            self.pauses_until = now.saturating_add(QUERY_BATCH_PAUSE);
+        }
+        let next = next.map(|next| next.max(self.pauses_until));
+        let ends = self.open.iter().map(|query| query.until);
+        let next = ends.chain(next).min();
+        effects.timers.set(Timer::Query, next);
+    }
+
+    /// The target that holds a ticket, while its query is open.
+    pub(crate) fn recognise(&self, table: &Table, ticket: Ticket) -> Option<Sender> {
+        let (place, secret) = parts(ticket);
+        let query = self.open.iter().find(|query| query.secret == secret)?;
+        let record = table.get(query.targets.get(place)?.id)?;
+        Some(Sender {
+            id: record.id,
+            generation: record.log.generation(),
+        })
+    }
+
+    /// Handles an answer. Emits it if the ticket is this member's and it has not answered yet.
+    pub(crate) fn on_answer(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        from: NodeId,
+        ticket: Ticket,
+        payload: &[u8],
+    ) {
+        let (place, secret) = parts(ticket);
+        let mut open = self.open.iter_mut();
+        let Some(query) = open.find(|query| query.secret == secret) else {
+            return;
+        };
+        let targets = query.targets.get_mut(place);
+        let Some(target) = targets.filter(|target| target.id == from) else {
+            return;
+        };
+        let Ok(payload) = Value::new(payload) else {
+            return;
+        };
+        match core::mem::replace(&mut target.state, TargetState::Answered) {
+            TargetState::Answered => return,
+            TargetState::Gone => {}
+            TargetState::Awaited { times, at } => {
+                query.awaited = query.awaited.saturating_sub(1);
+                // The RTT of a retransmitted request is ambiguous (Karn and Partridge 1987).
+                if times == 1 {
+                    self.rtt.note(env.now.saturating_since(at));
+                }
+            }
+        }
+        effects.emit(Event::Answer {
+            query: query.id,
+            from,
+            payload,
+        });
+        if query.awaited == 0 {
+            self.end_where(env, effects, |query, _| query.awaited == 0);
+        }
+    }
+
+    /// Stops waiting for targets that are gone. Checks only `one` if given, otherwise all.
+    pub(crate) fn review(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        one: Option<NodeId>,
+    ) {
+        for query in &mut self.open {
+            for target in &mut query.targets {
+                let is_meant = one.is_none_or(|one| one == target.id);
+                if is_meant && target.is_awaited() && has_gone(members.table.get(target.id)) {
+                    target.state = TargetState::Gone;
+                    query.awaited = query.awaited.saturating_sub(1);
+                }
+            }
+        }
+        self.end_where(env, effects, |query, _| query.awaited == 0);
+    }
+
+    /// Ends all queries, because this node is leaving.
+    pub(crate) fn end(&mut self, env: &Env, effects: &mut Effects) {
+        self.end_where(env, effects, |_, _| true);
+    }
+
+    /// Ends the matching queries and emits `QueryDone` for each.
+    fn end_where(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        is_over: impl Fn(&Query, Instant) -> bool,
+    ) {
+        if self.open.is_empty() {
+            return;
+        }
+        let now = env.now;
+        for query in self.open.extract_if(.., |query| is_over(query, now)) {
+            let has_answered = |target: &&Target| target.state == TargetState::Answered;
+            let answered = query.targets.iter().filter(has_answered).count();
+            let missing = query.targets.iter().filter(|target| !has_answered(target));
+            effects.emit(Event::QueryDone {
+                query: query.id,
+                answered,
+                missing: missing.map(|target| target.id).collect(),
+            });
+        }
+        if self.open.is_empty() {
+            take(&mut self.open);
+            effects.timers.set(Timer::Query, None);
+        }
+    }
+
+    /// The topic, payload and remaining milliseconds of a ticket's request. `None` if it is no
+    /// longer awaited.
+    pub(super) fn question(&self, now: Instant, ticket: Ticket) -> Option<(&Key, &Value, u16)> {
+        let (place, secret) = parts(ticket);
+        let query = self.open.iter().find(|query| query.secret == secret)?;
+        let left = query.until.saturating_since(now).as_millis();
+        let left = u16::try_from(left).ok().filter(|left| *left > 0)?;
+        let is_awaited = query.targets.get(place)?.is_awaited();
+        is_awaited.then_some((&query.name, &query.payload, left))
+    }
+}
+
+impl Target {
+    const fn is_awaited(&self) -> bool {
+        matches!(self.state, TargetState::Awaited { .. })
+    }
+}
+
+/// The ticket of the target at this index.
+fn ticket(place: usize, [c, d, e, f]: [u8; 4]) -> Ticket {
+    let place = u16::try_from(place);
+    debug_assert!(place.is_ok(), "`choose` leaves out the others");
+    let [a, b] = place.unwrap_or(u16::MAX).to_le_bytes();
+    Ticket([a, b, c, d, e, f])
+}
+
+/// Splits a ticket into the target's index and the query's secret.
+fn parts(Ticket([a, b, c, d, e, f]): Ticket) -> (usize, [u8; 4]) {
+    const _: () = assert!(TICKET == 6, "two bytes of a place and four of a secret");
+    (usize::from(u16::from_le_bytes([a, b])), [c, d, e, f])
+}
+
+/// Resolves the targets of a query.
+fn choose(env: &Env, members: &Members, targets: &Targets) -> Vec<Target> {
+    let (own, table) = (env.own_id, &members.table);
+    // Match the views, so that no member is awaited that was never reported as up.
+    let is_up = |record: &Record| {
+        record.id != own
+            && record.condition == MemberState::Live
+            && record.declared() == Declared::Up
+            && record.told == Told::Up
+    };
+    let others = table.iter().filter(|record| is_up(record));
+    let ids: Vec<NodeId> = match targets {
+        Targets::All => others.map(|record| record.id).collect(),
+        Targets::Showing { key, value } => {
+            let key = key.as_str().as_bytes();
+            let shows = |record: &&Record| record.log.get(key) == Some(value.as_bytes());
+            others.filter(shows).map(|record| record.id).collect()
+        }
+        Targets::Members(ids) => {
+            let mut ids = ids.clone();
+            ids.sort_unstable();
+            ids.dedup();
+            ids
+        }
+    };
+    let target = |(place, id)| {
+        // A ticket holds a 16-bit index, which is enough for the 10,000 members of a cluster.
+        let can_be_asked = table.get(id).is_some_and(is_up) && u16::try_from(place).is_ok();
+        let (times, at) = (0, Instant::ORIGIN);
+        let state = if can_be_asked {
+            TargetState::Awaited { times, at }
+        } else {
+            TargetState::Gone
+        };
+        Target { id, state }
+    };
+    ids.into_iter().enumerate().map(target).collect()
+}
+
+/// Whether a member can no longer answer. One that has restarted still can.
+fn has_gone(record: Option<&Record>) -> bool {
+    record.is_none_or(|record| {
+        record.condition != MemberState::Live
+            || matches!(record.declared(), Declared::Leaving | Declared::Left)
+    })
+}
+
+/// An RTT estimator for queries, including the time that applications take to answer.
+#[derive(Debug)]
+struct QueryRtt {
+    smoothed: Duration,
+    /// The mean deviation.
+    deviation: Duration,
+}
+
+impl Default for QueryRtt {
+    fn default() -> Self {
+        Self {
+            smoothed: INITIAL_QUERY_RTT,
+            deviation: INITIAL_QUERY_RTT_DEVIATION,
+        }
+    }
+}
+
+impl QueryRtt {
+    /// Adds an RTT sample.
+    fn note(&mut self, rtt: Duration) {
+        let off = rtt.abs_diff(self.smoothed);
+        self.deviation = part(self.deviation.saturating_mul(3).saturating_add(off), 4);
+        self.smoothed = part(self.smoothed.saturating_mul(7).saturating_add(rtt), 8);
+    }
+
+    /// The timeout after a request has been sent `times` times. Zero if it has not been sent.
+    fn timeout_after(&self, times: u8) -> Duration {
+        let Some(doublings) = times.checked_sub(1) else {
+            return Duration::ZERO;
+        };
+        let once = self
+            .smoothed
+            .saturating_add(self.deviation.saturating_mul(4));
+        let once = once.clamp(MIN_QUERY_RTO, MAX_QUERY_RTO);
+        let doubled = 1_u32.checked_shl(doublings.into()).unwrap_or(u32::MAX);
+        once.saturating_mul(doubled)
+    }
+}

@@ -1,0 +1,387 @@
+//! Unit tests of the requesting and the answering side of queries.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+use std::string::String;
+
+use super::answering::{Answering, QueryRequest, Reply};
+use super::asking::Asking;
+use crate::api::command::CommandError;
+use crate::api::event::Event;
+use crate::base::identity::NodeId;
+use crate::base::key_value::{Key, MAX_VALUE, Value};
+use crate::base::query_id::{AnswerToken, MAX_QUERIES, QueryId, Targets, Ticket};
+use crate::context::{Outgoing, QueryOutgoing, Timer};
+use crate::model::member_log::attribute::Declared;
+use crate::model::membership::MemberState;
+use crate::protocol::testing::{Context, address, at, context, generation, log_of};
+use crate::wire::message::Sender;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn key(text: &str) -> Key {
+    Key::new(text).expect("a legal key")
+}
+
+fn value(text: &str) -> Value {
+    Value::new(text).expect("a legal value")
+}
+
+fn begin(
+    asking: &mut Asking,
+    context: &mut Context,
+    id: u64,
+    targets: &Targets,
+) -> Result<(), CommandError> {
+    let said = (key("who"), value(""));
+    asking.begin(
+        &context.env,
+        &context.members,
+        &mut context.effects,
+        QueryId(id),
+        targets,
+        said,
+        2 * SECOND,
+    )
+}
+
+/// Drains the queued requests, as targets with their tickets.
+fn asked(context: &mut Context) -> Vec<(NodeId, Ticket)> {
+    let asked = context
+        .effects
+        .drain_messages()
+        .map(|message| match message {
+            Outgoing::Query(QueryOutgoing::Ask { to, ticket }) => (to, ticket),
+            other => panic!("{other:?}"),
+        });
+    asked.collect()
+}
+
+/// Advances to the next deadline and returns the requests sent.
+fn wake(asking: &mut Asking, context: &mut Context) -> Vec<(NodeId, Ticket)> {
+    context.env.now = context.effects.timers.next().expect("something is due");
+    assert!(
+        context
+            .effects
+            .timers
+            .take_due(Timer::Query, context.env.now)
+    );
+    asking.on_due(&context.env, &mut context.effects);
+    asked(context)
+}
+
+/// Drains the emitted events, in an abbreviated form.
+fn told(context: &mut Context) -> Vec<String> {
+    let told = context.effects.drain_events().map(|event| match event {
+        Event::Answer { query, from, .. } => std::format!("{} {}", query.0, from.as_u64()),
+        Event::QueryDone {
+            query,
+            answered,
+            missing,
+        } => {
+            let missing: Vec<u64> = missing.iter().map(|id| id.as_u64()).collect();
+            std::format!("{} done {answered} {missing:?}", query.0)
+        }
+        other => panic!("{other:?}"),
+    });
+    told.collect()
+}
+
+#[test]
+fn requests_are_paced_and_retransmitted() {
+    let mut context = context(|_| ());
+    for number in 1..=100 {
+        context.learn(number);
+    }
+    let mut asking = Asking::default();
+    begin(&mut asking, &mut context, 1, &Targets::All).unwrap();
+    let mut first = asked(&mut context);
+    assert_eq!((first.len(), context.env.now), (40, at(0)));
+    first.extend(wake(&mut asking, &mut context));
+    first.extend(wake(&mut asking, &mut context));
+    assert_eq!((first.len(), context.env.now), (100, at(4)));
+    for (id, ticket) in &first[1..] {
+        asking.on_answer(&context.env, &mut context.effects, *id, *ticket, b"");
+    }
+    assert_eq!(told(&mut context).len(), 99);
+    // All but one have answered within 4 ms, so the last one times out soon.
+    let (silent, ticket) = first[0];
+    context.effects.timers.set(Timer::Query, Some(at(4)));
+    assert_eq!(wake(&mut asking, &mut context), []);
+    let mut again = Vec::new();
+    while context
+        .effects
+        .timers
+        .next()
+        .is_some_and(|next| next < at(2000))
+    {
+        assert_eq!(wake(&mut asking, &mut context), [(silent, ticket)]);
+        again.push(context.env.now);
+    }
+    assert_eq!(again, [50, 150, 350, 750, 1550].map(at));
+    assert_eq!(wake(&mut asking, &mut context), []);
+    assert_eq!(told(&mut context), ["1 done 99 [1]"]);
+    assert_eq!(
+        (context.env.now, context.effects.timers.next()),
+        (at(2000), None)
+    );
+}
+
+#[test]
+fn an_answer_counts_once_and_only_from_its_target() {
+    let mut context = context(|_| ());
+    let (one, other) = (context.learn(1), context.learn(2));
+    let mut asking = Asking::default();
+    begin(&mut asking, &mut context, 7, &Targets::All).unwrap();
+    let [(_, first), (_, second)] = asked(&mut context)[..] else {
+        panic!("two are asked");
+    };
+    let Ticket([a, b, .., f]) = first;
+    let forged = Ticket([a, b, 0, 0, 0, !f]);
+    let beyond = Ticket([9, first.0[1], first.0[2], first.0[3], first.0[4], f]);
+    for (from, ticket) in [(one, forged), (one, beyond), (other, first), (one, second)] {
+        asking.on_answer(&context.env, &mut context.effects, from, ticket, b"");
+    }
+    assert!(told(&mut context).is_empty());
+    let life = asking.recognise(&context.members.table, second).unwrap();
+    assert_eq!((life.id, life.generation), (other, generation()));
+    assert_eq!(asking.recognise(&context.members.table, forged), None);
+    assert_eq!(asking.recognise(&context.members.table, beyond), None);
+    for _ in 0..2 {
+        asking.on_answer(&context.env, &mut context.effects, one, first, b"");
+    }
+    asking.on_answer(&context.env, &mut context.effects, other, second, b"");
+    asking.on_answer(&context.env, &mut context.effects, other, second, b"");
+    assert_eq!(told(&mut context), ["7 1", "7 2", "7 done 2 []"]);
+    assert_eq!(asking.recognise(&context.members.table, second), None);
+}
+
+#[test]
+fn departed_targets_are_not_awaited_but_restarted_ones_are() {
+    let mut context = context(|_| ());
+    let [down, leaving, again] = [1, 2, 3].map(|number| context.learn(number));
+    let mut asking = Asking::default();
+    begin(&mut asking, &mut context, 1, &Targets::All).unwrap();
+    let tickets = asked(&mut context);
+    let now = context.env.now;
+    context
+        .members
+        .table
+        .set_state(down, now, MemberState::Down);
+    for (id, declared) in [(leaving, Declared::Leaving), (again, Declared::Joining)] {
+        let number = u16::try_from(id.as_u64()).unwrap();
+        let log = log_of(generation(), number, declared);
+        context.members.table.change_log(id, |held| *held = log);
+    }
+    asking.review(
+        &context.env,
+        &context.members,
+        &mut context.effects,
+        Some(again),
+    );
+    asking.review(
+        &context.env,
+        &context.members,
+        &mut context.effects,
+        Some(leaving),
+    );
+    assert!(told(&mut context).is_empty());
+    asking.review(&context.env, &context.members, &mut context.effects, None);
+    assert!(told(&mut context).is_empty());
+    // An answer that was already in flight still counts.
+    asking.on_answer(&context.env, &mut context.effects, down, tickets[0].1, b"");
+    asking.on_answer(&context.env, &mut context.effects, again, tickets[2].1, b"");
+    assert_eq!(told(&mut context), ["1 1", "1 3", "1 done 2 [2]"]);
+    assert_eq!(context.effects.timers.next(), None);
+}
+
+#[test]
+fn targets_that_are_not_up_are_missing_immediately() {
+    let mut context = context(|_| ());
+    let [one, other, down] = [1, 2, 3].map(|number| context.learn(number));
+    let now = context.env.now;
+    context
+        .members
+        .table
+        .set_state(down, now, MemberState::Down);
+    let shows = |log: &mut crate::model::member_log::log::Log| log.write(0, b"role", Some(b"db"));
+    context.members.table.change_log(other, shows);
+    context.members.table.change_log(down, shows);
+    let mut asking = Asking::default();
+    let own = context.env.own_id;
+    let list = [other, own, down, NodeId::from_u64(9), other].to_vec();
+    begin(&mut asking, &mut context, 1, &Targets::Members(list)).unwrap();
+    let [(to, ticket)] = asked(&mut context)[..] else {
+        panic!("one is asked");
+    };
+    assert_eq!(to, other);
+    asking.on_answer(&context.env, &mut context.effects, other, ticket, b"");
+    assert_eq!(told(&mut context), ["1 2", "1 done 1 [3, 9, 60000]"]);
+    let showing = |text| Targets::Showing {
+        key: key("role"),
+        value: value(text),
+    };
+    begin(&mut asking, &mut context, 2, &showing("db")).unwrap();
+    let only = Targets::Members([one, down].to_vec());
+    begin(&mut asking, &mut context, 3, &only).unwrap();
+    begin(&mut asking, &mut context, 4, &showing("web")).unwrap();
+    assert_eq!(told(&mut context), ["4 done 0 []"], "nobody is asked");
+    context.env.now = at(2);
+    asking.on_due(&context.env, &mut context.effects);
+    let asked: Vec<NodeId> = asked(&mut context).iter().map(|(to, _)| *to).collect();
+    assert_eq!(asked, [other, one]);
+    asking.end(&context.env, &mut context.effects);
+    assert_eq!(
+        told(&mut context),
+        ["2 done 0 [2]", "3 done 0 [1, 3]"],
+        "a node that leaves ends its queries"
+    );
+}
+
+#[test]
+fn queries_are_bounded_and_each_has_its_own_id() {
+    let mut context = context(|_| ());
+    context.learn(1);
+    let mut asking = Asking::default();
+    for id in (0..).take(MAX_QUERIES) {
+        begin(&mut asking, &mut context, id, &Targets::All).unwrap();
+    }
+    let again = begin(&mut asking, &mut context, 3, &Targets::All);
+    assert_eq!(again, Err(CommandError::QueryOpen(QueryId(3))));
+    let further = begin(&mut asking, &mut context, 99, &Targets::All);
+    assert_eq!(further, Err(CommandError::TooManyQueries));
+}
+
+const ASKER: u16 = 5;
+
+/// Delivers a request from the member with this number.
+fn ask(
+    answering: &mut Answering,
+    context: &mut Context,
+    number: u8,
+    payload: &[u8],
+) -> Option<Reply> {
+    let asker = Sender {
+        id: NodeId::from_u64(ASKER.into()),
+        generation: generation(),
+    };
+    let said = QueryRequest {
+        ticket: Ticket([number, 0, 0, 0, 0, 0]),
+        left: 2000,
+        name: key("who"),
+        payload,
+    };
+    answering.on_question(
+        &context.env,
+        &mut context.effects,
+        address(ASKER),
+        asker,
+        said,
+    )
+}
+
+/// Drains the tokens of the emitted `Query` events.
+fn questions(context: &mut Context) -> Vec<AnswerToken> {
+    let told = context.effects.drain_events().map(|event| match event {
+        Event::Query { token, .. } => token,
+        other => panic!("{other:?}"),
+    });
+    told.collect()
+}
+
+#[test]
+fn a_request_is_emitted_once_and_its_answer_cached() {
+    let mut context = context(|_| ());
+    let mut answering = Answering::default();
+    assert_eq!(ask(&mut answering, &mut context, 1, b""), None);
+    assert_eq!(ask(&mut answering, &mut context, 1, b""), None);
+    let [token] = questions(&mut context)[..] else {
+        panic!("it is told once");
+    };
+    let reply = answering.answer(&context.env, token, value("me")).unwrap();
+    assert!(reply.is_short);
+    let said = |answering: &Answering| {
+        let given = answering.given(reply.asker, reply.ticket);
+        given.map(|given| given.as_bytes().to_vec())
+    };
+    assert_eq!(said(&answering), Some(b"me".to_vec()));
+    let again = answering.answer(&context.env, token, value("you"));
+    assert_eq!(again, Err(CommandError::QuestionOver));
+    assert_eq!(ask(&mut answering, &mut context, 1, b""), Some(reply));
+    context.env.now = at(2000);
+    answering.forget(&context.env);
+    assert_eq!(ask(&mut answering, &mut context, 1, b""), None);
+    assert_eq!(said(&answering), None);
+    assert!(questions(&mut context).is_empty(), "it is a late copy");
+    context.env.now = at(12_000);
+    answering.forget(&context.env);
+    assert_eq!(ask(&mut answering, &mut context, 1, b""), None);
+    assert_eq!(
+        questions(&mut context).len(),
+        1,
+        "nothing is remembered for ever"
+    );
+}
+
+#[test]
+fn a_long_answer_waits_for_address_validation() {
+    let mut context = context(|_| ());
+    let mut answering = Answering::default();
+    ask(&mut answering, &mut context, 1, b"12");
+    ask(&mut answering, &mut context, 2, b"12");
+    let tokens = questions(&mut context);
+    // Five bytes are asked: a name of three and a payload of two.
+    let short = answering
+        .answer(&context.env, tokens[0], value("12345"))
+        .unwrap();
+    let long = answering
+        .answer(&context.env, tokens[1], value("123456"))
+        .unwrap();
+    assert!(short.is_short && !long.is_short);
+    answering.hold(&long);
+    let elsewhere = address(ASKER + 1);
+    assert_eq!(answering.release(elsewhere, long.asker), []);
+    assert_eq!(answering.release(long.to, long.asker), [long]);
+    assert_eq!(answering.release(long.to, long.asker), []);
+}
+
+#[test]
+fn remembered_requests_are_bounded() {
+    let mut context = context(|_| ());
+    let mut answering = Answering::default();
+    let answer = "a".repeat(MAX_VALUE);
+    let mut replies = Vec::new();
+    for number in 0..70 {
+        ask(&mut answering, &mut context, number, b"");
+        let token = questions(&mut context)[0];
+        replies.push(
+            answering
+                .answer(&context.env, token, value(&answer))
+                .unwrap(),
+        );
+    }
+    let kept = |reply: &&Reply| answering.given(reply.asker, reply.ticket).is_some();
+    assert_eq!(replies.iter().filter(kept).count(), 64);
+    assert!(!kept(&&replies[5]) && kept(&&replies[6]));
+    let asker = |number| Sender {
+        id: NodeId::from_u64(number),
+        generation: generation(),
+    };
+    for number in 100..1100 {
+        let said = QueryRequest {
+            ticket: Ticket([0; 6]),
+            left: 2000,
+            name: key("who"),
+            payload: b"",
+        };
+        answering.on_question(
+            &context.env,
+            &mut context.effects,
+            address(1),
+            asker(number),
+            said,
+        );
+    }
+    assert_eq!(questions(&mut context).len(), 1024 - 70);
+    assert_eq!(context.effects.metrics.questions_refused, 70 - 24);
+}

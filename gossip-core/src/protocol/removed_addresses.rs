@@ -1,0 +1,64 @@
+//! The addresses of members that were removed while down (N12).
+//!
+//! If a partition outlasts `remove_after`, each side removes the other, and without seeds there it
+//! would never make contact again. A node therefore retries these addresses occasionally, until the
+//! member returns or newer addresses evict it.
+
+use alloc::collections::VecDeque;
+use core::net::SocketAddr;
+
+use crate::base::identity::NodeId;
+
+/// The maximum number of addresses. A few suffice, since one member that responds brings the
+/// others.
+const MAX_REMOVED_ADDRESSES: usize = 32;
+
+/// The most recently removed members with their addresses, oldest first and without duplicates.
+#[derive(Debug, Default)]
+pub(crate) struct RemovedAddresses(VecDeque<(NodeId, SocketAddr)>);
+
+impl RemovedAddresses {
+    /// Records a member that was removed while down.
+    pub(crate) fn note(&mut self, id: NodeId, address: SocketAddr) {
+        self.forget(id);
+        if self.0.len() >= MAX_REMOVED_ADDRESSES {
+            self.0.pop_front();
+        }
+        self.0.push_back((id, address));
+        debug_assert!(self.0.len() <= MAX_REMOVED_ADDRESSES);
+    }
+
+    /// Stops contacting a member.
+    pub(crate) fn forget(&mut self, id: NodeId) {
+        self.0.retain(|(known, _)| *known != id);
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// The member at a position, with its address.
+    pub(crate) fn get(&self, at: usize) -> Option<(NodeId, SocketAddr)> {
+        self.0.get(at).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_latest_addresses_are_remembered_each_once() {
+        let mut addresses = RemovedAddresses::default();
+        let at = |port: u16| SocketAddr::from(([10, 0, 0, 1], port));
+        for n in 0..100 {
+            addresses.note(NodeId::from_u64(n), at(1));
+            addresses.note(NodeId::from_u64(n), at(2));
+        }
+        assert_eq!(addresses.len(), MAX_REMOVED_ADDRESSES);
+        assert_eq!(addresses.get(0), Some((NodeId::from_u64(68), at(2))));
+        addresses.forget(NodeId::from_u64(68));
+        assert_eq!(addresses.get(0), Some((NodeId::from_u64(69), at(2))));
+        assert_eq!(addresses.get(MAX_REMOVED_ADDRESSES), None);
+    }
+}

@@ -1,0 +1,265 @@
+//! The application's map commands and change events.
+
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::limits::{max_map, used_bytes};
+use super::machine::SharedMap;
+use super::upkeep::keep_own_log_open;
+use crate::api::command::{CommandError, MAX_WATCHED};
+use crate::api::event::Event;
+use crate::base::hlc::Stamp;
+use crate::base::key_value::{Key, Policy, Value};
+use crate::base::time::millis;
+use crate::context::{Effects, Env, Members, count};
+use crate::model::replica::{DroppedValue, MapChange, OwnLog, Put};
+use crate::protocol::clock_skew::ClockSkew;
+
+/// An overwrite whose value is not longer may exceed `max_map` by `max_map` divided by this,
+/// because the dots of the replaced writes take space too.
+const OVERWRITE_SLACK_DIVISOR: usize = 8;
+
+/// How a write treats existing siblings.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Siblings {
+    Refuse,
+    Replace,
+    Keep,
+}
+
+/// How a write with this policy treats existing siblings.
+fn sibling_rule(policy: Policy) -> Siblings {
+    match policy {
+        Policy::LastWriteWins | Policy::KeepSiblings => Siblings::Refuse,
+        Policy::Merge => Siblings::Replace,
+    }
+}
+
+impl SharedMap {
+    /// The bytes of the values that have not expired.
+    pub(crate) const fn live_bytes(&self) -> usize {
+        self.map.bytes().saturating_sub(self.dead_bytes())
+    }
+
+    /// The bytes of tombstones and expired values.
+    pub(crate) const fn dead_bytes(&self) -> usize {
+        self.map
+            .dead_bytes()
+            .saturating_add(self.map.expired_bytes())
+    }
+
+    pub(crate) fn put(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        key: &Key,
+        value: &Value,
+        policy: Policy,
+        lifetime: Option<Duration>,
+    ) -> Result<(), CommandError> {
+        let value = Some(value.as_bytes());
+        let lifetime = lifetime.map(millis);
+        let put = Put {
+            value,
+            policy,
+            lifetime,
+        };
+        self.write(
+            env,
+            members,
+            clocks,
+            effects,
+            key,
+            put,
+            sibling_rule(policy),
+        )
+    }
+
+    /// Adds to a counter.
+    pub(crate) fn add(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        key: &Key,
+        by: i64,
+    ) -> Result<(), CommandError> {
+        let name = key.as_str().as_bytes();
+        if self.map.count(name).is_none() {
+            return Err(CommandError::NoCounter);
+        }
+        let total = self.map.counted_here(name).saturating_add(by).to_string();
+        let put = Put::value(total.as_bytes(), Policy::Merge);
+        self.write(env, members, clocks, effects, key, put, Siblings::Keep)
+    }
+
+    pub(crate) fn delete(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        key: &Key,
+    ) -> Result<(), CommandError> {
+        let Some(policy) = self.policy_of(key) else {
+            return Ok(());
+        };
+        self.write(
+            env,
+            members,
+            clocks,
+            effects,
+            key,
+            Put::delete(policy),
+            sibling_rule(policy),
+        )
+    }
+
+    /// Replaces all siblings.
+    pub(crate) fn resolve(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        key: &Key,
+        value: Option<&Value>,
+    ) -> Result<(), CommandError> {
+        let put = Put {
+            value: value.map(Value::as_bytes),
+            ..Put::delete(self.policy_of(key).unwrap_or_default())
+        };
+        self.write(env, members, clocks, effects, key, put, Siblings::Replace)
+    }
+
+    /// The policy of a key's value, falling back to a hidden value: the clock that hides it may be
+    /// wrong, and a delete must still hold once the clock is corrected.
+    fn policy_of(&self, key: &Key) -> Option<Policy> {
+        let key = key.as_str().as_bytes();
+        let read = self.map.get(key).map(|reading| reading.policy);
+        read.or_else(|| self.map.held_policy(key))
+    }
+
+    /// Rejects a value that would grow the map beyond `max_map`. `max_bytes` is an upper bound on
+    /// the size of the write.
+    fn check_capacity(
+        &self,
+        env: &Env,
+        (stamp, key, put): (Stamp, &Key, Put<'_>),
+        others: Siblings,
+        max_bytes: usize,
+    ) -> Result<(), CommandError> {
+        let (used, limit) = (used_bytes(env, &self.map), max_map(env));
+        let size = used.saturating_add(max_bytes);
+        let Some(value) = put.value.filter(|_| size > limit) else {
+            return Ok(());
+        };
+        let overwrite = match others {
+            Siblings::Keep => self.map.overwrite_beside(stamp, key, put),
+            Siblings::Refuse | Siblings::Replace => self.map.overwrite(stamp, key, put),
+        };
+        let Some(overwrite) = overwrite else {
+            return Err(CommandError::MapFull { size, limit });
+        };
+        let size = used
+            .saturating_add(overwrite.added)
+            .saturating_sub(overwrite.freed);
+        let slack = match value.len() <= overwrite.freed_value_bytes {
+            true => limit.div_euclid(OVERWRITE_SLACK_DIVISOR),
+            false => 0,
+        };
+        if size > used && size > limit.saturating_add(slack) {
+            return Err(CommandError::MapFull { size, limit });
+        }
+        Ok(())
+    }
+
+    fn write(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        key: &Key,
+        put: Put<'_>,
+        others: Siblings,
+    ) -> Result<(), CommandError> {
+        if let Some(ahead) = clocks.next_stamp_excess(env, members, effects) {
+            return Err(CommandError::ClockAhead { ahead });
+        }
+        let next = effects.hlc.next(&env.clock, env.now);
+        let (siblings, size) = self.map.weigh(next, key, put.value);
+        if siblings > 1 && others == Siblings::Refuse {
+            return Err(CommandError::Unresolved { siblings });
+        }
+        self.check_capacity(env, (next, key, put), others, size)?;
+        keep_own_log_open(env, effects, &mut self.map, OwnLog::Sound);
+        debug_assert!(!self.map.is_outdated(), "other nodes accept the own log");
+        let stamp = effects.hlc.tick(&env.clock, env.now);
+        if others == Siblings::Keep {
+            self.map.put_beside(stamp, key, put);
+        } else {
+            self.map.put(stamp, key, put);
+        }
+        self.reclaim.enforce_limit(env, &mut self.map);
+        effects.flush_soon(env);
+        self.emit_changes(effects);
+        Ok(())
+    }
+
+    /// Limits change events to keys with one of these prefixes.
+    pub(crate) fn watch(&mut self, prefixes: Vec<Key>) -> Result<(), CommandError> {
+        if prefixes.len() > MAX_WATCHED {
+            return Err(CommandError::TooManyWatched);
+        }
+        self.watched = prefixes;
+        Ok(())
+    }
+
+    /// Whether a change is reported to the application. Data loss and lag always are.
+    fn is_watched(&self, change: &MapChange) -> bool {
+        let key = match change {
+            MapChange::Value(changed) => &changed.key,
+            MapChange::Conflict(conflict) => &conflict.key,
+            MapChange::Dropped(_) | MapChange::Lagged => return true,
+        };
+        let begins = |prefix: &Key| key.as_str().starts_with(prefix.as_str());
+        self.watched.is_empty() || self.watched.iter().any(begins)
+    }
+
+    /// Emits events for the replica's queued changes.
+    pub(super) fn emit_changes(&mut self, effects: &mut Effects) {
+        while let Some(change) = self.map.poll_change() {
+            if !self.is_watched(&change) {
+                continue;
+            }
+            let event = match change {
+                MapChange::Value(changed) => Event::MapChanged {
+                    key: changed.key,
+                    old: changed.old,
+                    new: changed.new,
+                    writer: changed.writer,
+                    stamp: changed.stamp,
+                },
+                MapChange::Conflict(conflict) => {
+                    count(&mut effects.metrics.map_conflicts);
+                    Event::Conflict {
+                        key: conflict.key,
+                        standing: conflict.standing,
+                        lost: conflict.lost,
+                    }
+                }
+                MapChange::Dropped(value) => {
+                    let DroppedValue { key, dropped } = *value;
+                    Event::MapDropped { key, dropped }
+                }
+                MapChange::Lagged => Event::MapLagged,
+            };
+            effects.emit(event);
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The map's size and clock limits, derived from the configuration.
+
+use core::time::Duration;
+
+use crate::base::hlc::Stamp;
+use crate::base::identity::NodeId;
+use crate::base::memory_budget::MemoryBudget;
+use crate::context::{Effects, Env, Members};
+use crate::model::replica::{ApplyLimits, Map};
+
+/// The configured `max_map`, in bytes.
+pub(super) fn max_map(env: &Env) -> usize {
+    usize::try_from(env.config.max_map).unwrap_or(usize::MAX)
+}
+
+/// The limits for a chunk of this length.
+pub(super) fn limits(env: &Env, members: &Members, bytes: usize) -> ApplyLimits {
+    // Allow `max_tombstones` each for empty logs and pruned origins.
+    let departed_logs = env.config.max_tombstones.saturating_mul(2);
+    let departed_logs = usize::try_from(departed_logs).unwrap_or(usize::MAX);
+    ApplyLimits {
+        stamp: env.clock.limit(env.now),
+        // The sides of a partition fill their maps independently, and a new node must be able to
+        // load the merged result (M12c).
+        bytes: max_map(env).saturating_mul(4),
+        logs: members.table.len().saturating_add(departed_logs),
+        room: MemoryBudget::of(bytes).left(),
+    }
+}
+
+/// The size up to which the map accepts pushed values: twice `max_map`.
+pub(super) fn max_bytes_with_pushes(env: &Env) -> usize {
+    max_map(env).saturating_mul(2)
+}
+
+/// The bytes that count against `max_map` for a local write. Expired values that cannot be erased
+/// yet are exempt up to half of `max_map`, so that a full store does not block writes after a long
+/// outage.
+pub(super) fn used_bytes(env: &Env, map: &Map) -> usize {
+    let exempt = map.expired_bytes().min(max_map(env).div_euclid(2));
+    let values = map.bytes().saturating_sub(map.dead_bytes());
+    values.saturating_sub(exempt)
+}
+
+/// Counts and reports a stamp that is too far in the future.
+pub(super) fn refuse_stamp(
+    env: &Env,
+    members: &Members,
+    effects: &mut Effects,
+    id: NodeId,
+    stamp: Stamp,
+) {
+    let wall = env.clock.wall(env.now).as_millis();
+    let ahead = stamp.time().as_millis().saturating_sub(wall);
+    effects.reject_stamp(env, members, id, None, Duration::from_millis(ahead));
+}

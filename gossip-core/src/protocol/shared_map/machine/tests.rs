@@ -1,0 +1,651 @@
+//! Tests of two map components that exchange messages directly, without nodes.
+
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+use std::{format, vec};
+
+use super::*;
+use crate::api::command::CommandError;
+use crate::base::hlc::WallClock;
+use crate::base::key_value::{Policy, Value};
+use crate::base::time::Instant;
+use crate::model::member_log::attribute::Declared;
+use crate::model::membership::segment::Segment;
+use crate::protocol::testing::{Context, OWN, WALL, address, at, context, log_of};
+use crate::wire::datagram::{Datagram, Space};
+use crate::wire::message::Message;
+
+mod pushes;
+mod room;
+mod steps;
+
+/// The other node's id and port.
+const OTHER: u16 = 2;
+
+/// The interval, in milliseconds.
+const INTERVAL: u64 = 1000;
+
+/// One of two nodes, reduced to its map.
+struct Side {
+    context: Context,
+    map: SharedMap,
+}
+
+/// The two nodes. Each knows that the other is up.
+fn pair(change: impl Fn(&mut Config)) -> (Side, Side) {
+    let change = |config: &mut Config| {
+        config.interval = Duration::from_millis(INTERVAL);
+        change(config);
+    };
+    let mut first = context(change);
+    first.learn(OTHER);
+    let mut second = context(change);
+    second.env.own_id = second.learn(OTHER);
+    second.env.address = address(OTHER);
+    (Side::new(first), Side::new(second))
+}
+
+fn key(text: &str) -> Key {
+    Key::new(text).unwrap()
+}
+
+fn value(text: &str) -> Value {
+    Value::new(text).unwrap()
+}
+
+impl Side {
+    fn new(context: Context) -> Self {
+        let map = SharedMap::new(
+            context.env.own_id,
+            context.env.generation,
+            &context.env.config,
+        );
+        Self { context, map }
+    }
+
+    fn put(&mut self, text: &str, says: &str) {
+        let written = self.try_put(text, says, Policy::LastWriteWins);
+        written.unwrap();
+    }
+
+    fn try_put(&mut self, text: &str, says: &str, policy: Policy) -> Result<(), CommandError> {
+        let Self { context, map } = self;
+        map.put(
+            &context.env,
+            &context.members,
+            &context.clocks,
+            &mut context.effects,
+            &key(text),
+            &value(says),
+            policy,
+            None,
+        )
+    }
+
+    fn get(&self, text: &str) -> Option<Vec<u8>> {
+        let reading = self.map.map().get(text.as_bytes())?;
+        Some(reading.value.to_vec())
+    }
+
+    fn flush(&mut self) {
+        self.map.flush(
+            &self.context.env,
+            &self.context.members,
+            &mut self.context.effects,
+            &Votes::default(),
+        );
+    }
+
+    fn tend(&mut self, enough: Option<u32>) {
+        self.map.tend(
+            &self.context.env,
+            &self.context.members,
+            &self.context.clocks,
+            &mut self.context.effects,
+            enough,
+        );
+    }
+
+    /// This side as the other sees it, with a validated address.
+    fn peer(&self) -> Peer {
+        Peer {
+            origin: self.context.env.sender().into(),
+            address: self.context.env.address,
+            awaits_vector: false,
+        }
+    }
+
+    fn messages(&mut self) -> Vec<MapOutgoing> {
+        let messages = self.context.effects.drain_messages();
+        let of_map = |message| match message {
+            Outgoing::Map(message) => message,
+            other => panic!("{other:?}"),
+        };
+        messages.map(of_map).collect()
+    }
+
+    fn events(&mut self) -> Vec<Event> {
+        self.context.effects.drain_events().collect()
+    }
+
+    /// Encodes all of this side's queued messages.
+    fn datagrams(&mut self) -> Vec<(SocketAddr, Vec<u8>)> {
+        let mut datagrams = Vec::new();
+        for message in self.messages() {
+            let mut next = Some(message);
+            while let Some(message) = next {
+                let mut body = vec![0; 500];
+                let Some((to, _)) = self.context.members.locate(message.receiver()) else {
+                    break;
+                };
+                let written =
+                    self.map
+                        .write_message(&self.context.env, message, Space::all(&mut body));
+                let Some((len, rest)) = written else {
+                    break;
+                };
+                body.truncate(len);
+                datagrams.push((to, body));
+                next = rest;
+            }
+        }
+        datagrams
+    }
+
+    /// Handles a peer's datagram.
+    fn take(&mut self, peer: Peer, body: &[u8]) {
+        let Self { context, map } = self;
+        let datagram = Datagram::decode(body).unwrap();
+        let items = datagram.items;
+        match datagram.message {
+            Message::MapPull => map.on_pull(&context.env, &mut context.effects, peer, items),
+            Message::MapChunk => map.on_chunk(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                peer,
+                items,
+            ),
+            Message::Push(head) => {
+                let mut room = MemoryBudget::of(body.len());
+                map.on_push(
+                    &context.env,
+                    &context.members,
+                    &mut context.effects,
+                    &Votes::default(),
+                    peer,
+                    head,
+                    items,
+                    &mut room,
+                );
+            }
+            Message::MapWant => map.on_want(&context.env, &mut context.effects, peer, items),
+            Message::MapRuns => {
+                let mut room = MemoryBudget::of(body.len());
+                map.on_runs(
+                    &context.env,
+                    &context.members,
+                    &mut context.effects,
+                    &Votes::default(),
+                    peer,
+                    items,
+                    &mut room,
+                );
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Handles the map digest of a SYN from `other`.
+    fn hear_summary(&mut self, other: &Self, mode: ModeTag) {
+        let mut body = [0; 500];
+        // Which message carries the items does not matter.
+        let (tree, segment) = (0, Segment::ALL);
+        let head = Message::Push(PushHead { tree, segment });
+        let mut encoder =
+            Encoder::new(Space::all(&mut body), other.context.env.sender(), head).unwrap();
+        other.map.write_summary(&mut encoder);
+        let len = encoder.len();
+        let datagram = Datagram::decode(&body[..len]).unwrap();
+        let told = datagram.found.map;
+        let Self { context, map } = self;
+        map.on_summary(
+            &context.env,
+            &mut context.effects,
+            other.peer(),
+            mode,
+            told,
+            datagram.items,
+        );
+    }
+
+    /// Advances the clock.
+    fn wait(&mut self, millis: u64) {
+        self.context.env.now = self
+            .context
+            .env
+            .now
+            .saturating_add(Duration::from_millis(millis));
+    }
+}
+
+/// Delivers datagrams in both directions until neither side has more to send.
+fn deliver(a: &mut Side, b: &mut Side) {
+    for _ in 0..100 {
+        let (from_a, from_b) = (a.datagrams(), b.datagrams());
+        if from_a.is_empty() && from_b.is_empty() {
+            return;
+        }
+        for (to, body) in from_a {
+            assert_eq!(to, b.context.env.address);
+            b.take(a.peer(), &body);
+        }
+        for (to, body) in from_b {
+            assert_eq!(to, a.context.env.address);
+            a.take(b.peer(), &body);
+        }
+    }
+    panic!("they go on for ever");
+}
+
+/// Delivers the first chunk of a delta from `a` to `b`, and returns the other chunks.
+fn begin_delta(a: &mut Side, b: &mut Side) -> Vec<Vec<u8>> {
+    for n in 0..20 {
+        a.put(&format!("k{n}"), &"v".repeat(100));
+    }
+    b.hear_summary(a, ModeTag::PushPull);
+    for (_, body) in b.datagrams() {
+        a.take(b.peer(), &body);
+    }
+    let mut chunks: Vec<_> = a.datagrams().into_iter().map(|(_, body)| body).collect();
+    assert!(chunks.len() > 3);
+    b.take(a.peer(), &chunks.remove(0));
+    assert!(b.map.receiving.is_busy());
+    chunks
+}
+
+#[test]
+fn maps_converge_in_one_exchange() {
+    let (mut a, mut b) = pair(|_| ());
+    a.put("of a", "1");
+    b.put("of b", "2");
+    b.hear_summary(&a, ModeTag::PushPull);
+    deliver(&mut a, &mut b);
+    for side in [&a, &b] {
+        assert_eq!(side.get("of a").unwrap(), b"1");
+        assert_eq!(side.get("of b").unwrap(), b"2");
+    }
+    assert_eq!(a.map.map().summary(), b.map.map().summary());
+    b.hear_summary(&a, ModeTag::PushPull);
+    assert!(b.messages().is_empty(), "equal maps need no words");
+}
+
+#[test]
+fn the_syn_mode_decides_who_sends() {
+    for (mode, a_learns, b_learns) in [
+        (Mode::PushPull, true, true),
+        (Mode::Push, false, true),
+        (Mode::Pull, true, false),
+    ] {
+        let (mut a, mut b) = pair(|config| config.mode = mode);
+        a.put("of a", "1");
+        b.put("of b", "2");
+        b.hear_summary(&a, mode.into());
+        deliver(&mut a, &mut b);
+        let learned = (a.get("of b").is_some(), b.get("of a").is_some());
+        assert_eq!(learned, (a_learns, b_learns), "{mode:?}");
+    }
+}
+
+#[test]
+fn a_gap_before_a_batch_is_repaired() {
+    let (mut a, mut b) = pair(|_| ());
+    a.put("first", "1");
+    a.flush();
+    assert!(!a.messages().is_empty(), "and they are lost");
+    a.put("second", "2");
+    a.flush();
+    for (_, body) in a.datagrams() {
+        b.take(a.peer(), &body);
+    }
+    assert_eq!(b.get("second"), None);
+    assert!(b.messages().is_empty(), "it may only be late");
+    b.wait(20);
+    b.map
+        .on_repair_due(&b.context.env, &b.context.members, &mut b.context.effects);
+    assert_eq!(b.context.effects.metrics.map_repairs_asked, 1);
+    deliver(&mut a, &mut b);
+    assert_eq!(a.context.effects.metrics.map_repairs_answered, 1);
+    assert_eq!(b.get("second").unwrap(), b"2");
+    assert_eq!(a.map.map().summary(), b.map.map().summary());
+}
+
+#[test]
+fn failed_repair_falls_back_to_a_delta() {
+    let (mut a, mut b) = pair(|_| ());
+    a.put("first", "1");
+    a.flush();
+    assert!(!a.messages().is_empty(), "and they are lost");
+    for _ in 0..10 {
+        // Age out the recent batches.
+        a.tend(None);
+    }
+    a.messages();
+    a.put("second", "2");
+    a.flush();
+    for (_, body) in a.datagrams() {
+        b.take(a.peer(), &body);
+    }
+    let mut asked = 0;
+    for _ in 0..200 {
+        b.wait(50);
+        b.map
+            .on_repair_due(&b.context.env, &b.context.members, &mut b.context.effects);
+        let messages = b.messages();
+        match &messages[..] {
+            [] => {}
+            [MapOutgoing::Want { .. }] => asked += 1,
+            [MapOutgoing::Want { .. }, MapOutgoing::Pull { .. }] => break,
+            other => panic!("{other:?}"),
+        }
+    }
+    assert_eq!(asked, 23, "the next request goes together with the delta's");
+}
+
+#[test]
+fn a_slightly_stale_peer_gets_batches_instead_of_a_delta() {
+    let (mut a, mut b) = pair(|_| ());
+    a.put("first", "1");
+    a.flush();
+    assert!(!a.messages().is_empty(), "and they are lost");
+    b.hear_summary(&a, ModeTag::PushPull);
+    for (_, body) in b.datagrams() {
+        a.take(b.peer(), &body);
+    }
+    let messages = a.messages();
+    let [MapOutgoing::Runs { runs, .. }] = &messages[..] else {
+        panic!("{messages:?}");
+    };
+    assert_eq!(runs.len(), 1);
+    b.wait(600);
+    b.hear_summary(&a, ModeTag::PushPull);
+    deliver(&mut a, &mut b);
+    assert_eq!(b.get("first").unwrap(), b"1");
+    // Writes that are not among the recent batches need a delta.
+    a.put("second", "2");
+    b.wait(600);
+    b.hear_summary(&a, ModeTag::PushPull);
+    for (_, body) in b.datagrams() {
+        a.take(b.peer(), &body);
+    }
+    let messages = a.messages();
+    assert!(
+        matches!(messages[..], [MapOutgoing::Chunks { .. }]),
+        "{messages:?}"
+    );
+}
+
+#[test]
+fn a_future_batch_is_reported_and_advances_no_clock() {
+    let (mut a, mut b) = pair(|_| ());
+    let ahead = b.context.env.config.max_clock_skew + Duration::from_secs(60);
+    let wall = WALL.saturating_add(ahead);
+    a.context.env.clock =
+        WallClock::new(Instant::ORIGIN, wall, a.context.env.config.max_clock_skew);
+    a.put("k", "v");
+    a.flush();
+    deliver(&mut a, &mut b);
+    assert!(b.get("k").is_some());
+    assert!(
+        !b.context
+            .effects
+            .hlc
+            .ran_ahead(&b.context.env.clock, b.context.env.now)
+    );
+    assert_eq!(b.context.effects.metrics.refused_skew, 1);
+    let events = b.events();
+    assert!(matches!(
+        events[..],
+        [Event::ClockSkew { id: OWN, .. }, Event::MapChanged { .. }]
+    ));
+}
+
+#[test]
+fn a_foreign_batch_with_the_own_origin_reopens_the_log() {
+    // Two processes of the same name and generation.
+    let (mut a, mut b) = pair(|_| ());
+    let (mut twin, _) = pair(|_| ());
+    let before = a.map.map().own();
+    twin.put("k", "of the twin");
+    twin.flush();
+    let datagrams = twin.datagrams();
+    let from = b.peer();
+    datagrams.iter().for_each(|(_, body)| a.take(from, body));
+    assert!(a.map.map().own().generation > before.generation);
+    assert!(
+        a.context.effects.stale.generation,
+        "the node goes on in another life"
+    );
+    a.put("k", "of a");
+    a.flush();
+    deliver(&mut a, &mut b);
+    assert_eq!(b.get("k").unwrap(), b"of a");
+}
+
+#[test]
+fn a_write_is_refused_where_the_map_is_full_but_a_delete_is_not() {
+    let (mut a, _) = pair(|config| config.max_map = 300);
+    a.put("k", &"v".repeat(100));
+    let refused = a.try_put("other", &"v".repeat(200), Policy::LastWriteWins);
+    assert!(matches!(
+        refused,
+        Err(CommandError::MapFull { limit: 300, .. })
+    ));
+    assert_eq!(a.get("other"), None);
+    a.map
+        .delete(
+            &a.context.env,
+            &a.context.members,
+            &a.context.clocks,
+            &mut a.context.effects,
+            &key("k"),
+        )
+        .unwrap();
+    assert_eq!(a.get("k"), None);
+}
+
+#[test]
+fn siblings_have_to_be_resolved_before_they_are_overwritten() {
+    let (mut a, mut b) = pair(|_| ());
+    a.try_put("k", "1", Policy::KeepSiblings).unwrap();
+    b.try_put("k", "2", Policy::KeepSiblings).unwrap();
+    b.hear_summary(&a, ModeTag::PushPull);
+    deliver(&mut a, &mut b);
+    let refused = a.try_put("k", "3", Policy::KeepSiblings);
+    assert_eq!(refused, Err(CommandError::Unresolved { siblings: 2 }));
+    let resolved = value("3");
+    a.map
+        .resolve(
+            &a.context.env,
+            &a.context.members,
+            &a.context.clocks,
+            &mut a.context.effects,
+            &key("k"),
+            Some(&resolved),
+        )
+        .unwrap();
+    assert_eq!(a.map.map().siblings(b"k").len(), 1);
+    assert_eq!(a.get("k").unwrap(), b"3");
+}
+
+#[test]
+fn only_watched_keys_emit_changes() {
+    let (mut a, _) = pair(|_| ());
+    a.map.watch(vec![key("user/")]).unwrap();
+    a.put("user/1", "v");
+    a.put("other", "v");
+    let told: Vec<_> = a
+        .events()
+        .into_iter()
+        .map(|event| match event {
+            Event::MapChanged { key, .. } => key.as_str().to_string(),
+            other => panic!("{other:?}"),
+        })
+        .collect();
+    assert_eq!(told, ["user/1"]);
+}
+
+#[test]
+fn chunks_that_overtake_others_wait_for_them() {
+    let (mut a, mut b) = pair(|_| ());
+    let chunks = begin_delta(&mut a, &mut b);
+    for chunk in chunks.iter().rev() {
+        assert!(b.map.receiving.is_busy());
+        b.take(a.peer(), chunk);
+    }
+    assert!(!b.map.receiving.is_busy());
+    assert_eq!(a.map.map().summary(), b.map.map().summary());
+    assert_eq!(b.context.effects.metrics.entries_applied, 20);
+}
+
+#[test]
+fn a_lost_chunk_is_requested_again_after_the_timeout() {
+    let (mut a, mut b) = pair(|_| ());
+    let chunks = begin_delta(&mut a, &mut b);
+    for chunk in &chunks[1..] {
+        b.take(a.peer(), chunk);
+    }
+    assert!(b.context.effects.timers.take_due(Timer::Gap, at(60)));
+    b.map
+        .on_gap_due(&b.context.env, &b.context.members, &mut b.context.effects);
+    assert!(b.messages().is_empty(), "it may only be late");
+    b.wait(60);
+    b.map
+        .on_gap_due(&b.context.env, &b.context.members, &mut b.context.effects);
+    deliver(&mut a, &mut b);
+    assert_eq!(a.map.map().summary(), b.map.map().summary());
+}
+
+#[test]
+fn an_unanswered_request_yields_no_rtt_sample() {
+    let (mut a, mut b) = pair(|_| ());
+    a.put("lost", "1");
+    b.hear_summary(&a, ModeTag::PushPull);
+    assert!(!b.messages().is_empty());
+    b.wait(INTERVAL);
+    a.wait(INTERVAL);
+    begin_delta(&mut a, &mut b);
+    b.wait(60);
+    b.map
+        .on_gap_due(&b.context.env, &b.context.members, &mut b.context.effects);
+    assert!(matches!(b.messages()[..], [MapOutgoing::Pull { .. }]));
+}
+
+#[test]
+fn a_stalled_delta_is_retried_then_abandoned() {
+    let (mut a, mut b) = pair(|_| ());
+    begin_delta(&mut a, &mut b);
+    b.tend(Some(1));
+    assert!(b.messages().is_empty(), "it has only just begun");
+    b.wait(INTERVAL / 2);
+    b.tend(Some(1));
+    assert!(matches!(b.messages()[..], [MapOutgoing::Pull { .. }]));
+    assert!(b.map.receiving.is_busy());
+    b.tend(Some(1));
+    assert!(!b.map.receiving.is_busy() && b.messages().is_empty());
+}
+
+#[test]
+fn one_delta_is_asked_for_at_a_time() {
+    let (mut a, mut b) = pair(|_| ());
+    begin_delta(&mut a, &mut b);
+    let (mut c, _) = pair(|_| ());
+    c.context.env.own_id = c.context.learn(3);
+    c.context.env.address = address(3);
+    b.context.learn(3);
+    let mut c = Side::new(c.context);
+    c.put("of c", "3");
+    b.hear_summary(&c, ModeTag::PushPull);
+    let asks = |message: &MapOutgoing| matches!(message, MapOutgoing::Pull { .. });
+    assert!(!b.messages().iter().any(asks));
+}
+
+#[test]
+fn a_request_is_answered_by_a_request_once_in_half_an_interval() {
+    let (mut a, mut b) = pair(|_| ());
+    a.put("k", "v");
+    let asks = |b: &mut Side| {
+        b.hear_summary(&a, ModeTag::Push);
+        b.messages().len()
+    };
+    assert_eq!((asks(&mut b), asks(&mut b)), (1, 0));
+    b.wait(INTERVAL / 2);
+    assert_eq!((asks(&mut b), asks(&mut b)), (1, 0));
+}
+
+#[test]
+fn the_log_of_a_node_that_is_gone_is_pruned_when_it_holds_nothing() {
+    let (mut a, mut b) = pair(|config| {
+        config.max_tombstones = 0;
+        config.gc_grace = Duration::from_secs(60);
+    });
+    b.put("k", "v");
+    b.map
+        .delete(
+            &b.context.env,
+            &b.context.members,
+            &b.context.clocks,
+            &mut b.context.effects,
+            &key("k"),
+        )
+        .unwrap();
+    a.hear_summary(&b, ModeTag::PushPull);
+    deliver(&mut a, &mut b);
+    let log = b.map.map().own();
+    assert_eq!(a.map.map().frontier(log), 2);
+    a.tend(None);
+    assert_eq!(a.map.map().empty_logs(), 0, "its node lives");
+    // The node restarts, so its earlier log has no writer.
+    a.wait(120_000);
+    let later = Generation::new(
+        a.context
+            .effects
+            .hlc
+            .tick(&a.context.env.clock, a.context.env.now),
+    );
+    let up = log_of(later, OTHER, Declared::Up);
+    a.context.members.table.change_log(log.id, |log| *log = up);
+    for _ in 0..100 {
+        a.tend(None);
+    }
+    assert_eq!((a.map.map().logs(), a.map.map().writes()), (1, 0));
+    assert_eq!(a.map.map().frontier(log), 0);
+    assert_eq!(a.context.effects.metrics.map_logs_forgotten, 1);
+}
+
+#[test]
+fn a_delta_resumes_after_its_session_is_evicted() {
+    let (mut a, mut b) = pair(|_| ());
+    a.put("first", "v");
+    b.hear_summary(&a, ModeTag::PushPull);
+    deliver(&mut a, &mut b);
+    b.wait(INTERVAL);
+    begin_delta(&mut a, &mut b);
+    a.map.sending = Sending::default();
+    b.wait(INTERVAL);
+    // Meanwhile the sender starts another session, and the receiver has an unsent request.
+    let summary = b.map.map().pull(true);
+    let sessions = &mut a.map.sending.sessions;
+    let reply = sessions.on_pull(&a.map.map, b.peer().origin, &summary, core::iter::empty());
+    assert!(reply.unexplained);
+    let told = Vec::from([VectorItem::Complete(None, None)]);
+    b.map
+        .receiving
+        .ask_back(&b.context.env, &mut b.context.effects, a.peer(), told);
+    assert!(b.messages().is_empty());
+    b.tend(None);
+    deliver(&mut a, &mut b);
+    assert!(b.get("k19").is_some());
+}

@@ -1,0 +1,44 @@
+//! Replication of the shared map: local writes, eager push and anti-entropy.
+//!
+//! [`SharedMap`] owns this node's [replica] and routes every input to the module that handles it:
+//! - `commands` executes the application's commands and emits change events;
+//! - `sending` answers requests with deltas;
+//! - `receiving` requests a delta from one peer at a time, and requests lost chunks again;
+//! - `pushing` sends new writes down a push tree;
+//! - `repair` keeps the recent batches and requests missing ones;
+//! - `first_sync` detects when this node first has the complete map;
+//! - `stepping` schedules the steps of long operations, such as merging a large delta;
+//! - `writing` encodes the messages;
+//! - `limits` derives the size limits from the configuration;
+//! - `overflow` reports peers whose writes exceed those limits;
+//! - `reclaim` frees expired values and tombstones, and `clock_quorum` confirms expiry for it;
+//! - `upkeep` closes and prunes the logs of departed nodes.
+//!
+//! The protocol:
+//! - A SYN carries the map's digest (hash and prune stamp) and its recently advanced frontiers,
+//!   unless the map is empty.
+//! - A node that sees a difference sends what the peer lacks and requests what it lacks itself. A
+//!   peer that missed only recent writes gets batches; any other gets a delta.
+//! - If the advertised frontiers do not account for the peer's hash, the node sends its full
+//!   version vector, which may take several datagrams.
+//! - A delta is requested from one peer at a time, in windows of datagrams that adapt to loss and
+//!   latency.
+//! - New writes travel down a push tree. Lost ones are requested by version range.
+
+mod clock_quorum;
+mod commands;
+pub(crate) mod encoding;
+mod first_sync;
+mod limits;
+mod machine;
+mod overflow;
+mod pushing;
+mod receiving;
+mod reclaim;
+mod repair;
+mod sending;
+mod stepping;
+mod upkeep;
+
+pub(crate) use machine::SharedMap;
+pub(crate) use sending::Peer;

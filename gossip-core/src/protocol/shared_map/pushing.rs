@@ -1,0 +1,177 @@
+//! Eager push of new map writes, in batches down one push tree.
+//!
+//! A single tree delivers each batch to each node once, but packet loss and undetected failures of
+//! delegates cut off whole branches. These repairs cost little while nothing is lost:
+//!
+//! - A node that receives batches by other routes than the first tree pushes its own down all
+//!   trees.
+//! - Each push advertises the batches that preceded it, so the next push reveals a loss.
+//! - A node that receives no new batch for a moment advertises its latest ones to another node.
+//! - A batch that is obtained through repair is forwarded to the segment that its receiver serves,
+//!   so those members need not request it too.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, SharedRun, Timer};
+use crate::model::membership::segment::{Delegation, Division, Segment};
+use crate::model::replica::{RecentRuns, VectorItem};
+use crate::protocol::dissemination::relay::Relay;
+use crate::protocol::dissemination::{hand_on, hand_over, listener, split};
+use crate::protocol::failure::votes::Votes;
+use crate::wire::message::PushHead;
+
+/// The tree that batches use while none are lost.
+pub(super) const PRIMARY_TREE: u8 = 0;
+
+/// The number of batches queued for one segment at which they are forwarded without further delay.
+/// They fill a few datagrams.
+const MAX_COALESCED_BATCHES: usize = 64;
+
+/// The idle time after which the latest batches are advertised to another node, and the maximum
+/// number advertised. Under sustained writes, the pushes themselves advertise them.
+const IDLE_ADVERTISE_DELAY: Duration = Duration::from_millis(50);
+const MAX_IDLE_ADVERTISED_BATCHES: usize = 64;
+
+/// The batches that this node has to forward.
+#[derive(Debug, Default)]
+pub(super) struct Pushing {
+    relay: Relay<SharedRun>,
+    /// The number of batches since the last idle advertisement.
+    unadvertised: usize,
+}
+
+impl Pushing {
+    /// Pushes locally written batches down the first `trees` trees.
+    pub(super) fn begin(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        runs: &[SharedRun],
+        trees: u8,
+    ) {
+        self.schedule_advertisement(env, effects, runs.len());
+        // The trees of other datacenters start at their bridges. Several bridges receive the
+        // batches in case a datagram is lost, and each batch is forwarded once.
+        let bridges = hand_over(env, members, effects).map(|(_, delegation)| delegation);
+        send(effects, PRIMARY_TREE, bridges, runs);
+        for tree in 0..trees {
+            let runs = runs.iter().cloned();
+            self.relay.add(env.now, tree, Segment::ALL, runs);
+        }
+    }
+
+    /// Queues a batch for the members of a segment, coalescing it with others that arrive shortly.
+    pub(super) fn serve(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+        head: PushHead,
+        run: SharedRun,
+    ) {
+        self.schedule_advertisement(env, effects, 1);
+        let beyond = hand_on(env, members, effects, run.run().origin.id, head.tree);
+        send(
+            effects,
+            head.tree,
+            beyond.into_iter(),
+            core::slice::from_ref(&run),
+        );
+        let live = members.table.home(env.own_id).live();
+        if head.segment.is_empty_but_for(env.own_id, live) {
+            return;
+        }
+        let (tree, segment) = (head.tree, head.segment);
+        if self.relay.add(env.now, tree, segment, [run]) >= MAX_COALESCED_BATCHES {
+            self.pass_on(env, members, effects, votes);
+        }
+    }
+
+    /// Forwards the queued batches if they are due, and otherwise sets the timer.
+    pub(super) fn pass_on_when_due(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+    ) {
+        match self.relay.due() {
+            Some(due) if due > env.now => effects.timers.advance(Timer::Flush, due),
+            Some(_) => self.pass_on(env, members, effects, votes),
+            None => {}
+        }
+    }
+
+    /// Forwards all queued batches.
+    pub(super) fn pass_on(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+    ) {
+        let now = env.now;
+        while let Some(batch) = self.relay.take(now) {
+            let tree = batch.tree;
+            let Division { delegations, own } = split(env, members, votes, tree, batch.segment);
+            send(effects, tree, delegations.into_iter(), &batch.news);
+            if let Some(segment) = own {
+                self.relay.add(now, tree, segment, batch.news);
+            }
+        }
+    }
+
+    /// Counts new batches and restarts the idle advertisement timer.
+    fn schedule_advertisement(&mut self, env: &Env, effects: &mut Effects, runs: usize) {
+        self.unadvertised = self.unadvertised.saturating_add(runs);
+        let at = env.now.saturating_add(IDLE_ADVERTISE_DELAY);
+        effects.timers.set(Timer::TellRuns, Some(at));
+    }
+
+    /// Advertises the frontiers of the latest batches to one other node (M10e).
+    pub(super) fn tell(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        runs: &RecentRuns,
+    ) {
+        let unadvertised = core::mem::take(&mut self.unadvertised).min(MAX_IDLE_ADVERTISED_BATCHES);
+        let mut told: Vec<VectorItem> = Vec::new();
+        for (origin, upto) in runs.latest().take(unadvertised) {
+            if !told.iter().any(|told| told.is_about(origin)) {
+                told.push(VectorItem::Frontier(origin, upto));
+            }
+        }
+        if let Some(to) = listener(env, members).filter(|_| !told.is_empty()) {
+            effects.send(Outgoing::Map(MapOutgoing::Told { to, told }));
+        }
+    }
+}
+
+/// Sends batches to the delegates of segments.
+fn send(
+    effects: &mut Effects,
+    tree: u8,
+    delegations: impl Iterator<Item = Delegation>,
+    runs: &[SharedRun],
+) {
+    let mut delegations = delegations.peekable();
+    if delegations.peek().is_none() {
+        return;
+    }
+    // Several messages share them.
+    let runs: Arc<[SharedRun]> = runs.into();
+    for delegation in delegations {
+        effects.send(Outgoing::Map(MapOutgoing::Push {
+            tree,
+            delegation,
+            runs: Arc::clone(&runs),
+            sent: 0,
+        }));
+    }
+}

@@ -1,0 +1,433 @@
+//! Fetching deltas: from one peer at a time, with retransmission requests for lost chunks.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use super::limits::{limits, refuse_stamp};
+use super::overflow::Overflow;
+use super::sending::Peer;
+use super::upkeep::keep_own_log_open;
+use crate::base::hlc::Stamp;
+use crate::base::origin::Origin;
+use crate::base::time::{Instant, nanos, part};
+use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver, Timer, count};
+use crate::model::membership::{MemberState, Record};
+use crate::model::replica::{
+    ChunkEnd, ChunkHead, ChunkOutcome, DeltaReceiver, Map, OwnLog, Pull, VectorItem, read_chunk,
+};
+use crate::protocol::dissemination::asking::GRACE;
+
+/// The maximum number of frontiers in a request. If more differ, the full version vector is sent.
+pub(super) const MAX_PULL_FRONTIERS: usize = 24;
+
+/// The number of intervals after which a delta is abandoned even if it is progressing, unless it
+/// has delivered [`MIN_DELTA_BYTES_PER_INTERVAL`] bytes per interval. Other peers may have updates too.
+const MAX_SLOW_DELTA_INTERVALS: u32 = 300;
+const MIN_DELTA_BYTES_PER_INTERVAL: usize = 32 * 1024;
+
+/// The maximum number of times that the retransmission timeout doubles.
+const MAX_CHUNK_BACKOFF_DOUBLINGS: u32 = 4;
+
+/// The minimum retransmission timeout, as a multiple of the average gap between chunks. On a slow
+/// link this exceeds the RTT.
+const CHUNK_GAP_FACTOR: u32 = 4;
+
+/// The maximum number of buffered out-of-order chunks: one full window.
+const MAX_REORDERED_CHUNKS: usize = 64;
+
+/// The number of intervals for which a peer is avoided after its delta was too large, and the
+/// maximum number of such peers. Its next delta would most likely be the same.
+const AVOID_PEER_INTERVALS: u32 = 10;
+const MAX_AVOIDED_PEERS: usize = 16;
+
+/// The receiving side.
+#[derive(Debug, Default)]
+pub(super) struct Receiving {
+    receiver: DeltaReceiver,
+    /// When the delta's first chunk arrived.
+    began: Instant,
+    /// When the delta last grew.
+    progress: Instant,
+    /// The number of rounds for which the delta has stalled since then.
+    tries: u32,
+    /// When a chunk last arrived or was requested again, and the number of retransmission requests
+    /// since the delta last grew.
+    heard_at: Instant,
+    asked_again: u32,
+    /// Whether the last chunk of a window has arrived out of order, with no request sent since.
+    is_window_over: bool,
+    /// The smoothed gap between two chunks.
+    spacing: Duration,
+    /// When the outstanding request was sent, and the smoothed RTT of requests.
+    asked_at: Option<Instant>,
+    rtt: Duration,
+    /// When this node last answered a request with its own, if no delta has been applied since.
+    asked_back: Option<Instant>,
+    /// The out-of-order chunks, with their senders.
+    ahead: Vec<(Origin, ChunkHead, Vec<u8>)>,
+    /// The peers whose deltas were too large, with the time until which each is avoided. Oldest
+    /// first.
+    avoided_peers: Vec<(Origin, Instant)>,
+    pub(super) overflow: Overflow,
+    /// The sender of the last delta that took several steps to merge.
+    merging: Option<Origin>,
+}
+
+impl Receiving {
+    /// Whether a delta is in progress.
+    pub(super) fn is_busy(&self) -> bool {
+        self.receiver.peer().is_some()
+    }
+
+    /// Drops the delta in progress.
+    pub(super) fn discard(&mut self) {
+        self.receiver.discard();
+    }
+
+    /// The request that resumes or starts a delta from `peer`.
+    pub(super) fn pull(&self, map: &Map, peer: Origin) -> Pull {
+        self.receiver.pull(map, peer)
+    }
+
+    /// Requests a delta from a peer or, if `told` is empty, more of the one in progress. Does
+    /// nothing while another delta is in progress, because its sender would abandon that one. A
+    /// request for a stalled delta may repeat the frontiers, because the sender may have forgotten
+    /// the session.
+    pub(super) fn ask(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        to: SocketAddr,
+        peer: Origin,
+        told: Vec<VectorItem>,
+    ) {
+        if !self.may_ask(env, peer, &told) {
+            return;
+        }
+        if !self.is_busy() {
+            // An earlier request may have gone unanswered, so it must not yield an RTT sample.
+            self.asked_at = None;
+        }
+        self.is_window_over = false;
+        self.asked_at.get_or_insert(env.now);
+        let to = Receiver::Peer(to, peer.into());
+        effects.send(Outgoing::Map(if told.len() > MAX_PULL_FRONTIERS {
+            MapOutgoing::Vector {
+                to,
+                after: None,
+                ask: true,
+            }
+        } else {
+            MapOutgoing::Pull { to, peer, told }
+        }));
+    }
+
+    fn may_ask(&self, env: &Env, peer: Origin, told: &[VectorItem]) -> bool {
+        let goes_on = |busy| busy == peer && (told.is_empty() || self.tries > 0);
+        self.receiver.peer().is_none_or(goes_on) && !self.avoids(env, peer)
+    }
+
+    /// Whether a peer is currently avoided because its delta was too large.
+    pub(super) fn avoids(&self, env: &Env, peer: Origin) -> bool {
+        self.avoided_peers
+            .iter()
+            .any(|(avoided_peers, until)| *avoided_peers == peer && env.now < *until)
+    }
+
+    fn avoid(&mut self, env: &Env, effects: &mut Effects, peer: Origin) {
+        count(&mut effects.metrics.refused_state);
+        self.overflow.on_refused(env, effects, peer.id);
+        if self.avoids(env, peer) {
+            return;
+        }
+        if self.avoided_peers.len() >= MAX_AVOIDED_PEERS {
+            self.avoided_peers.remove(0);
+        }
+        self.avoided_peers
+            .push((peer, env.in_intervals(AVOID_PEER_INTERVALS)));
+    }
+
+    /// Answers a request with one of its own, at most once per half interval until a delta is
+    /// applied (M12). Otherwise two nodes that cannot apply each other's deltas would exchange
+    /// requests forever. A request that is not sent does not count.
+    pub(super) fn ask_back(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        peer: Peer,
+        told: Vec<VectorItem>,
+    ) {
+        let pause = part(env.config.interval, 2);
+        let is_over = |asked| env.now.saturating_since(asked) >= pause;
+        if self.asked_back.is_none_or(is_over) && self.may_ask(env, peer.origin, &told) {
+            self.asked_back = Some(env.now);
+            self.ask(env, effects, peer.address, peer.origin, told);
+        }
+    }
+
+    /// Handles a chunk, then the buffered chunks that it unblocks.
+    pub(super) fn on_chunk(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        map: &mut Map,
+        peer: Peer,
+        chunk: &[u8],
+    ) {
+        self.take_chunk(env, members, effects, map, peer, chunk);
+        while let Some(next) = self.next_ahead() {
+            let (.., chunk) = self.ahead.swap_remove(next);
+            self.take_chunk(env, members, effects, map, peer, &chunk);
+        }
+        let Self {
+            receiver, ahead, ..
+        } = self;
+        if receiver.peer().is_some() {
+            ahead.retain(|(of, head, _)| receiver.is_ahead(*of, head));
+        }
+        if ahead.is_empty() {
+            *ahead = Vec::new();
+        }
+    }
+
+    /// The index of a buffered chunk that continues the delta.
+    fn next_ahead(&self) -> Option<usize> {
+        let of = self.receiver.peer()?;
+        let mut ahead = self.ahead.iter();
+        ahead.position(|(peer, head, _)| *peer == of && self.receiver.continues_with(head))
+    }
+
+    fn take_chunk(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        map: &mut Map,
+        peer: Peer,
+        chunk: &[u8],
+    ) {
+        let Some((head, pieces)) = read_chunk(chunk) else {
+            return;
+        };
+        let is_whole = head.after.is_beginning() && head.end.is_complete();
+        if !is_whole && self.avoids(env, peer.origin) {
+            return;
+        }
+        let limits = limits(env, members, chunk.len());
+        let me = env.sender().into();
+        // Other chunks may also overtake the first chunk of a delta.
+        let is_ahead = if self.is_busy() {
+            self.receiver.is_ahead(peer.origin, &head)
+        } else {
+            !head.after.is_beginning()
+        };
+        if head.receiver == me && is_ahead {
+            self.is_window_over |= head.end != ChunkEnd::More;
+            self.sample_rtt(env.now);
+            self.note_chunk(env.now);
+            return self.keep_ahead(peer.origin, head, chunk);
+        }
+        let before = map.merged();
+        let makes_progress = head.after != head.upto;
+        let begins = !self.is_busy();
+        let outcome = self
+            .receiver
+            .accept(map, me, peer.origin, &head, pieces, limits);
+        count_merged(effects, map, before);
+        match outcome {
+            ChunkOutcome::Kept if makes_progress => self.note_progress(env, begins),
+            ChunkOutcome::Ask if makes_progress => {
+                self.note_progress(env, begins);
+                self.ask(env, effects, peer.address, peer.origin, Vec::new());
+            }
+            // Empty chunks are not progress, so a peer cannot use them to block requests to others.
+            ChunkOutcome::Kept | ChunkOutcome::Ask => {}
+            ChunkOutcome::Merging => self.merging = Some(peer.origin),
+            ChunkOutcome::Applied { latest, own } => {
+                self.on_applied(env, effects, map, peer.origin, latest, own);
+            }
+            ChunkOutcome::TooFarAhead(origin, stamp) => {
+                refuse_stamp(env, members, effects, origin.id, stamp)
+            }
+            ChunkOutcome::TooLarge => self.avoid(env, effects, peer.origin),
+            ChunkOutcome::Elsewhere | ChunkOutcome::Outdated | ChunkOutcome::Broken => {}
+        }
+    }
+
+    /// Runs the next step of the map's long operations, such as merging a received delta.
+    pub(super) fn merge(&mut self, env: &Env, effects: &mut Effects, map: &mut Map) {
+        let before = map.merged();
+        match (map.work(), self.merging) {
+            (Some(ChunkOutcome::Applied { latest, own }), Some(peer)) => {
+                count_merged(effects, map, before);
+                self.on_applied(env, effects, map, peer, latest, own);
+            }
+            (Some(ChunkOutcome::TooLarge), Some(peer)) => self.avoid(env, effects, peer),
+            (outcome, _) => debug_assert_eq!(outcome, None, "a merge begins with a chunk"),
+        }
+    }
+
+    fn on_applied(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        map: &mut Map,
+        peer: Origin,
+        latest: Stamp,
+        own: OwnLog,
+    ) {
+        self.overflow.on_applied(peer.id);
+        self.asked_back = None;
+        count(&mut effects.metrics.map_deltas_applied);
+        let _ = effects.hlc.observe(&env.clock, env.now, latest);
+        keep_own_log_open(env, effects, map, own);
+    }
+
+    /// Whether dropped deltas wait to be freed.
+    pub(super) const fn has_work(&self) -> bool {
+        self.receiver.has_work()
+    }
+
+    /// Frees a part of the dropped deltas.
+    pub(super) fn work(&mut self) {
+        self.receiver.work();
+    }
+
+    /// Buffers a chunk that has overtaken others, which may be late or lost.
+    fn keep_ahead(&mut self, of: Origin, head: ChunkHead, chunk: &[u8]) {
+        let place = (of, head.session, head.after);
+        let is_there = |of, known: &ChunkHead| (of, known.session, known.after) == place;
+        // Of two chunks at one position, keep the later: the earlier may be stale by now.
+        self.ahead
+            .retain(|(of, known, _)| !is_there(*of, known) || known.as_of >= head.as_of);
+        let is_new = (self.ahead.iter()).all(|(of, known, _)| !is_there(*of, known));
+        if is_new && self.ahead.len() < MAX_REORDERED_CHUNKS {
+            self.ahead.push((of, head, chunk.to_vec()));
+        }
+    }
+
+    /// Takes an RTT sample if the chunk answers a request. Loss can only inflate a sample, so a
+    /// lower one is adopted immediately and a higher one is smoothed.
+    fn sample_rtt(&mut self, now: Instant) {
+        if let Some(asked_at) = self.asked_at.take() {
+            let took = now.saturating_since(asked_at);
+            let longer = took.saturating_sub(self.rtt);
+            self.rtt = match self.rtt {
+                Duration::ZERO => took,
+                rtt => rtt.saturating_add(part(longer, 8)).min(took),
+            };
+        }
+    }
+
+    fn note_progress(&mut self, env: &Env, begins: bool) {
+        self.sample_rtt(env.now);
+        self.progress = env.now;
+        self.tries = 0;
+        if begins {
+            self.began = env.now;
+            self.spacing = Duration::ZERO;
+        } else {
+            self.note_chunk(env.now);
+        }
+        (self.heard_at, self.asked_again) = (env.now, 0);
+    }
+
+    /// Records the arrival of any chunk. While chunks keep arriving, the missing ones may too.
+    fn note_chunk(&mut self, now: Instant) {
+        if self.asked_again == 0 {
+            let since = now.saturating_since(self.heard_at);
+            self.spacing = part(self.spacing.saturating_mul(7).saturating_add(since), 8);
+        }
+        self.heard_at = now;
+    }
+
+    /// Sets the retransmission timer.
+    pub(super) fn watch(&mut self, effects: &mut Effects, patience: Duration) {
+        let due = self.is_busy().then(|| self.next_ask(patience));
+        effects.timers.set(Timer::Gap, due);
+    }
+
+    /// The retransmission deadline, with exponential backoff.
+    fn next_ask(&self, patience: Duration) -> Instant {
+        // After the end of a window, only reordered chunks can still arrive (RFC 8985, 6.2).
+        let patience = match self.is_window_over {
+            true => GRACE.max(part(self.rtt, 4)),
+            false => patience.max(self.rtt.saturating_mul(2)),
+        };
+        let patience = patience.max(self.spacing.saturating_mul(CHUNK_GAP_FACTOR));
+        let doublings = self.asked_again.min(MAX_CHUNK_BACKOFF_DOUBLINGS);
+        let pause = patience.saturating_mul(1_u32.checked_shl(doublings).unwrap_or(u32::MAX));
+        self.heard_at.saturating_add(pause)
+    }
+
+    /// Handles the retransmission timeout by requesting the delta again from its cursor. A gap does
+    /// not trigger this immediately, because each request draws a whole window of datagrams.
+    pub(super) fn on_gap_due(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        patience: Duration,
+    ) {
+        let Some(peer) = self.receiver.peer() else {
+            return;
+        };
+        if env.now >= self.next_ask(patience) {
+            let to = members.table.get(peer.id).and_then(Record::address);
+            if let Some(to) = to {
+                self.ask(env, effects, to, peer, Vec::new());
+            }
+            self.asked_again = self.asked_again.saturating_add(1);
+            self.heard_at = env.now;
+        }
+        self.watch(effects, patience);
+    }
+
+    /// Requests a stalled delta again. `enough` is the number of unanswered requests that the
+    /// measured loss rate could explain. The delta is dropped if
+    /// - its sender is gone,
+    /// - more than `enough` requests have gone unanswered, or
+    /// - it takes far too long.
+    pub(super) fn resume_stalled(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        enough: Option<u32>,
+    ) {
+        let Some(peer) = self.receiver.peer() else {
+            // Drop leftover chunks of deltas that have ended or never started.
+            self.ahead = Vec::new();
+            return;
+        };
+        let age = env.now.saturating_since(self.began);
+        let intervals = nanos(age).div_euclid(nanos(env.config.interval).max(1));
+        let intervals = usize::try_from(intervals).unwrap_or(usize::MAX);
+        let is_slow =
+            self.receiver.bytes() < intervals.saturating_mul(MIN_DELTA_BYTES_PER_INTERVAL);
+        if age > env.intervals(MAX_SLOW_DELTA_INTERVALS) && is_slow {
+            return self.receiver.discard();
+        }
+        let halted: Duration = env.now.saturating_since(self.progress);
+        if halted < part(env.config.interval, 2) {
+            return;
+        }
+        self.tries = self.tries.saturating_add(1);
+        let enough = enough.unwrap_or(u32::MAX);
+        let lives = |record: &&Record| record.condition == MemberState::Live;
+        let record = members.table.get(peer.id).filter(lives);
+        match record.and_then(Record::address) {
+            Some(to) if self.tries <= enough => self.ask(env, effects, to, peer, Vec::new()),
+            _ => self.receiver.discard(),
+        }
+    }
+}
+
+/// Counts the writes that the map has merged since its count was `before`.
+fn count_merged(effects: &mut Effects, map: &Map, before: u64) {
+    debug_assert!(before <= map.merged(), "the count only rises");
+    let applied = &mut effects.metrics.entries_applied;
+    *applied = applied.saturating_add(map.merged().saturating_sub(before));
+}

@@ -1,0 +1,145 @@
+//! Scheduling of expiry and tombstone collection.
+//!
+//! Each call handles a bounded number of writes. Further [steps](super::stepping) do the rest.
+
+use core::time::Duration;
+
+use super::clock_quorum::ClockQuorum;
+use super::limits::max_map;
+use super::upkeep::keep_own_log_open;
+use crate::base::rng;
+use crate::base::time::Instant;
+use crate::context::{Effects, Env, Members};
+use crate::model::replica::{Map, OwnLog};
+use crate::protocol::clock_skew::ClockSkew;
+
+/// A full map keeps `max_map` divided by this in tombstones.
+const TOMBSTONE_RESERVE_DIVISOR: usize = 16;
+
+/// A full map frees `max_map` divided by this beyond what it must, to collect in batches.
+const MARGIN_DIVISOR: usize = 64;
+
+/// Factor by which a node's chance to supersede hiding tombstones grows with each round.
+const SUPERSEDE_GROWTH: usize = 4;
+
+/// Schedules expiry and garbage collection of the replica.
+#[derive(Debug, Default)]
+pub(super) struct Reclaim {
+    /// Origin of the monotonic clock on which the replica measures TTLs.
+    started: Option<Instant>,
+    /// The largest cluster size that this process or its store has seen. Partitioned nodes
+    /// eventually remove the others, and must not then mistake themselves for a majority.
+    peak_members: usize,
+    pub(super) quorum: ClockQuorum,
+    /// Whether the map is over its limit while it holds expired values.
+    needs_clocks: bool,
+    /// The map size below which early collection is not tried again in this round.
+    retry_at_bytes: usize,
+    /// Rounds for which the replica has had hidden values.
+    hidden_rounds: u32,
+    is_superseding: bool,
+    has_work: bool,
+}
+
+impl Reclaim {
+    /// Records the size of the cluster before the restart.
+    #[cfg(feature = "store")]
+    pub(super) const fn restore(&mut self, members: usize) {
+        self.peak_members = members;
+    }
+
+    /// Hides the values that have expired, and starts this round's work.
+    pub(super) fn on_round(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        map: &mut Map,
+    ) {
+        let now = clocks.expiry_time(env, members);
+        map.tick(now);
+        self.retry_at_bytes = 0;
+        let cluster_size = (members.table.live_len()).saturating_add(members.table.down_len());
+        self.peak_members = self.peak_members.max(cluster_size);
+        if map.expired_bytes() > 0 {
+            let majority = self.peak_members.div_euclid(2).saturating_add(1);
+            self.quorum.on_round(env, members, now, majority);
+        } else {
+            self.quorum = ClockQuorum::default();
+        }
+        self.draw_superseding(members, effects, map);
+        self.step(env, effects, map);
+        self.needs_clocks = map.expired_bytes() > 0 && map.bytes() > max_map(env);
+    }
+
+    /// Whether the node should exchange with random peers. An idle cluster exchanges clocks only
+    /// between ring neighbours, which are not a majority of a large cluster.
+    pub(super) const fn needs_clocks(&self) -> bool {
+        self.needs_clocks
+    }
+
+    /// Decides whether this node supersedes the tombstones that hide values. One node is enough,
+    /// and its write reaches the others within a round, so the probability starts at one in the
+    /// number of members and grows until it is certain (M15).
+    fn draw_superseding(&mut self, members: &Members, effects: &mut Effects, map: &Map) {
+        if !map.has_hidden_values() {
+            self.hidden_rounds = 0;
+            return;
+        }
+        let odds = SUPERSEDE_GROWTH.saturating_pow(self.hidden_rounds);
+        self.hidden_rounds = self.hidden_rounds.saturating_add(1);
+        if rng::chance(&mut effects.rng, odds, members.table.live_len().max(1)) {
+            (self.hidden_rounds, self.is_superseding) = (0, true);
+        }
+    }
+
+    /// Whether the last step has left work.
+    pub(super) const fn has_work(&self) -> bool {
+        self.has_work
+    }
+
+    /// Does one step of the work that is due.
+    pub(super) fn step(&mut self, env: &Env, effects: &mut Effects, map: &mut Map) {
+        let uptime = self.uptime(env);
+        self.has_work = false;
+        if map.logs() == 0 || map.is_busy() {
+            return;
+        }
+        if self.is_superseding {
+            keep_own_log_open(env, effects, map, OwnLog::Sound);
+            map.supersede_hiders();
+            self.is_superseding = map.has_hidden_values() && !map.is_outdated();
+        }
+        let is_sweeping = map.sweep(uptime);
+        let is_collecting = map.collect(env.config.gc_grace);
+        self.has_work = self.is_superseding || is_sweeping || is_collecting;
+        self.enforce_limit(env, map);
+    }
+
+    /// Frees expired values and tombstones early while the map exceeds `max_map`. A peer that has
+    /// missed a collected tombstone is sent the live set instead.
+    pub(super) fn enforce_limit(&mut self, env: &Env, map: &mut Map) {
+        let max = max_map(env);
+        if map.bytes() <= max || map.bytes() < self.retry_at_bytes || map.is_busy() {
+            return;
+        }
+        let margin = max.div_euclid(MARGIN_DIVISOR);
+        let reserve = max.div_euclid(TOMBSTONE_RESERVE_DIVISOR);
+        let target = max.saturating_sub(margin);
+        let confirmed = self.quorum.confirmed();
+        let mut freed = confirmed.map_or(0, |time| map.erase_expired(time, target));
+        if map.bytes() > max && map.dead_bytes() > reserve {
+            freed = freed.saturating_add(map.relieve(target, reserve.saturating_sub(margin)));
+            if freed == 0 {
+                self.retry_at_bytes = map.bytes().saturating_add(margin);
+            }
+        }
+        self.has_work |= freed > 0 && map.bytes() > max;
+    }
+
+    fn uptime(&mut self, env: &Env) -> Duration {
+        let started = self.started.get_or_insert(env.now);
+        env.now.saturating_since(*started)
+    }
+}

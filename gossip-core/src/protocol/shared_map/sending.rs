@@ -1,0 +1,260 @@
+//! The sending side of map anti-entropy: digests, recent frontiers and deltas.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use crate::base::origin::Origin;
+use crate::base::time::{Instant, part};
+use crate::context::{Effects, MapOutgoing, Outgoing, Receiver};
+use crate::model::replica::{DeltaSender, Map, ReplicaSummary, VectorItem};
+use crate::wire::datagram::Encoder;
+use crate::wire::message::{Item, MapSummary, Sender};
+
+/// The maximum number of frontiers in a SYN.
+const MAX_SYN_FRONTIERS: usize = 8;
+
+/// The number of rounds for which an advanced frontier counts as recent.
+const RECENT_ROUNDS: usize = 4;
+
+/// The sender of a datagram.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Peer {
+    pub(crate) origin: Origin,
+    pub(crate) address: SocketAddr,
+    /// Whether a full version vector, which is large, is already queued for this address.
+    pub(crate) awaits_vector: bool,
+}
+
+impl Peer {
+    /// The peer as the receiver of a response.
+    pub(super) fn receiver(&self) -> Receiver {
+        Receiver::Peer(self.address, self.origin.into())
+    }
+}
+
+impl From<Origin> for Sender {
+    fn from(origin: Origin) -> Self {
+        Self {
+            id: origin.id,
+            generation: origin.generation,
+        }
+    }
+}
+
+impl From<Sender> for Origin {
+    fn from(sender: Sender) -> Self {
+        Self {
+            id: sender.id,
+            generation: sender.generation,
+        }
+    }
+}
+
+/// The sending side.
+#[derive(Debug, Default)]
+pub(super) struct Sending {
+    pub(super) sessions: DeltaSender,
+    /// The latest position in the apply order at the start of each recent round, newest first.
+    rounds: [u64; RECENT_ROUNDS],
+    /// Each peer's flow control window, least recently used first.
+    windows: Vec<(Origin, ChunkWindow)>,
+    /// The responses that wait for a merge to end or for a live set, at most one per peer.
+    postponed: Vec<Postponed>,
+}
+
+/// A window of chunks that cannot be written yet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Postponed {
+    pub(super) to: Receiver,
+    pub(super) session: (Origin, u32),
+    pub(super) left: u32,
+}
+
+/// The flow control window: the number of chunks sent in response to one request (M6c).
+///
+/// It grows by a quarter if the previous window arrived in full and the next request is quick:
+/// within [`QUICK_REQUEST_TIME`], or 1.5 times the fastest so far. It therefore holds little more than the link
+/// carries in that time, and does not delay other traffic. It shrinks by a quarter if chunks were
+/// lost and the request is late. Loss with a quick request is taken to be random.
+#[derive(Clone, Copy, Debug)]
+struct ChunkWindow {
+    datagrams: u32,
+    sent_at: Instant,
+    /// The shortest time between sending a window that arrived in full and the next request.
+    quickest: Option<Duration>,
+}
+
+/// The initial, minimum and maximum window. 16 datagrams of 1400 bytes are 22 kB, which is small
+/// for a socket buffer but substantial for one RTT. Even 64 fit Linux's default socket buffer.
+const INITIAL_WINDOW_CHUNKS: u32 = 16;
+const MIN_WINDOW_CHUNKS: u32 = 4;
+const MAX_WINDOW_CHUNKS: u32 = 64;
+
+/// A request that arrives within this time always counts as quick.
+const QUICK_REQUEST_TIME: Duration = Duration::from_millis(100);
+
+/// The maximum number of windows tracked, which is the number of peers served at once.
+const MAX_CHUNK_WINDOWS: usize = 8;
+
+impl ChunkWindow {
+    /// The next window. `has_all` is whether this one arrived in full.
+    fn next(self, now: Instant, has_all: bool) -> Self {
+        let quarter = self.datagrams.div_euclid(4).max(1);
+        let took = now.saturating_since(self.sent_at);
+        let quickest = match (self.quickest, has_all) {
+            (Some(quickest), true) => Some(quickest.min(took)),
+            (None, true) => Some(took),
+            (quickest, false) => quickest,
+        };
+        let quick = quickest.map_or(QUICK_REQUEST_TIME, |quickest| {
+            QUICK_REQUEST_TIME.max(quickest.saturating_add(part(quickest, 2)))
+        });
+        let is_quick = took <= quick;
+        let datagrams = match (has_all, is_quick) {
+            (true, true) => self
+                .datagrams
+                .saturating_add(quarter)
+                .min(MAX_WINDOW_CHUNKS),
+            (false, false) => self
+                .datagrams
+                .saturating_sub(quarter)
+                .max(MIN_WINDOW_CHUNKS),
+            _ => self.datagrams,
+        };
+        Self {
+            datagrams,
+            sent_at: now,
+            quickest,
+        }
+    }
+}
+
+impl Sending {
+    /// Starts a round.
+    pub(super) fn begin_round(&mut self, map: &Map) {
+        let latest = map.latest_position();
+        debug_assert!(self.rounds.iter().all(|at| *at <= latest), "it only rises");
+        self.rounds.rotate_right(1);
+        if let Some(first) = self.rounds.first_mut() {
+            *first = latest;
+        }
+        // A peer that still wants its response repeats its request every round.
+        self.postponed.clear();
+    }
+
+    /// Defers a response until its session can send.
+    pub(super) fn postpone(&mut self, answer: Postponed) {
+        let (peer, _) = answer.session;
+        self.postponed.retain(|other| other.session.0 != peer);
+        if self.postponed.len() >= MAX_CHUNK_WINDOWS {
+            self.postponed.remove(0);
+        }
+        self.postponed.push(answer);
+    }
+
+    /// Sends the postponed responses whose sessions no longer have to wait.
+    pub(super) fn resume(&mut self, effects: &mut Effects, map: &Map) {
+        self.postponed.retain(|answer| {
+            let Postponed { to, session, left } = *answer;
+            let waits = self.sessions.must_wait(map, session);
+            if !waits {
+                effects.send(Outgoing::Map(MapOutgoing::Chunks { to, session, left }));
+            }
+            waits
+        });
+    }
+
+    /// Whether a frontier has advanced within `RECENT_ROUNDS`.
+    pub(super) fn has_news(&self, map: &Map) -> bool {
+        let [.., since] = self.rounds;
+        since < map.latest_position()
+    }
+
+    /// Up to `limit` frontiers that have advanced within `RECENT_ROUNDS`, newest first.
+    pub(super) fn recent(&self, map: &Map, limit: usize) -> Vec<VectorItem> {
+        let [.., since] = self.rounds;
+        map.recent(since, limit).into_vec()
+    }
+
+    /// Adds the map's digest and recent frontiers to a SYN, unless the map is empty.
+    pub(super) fn write_summary(&self, map: &Map, encoder: &mut Encoder<'_>) {
+        let summary = map.summary();
+        if summary == ReplicaSummary::default() {
+            return;
+        }
+        encoder.item(&Item::MapSummary(MapSummary {
+            hash: summary.hash.to_le_bytes(),
+            prune_stamp: summary.prune_stamp,
+        }));
+        for item in self.recent(map, MAX_SYN_FRONTIERS) {
+            encoder.item(&Item::MapTold(item));
+        }
+    }
+
+    /// Updates and returns a peer's window size. `goes_on` is as in
+    /// [`PullReply`](super::replica::PullReply).
+    pub(super) fn window(&mut self, now: Instant, peer: Origin, goes_on: Option<bool>) -> u32 {
+        let at = self.windows.iter().position(|(known, _)| *known == peer);
+        let before = at.map(|at| self.windows.remove(at).1);
+        let first = ChunkWindow {
+            datagrams: INITIAL_WINDOW_CHUNKS,
+            sent_at: now,
+            quickest: None,
+        };
+        let window = match (before, goes_on) {
+            (Some(before), Some(has_all)) => before.next(now, has_all),
+            _ => first,
+        };
+        if self.windows.len() >= MAX_CHUNK_WINDOWS {
+            self.windows.remove(0);
+        }
+        self.windows.push((peer, window));
+        window.datagrams
+    }
+}
+
+/// The map digest of a SYN's sender. A SYN without one implies an empty map.
+pub(super) fn summary_of(told: Option<MapSummary>) -> ReplicaSummary {
+    told.map_or_else(ReplicaSummary::default, |told| ReplicaSummary {
+        hash: u128::from_le_bytes(told.hash),
+        prune_stamp: told.prune_stamp,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(millis: u64) -> Instant {
+        Instant::ORIGIN.saturating_add(Duration::from_millis(millis))
+    }
+
+    #[test]
+    fn a_window_grows_while_all_of_it_arrives_quickly_and_shrinks_on_a_full_link() {
+        let mut sending = Sending::default();
+        let peer = Origin {
+            id: crate::base::identity::NodeId::from_u64(1),
+            generation: crate::base::identity::Generation::ZERO,
+        };
+        let mut window = sending.window(at(0), peer, None);
+        assert_eq!(window, INITIAL_WINDOW_CHUNKS);
+        for round in 1..20 {
+            let next = sending.window(at(10 * round), peer, Some(true));
+            assert!(next > window || next == MAX_WINDOW_CHUNKS);
+            window = next;
+        }
+        assert_eq!(window, MAX_WINDOW_CHUNKS);
+        let slow = sending.window(at(500), peer, Some(true));
+        assert_eq!(slow, window, "a slow link is full already");
+        let lossy = sending.window(at(510), peer, Some(false));
+        assert_eq!(lossy, window, "that is chance");
+        for round in 0..20 {
+            let next = sending.window(at(700 + 200 * round), peer, Some(false));
+            assert!(next < window || next == MIN_WINDOW_CHUNKS);
+            window = next;
+        }
+        assert_eq!(window, MIN_WINDOW_CHUNKS);
+        assert_eq!(sending.window(at(5000), peer, None), INITIAL_WINDOW_CHUNKS);
+    }
+}

@@ -1,0 +1,302 @@
+//! The trust rule: which sender may cause what.
+//!
+//! Without keys, the source address of a datagram and the contents of a log can both be forged.
+//! A node therefore sends a large response only to an address that is *validated*: a token sent
+//! there has been echoed (see [`validation`]).
+//!
+//! The source address of a member often differs from the one it advertises, because of NAT or
+//! because the host has several interfaces. A member's *own addresses* are the advertised one and
+//! the last few that it has validated itself. No rule distinguishes between them.
+//!
+//! | [`Action`] | Allowed if the source address is |
+//! |---|---|
+//! | `LargeResponse` | validated |
+//! | `Respond` | validated, or contacted recently, or an own address of a member |
+//! | `IntroduceAddress` | validated, or an own address of a member in its current generation |
+//! | `ReportClock` | an own address of a live member; if there is none, contacted recently |
+//! | `RequestMap` | validated, and an own address of a member |
+//! | `Query` | an own address of a member in its current generation |
+//!
+//! Everything else, such as heartbeats, pings and pushes, is accepted from any address, because it
+//! causes no response larger than the datagram itself.
+//!
+//! The answers can change while a datagram is processed, so callers ask each time.
+
+mod sources;
+mod validation;
+
+use core::net::SocketAddr;
+
+use siphasher::sip::SipHasher13;
+use smallvec::SmallVec;
+
+use crate::base::identity::NodeId;
+use crate::base::time::Instant;
+use crate::model::membership::{MemberState, Record, Table};
+use crate::wire::message::Sender;
+use sources::ObservedSources;
+use validation::{AddressValidation, MAX_ADDRESSES_PER_SENDER};
+
+/// What a datagram asks of its receiver. The [module](self) lists who may cause each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// Send more bytes to the source address than came from it.
+    LargeResponse,
+    /// Accept a response: a later exchange step, a map chunk, or the digests in a push.
+    Respond,
+    /// Accept a log that names an address this node does not know.
+    IntroduceAddress,
+    /// Accept a reading of the sender's wall clock.
+    ReportClock,
+    /// Serve a map delta or recent write batches.
+    #[cfg(feature = "map")]
+    RequestMap,
+    /// Deliver a query to the application.
+    Query,
+}
+
+/// The source address of a datagram, and the sender that it claims to come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Source {
+    pub(crate) address: SocketAddr,
+    pub(crate) sender: Sender,
+}
+
+/// The result of a correct echo.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Proof {
+    /// The address that the token was sent to. The echo may have come from another one.
+    pub(crate) address: SocketAddr,
+    /// Whether the address was not validated before.
+    pub(crate) is_new: bool,
+    /// Whether the echo answers a challenge that was still open.
+    pub(crate) was_awaited: bool,
+    /// Whether the sender's source address keeps changing, so that its next datagram will probably
+    /// be challenged again.
+    pub(crate) is_unstable: bool,
+}
+
+/// The evidence that this node has about addresses.
+#[derive(Debug)]
+pub(crate) struct Trust {
+    validation: AddressValidation,
+    sources: ObservedSources,
+}
+
+impl Trust {
+    /// `secret` must be unknown to peers. `capacity` bounds the validated addresses that are kept
+    /// outside the member table.
+    pub(crate) fn new(secret: SipHasher13, capacity: usize) -> Self {
+        Self {
+            validation: AddressValidation::new(secret, capacity),
+            sources: ObservedSources::default(),
+        }
+    }
+
+    /// Whether `source` may cause `action`.
+    pub(crate) fn allows(&self, table: &Table, source: Source, action: Action) -> bool {
+        let Source { address, sender } = source;
+        let record = table.get(sender.id);
+        let validated = || self.is_validated(record, source);
+        let contacted = || self.validation.was_contacted(address);
+        let member = || record.filter(|record| self.is_own_address(record, source));
+        let current = || member().is_some_and(|record| is_current(record, sender));
+        match action {
+            Action::LargeResponse => validated(),
+            Action::Respond => {
+                member().is_some() || self.validation.is_validated(address) || contacted()
+            }
+            Action::IntroduceAddress => current() || self.validation.is_validated(address),
+            // A wrong local clock may be the reason why this node knows no live member.
+            Action::ReportClock if table.live_len() <= 1 => contacted(),
+            Action::ReportClock => member().is_some_and(|it| it.condition == MemberState::Live),
+            #[cfg(feature = "map")]
+            Action::RequestMap => member().is_some() && validated(),
+            Action::Query => current(),
+        }
+    }
+
+    /// Whether a challenge could get `source` more rights: its sender has not validated it yet.
+    #[cfg(any(feature = "map", feature = "queries"))]
+    pub(crate) fn lacks_proof(&self, table: &Table, source: Source) -> bool {
+        let record = table.get(source.sender.id);
+        !record.is_some_and(|record| is_validated_in_table(record, source))
+            && !self.validation.was_validated_by(source)
+    }
+
+    fn is_validated(&self, record: Option<&Record>, source: Source) -> bool {
+        if record.is_some_and(|record| is_validated_in_table(record, source)) {
+            return true;
+        }
+        // A datagram of an earlier generation may be a replay, and another process may have
+        // validated the address since.
+        let is_superseded = record.is_some_and(|it| it.log.generation() > source.sender.generation);
+        match is_superseded {
+            true => self.validation.was_validated_by(source),
+            false => self.validation.is_validated(source.address),
+        }
+    }
+
+    fn is_own_address(&self, record: &Record, source: Source) -> bool {
+        record.address().is_some_and(|advertised| {
+            advertised == source.address || self.validation.was_validated_by(source)
+        })
+    }
+
+    /// The addresses at which this node may have contacted the sender of a datagram, beginning with
+    /// the source address. This matches a response to its request, and grants nothing.
+    pub(crate) fn addresses_of(&self, table: &Table, source: Source) -> SmallVec<[SocketAddr; 4]> {
+        let mut addresses = smallvec::smallvec![source.address];
+        let record = table.get(source.sender.id);
+        let record = record.filter(|record| is_current(record, source.sender));
+        let advertised = record.and_then(Record::address);
+        let others = advertised
+            .into_iter()
+            .chain(self.validation.validated_by(source.sender));
+        SmallVec::extend(&mut addresses, others.filter(|it| *it != source.address));
+        addresses
+    }
+
+    /// The token for a challenge to `source`.
+    pub(crate) fn challenge(&mut self, now: Instant, source: Source) -> u32 {
+        self.validation.note_challenged(source);
+        self.token(now, source.address)
+    }
+
+    /// The token that validates `address`.
+    pub(crate) fn token(&self, now: Instant, address: SocketAddr) -> u32 {
+        self.validation.token(now, address)
+    }
+
+    /// The token to include in a SYN, unless its destination is already validated.
+    pub(crate) fn token_for_syn(
+        &self,
+        now: Instant,
+        table: &Table,
+        address: SocketAddr,
+        receiver: Option<Sender>,
+    ) -> Option<u32> {
+        let is_validated = match receiver {
+            Some(sender) => self.allows(table, Source { address, sender }, Action::LargeResponse),
+            None => self.validation.is_validated(address),
+        };
+        (!is_validated).then(|| self.token(now, address))
+    }
+
+    /// The address that `token` was recently issued for, among those of the sender of an echo.
+    ///
+    /// Only a receiver at that address can know the token, so the source of the echo is irrelevant.
+    pub(crate) fn echoed_address(
+        &self,
+        now: Instant,
+        table: &Table,
+        source: Source,
+        token: u32,
+    ) -> Option<SocketAddr> {
+        let advertised = table.get(source.sender.id).and_then(Record::address);
+        let challenged = self.validation.challenged(source.sender.id);
+        let mut candidates = [source.address]
+            .into_iter()
+            .chain(advertised.filter(|advertised| *advertised != source.address))
+            .chain(challenged);
+        candidates.find(|address| self.validation.is_own_token(now, *address, token))
+    }
+
+    /// Validates the address that `token` was issued for. Any other number is ignored.
+    pub(crate) fn on_echo(
+        &mut self,
+        now: Instant,
+        table: &mut Table,
+        source: Source,
+        token: u32,
+    ) -> Option<Proof> {
+        let address = self.echoed_address(now, table, source, token)?;
+        let proved = Source { address, ..source };
+        let is_new = !self.allows(table, proved, Action::LargeResponse);
+        let was_awaited = self.validation.validate(proved);
+        if let Some(record) = table.get_mut(source.sender.id)
+            && is_advertised(record, proved)
+        {
+            record.is_proven = true;
+        }
+        let own = self.validation.validated_by(source.sender).count();
+        Some(Proof {
+            address,
+            is_unstable: address != source.address && own >= MAX_ADDRESSES_PER_SENDER,
+            is_new,
+            was_awaited,
+        })
+    }
+
+    /// Records that a SYN was sent to `address`.
+    pub(crate) fn on_syn_sent(&mut self, address: SocketAddr) {
+        self.validation.note_contacted(address);
+    }
+
+    /// Records that a validated peer has answered a SYN. The SYN may have gone to another address
+    /// of the same host.
+    pub(crate) fn on_syn_answered(&mut self, table: &Table, source: Source) {
+        if table.live_len() <= 1 && self.validation.was_validated_by(source) {
+            self.validation.note_responder(source.address);
+        }
+    }
+
+    /// The address to which a SYN should be repeated, if a ping from `source` may be a challenge.
+    pub(crate) fn take_repeat(&mut self, table: &Table, source: Source) -> Option<SocketAddr> {
+        // Anyone can send a ping in a member's name, so an unvalidated one counts only for itself.
+        let may_match_others = self.validation.was_validated_by(source);
+        let addresses = self.addresses_of(table, source).into_iter();
+        addresses
+            .filter(|address| may_match_others || *address == source.address)
+            .find(|address| self.validation.take_repeat(*address))
+    }
+
+    /// Records where a member's SYN came from, for diagnostics.
+    pub(crate) fn on_syn_received(&mut self, table: &Table, source: Source) {
+        let record = table.get(source.sender.id);
+        let record = record.filter(|record| is_current(record, source.sender));
+        if let Some(advertised) = record.and_then(Record::address) {
+            self.sources.observe(table, source, advertised);
+        }
+    }
+
+    /// The source address of a member's latest SYN, if that is not its advertised address.
+    pub(crate) fn source_address(&self, table: &Table, id: NodeId) -> Option<SocketAddr> {
+        self.sources.get(table.get(id)?)
+    }
+
+    /// Forgets the other addresses of a member's earlier generations, so that their datagrams
+    /// cannot be replayed from there. The advertised address still covers the new process.
+    pub(crate) fn on_restart(&mut self, record: &Record) {
+        self.validation.forget(|source| {
+            source.sender.id == record.id
+                && source.sender.generation < record.log.generation()
+                && record.address() != Some(source.address)
+        });
+    }
+
+    /// Frees the memory that a burst of joins has taken.
+    pub(crate) fn trim(&mut self, table: &Table) {
+        self.validation.trim(|source| {
+            let record = table.get(source.sender.id);
+            record.is_some_and(|it| it.is_proven && it.address() == Some(source.address))
+        });
+        self.sources.trim(table);
+    }
+}
+
+fn is_current(record: &Record, sender: Sender) -> bool {
+    record.log.generation() == sender.generation
+}
+
+/// Whether the log has the generation and the address of `source`.
+fn is_advertised(record: &Record, source: Source) -> bool {
+    is_current(record, source.sender) && record.address() == Some(source.address)
+}
+
+fn is_validated_in_table(record: &Record, source: Source) -> bool {
+    record.is_proven && is_advertised(record, source)
+}
+
+#[cfg(test)]
+mod tests;
