@@ -1,4 +1,4 @@
-//! What protocol components share, in three parts.
+//! Layer 5: what protocol components share, in three parts.
 //!
 //! A component owns its state and modifies no other's. Each of its functions takes only the parts
 //! that it needs, so the signature shows what it may touch:

@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 
-use super::Node;
+use super::machine::Node;
 use crate::base::identity::NodeId;
 use crate::context::{Outgoing, Receiver, count};
 use crate::protocol::trust::{Action, Proof, Source};
@@ -62,11 +62,11 @@ impl Node {
     /// The address at which catch-up is waiting for the sender of `source`, or else the source
     /// address itself.
     pub(super) fn catch_up_address(&self, source: Source) -> SocketAddr {
-        if !self.sync.is_behind() {
+        if !self.anti_entropy.is_behind() {
             return source.address;
         }
         let mut addresses = (self.trust.addresses_of(&self.members.table, source)).into_iter();
-        let contacted = addresses.find(|address| self.sync.asked_of(*address).is_some());
+        let contacted = addresses.find(|address| self.anti_entropy.asked_of(*address).is_some());
         contacted.unwrap_or(source.address)
     }
 

@@ -16,7 +16,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::Node;
+use super::machine::Node;
 use crate::base::hlc::Stamp;
 use crate::base::identity::NodeId;
 use crate::base::time::UnixTime;

@@ -3,13 +3,14 @@
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use super::{Node, Standing};
+use super::machine::Node;
 use crate::api::command::{Command, CommandError};
 use crate::base::identity::{NodeId, is_reachable};
 use crate::base::key_value::Key;
 use crate::base::time::Instant;
 use crate::model::member_log::attribute::{ADDRESS, encode_address};
 use crate::model::membership::MemberState;
+use crate::protocol::local::Standing;
 use crate::protocol::local::attributes;
 
 impl Node {

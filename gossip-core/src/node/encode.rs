@@ -5,7 +5,7 @@
 
 use core::net::SocketAddr;
 
-use super::{Node, Standing};
+use super::machine::Node;
 use crate::api::config::Mode;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::time::Instant;
@@ -17,6 +17,7 @@ use crate::model::membership::region::PARTS;
 use crate::protocol::anti_entropy::filter;
 use crate::protocol::anti_entropy::news::{GIVEN, lowest_equivalent_start};
 use crate::protocol::anti_entropy::step::{FIRST_EXCHANGE_STEP, SUMMARY};
+use crate::protocol::local::Standing;
 use crate::protocol::path_mtu::Lengths;
 use crate::protocol::trust::Source;
 use crate::wire::datagram::{Encoder, Space, write_heartbeat};
@@ -248,22 +249,22 @@ impl Node {
         let learns = self.local.standing() == Standing::Joining || self.members.table.len() <= 1;
         let loss = self.failure.measured_loss_share();
         let news = self
-            .sync
+            .anti_entropy
             .advertising_period(&self.env, &self.members, now, loss);
         let recents = || self.members.recent_changes.since(now, news);
-        let has_news = learns || self.sync.is_behind() || recents().next().is_some();
+        let has_news = learns || self.anti_entropy.is_behind() || recents().next().is_some();
         let (table, issued) = (&self.members.table, self.env.now);
         if has_news && let Some(token) = self.trust.token_for_syn(issued, table, address, life) {
             encoder.item(&Item::Prove(&token.to_le_bytes()));
         }
         #[cfg(feature = "map")]
         self.shared_map.write_summary(&mut encoder);
-        if learns || self.sync.tells_clock() {
+        if learns || self.anti_entropy.tells_clock() {
             self.write_clock(&mut encoder);
         }
         let source = life.map(|sender| Source { address, sender });
         let contacted = source.map_or(address, |source| self.catch_up_address(source));
-        if let Some(region) = self.sync.asked_of(contacted) {
+        if let Some(region) = self.anti_entropy.asked_of(contacted) {
             // Recent changes cannot explain what a node that is far behind lacks.
             self.write_planned(&mut encoder, Planned::Filter(region), Cut::Refused);
         } else if learns && self.list_fits(Region::ALL, &encoder) {
@@ -474,7 +475,7 @@ impl Node {
     /// The request for an origin: the rest of its partial delta if there is one, otherwise the
     /// entries above its frontier.
     fn wanted(&self, origin: NodeId) -> Item<'static> {
-        match self.sync.resume(&self.members, origin) {
+        match self.anti_entropy.resume(&self.members, origin) {
             Some(begun) => Item::Resume(Resume {
                 told: summary(self.salt(), origin, begun.generation, begun.upto),
                 least_frontier: begun.least_frontier,

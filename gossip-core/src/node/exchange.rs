@@ -6,7 +6,7 @@
 use alloc::vec;
 use core::net::SocketAddr;
 
-use super::Node;
+use super::machine::Node;
 use crate::base::identity::NodeId;
 use crate::base::memory_budget::MemoryBudget;
 use crate::context::{Answer, Effects, Env, Members, Outgoing, Planned, count};
@@ -129,10 +129,13 @@ impl Node {
                     self.effects.emit_refused(&self.env, sender.id, from);
                     self.push.on_refused(sender.id);
                 }
-                item => {
-                    self.sync
-                        .on_item(&self.env, &self.members, &mut self.effects, &mut leg, item)
-                }
+                item => self.anti_entropy.on_item(
+                    &self.env,
+                    &self.members,
+                    &mut self.effects,
+                    &mut leg,
+                    item,
+                ),
             }
         }
         if leg.only_asks() {
@@ -140,7 +143,7 @@ impl Node {
             self.push.repair.asking.note_missed(&self.env);
         }
         let loss = self.failure.measured_loss_share();
-        match self.sync.conclude(
+        match self.anti_entropy.conclude(
             &self.env,
             &self.members,
             &self.path_mtu,
@@ -161,7 +164,7 @@ impl Node {
                 );
             }
             // Catch-up already requests the rest from other peers.
-            Learned::AllSoon if self.sync.is_behind() => {}
+            Learned::AllSoon if self.anti_entropy.is_behind() => {}
             Learned::AllSoon => {
                 let soon = self.env.now.saturating_add(MAX_REORDER_DELAY);
                 self.local.ask_again_at(&mut self.effects, soon);
@@ -174,9 +177,9 @@ impl Node {
             // The SYN may have introduced its sender.
             self.trust.on_syn_received(&self.members.table, source);
         }
-        let has_caught_up = self
-            .sync
-            .answer(&self.env, &self.members, &mut self.effects, leg);
+        let has_caught_up =
+            self.anti_entropy
+                .answer(&self.env, &self.members, &mut self.effects, leg);
         if has_caught_up && self.members.table.is_large() {
             // During a mass join no two tables are equal, so waiting for that would delay the join.
             self.local.announce(
@@ -263,7 +266,7 @@ impl Node {
             }
             let is_new = self.members.known(delta.origin) > before;
             if is_new && before.1 == 0 {
-                self.sync
+                self.anti_entropy
                     .on_newcomer(&self.env, &self.members, &mut self.effects);
             }
             if note_served(&self.env, &mut self.members, head.tree, &delta, is_new) {
@@ -348,7 +351,7 @@ impl Node {
         }
         let is_pruned = known.1 == 0 && self.removal.is_pruned(env, delta);
         let (taken, change) = self
-            .sync
+            .anti_entropy
             .accept(env, members, effects, delta, sent, is_pruned, room);
         if let Some(change) = change {
             self.on_change(&change);

@@ -6,17 +6,15 @@
 //! right addressee. A seed known only by address, or a member whose restart the sender has missed,
 //! therefore costs one extra round trip.
 
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use super::Node;
+use super::machine::Node;
 use super::receive::Weight;
 use crate::api::command::CommandError;
 use crate::api::config::secret::{Encryption, MAX_KEYS, SecretKey};
 use crate::api::event::Event;
 use crate::base::memory_budget::MemoryBudget;
 use crate::base::replay_window::Arrival;
-use crate::base::time::Instant;
 use crate::context::{Outgoing, Receiver, count};
 use crate::model::membership::Record;
 use crate::protocol::trust::Source;
@@ -24,58 +22,8 @@ use crate::wire::datagram::Datagram;
 use crate::wire::encryption::{Addressee, KeyError, Seal};
 use crate::wire::message::{Message, Sender};
 
-/// The number of this process's latest generations that are accepted as addressee. After a raise,
-/// peers use the earlier one until they learn of it.
-const MAX_OWN_ADDRESSEES: usize = 4;
-
-/// The maximum number of seeds whose id and generation are remembered.
-const MAX_KNOWN_SEEDS: usize = 32;
-
 /// The minimum number of intervals between two mismatch events.
 const MISMATCH_REPORT_INTERVALS: u32 = 60;
-
-/// A node's encryption state, apart from its keys.
-#[derive(Debug, Default)]
-pub(super) struct Keys {
-    /// The decryption buffer, reused to avoid allocation.
-    pub(super) plaintext: Vec<u8>,
-    /// The generations of this process that peers may address, oldest first.
-    lives: heapless::Deque<Addressee, MAX_OWN_ADDRESSEES>,
-    /// The senders that responded from addresses with no known id, oldest first.
-    seeds: Vec<(SocketAddr, Sender)>,
-    /// The address and time of the last [`Event::EncryptionMismatch`] since the keys changed.
-    mismatch: Option<(SocketAddr, Instant)>,
-}
-
-impl Keys {
-    /// Adds a generation of this node as a valid addressee.
-    pub(super) fn add_generation(&mut self, life: Sender) {
-        if self.lives.is_full() {
-            self.lives.pop_front();
-        }
-        let fits = self.lives.push_back(Addressee::of(life)).is_ok();
-        debug_assert!(fits, "the eldest has made room");
-    }
-
-    /// Records the sender that responded from an address.
-    pub(super) fn note_seed(&mut self, address: SocketAddr, life: Sender) {
-        self.seeds.retain(|(known, _)| *known != address);
-        if self.seeds.len() >= MAX_KNOWN_SEEDS {
-            self.seeds.remove(0);
-        }
-        self.seeds.push((address, life));
-    }
-
-    /// The sender that last responded from an address.
-    pub(super) fn seed_at(&self, address: SocketAddr) -> Option<Sender> {
-        let known = self.seeds.iter().find(|(known, _)| *known == address);
-        known.map(|(_, life)| *life)
-    }
-
-    fn is_for_this_node(&self, to: Addressee) -> bool {
-        self.lives.iter().any(|life| *life == to)
-    }
-}
 
 impl Node {
     /// Reports a datagram of this cluster that no key decrypts, or plaintext that is not allowed.

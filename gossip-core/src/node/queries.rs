@@ -2,12 +2,13 @@
 
 use core::net::SocketAddr;
 
-use super::{Node, Standing};
+use super::machine::Node;
 use crate::api::command::CommandError;
 use crate::base::identity::NodeId;
 use crate::base::key_value::Value;
 use crate::base::query_id::{AnswerToken, Ticket};
 use crate::context::{Outgoing, QueryOutgoing};
+use crate::protocol::local::Standing;
 use crate::protocol::query::{QueryRequest, Reply};
 use crate::protocol::trust::{Action, Source};
 use crate::wire::datagram::read_question;

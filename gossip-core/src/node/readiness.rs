@@ -1,6 +1,6 @@
 //! The readiness view, and the seed list that it depends on.
 
-use super::Node;
+use super::machine::Node;
 use crate::api::command::Command;
 use crate::api::seed::SeedList;
 use crate::base::time::Instant;

@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 
-use super::Node;
+use super::machine::Node;
 use crate::base::memory_budget::MemoryBudget;
 use crate::context::{Outgoing, Receiver, count};
 use crate::protocol::anti_entropy::step::{FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP};
@@ -63,7 +63,7 @@ impl Node {
         };
         if !self.env.admits(datagram.sender.id) {
             #[cfg(feature = "std")]
-            self.note_rejected(super::RejectReason::NameNotAdmitted, from);
+            self.note_rejected(super::rejection_log::RejectReason::NameNotAdmitted, from);
             return count(&mut self.effects.metrics.dropped.stranger);
         }
         if datagram.sender == self.env.sender() {
@@ -103,8 +103,13 @@ impl Node {
         let (env, members, effects) = (&self.env, &mut self.members, &mut self.effects);
         self.failure
             .on_liveness(env, members, effects, sender, sign_of(datagram));
-        self.sync.relocations.on_liveness(env, members, sender);
-        if self.sync.begin_healing(env, members, effects, sender) {
+        self.anti_entropy
+            .relocations
+            .on_liveness(env, members, sender);
+        if self
+            .anti_entropy
+            .begin_healing(env, members, effects, sender)
+        {
             self.failure.ping_silent(effects);
         }
         if let Some(counter) = datagram.beat() {

@@ -2,7 +2,7 @@
 
 use core::mem::take;
 
-use super::Node;
+use super::machine::Node;
 use crate::base::identity::{Generation, NodeId};
 use crate::context::{Stale, Timer};
 use crate::model::member_log::log::Log;

@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::net::SocketAddr;
 
-use super::{Member, Status};
+use super::view::{Member, Status};
 use crate::api::config::SettingsDigest;
 use crate::base::identity::{Generation, Name, NodeId};
 use crate::base::key_value::{Key, Value};

@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 
-use super::{Node, Standing};
+use super::machine::Node;
 use crate::api::config::{DEFAULT_NEIGHBOURS, Dissemination, Mode};
 use crate::base::identity::NodeId;
 use crate::base::time::{Instant, part};
@@ -10,6 +10,7 @@ use crate::context::Timer;
 use crate::model::membership::MemberState;
 use crate::model::membership::peers::{Peers, Seeds, choose};
 use crate::protocol::anti_entropy::step;
+use crate::protocol::local::Standing;
 use crate::protocol::removal;
 use crate::protocol::removal::{Removal, due_prune_time, may_return};
 
@@ -35,7 +36,7 @@ impl Node {
         if self.has_become_idle() {
             self.trim();
         }
-        self.sync.begin_round();
+        self.anti_entropy.begin_round();
         self.start_exchanges();
         let enough = self.failure.loss_now(&self.env).pings();
         self.path_mtu
@@ -93,7 +94,7 @@ impl Node {
         let (env, members) = (&self.env, &self.members);
         let is_alone = self.local.standing() == Standing::Joining && members.table.live_len() <= 1;
         let parts = if is_alone {
-            self.sync.haste()
+            self.anti_entropy.haste()
         } else if self.is_mass_startup() {
             MASS_STARTUP_ROUNDS
         } else {
@@ -121,7 +122,7 @@ impl Node {
     /// in those exchanges. That does not suffice under loss, or in push or pull mode. If the ring
     /// suffices, it contacts none, and a heartbeat starts the exchange instead (E18b).
     fn fanout(&self) -> usize {
-        let has_news = self.sync.has_news(&self.env, &self.members);
+        let has_news = self.anti_entropy.has_news(&self.env, &self.members);
         #[cfg(feature = "map")]
         let has_news = has_news || self.shared_map.has_news() || self.shared_map.needs_clocks();
         let is_lossy = self.failure.measured_loss_share() > 0.0;
@@ -272,6 +273,6 @@ impl Node {
             .withdraw_all_votes_of(&self.env, &self.members, id);
         self.removal
             .remove(&self.env, &mut self.members, &mut self.effects, id);
-        self.sync.discard(id);
+        self.anti_entropy.discard(id);
     }
 }

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::net::{Ipv4Addr, SocketAddr};
 
-use super::Node;
+use super::machine::Node;
 use crate::api::config::SettingsDigest;
 use crate::api::metrics::Metrics;
 use crate::base::identity::{Generation, Name, NodeId};
@@ -368,7 +368,7 @@ impl Node {
     pub fn metrics(&self) -> Metrics {
         let gauge = |n: usize| u64::try_from(n).unwrap_or(u64::MAX);
         Metrics {
-            staging_dropped: self.sync.dropped(),
+            staging_dropped: self.anti_entropy.dropped(),
             outbox_dropped: self.outbox.dropped(),
             events_lost: self.events.lost(),
             index_collisions: self.members.table.collisions(),

@@ -1,4 +1,4 @@
-//! The wire format: frames, messages and items.
+//! Layer 4: the wire format, which consists of frames, messages and items.
 //!
 //! A datagram is one [frame] around one body. A body is a [`Message`](message::Message), optionally
 //! followed by a list of [`Item`](message::Item)s.

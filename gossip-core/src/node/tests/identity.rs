@@ -1,7 +1,8 @@
 //! A node's identity: its generation, name and secrets, and the votes against it.
 
 use super::*;
-use crate::node::{Standing, Status, empty_table};
+use crate::node::machine::empty_table;
+use crate::node::{Standing, Status};
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 

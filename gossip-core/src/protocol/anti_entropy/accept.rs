@@ -1,9 +1,11 @@
 //! Decides whether an incoming delta is applied, staged or rejected.
 
 use super::apply::{MemberChange, apply};
+use super::machine::{AntiEntropy, held};
 use super::staging::{Acceptance, Sent};
-use super::{AntiEntropy, DeltaOutcome, MemoryBudget, held};
+use super::step::DeltaOutcome;
 use crate::base::identity::{Name, NodeId};
+use crate::base::memory_budget::MemoryBudget;
 use crate::context::{Effects, Env, Members, count};
 use crate::model::member_log::attribute::{
     HELD_VOTE_BYTES, NAME, VOTES, decode_votes, last_address, max_log_bytes,

@@ -16,8 +16,8 @@ use core::net::SocketAddr;
 
 use smallvec::SmallVec;
 
-use super::AntiEntropy;
 use super::accept::has_capacity_for;
+use super::machine::AntiEntropy;
 use super::narrowing::{narrow_down, send_logs_not_in_filter, send_unlisted_logs};
 use super::news::delta_size;
 use super::step::{
@@ -551,7 +551,7 @@ mod tests {
         let mut leg = leg(&context, 2, BOTH, HASH);
         leg.head.extent = Extent::Truncated;
         let before = leg.before_delta(&context.members, &delta);
-        let mut room = crate::protocol::anti_entropy::MemoryBudget::of(1400);
+        let mut room = crate::base::memory_budget::MemoryBudget::of(1400);
         let (taken, _) = sync.accept(
             &context.env,
             &mut context.members,

@@ -9,7 +9,7 @@
 //! Invariant: whatever it receives, a node does this at most once per [`HEALING_SPACING_INTERVALS`] intervals, with at
 //! most [`MAX_HEALING_PASSES`] further passes.
 
-use super::AntiEntropy;
+use super::machine::AntiEntropy;
 use crate::base::time::{Instant, part};
 use crate::context::recent_changes::CAPACITY;
 use crate::context::{Effects, Env, Members, Timer};

@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::AntiEntropy;
+use super::machine::AntiEntropy;
 use super::step::{ExchangeStep, FIRST_EXCHANGE_STEP};
 use crate::api::config::Mode;
 use crate::base::identity::NodeId;

@@ -16,7 +16,6 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::DeltaOutcome;
 use super::staging::Sent;
 use crate::base::identity::{Generation, NodeId};
 use crate::context::{Env, Members, Planned};
@@ -96,6 +95,19 @@ pub(crate) struct ExchangeStep {
     pub(crate) challenge: Option<u32>,
     /// The response, in sending order.
     pub(super) plan: Vec<Planned>,
+}
+
+/// The outcome of processing a delta.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DeltaOutcome {
+    /// It was applied, or needs no further action.
+    Done,
+    /// It is staged until its other parts, which are in flight, arrive.
+    Waits,
+    /// Other parts are missing and should be requested.
+    Lacks,
+    /// It was skipped because the datagram's memory budget is exhausted (T13).
+    Full,
 }
 
 /// Whether a step has given a joining node the whole table (N2).
@@ -449,63 +461,7 @@ pub(crate) fn recognise(
         .find(|(id, generation)| salt.check(*id, *generation) == told.check)
 }
 
-/// Shared helpers for tests of exchange steps.
 #[cfg(test)]
-pub(super) mod testing {
-    use super::*;
-    use crate::base::hlc::Stamp;
-    use crate::protocol::testing::{Context, address};
-
-    /// The sender of all steps in tests, unknown to every node.
-    pub(in crate::protocol::anti_entropy) const STRANGER: Sender = Sender {
-        id: NodeId::from_u64(77 << 32),
-        generation: Generation::new(Stamp::from_bits(1)),
-    };
-
-    /// The header of a step from a sender with this table hash.
-    pub(in crate::protocol::anti_entropy) fn head(
-        leg: u8,
-        mode: ModeTag,
-        hash: u128,
-    ) -> ExchangeHead {
-        ExchangeHead {
-            leg,
-            mode,
-            extent: Extent::Whole,
-            hash: hash.to_le_bytes(),
-            prune_time: 0,
-        }
-    }
-
-    /// A step from a sender with this table hash.
-    pub(in crate::protocol::anti_entropy) fn leg(
-        context: &Context,
-        number: u8,
-        mode: ModeTag,
-        hash: u128,
-    ) -> ExchangeStep {
-        ExchangeStep::new(
-            &context.members,
-            address(9),
-            STRANGER,
-            head(number, mode, hash),
-        )
-    }
-
-    /// The summary of an origin from a sender with this table hash.
-    pub(in crate::protocol::anti_entropy) fn summary(
-        hash: u128,
-        id: NodeId,
-        generation: Generation,
-        frontier: u64,
-    ) -> Summary {
-        Summary {
-            prefix: id.prefix(),
-            check: Salt::of(&hash.to_le_bytes()).check(id, generation),
-            frontier,
-        }
-    }
-}
-
+pub(super) mod testing;
 #[cfg(test)]
 mod tests;

@@ -7,11 +7,13 @@ use super::staging::Sent;
 use super::*;
 use crate::api::config::{Config, Mode};
 use crate::base::hlc::Stamp;
-use crate::base::identity::Generation;
+use crate::base::identity::{Generation, NodeId};
+use crate::base::memory_budget::MemoryBudget;
 use crate::base::time::UnixTime;
 use crate::model::member_log::attribute::{
     Declared, MAX_VOTES, PublishedVote, VOTES, decode_votes, encode_votes,
 };
+use crate::model::member_log::log::Log;
 use crate::protocol::testing::{Context, WALL, context, generation, log_of};
 use crate::wire::message::Delta;
 

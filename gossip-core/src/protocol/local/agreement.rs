@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use rand_core::Rng;
 use siphasher::sip::SipHasher24;
 
-use super::Standing;
+use super::standing::Standing;
 use crate::api::command::{CommandError, MAX_WATCHED};
 use crate::api::event::Event;
 use crate::base::identity::NodeId;
@@ -81,9 +81,8 @@ struct Watch {
     waits: usize,
     /// The keyed hasher for the digests.
     digest: SipHasher24,
-    /// The digest of each member's value, by id. The keys are `u64` because another `BTreeMap`
-    /// instantiation would take kilobytes of flash.
-    shown: BTreeMap<u64, u64>,
+    /// The digest of each member's value, by id.
+    shown: BTreeMap<NodeId, u64>,
     /// The number of members per digest.
     counts: BTreeMap<u64, u64>,
     /// The agreed digest that was last reported.
@@ -123,8 +122,8 @@ impl Watch {
             value.map_or(0, |value| self.digest.hash(value) | 1)
         });
         let old = match new {
-            Some(new) => self.shown.insert(id.as_u64(), new),
-            None => self.shown.remove(&id.as_u64()),
+            Some(new) => self.shown.insert(id, new),
+            None => self.shown.remove(&id),
         };
         if old == new {
             return;

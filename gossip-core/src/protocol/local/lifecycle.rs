@@ -2,7 +2,9 @@
 
 use core::time::Duration;
 
-use super::{Local, Standing};
+use super::machine::Local;
+use super::readiness::awaits_members;
+use super::standing::Standing;
 use crate::api::event::{Event, JoinCause};
 use crate::base::identity::Generation;
 use crate::base::time::{Instant, part};
@@ -21,34 +23,6 @@ const MAX_JOIN_INTERVALS: u32 = 30;
 
 /// How many times `Left` is pushed. Three is reliable enough at 30 % loss.
 const LEAVE_PUSHES: u8 = 3;
-
-/// The state of a join.
-#[derive(Debug)]
-pub(super) struct Joining {
-    /// The cause to report if the join completes now.
-    cause: JoinCause,
-    /// The deadline of the join.
-    latest: Instant,
-    /// Whether the node is waiting for reordered parts of a response, and will then contact a seed
-    /// again.
-    asks_again: bool,
-    /// The position in the rotation of seeds.
-    turn: usize,
-    /// Whether the node is up but has not emitted `Joined` yet.
-    is_joined_pending: bool,
-}
-
-impl Default for Joining {
-    fn default() -> Self {
-        Self {
-            cause: JoinCause::NoAnswer,
-            latest: Instant::ORIGIN,
-            asks_again: false,
-            turn: 0,
-            is_joined_pending: false,
-        }
-    }
-}
 
 /// The action after a step of leaving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -276,12 +250,6 @@ impl Local {
             other => effects.publish(env, members, STATUS, Some(other.encode())),
         }
     }
-}
-
-/// Whether the node knows fewer members than `Config::expect`.
-pub(super) fn awaits_members(env: &Env, members: &Members) -> bool {
-    let known = members.table.living_len();
-    known < usize::from(env.config.expect)
 }
 
 /// Schedules the next step of leaving, late enough for the update to cross the cluster while this

@@ -15,7 +15,8 @@
 
 use core::net::SocketAddr;
 
-use super::{Local, request_new_generation};
+use super::lifecycle::request_new_generation;
+use super::machine::{Local, NameConflict};
 use crate::api::event::Event;
 use crate::base::identity::{Generation, is_reachable};
 use crate::context::{Effects, Env, Members, Outgoing, Receiver, Timer};
@@ -26,18 +27,6 @@ use crate::wire::message::{Delta, Sender};
 
 /// The timeout of a name claim, in intervals.
 const NAME_CLAIM_TIMEOUT_INTERVALS: u32 = 2;
-
-/// An open conflict with another node of this name.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct NameConflict {
-    address: SocketAddr,
-    /// The greatest generation under which peers hold more than this node has written.
-    remembered: Option<Generation>,
-    /// Whether the other node has responded and that was reported.
-    told: bool,
-    /// Whether the other node claims to be older and has yet to echo a token.
-    is_unproven: bool,
-}
 
 /// The outcome of a claim to this node's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,7 +3,8 @@
 use core::fmt;
 use core::net::SocketAddr;
 
-use super::{Local, Standing};
+use super::machine::Local;
+use super::standing::Standing;
 use crate::context::{Env, Members};
 
 /// Whether a node has joined its cluster and has the shared map, or why not. See
@@ -116,6 +117,12 @@ impl Tracker {
     }
 }
 
+/// Whether the node knows fewer members than `Config::expect`.
+pub(super) fn awaits_members(env: &Env, members: &Members) -> bool {
+    let known = members.table.living_len();
+    known < usize::from(env.config.expect)
+}
+
 /// Compares two addresses regardless of IPv4 mapping and IPv6 scope.
 fn is_same(one: SocketAddr, other: SocketAddr) -> bool {
     one.ip().to_canonical() == other.ip().to_canonical() && one.port() == other.port()
@@ -129,9 +136,7 @@ impl Local {
             Standing::Left => Readiness::Left,
             Standing::Leaving => Readiness::Leaving,
             _ if self.readiness.was_ready => Readiness::Ready,
-            Standing::Joining if super::lifecycle::awaits_members(env, members) => {
-                Readiness::AwaitingMembers
-            }
+            Standing::Joining if awaits_members(env, members) => Readiness::AwaitingMembers,
             _ if !self.has_joined() => Readiness::Joining,
             _ if is_alone && !self.readiness.may_start_cluster(env) => {
                 match env.config.seeds.is_empty() {

@@ -34,7 +34,8 @@ use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::model::membership::{MemberState, Record, Table};
 use crate::wire::message::Sender;
-use sources::ObservedSources;
+pub(crate) use sources::Source;
+use sources::{ObservedSources, is_current};
 use validation::{AddressValidation, MAX_ADDRESSES_PER_SENDER};
 
 /// What a datagram asks of its receiver. The [module](self) lists who may cause each.
@@ -53,13 +54,6 @@ pub(crate) enum Action {
     RequestMap,
     /// Deliver a query to the application.
     Query,
-}
-
-/// The source address of a datagram, and the sender that it claims to come from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Source {
-    pub(crate) address: SocketAddr,
-    pub(crate) sender: Sender,
 }
 
 /// The result of a correct echo.
@@ -283,10 +277,6 @@ impl Trust {
         });
         self.sources.trim(table);
     }
-}
-
-fn is_current(record: &Record, sender: Sender) -> bool {
-    record.log.generation() == sender.generation
 }
 
 /// Whether the log has the generation and the address of `source`.

@@ -1,14 +1,27 @@
-//! The source addresses of members that do not send from their advertised address.
-//!
-//! These are observations for diagnostics. They are not validated, and grant nothing.
+//! The sources of datagrams.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use super::{Source, is_current};
 use crate::model::membership::{Record, Table};
+use crate::wire::message::Sender;
 
-/// At most one source per member, sorted by id.
+/// The source address of a datagram, and the sender that it claims to come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Source {
+    pub(crate) address: SocketAddr,
+    pub(crate) sender: Sender,
+}
+
+/// Whether `record` has the generation of `sender`.
+pub(super) fn is_current(record: &Record, sender: Sender) -> bool {
+    record.log.generation() == sender.generation
+}
+
+/// The source addresses of members that do not send from their advertised address: at most one per
+/// member, sorted by id.
+///
+/// These are observations for diagnostics. They are not validated, and grant nothing.
 #[derive(Debug, Default)]
 pub(super) struct ObservedSources(Vec<Source>);
 

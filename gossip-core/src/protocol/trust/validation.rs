@@ -16,7 +16,7 @@ use core::time::Duration;
 
 use siphasher::sip::SipHasher13;
 
-use super::Source;
+use super::sources::Source;
 use crate::base::identity::NodeId;
 use crate::base::time::{Instant, nanos};
 use crate::model::member_log::attribute::encode_address;

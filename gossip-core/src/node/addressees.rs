@@ -1,0 +1,58 @@
+//! Who is addressed by sealed datagrams: the generations of this process, and the seeds.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use crate::base::time::Instant;
+use crate::wire::encryption::Addressee;
+use crate::wire::message::Sender;
+
+/// The number of this process's latest generations that are accepted as addressee. After a raise,
+/// peers use the earlier one until they learn of it.
+const MAX_OWN_ADDRESSEES: usize = 4;
+
+/// The maximum number of seeds whose id and generation are remembered.
+const MAX_KNOWN_SEEDS: usize = 32;
+
+/// A node's encryption state, apart from its keys.
+#[derive(Debug, Default)]
+pub(super) struct Keys {
+    /// The decryption buffer, reused to avoid allocation.
+    pub(super) plaintext: Vec<u8>,
+    /// The generations of this process that peers may address, oldest first.
+    lives: heapless::Deque<Addressee, MAX_OWN_ADDRESSEES>,
+    /// The senders that responded from addresses with no known id, oldest first.
+    seeds: Vec<(SocketAddr, Sender)>,
+    /// The address and time of the last [`Event::EncryptionMismatch`] since the keys changed.
+    pub(super) mismatch: Option<(SocketAddr, Instant)>,
+}
+
+impl Keys {
+    /// Adds a generation of this node as a valid addressee.
+    pub(super) fn add_generation(&mut self, life: Sender) {
+        if self.lives.is_full() {
+            self.lives.pop_front();
+        }
+        let fits = self.lives.push_back(Addressee::of(life)).is_ok();
+        debug_assert!(fits, "the eldest has made room");
+    }
+
+    /// Records the sender that responded from an address.
+    pub(super) fn note_seed(&mut self, address: SocketAddr, life: Sender) {
+        self.seeds.retain(|(known, _)| *known != address);
+        if self.seeds.len() >= MAX_KNOWN_SEEDS {
+            self.seeds.remove(0);
+        }
+        self.seeds.push((address, life));
+    }
+
+    /// The sender that last responded from an address.
+    pub(super) fn seed_at(&self, address: SocketAddr) -> Option<Sender> {
+        let known = self.seeds.iter().find(|(known, _)| *known == address);
+        known.map(|(_, life)| *life)
+    }
+
+    pub(super) fn is_for_this_node(&self, to: Addressee) -> bool {
+        self.lives.iter().any(|life| *life == to)
+    }
+}

@@ -1,0 +1,432 @@
+//! The node itself: its components, its construction and its timers.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use rand_chacha::ChaCha8Rng;
+use rand_core::{Rng, SeedableRng};
+use siphasher::sip::SipHasher13;
+
+#[cfg(feature = "encryption")]
+use super::addressees::Keys;
+use super::events::Events;
+use super::outbox::Outbox;
+#[cfg(feature = "std")]
+use super::rejection_log::Rejections;
+#[cfg(feature = "store")]
+use super::stored::Stored;
+use crate::api::command::CommandError;
+use crate::api::config::{Config, ConfigError, Setting, SettingsDigest};
+use crate::api::event::Event;
+use crate::base::hlc::{HybridClock, WallClock};
+use crate::base::identity::{Generation, Identity};
+use crate::base::key_value::{Key, Value};
+use crate::base::rng::duration_below;
+use crate::base::time::{Instant, UnixTime};
+use crate::context::{Effects, Env, Members, Timer, add, count};
+use crate::model::member_log::attribute::{
+    ADDRESS, BRIDGE, DATACENTER, Declared, MEMBERSHIP_SETTINGS, NAME, SETTINGS, STATUS,
+    encode_address, encode_settings,
+};
+use crate::model::member_log::log::Log;
+use crate::model::member_log::table_hash::HashKey;
+use crate::model::membership::Table;
+use crate::protocol::anti_entropy::AntiEntropy;
+use crate::protocol::clock_skew::ClockSkew;
+use crate::protocol::dissemination::Push;
+use crate::protocol::failure::Failure;
+use crate::protocol::local::{LeaveStep, Local, attributes, settings};
+use crate::protocol::path_mtu::PathMtu;
+#[cfg(feature = "queries")]
+use crate::protocol::query::Queries;
+use crate::protocol::removal::Removal;
+#[cfg(feature = "map")]
+use crate::protocol::shared_map::SharedMap;
+use crate::protocol::trust::Trust;
+#[cfg(feature = "encryption")]
+use crate::wire::encryption::Keyring;
+use crate::wire::frame::ClusterTag;
+use crate::wire::framing::Framing;
+
+/// One node of a cluster, as a sans-IO state machine.
+///
+/// Besides [`Node::new`], it has three kinds of methods:
+///
+/// - **Inputs**, `handle_*`: a datagram, an application command or a timeout.
+/// - **Outputs**, `poll_*`: datagrams to send, events and the next deadline. After each input,
+///   drain transmits and events, then read the deadline.
+/// - **Views**: read-only access to the state of this node and the cluster.
+///
+/// No input or output does work that grows with the shared map. Long operations, such as merging a
+/// large delta, run in steps: [`Node::poll_timeout`] asks for each of them.
+///
+/// No method blocks, reads a clock or panics on any input. Time never runs backwards: an earlier
+/// `now` counts as the latest one seen. The same seed and inputs produce the same outputs.
+#[derive(Debug)]
+pub struct Node {
+    pub(super) env: Env,
+    pub(super) members: Members,
+    pub(super) effects: Effects,
+    pub(super) clocks: ClockSkew,
+    pub(super) path_mtu: PathMtu,
+    pub(super) failure: Failure,
+    pub(super) anti_entropy: AntiEntropy,
+    pub(super) push: Push,
+    pub(super) removal: Removal,
+    pub(super) local: Local,
+    #[cfg(feature = "map")]
+    pub(super) shared_map: Box<SharedMap>,
+    #[cfg(feature = "queries")]
+    pub(super) queries: Box<Queries>,
+    pub(super) trust: Box<Trust>,
+    pub(super) framing: Framing,
+    #[cfg(feature = "encryption")]
+    pub(super) keys: Keys,
+    pub(super) outbox: Outbox,
+    pub(super) events: Events,
+    #[cfg(feature = "std")]
+    pub(super) rejections: Rejections,
+    #[cfg(feature = "store")]
+    pub(super) stored: Option<Box<Stored>>,
+}
+
+impl Node {
+    /// Creates a node and starts joining. Its first messages to the seeds are ready to be polled.
+    ///
+    /// `seed` must be unique for each node and each start; take it from the operating system's
+    /// random number generator. The node's generation and timestamps are derived from `wall`.
+    ///
+    /// # Errors
+    /// [`ConfigError`] names the first invalid field.
+    pub fn new(
+        config: Config,
+        identity: Identity,
+        seed: [u8; 32],
+        now: Instant,
+        wall: UnixTime,
+    ) -> Result<Self, ConfigError> {
+        Self::with_stored_attributes(config, identity, seed, now, wall, Vec::new())
+    }
+
+    /// As [`Node::new`], with the stored attributes that fit beside the configured ones.
+    pub(super) fn with_stored_attributes(
+        config: Config,
+        identity: Identity,
+        seed: [u8; 32],
+        now: Instant,
+        wall: UnixTime,
+        stored: Vec<(Key, Value)>,
+    ) -> Result<Self, ConfigError> {
+        config.check()?;
+        let mut rng = ChaCha8Rng::from_seed(seed);
+        // Secrets use a separate stream, so that observable random numbers reveal nothing about
+        // them.
+        let mut secrets = ChaCha8Rng::from_seed(seed);
+        secrets.set_stream(1);
+        let secret = SipHasher13::new_with_keys(secrets.next_u64(), secrets.next_u64());
+        let clock = WallClock::new(now, wall, config.max_clock_skew);
+        let mut hlc = HybridClock::default();
+        let own = identity.id();
+        let [a, b, ..] = rng.next_u32().to_le_bytes();
+        let generation = Generation::new(hlc.start(&clock, now, u16::from_le_bytes([a, b])));
+        let mut table = empty_table(&config, &mut rng);
+        table.ensure(own, now);
+        let log = first_log(&config, &identity, generation);
+        table.change_log(own, |held| *held = log);
+        let mut node = Self {
+            failure: Failure::new(&config),
+            anti_entropy: AntiEntropy::default(),
+            push: Push::default(),
+            removal: Removal::default(),
+            local: Local::new(),
+            #[cfg(feature = "map")]
+            shared_map: Box::new(SharedMap::new(own, generation, &config)),
+            #[cfg(feature = "queries")]
+            queries: Box::default(),
+            trust: Box::new(Trust::new(secret, usize::from(config.outbox))),
+            framing: Framing {
+                tag: ClusterTag::of(&config.cluster),
+                #[cfg(feature = "encryption")]
+                keyring: Keyring::new(&config.keys, config.encryption, seed),
+            },
+            #[cfg(feature = "encryption")]
+            keys: Keys::default(),
+            outbox: Outbox::new(usize::from(config.outbox)),
+            events: Events::new(usize::from(config.event_queue)),
+            #[cfg(feature = "std")]
+            rejections: Rejections::default(),
+            #[cfg(feature = "store")]
+            stored: None,
+            env: Env {
+                config,
+                own_id: own,
+                generation,
+                incarnation_start: generation,
+                address: identity.address(),
+                now,
+                clock,
+            },
+            members: Members::new(table),
+            effects: Effects::new(rng, hlc),
+            clocks: ClockSkew::default(),
+            path_mtu: PathMtu::default(),
+        };
+        let (env, members, effects) = (&mut node.env, &mut node.members, &mut node.effects);
+        set_first_attributes(env, members, effects)?;
+        attributes::restore(env, members, effects, stored);
+        let phase = duration_below(&mut effects.rng, env.config.interval);
+        let first = now.saturating_add(phase);
+        effects.timers.set(Timer::Heartbeat, Some(first));
+        #[cfg(feature = "encryption")]
+        node.keys.add_generation(env.sender());
+        node.local
+            .begin_joining(env, members, &node.clocks, effects);
+        node.on_round();
+        node.settle();
+        node.apply_effects();
+        Ok(node)
+    }
+
+    /// Processes an incoming datagram.
+    ///
+    /// This never fails: an unusable datagram is dropped and counted in
+    /// [`Metrics::dropped`](crate::Metrics::dropped). An IPv4-mapped IPv6 address, as reported by a
+    /// dual-stack socket, is treated as the IPv4 address. O(length), or at worst O(members) if
+    /// tables differ.
+    pub fn handle_datagram(&mut self, now: Instant, mut from: SocketAddr, datagram: &[u8]) {
+        self.advance(now);
+        if from.ip().to_canonical().is_ipv4() {
+            from.set_ip(from.ip().to_canonical());
+        }
+        let metrics = &mut self.effects.metrics;
+        count(&mut metrics.datagrams_in);
+        add(&mut metrics.bytes_in, datagram.len());
+        if self.local.has_left() {
+            return;
+        }
+        if !self.env.config.admit.admits_address(from) {
+            #[cfg(feature = "std")]
+            self.note_excluded_source(from, datagram);
+            return count(&mut self.effects.metrics.dropped.stranger);
+        }
+        let max = self.max_datagram();
+        #[cfg(not(feature = "encryption"))]
+        match self.framing.open(max, datagram) {
+            Ok(opened) => self.on_frame(from, opened),
+            Err(refused) => self.on_refused(from, refused, datagram),
+        }
+        #[cfg(feature = "encryption")]
+        {
+            let mut room = core::mem::take(&mut self.keys.plaintext);
+            match self.framing.open(max, datagram, &mut room) {
+                Ok(opened) => self.on_frame(from, opened),
+                Err(refused) => self.on_refused(from, refused, datagram),
+            }
+            self.keys.plaintext = room;
+        }
+        self.apply_effects();
+    }
+
+    /// Runs all timers that are due. Early, late and spurious calls are harmless. Afterwards,
+    /// [`Node::poll_timeout`] is later than `now`.
+    pub fn handle_timeout(&mut self, now: Instant) {
+        self.advance(now);
+        for timer in Timer::ALL {
+            let now = self.env.now;
+            if self.effects.timers.take_due(timer, now) {
+                self.on_timer(timer);
+            }
+        }
+        #[cfg(feature = "map")]
+        if !self.local.has_left() {
+            self.shared_map
+                .work(&self.env, &self.members, &mut self.effects);
+        }
+        self.settle();
+        self.apply_effects();
+        let now = self.env.now;
+        debug_assert!(
+            self.poll_timeout()
+                .is_none_or(|due| due > now || now == Instant::from_nanos(u64::MAX))
+        );
+    }
+
+    /// Dispatches an expired timer.
+    fn on_timer(&mut self, timer: Timer) {
+        let (env, members, clocks, effects) = (
+            &self.env,
+            &mut self.members,
+            &self.clocks,
+            &mut self.effects,
+        );
+        match timer {
+            Timer::Round => self.on_round(),
+            Timer::Heartbeat => self.on_heartbeat_due(),
+            Timer::Observation => self.failure.on_observations_due(env, members, effects),
+            Timer::Verdicts => effects.stale.verdicts = true,
+            Timer::OwnVotes => effects.stale.own_votes = true,
+            Timer::Probe => self.failure.on_probe_due(env, members, effects),
+            Timer::Flush => self.flush(),
+            Timer::Announce => self.local.on_announce_due(env, members, clocks, effects),
+            Timer::NameConflict => self.local.on_name_conflict_due(env, members, effects),
+            Timer::Leave => self.on_leave_due(),
+            Timer::CatchUp => self.anti_entropy.on_catch_up_due(env, members, effects),
+            Timer::Healing => self.anti_entropy.on_healing_due(env, members, effects),
+            Timer::Missing => self.push.repair.on_due(env, members, effects),
+            Timer::Relocation => self.anti_entropy.relocations.on_due(env, effects),
+            #[cfg(feature = "map")]
+            Timer::TellRuns => self.shared_map.on_tell_runs_due(env, members, effects),
+            #[cfg(feature = "map")]
+            Timer::Gap => self.shared_map.on_gap_due(env, members, effects),
+            #[cfg(feature = "map")]
+            Timer::Repair => self.shared_map.on_repair_due(env, members, effects),
+            #[cfg(not(feature = "map"))]
+            Timer::Gap | Timer::TellRuns | Timer::Repair => {}
+            #[cfg(feature = "queries")]
+            Timer::Query => self.queries.asking.on_due(env, effects),
+            #[cfg(not(feature = "queries"))]
+            Timer::Query => {}
+        }
+    }
+
+    /// Whether pushes may use one tree and omit summaries (P8g): the cluster is churning, there is
+    /// no loss, and no recent failure that a single tree might pass through.
+    pub(super) fn uses_single_tree(&self) -> bool {
+        self.members.is_churning(&self.env)
+            && self.failure.measures_no_loss()
+            && !self.failure.has_anybody_just_fallen_silent(&self.env)
+    }
+
+    /// Pushes this node's new writes and forwards queued updates.
+    fn flush(&mut self) {
+        let uses_single_tree = self.uses_single_tree();
+        let votes = self.failure.votes();
+        self.push.flush(
+            &self.env,
+            &self.members,
+            &mut self.effects,
+            votes,
+            uses_single_tree,
+        );
+        // This must come last, because it re-arms the timer if writes remain.
+        #[cfg(feature = "map")]
+        self.shared_map
+            .flush(&self.env, &self.members, &mut self.effects, votes);
+    }
+
+    /// The next step of leaving is due.
+    fn on_leave_due(&mut self) {
+        if self
+            .local
+            .on_leave_due(&self.env, &mut self.members, &mut self.effects)
+            == LeaveStep::Silent
+        {
+            return;
+        }
+        let votes = self.failure.votes();
+        self.push
+            .push_latest(&self.env, &self.members, &mut self.effects, votes);
+        self.on_round();
+    }
+
+    /// Returns the next event, or `None` if there is none until the next input.
+    pub fn poll_event(&mut self) -> Option<Event> {
+        self.events.pop()
+    }
+
+    /// Whether an event is ready to be polled.
+    #[must_use]
+    pub fn has_event(&self) -> bool {
+        !self.events.is_empty()
+    }
+
+    /// When to call [`Node::handle_timeout`] next. `None` once the node has left.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        let next = self.effects.timers.next();
+        #[cfg(feature = "map")]
+        if let Some(step) = self.shared_map.work_due(self.env.now) {
+            return next.map(|next| next.min(step));
+        }
+        next
+    }
+
+    /// Advances time monotonically and detects process pauses (F48).
+    ///
+    /// A deadline missed by more than an interval means that the host was suspended or overloaded,
+    /// and that time must not count as the neighbours' silence.
+    pub(super) fn advance(&mut self, now: Instant) {
+        let (env, members, effects) = (&mut self.env, &mut self.members, &mut self.effects);
+        env.now = env.now.max(now);
+        let next = effects.timers.next();
+        let gap = next.map_or(Duration::ZERO, |due| env.now.saturating_since(due));
+        if gap > env.config.interval {
+            count(&mut effects.metrics.pauses);
+            // Timers that were missed are due now. They must not count as a second pause.
+            effects.timers.postpone(env.now);
+            self.failure.on_pause(env, members, effects, gap);
+            #[cfg(feature = "queries")]
+            self.queries.answering.on_pause(gap);
+        }
+    }
+}
+
+/// Creates an empty table. Its index has a secret key, so that a peer cannot choose colliding ids.
+pub(super) fn empty_table(config: &Config, rng: &mut ChaCha8Rng) -> Table {
+    let index_key = SipHasher13::new_with_keys(rng.next_u64(), rng.next_u64());
+    let bridges = usize::from(config.bridges);
+    Table::new(HashKey::of(&config.cluster), index_key, bridges)
+}
+
+/// Writes the attributes with which a node starts.
+fn set_first_attributes(
+    env: &mut Env,
+    members: &mut Members,
+    effects: &mut Effects,
+) -> Result<(), ConfigError> {
+    let attributes = core::mem::take(&mut env.config.attributes).into_iter();
+    let changes: Vec<_> = attributes.map(|(key, value)| (key, Some(value))).collect();
+    let refuse = |field, size, allowed| ConfigError {
+        field,
+        value: Setting::Whole(u64::try_from(size).unwrap_or(u64::MAX)),
+        allowed,
+    };
+    attributes::set_many(env, members, effects, &changes).map_err(|error| match error {
+        CommandError::EntryTooLarge { size, .. } => refuse(
+            "size of an attribute",
+            size,
+            "a smaller attribute, or raise max_datagram on every node",
+        ),
+        CommandError::StateFull { size, .. } => refuse(
+            "size of all attributes",
+            size,
+            "fewer or smaller attributes, or raise max_state on every node",
+        ),
+        _ => refuse("number of attributes", changes.len(), "fewer attributes"),
+    })
+}
+
+/// The log with which a node starts.
+fn first_log(config: &Config, identity: &Identity, generation: Generation) -> Log {
+    let mut log = Log::new(generation);
+    log.write(0, ADDRESS, Some(&encode_address(identity.address())));
+    log.write(0, NAME, Some(identity.name().as_str().as_bytes()));
+    if let Some(datacenter) = &config.datacenter {
+        log.write(0, DATACENTER, Some(datacenter.as_str().as_bytes()));
+    }
+    let digest = SettingsDigest::of(config);
+    if digest != SettingsDigest::default() {
+        let settings = encode_settings(config.neighbours, digest);
+        log.write(0, SETTINGS, Some(&settings));
+    }
+    if let Some(digest) = settings::first_membership_entry(config) {
+        log.write(0, MEMBERSHIP_SETTINGS, Some(&digest));
+    }
+    if config.bridge {
+        log.write(0, BRIDGE, Some(&[1]));
+    }
+    log.write(0, STATUS, Some(Declared::Joining.encode()));
+    log
+}

@@ -1,0 +1,96 @@
+//! The contents of a node's store, and how they are read.
+
+use alloc::collections::BTreeMap;
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use crate::api::config::Config;
+use crate::api::store::{Damaged, FORMAT, RecordKey, RestoreError};
+use crate::base::hlc::Stamp;
+use crate::base::identity::{Generation, Identity, NodeId};
+use crate::base::key_value::Key;
+use crate::base::time::Instant;
+use crate::model::member_log::attribute::decode_address;
+#[cfg(feature = "map")]
+use crate::model::replica::StoredReplica;
+
+/// What the store holds apart from the map, for detecting changes.
+#[derive(Debug, Default)]
+pub(super) struct Stored {
+    /// The configured attributes. They are not stored, so that removing them from the configuration
+    /// deletes them (K4).
+    pub(super) configured: Vec<Key>,
+    /// Whether the `Format` record, which names the owner, has been written.
+    pub(super) is_marked: bool,
+    pub(super) stamp: Stamp,
+    /// This node's generation and frontier when the attributes were last compared.
+    pub(super) known: Option<(Generation, u64)>,
+    pub(super) attributes: Vec<u8>,
+    pub(super) addresses: BTreeMap<NodeId, SocketAddr>,
+    /// The time of the last address scan, and the member count then.
+    pub(super) looked: Option<(Instant, usize)>,
+}
+
+/// All records of a store.
+#[derive(Debug, Default)]
+pub(super) struct Records {
+    pub(super) stored: Stored,
+    #[cfg(feature = "map")]
+    pub(super) replica: StoredReplica,
+}
+
+impl Records {
+    pub(super) fn read<K: AsRef<[u8]>, V: AsRef<[u8]>>(
+        config: &Config,
+        identity: &Identity,
+        records: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, RestoreError> {
+        let mut read = Self::default();
+        let mut is_empty = true;
+        for (key, value) in records {
+            is_empty = false;
+            let value = value.as_ref();
+            let key = RecordKey::decode(key.as_ref()).ok_or(Damaged)?;
+            match key {
+                RecordKey::Format => {
+                    check_owner(config, identity, value)?;
+                    read.stored.is_marked = true;
+                }
+                RecordKey::Stamp => {
+                    let bits = value.try_into().map_err(|_| Damaged)?;
+                    read.stored.stamp = Stamp::from_bits(u64::from_be_bytes(bits));
+                }
+                RecordKey::Attributes => read.stored.attributes = value.to_vec(),
+                RecordKey::Member(id) => {
+                    let address = decode_address(value).ok_or(Damaged)?;
+                    read.stored.addresses.insert(id, address);
+                }
+                #[cfg(feature = "map")]
+                _ => read.replica.read(key, value)?,
+                #[cfg(not(feature = "map"))]
+                _ => {}
+            }
+        }
+        if !is_empty && !read.stored.is_marked {
+            return Err(RestoreError::Damaged);
+        }
+        Ok(read)
+    }
+}
+
+/// Checks that a store belongs to this node and has a supported format.
+fn check_owner(config: &Config, identity: &Identity, value: &[u8]) -> Result<(), RestoreError> {
+    let (format, owner) = value.split_first().ok_or(Damaged)?;
+    if *format > FORMAT {
+        return Err(RestoreError::Later(*format));
+    }
+    let (name, cluster): (&str, &str) = postcard::from_bytes(owner).map_err(|_| Damaged)?;
+    if name != identity.name().as_str() || cluster != config.cluster {
+        return Err(RestoreError::Foreign {
+            name: name.to_string(),
+            cluster: cluster.to_string(),
+        });
+    }
+    Ok(())
+}

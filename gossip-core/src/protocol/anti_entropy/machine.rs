@@ -1,0 +1,107 @@
+//! The state of the anti-entropy component.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use super::catch_up::CatchUp;
+use super::healing::Healing;
+use super::relocations::Relocations;
+use super::staging::{StagedPrefix, Staging};
+use super::step::ExchangeStep;
+use crate::base::identity::NodeId;
+use crate::base::time::Instant;
+use crate::context::{Effects, Members, Receiver};
+use crate::model::member_log::log::Log;
+use crate::model::membership::{MemberState, Record, Region, Table};
+
+/// The anti-entropy component. See the [module](super).
+#[derive(Debug, Default)]
+pub(crate) struct AntiEntropy {
+    pub(super) staging: Staging,
+    /// When an exchange last found a difference that the peer had not explained.
+    pub(super) differed: Option<Instant>,
+    pub(super) catch_up: CatchUp,
+    pub(super) healing: Healing,
+    /// The unknown pull-mode peers with which this node has started an exchange in this round.
+    pub(super) met: Vec<SocketAddr>,
+    /// The live members that appear to have changed their address.
+    pub(crate) relocations: Relocations,
+    /// The round counter.
+    pub(super) round: u32,
+    /// The bytes of responses since the last round.
+    pub(super) answered: usize,
+}
+
+/// The maximum number of exchanges per round that unknown pull-mode peers can trigger (E17).
+const MAX_PULL_REPLIES_PER_ROUND: usize = 64;
+
+/// SYNs carry the local clock once per this many rounds (C1). Skew is long-lived, and the clock
+/// adds eight bytes to each SYN.
+const CLOCK_ROUNDS: u32 = 5;
+
+/// The first round of a node that has found no member lasts an interval divided by this. Each
+/// further one doubles, up to an interval (N2a).
+const FIRST_ROUND_DIVISOR: u32 = 8;
+
+impl AntiEntropy {
+    /// Resets the per-round state.
+    pub(crate) fn begin_round(&mut self) {
+        self.met.clear();
+        self.answered = 0;
+        self.round = self.round.wrapping_add(1);
+    }
+
+    /// The divisor of the interval for a node that is looking for its first peer: 8, 4, 2, then 1.
+    pub(crate) fn haste(&self) -> u32 {
+        FIRST_ROUND_DIVISOR
+            .checked_shr(self.round)
+            .unwrap_or(0)
+            .max(1)
+    }
+
+    /// Whether this round's SYNs carry the local clock, as in one round of [`CLOCK_ROUNDS`].
+    pub(crate) const fn tells_clock(&self) -> bool {
+        self.round.is_multiple_of(CLOCK_ROUNDS)
+    }
+
+    /// Starts an exchange with an unknown pull-mode peer, which this node would otherwise never
+    /// learn about (E17). Limited to once per round, or two such nodes would trade SYNs endlessly.
+    pub(super) fn meet_stranger(&mut self, effects: &mut Effects, leg: &ExchangeStep) {
+        if self.met.len() < MAX_PULL_REPLIES_PER_ROUND && !self.met.contains(&leg.from) {
+            self.met.push(leg.from);
+            effects.begin_exchange_at(Receiver::Peer(leg.from, leg.sender));
+        }
+    }
+
+    /// Whether this node is far behind.
+    pub(crate) const fn is_behind(&self) -> bool {
+        self.catch_up.is_behind()
+    }
+
+    /// The region that was requested from a peer during catch-up, if any.
+    pub(crate) fn asked_of(&self, peer: SocketAddr) -> Option<Region> {
+        self.catch_up.asked_of(peer)
+    }
+
+    /// The number of partial deltas evicted from staging.
+    pub(crate) const fn dropped(&self) -> u64 {
+        self.staging.dropped()
+    }
+
+    /// Discards a member's partial delta.
+    pub(crate) fn discard(&mut self, id: NodeId) {
+        self.staging.discard(id);
+    }
+
+    /// Returns the staged prefix of an origin's delta that a peer could continue.
+    pub(crate) fn resume(&self, members: &Members, origin: NodeId) -> Option<StagedPrefix> {
+        let held = held(&members.table, origin);
+        self.staging.resume(origin, held)
+    }
+}
+
+/// Returns an origin's log if a delta can extend it. A member tombstone cannot be extended.
+pub(super) fn held(table: &Table, origin: NodeId) -> Option<&Log> {
+    let held = |record: &&Record| record.condition != MemberState::Removed;
+    table.get(origin).filter(held).map(|record| &record.log)
+}
