@@ -1,5 +1,6 @@
 //! Layer 1: plain types and small mechanisms that know nothing about the protocol.
 
+pub(crate) mod backoff;
 pub(crate) mod codec;
 pub(crate) mod fixed;
 pub(crate) mod growth;
@@ -14,6 +15,7 @@ pub(crate) mod query_id;
 #[cfg(feature = "encryption")]
 pub(crate) mod replay_window;
 pub(crate) mod rng;
+pub(crate) mod rtt;
 #[cfg(feature = "serde")]
 pub(crate) mod seconds;
 pub(crate) mod time;

@@ -17,7 +17,7 @@ use super::filter;
 use super::step::{CatchUpProgress, MAX_REORDER_DELAY};
 use crate::api::config::Mode;
 use crate::base::rng::below;
-use crate::base::time;
+use crate::base::rtt::RttEstimator;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, Receiver, Timer};
 use crate::model::member_log::attribute::Declared;
@@ -57,7 +57,7 @@ pub(super) struct CatchUp {
     /// The number of consecutive timeouts.
     silent: usize,
     /// The smoothed duration of an exchange.
-    rtt: Duration,
+    rtt: RttEstimator,
 }
 
 /// An outstanding region.
@@ -74,7 +74,7 @@ impl Default for CatchUp {
             parts: Vec::new(),
             fruitless_passes: 0,
             silent: 0,
-            rtt: INITIAL_EXCHANGE_TIME,
+            rtt: RttEstimator::new(INITIAL_EXCHANGE_TIME),
         }
     }
 }
@@ -152,8 +152,7 @@ impl CatchUp {
     fn on_answer(&mut self, now: Instant, part: &PendingRegion) {
         self.silent = 0;
         if let Some((_, since)) = part.asked {
-            let rtt = now.saturating_since(since);
-            self.rtt = time::part(self.rtt.saturating_mul(7).saturating_add(rtt), 8);
+            self.rtt.update(now.saturating_since(since));
         }
     }
 
@@ -198,7 +197,7 @@ impl CatchUp {
         let late = parts.filter_map(|part| part.asked.take_if(is_late)).count();
         if late > 0 && self.silent >= TIMEOUTS_BEFORE_BACKOFF {
             // So many consecutive losses are unlikely, so responses are probably slow.
-            self.rtt = self.rtt.saturating_mul(2);
+            self.rtt.back_off();
         }
         self.silent = self.silent.saturating_add(late);
         if self.silent >= MAX_CATCH_UP_TIMEOUTS {
@@ -208,7 +207,8 @@ impl CatchUp {
 
     /// The timeout of an exchange.
     fn patience(&self) -> Duration {
-        self.rtt.saturating_mul(3).saturating_add(MAX_REORDER_DELAY)
+        let rtt = self.rtt.smoothed();
+        rtt.saturating_mul(3).saturating_add(MAX_REORDER_DELAY)
     }
 
     fn under_way(&self) -> usize {

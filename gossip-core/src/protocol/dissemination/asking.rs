@@ -7,8 +7,10 @@
 
 use core::time::Duration;
 
+use crate::base::backoff::Backoff;
 use crate::base::identity::NodeId;
-use crate::base::time::{Instant, part};
+use crate::base::rtt::RttEstimator;
+use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members};
 use crate::model::membership::peers::sample;
 use crate::model::membership::{MemberState, Record};
@@ -22,6 +24,10 @@ const MIN_REPAIR_RTT: Duration = Duration::from_millis(5);
 
 /// The retry delay doubles after this many attempts.
 pub(crate) const TRIES: u32 = 8;
+const REPAIR_BACKOFF: Backoff = Backoff {
+    attempts_per_doubling: TRIES,
+    max_doublings: u32::MAX,
+};
 
 /// The maximum retry delay, in intervals.
 const MAX_REPAIR_BACKOFF_INTERVALS: u32 = 4;
@@ -42,7 +48,7 @@ pub(crate) struct Asking {
     /// The receiver and time of the last request.
     last: Option<(NodeId, Instant)>,
     /// The smoothed RTT.
-    rtt: Duration,
+    rtt: RttEstimator,
     /// Until when pushes carry summaries.
     telling: Instant,
 }
@@ -51,7 +57,7 @@ impl Default for Asking {
     fn default() -> Self {
         Self {
             last: None,
-            rtt: INITIAL_REPAIR_RTT,
+            rtt: RttEstimator::new(INITIAL_REPAIR_RTT),
             telling: Instant::ORIGIN,
         }
     }
@@ -82,22 +88,21 @@ impl Asking {
         };
         let rtt = env.now.saturating_since(at);
         if rtt < env.config.interval {
-            let smooth = part(self.rtt.saturating_mul(7).saturating_add(rtt), 8);
-            self.rtt = smooth.max(MIN_REPAIR_RTT);
+            self.rtt.update(rtt);
+            self.rtt.raise_to(MIN_REPAIR_RTT);
         }
     }
 
     /// The timeout for a response.
     #[cfg(feature = "map")]
     pub(crate) fn patience(&self) -> Duration {
-        self.rtt.saturating_mul(3)
+        self.rtt.smoothed().saturating_mul(3)
     }
 
     /// Returns when to retry after `tries` attempts. Requests sent together are retried together.
     pub(crate) fn next(&self, env: &Env, tries: u32) -> Instant {
-        let doublings = tries.div_euclid(TRIES);
-        let pause = self.rtt.saturating_mul(2);
-        let pause = pause.saturating_mul(1_u32.checked_shl(doublings).unwrap_or(u32::MAX));
+        let pause = self.rtt.smoothed().saturating_mul(2);
+        let pause = REPAIR_BACKOFF.delay(pause, tries);
         let pause = pause.min(env.intervals(MAX_REPAIR_BACKOFF_INTERVALS));
         env.now.saturating_add(pause)
     }
@@ -154,14 +159,18 @@ mod tests {
         asking.note_asked(&context.env, MEMBER);
         context.env.now = at(5);
         asking.on_answer(&context.env, OTHER);
-        assert_eq!(asking.rtt, INITIAL_REPAIR_RTT, "it was not asked");
+        assert_eq!(
+            asking.rtt.smoothed(),
+            INITIAL_REPAIR_RTT,
+            "it was not asked"
+        );
         asking.on_answer(&context.env, MEMBER);
-        assert!(asking.rtt < INITIAL_REPAIR_RTT);
-        let quick = asking.rtt;
+        assert!(asking.rtt.smoothed() < INITIAL_REPAIR_RTT);
+        let quick = asking.rtt.smoothed();
         asking.note_asked(&context.env, MEMBER);
         context.env.now = context.env.in_intervals(1);
         asking.on_answer(&context.env, MEMBER);
-        assert_eq!(asking.rtt, quick, "that is no answer");
+        assert_eq!(asking.rtt.smoothed(), quick, "that is no answer");
     }
 
     #[test]

@@ -13,10 +13,12 @@ use rand_core::Rng;
 use super::MAX_QUERY_TIMEOUT;
 use crate::api::command::CommandError;
 use crate::api::event::Event;
+use crate::base::backoff::Backoff;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
 use crate::base::query_id::{MAX_QUERIES, QueryId, TICKET, Targets, Ticket};
-use crate::base::time::{Instant, part};
+use crate::base::rtt::RttEstimator;
+use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, Timer};
 use crate::model::member_log::attribute::Declared;
 use crate::model::membership::{MemberState, Record, Table, Told};
@@ -26,21 +28,37 @@ use crate::wire::message::Sender;
 const MAX_REQUESTS_PER_PAUSE: usize = 40;
 const QUERY_BATCH_PAUSE: Duration = Duration::from_millis(2);
 
-/// The initial RTT estimate and its deviation.
+/// The initial RTT estimate.
 const INITIAL_QUERY_RTT: Duration = Duration::from_millis(100);
-const INITIAL_QUERY_RTT_DEVIATION: Duration = Duration::from_millis(25);
 
 /// The bounds on the timeout before the first retransmission.
 const MIN_QUERY_RTO: Duration = Duration::from_millis(50);
 const MAX_QUERY_RTO: Duration = Duration::from_secs(1);
 
+/// The timeout doubles with each retransmission.
+const QUERY_BACKOFF: Backoff = Backoff {
+    attempts_per_doubling: 1,
+    max_doublings: u32::MAX,
+};
+
 /// The open queries. See the [module](self).
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Asking {
     open: Vec<Query>,
-    rtt: QueryRtt,
+    /// Includes the time that applications take to answer.
+    rtt: RttEstimator,
     /// No request is sent before this time.
     pauses_until: Instant,
+}
+
+impl Default for Asking {
+    fn default() -> Self {
+        Self {
+            open: Vec::new(),
+            rtt: RttEstimator::new(INITIAL_QUERY_RTT),
+            pauses_until: Instant::default(),
+        }
+    }
 }
 
 /// An open query.
@@ -145,11 +163,11 @@ impl Asking {
                 let TargetState::Awaited { times, at } = &mut target.state else {
                     continue;
                 };
-                let mut due = at.saturating_add(self.rtt.timeout_after(*times));
+                let mut due = at.saturating_add(timeout_after(&self.rtt, *times));
                 if due <= now && left > 0 {
                     left = left.saturating_sub(1);
                     (*times, *at) = (times.saturating_add(1), now);
-                    due = now.saturating_add(self.rtt.timeout_after(*times));
+                    due = now.saturating_add(timeout_after(&self.rtt, *times));
                     let (to, ticket) = (target.id, ticket(place, secret));
                     effects.send(Outgoing::Query(QueryOutgoing::Ask { to, ticket }));
                 }
@@ -204,7 +222,7 @@ impl Asking {
                 query.awaited = query.awaited.saturating_sub(1);
                 // The RTT of a retransmitted request is ambiguous (Karn and Partridge 1987).
                 if times == 1 {
-                    self.rtt.note(env.now.saturating_since(at));
+                    self.rtt.update(env.now.saturating_since(at));
                 }
             }
         }
@@ -349,41 +367,11 @@ fn has_gone(record: Option<&Record>) -> bool {
     })
 }
 
-/// An RTT estimator for queries, including the time that applications take to answer.
-#[derive(Debug)]
-struct QueryRtt {
-    smoothed: Duration,
-    /// The mean deviation.
-    deviation: Duration,
-}
-
-impl Default for QueryRtt {
-    fn default() -> Self {
-        Self {
-            smoothed: INITIAL_QUERY_RTT,
-            deviation: INITIAL_QUERY_RTT_DEVIATION,
-        }
-    }
-}
-
-impl QueryRtt {
-    /// Adds an RTT sample.
-    fn note(&mut self, rtt: Duration) {
-        let off = rtt.abs_diff(self.smoothed);
-        self.deviation = part(self.deviation.saturating_mul(3).saturating_add(off), 4);
-        self.smoothed = part(self.smoothed.saturating_mul(7).saturating_add(rtt), 8);
-    }
-
-    /// The timeout after a request has been sent `times` times. Zero if it has not been sent.
-    fn timeout_after(&self, times: u8) -> Duration {
-        let Some(doublings) = times.checked_sub(1) else {
-            return Duration::ZERO;
-        };
-        let once = self
-            .smoothed
-            .saturating_add(self.deviation.saturating_mul(4));
-        let once = once.clamp(MIN_QUERY_RTO, MAX_QUERY_RTO);
-        let doubled = 1_u32.checked_shl(doublings.into()).unwrap_or(u32::MAX);
-        once.saturating_mul(doubled)
-    }
+/// The timeout after a request has been sent `times` times. Zero if it has not been sent.
+fn timeout_after(rtt: &RttEstimator, times: u8) -> Duration {
+    let Some(retransmissions) = times.checked_sub(1) else {
+        return Duration::ZERO;
+    };
+    let initial = rtt.timeout().clamp(MIN_QUERY_RTO, MAX_QUERY_RTO);
+    QUERY_BACKOFF.delay(initial, retransmissions.into())
 }

@@ -8,8 +8,10 @@ use super::limits::{limits, refuse_stamp};
 use super::overflow::Overflow;
 use super::sending::Peer;
 use super::upkeep::keep_own_log_open;
+use crate::base::backoff::Backoff;
 use crate::base::hlc::Stamp;
 use crate::base::origin::Origin;
+use crate::base::rtt::{RttEstimator, moving_average};
 use crate::base::time::{Instant, nanos, part};
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver, Timer, count};
 use crate::model::membership::{MemberState, Record};
@@ -26,8 +28,11 @@ pub(super) const MAX_PULL_FRONTIERS: usize = 24;
 const MAX_SLOW_DELTA_INTERVALS: u32 = 300;
 const MIN_DELTA_BYTES_PER_INTERVAL: usize = 32 * 1024;
 
-/// The maximum number of times that the retransmission timeout doubles.
-const MAX_CHUNK_BACKOFF_DOUBLINGS: u32 = 4;
+/// The backoff of the retransmission timeout.
+const CHUNK_BACKOFF: Backoff = Backoff {
+    attempts_per_doubling: 1,
+    max_doublings: 4,
+};
 
 /// The minimum retransmission timeout, as a multiple of the average gap between chunks. On a slow
 /// link this exceeds the RTT.
@@ -61,7 +66,7 @@ pub(super) struct Receiving {
     spacing: Duration,
     /// When the outstanding request was sent, and the smoothed RTT of requests.
     asked_at: Option<Instant>,
-    rtt: Duration,
+    rtt: RttEstimator,
     /// When this node last answered a request with its own, if no delta has been applied since.
     asked_back: Option<Instant>,
     /// The out-of-order chunks, with their senders.
@@ -308,16 +313,11 @@ impl Receiving {
         }
     }
 
-    /// Takes an RTT sample if the chunk answers a request. Loss can only inflate a sample, so a
-    /// lower one is adopted immediately and a higher one is smoothed.
+    /// Takes an RTT sample if the chunk answers a request. Loss can only inflate a sample.
     fn sample_rtt(&mut self, now: Instant) {
         if let Some(asked_at) = self.asked_at.take() {
-            let took = now.saturating_since(asked_at);
-            let longer = took.saturating_sub(self.rtt);
-            self.rtt = match self.rtt {
-                Duration::ZERO => took,
-                rtt => rtt.saturating_add(part(longer, 8)).min(took),
-            };
+            self.rtt
+                .update_with_upper_bound(now.saturating_since(asked_at));
         }
     }
 
@@ -338,7 +338,7 @@ impl Receiving {
     fn note_chunk(&mut self, now: Instant) {
         if self.asked_again == 0 {
             let since = now.saturating_since(self.heard_at);
-            self.spacing = part(self.spacing.saturating_mul(7).saturating_add(since), 8);
+            self.spacing = moving_average(self.spacing, since);
         }
         self.heard_at = now;
     }
@@ -353,12 +353,11 @@ impl Receiving {
     fn next_ask(&self, patience: Duration) -> Instant {
         // After the end of a window, only reordered chunks can still arrive (RFC 8985, 6.2).
         let patience = match self.is_window_over {
-            true => GRACE.max(part(self.rtt, 4)),
-            false => patience.max(self.rtt.saturating_mul(2)),
+            true => GRACE.max(part(self.rtt.smoothed(), 4)),
+            false => patience.max(self.rtt.smoothed().saturating_mul(2)),
         };
         let patience = patience.max(self.spacing.saturating_mul(CHUNK_GAP_FACTOR));
-        let doublings = self.asked_again.min(MAX_CHUNK_BACKOFF_DOUBLINGS);
-        let pause = patience.saturating_mul(1_u32.checked_shl(doublings).unwrap_or(u32::MAX));
+        let pause = CHUNK_BACKOFF.delay(patience, self.asked_again);
         self.heard_at.saturating_add(pause)
     }
 
