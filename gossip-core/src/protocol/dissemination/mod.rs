@@ -15,6 +15,7 @@
 pub(crate) mod asking;
 pub(crate) mod relay;
 mod repair;
+pub(crate) mod retries;
 #[cfg(test)]
 mod tests;
 

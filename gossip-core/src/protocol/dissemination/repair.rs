@@ -4,11 +4,9 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
-use super::asking::{
-    ADVERTISED_NEWEST, ADVERTISED_ROTATING, Asking, GRACE, MESSAGES, any_other, earliest, whom,
-};
+use super::asking::{ADVERTISED_NEWEST, ADVERTISED_ROTATING, Asking, GRACE, MESSAGES, any_other};
+use super::retries::RetryTable;
 use crate::base::identity::{Generation, NodeId};
-use crate::base::time::Instant;
 use crate::context::{Answer, Effects, Env, Members, Outgoing, Planned, Timer};
 use crate::protocol::anti_entropy::step::{LAST_EXCHANGE_STEP, MAX_STEP_DATAGRAMS};
 
@@ -24,22 +22,11 @@ const PUSH_SUMMARY_INTERVALS: u32 = 4;
 /// The logs under repair.
 #[derive(Debug, Default)]
 pub(crate) struct PushRepair {
-    missing: Vec<Missing>,
+    /// The logs of which a peer has more than this node, with its generation and frontier.
+    missing: RetryTable<NodeId, (Generation, u64)>,
     pub(crate) asking: Asking,
     /// The position in the rotation of advertised changes.
     turn: usize,
-}
-
-/// A log of which a peer has more than this node.
-#[derive(Debug)]
-struct Missing {
-    origin: NodeId,
-    known: (Generation, u64),
-    /// The node that revealed the gap.
-    shown_by: NodeId,
-    tries: u32,
-    /// When the next request is due.
-    next: Instant,
 }
 
 impl PushRepair {
@@ -57,21 +44,15 @@ impl PushRepair {
         if origin == env.own_id || members.known(origin) >= known {
             return;
         }
-        if let Some(missing) = self.missing.iter_mut().find(|log| log.origin == origin) {
-            missing.known = missing.known.max(known);
+        if let Some(missing) = self.missing.get_mut(origin) {
+            missing.wanted = missing.wanted.max(known);
             return;
         }
         if self.missing.len() >= MAX_MISSING_LOGS {
             return;
         }
         let next = env.now.saturating_add(GRACE);
-        self.missing.push(Missing {
-            origin,
-            known,
-            shown_by,
-            tries: 0,
-            next,
-        });
+        self.missing.insert(origin, known, shown_by, next);
         effects.timers.advance(Timer::Missing, next);
     }
 
@@ -95,16 +76,15 @@ impl PushRepair {
     pub(crate) fn on_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         let now = env.now;
         self.missing.retain(|log| {
-            log.tries < MAX_LOG_REPAIR_ATTEMPTS && members.known(log.origin) < log.known
+            log.tries < MAX_LOG_REPAIR_ATTEMPTS && members.known(log.key()) < log.wanted
         });
         let other = any_other(env, members, effects);
         let mut requests: Vec<(NodeId, Vec<Planned>)> = Vec::new();
-        for log in self.missing.iter_mut().filter(|log| log.next <= now) {
-            log.next = self.asking.next(env, log.tries);
-            let to = whom(env, members, log.tries, log.shown_by, log.origin, other);
-            log.tries = log.tries.saturating_add(1);
+        for log in self.missing.due(now) {
+            let origin = log.key();
+            let to = log.attempt(env, members, &self.asking, origin, other);
             let Some(to) = to else { continue };
-            let want = Planned::Want(log.origin);
+            let want = Planned::Want(origin);
             let is_room = requests.len() < MESSAGES;
             match requests.iter_mut().find(|(asked, _)| *asked == to) {
                 Some((_, plan)) => plan.push(want),
@@ -122,8 +102,7 @@ impl PushRepair {
             );
             effects.send(Outgoing::Answer(request));
         }
-        let next = self.missing.iter().map(|log| log.next).min();
-        let next = next.map(|next| next.max(earliest(now)));
+        let next = self.missing.deadline(now);
         effects.timers.set(Timer::Missing, next);
     }
 }
@@ -169,7 +148,7 @@ mod tests {
             (generation(), 9),
             by,
         );
-        assert!(repair.missing.is_empty(), "nothing is missing");
+        assert_eq!(repair.missing.len(), 0, "nothing is missing");
         repair.note(
             &context.env,
             &context.members,
@@ -227,7 +206,7 @@ mod tests {
             assert!(asked <= MESSAGES);
             messages += asked;
         }
-        assert!(repair.missing.is_empty());
+        assert_eq!(repair.missing.len(), 0);
         // All logs are requested from one member, except on every third attempt.
         assert_eq!(messages, 17 + 7 * MESSAGES);
     }

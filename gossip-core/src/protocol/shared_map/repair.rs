@@ -14,9 +14,9 @@ use crate::context::{
 };
 use crate::model::replica::{Map, RecentRuns, VectorItem, Wanted};
 use crate::protocol::dissemination::asking::{
-    ADVERTISED_NEWEST, ADVERTISED_ROTATING, Asking, GRACE, MESSAGES, TRIES, any_other, earliest,
-    whom,
+    ADVERTISED_NEWEST, ADVERTISED_ROTATING, Asking, GRACE, MESSAGES, TRIES, any_other,
 };
+use crate::protocol::dissemination::retries::RetryTable;
 
 /// The number of requests after which a delta is requested too. At 50 % loss, where one attempt in
 /// eight succeeds, 96 % of repairs have succeeded by then.
@@ -49,22 +49,12 @@ const ALL_TREES_ROUNDS: u32 = 4;
 #[derive(Debug, Default)]
 pub(super) struct Repair {
     pub(super) runs: RecentRuns,
-    asked: BTreeMap<Origin, PendingMapRepair>,
+    asked: RetryTable<Origin>,
     pub(super) asking: Asking,
     /// The remaining rounds for which to push down all trees.
     lossy: u32,
     /// The origin most recently advertised in rotation.
     turn: Option<Origin>,
-}
-
-/// The state of the requests for one origin's missing versions.
-#[derive(Debug)]
-struct PendingMapRepair {
-    /// The node that revealed that they exist.
-    shown_by: NodeId,
-    tries: u32,
-    /// When to send the next request.
-    next: Instant,
 }
 
 impl Repair {
@@ -77,11 +67,7 @@ impl Repair {
         shown_by: NodeId,
     ) {
         let next = env.now.saturating_add(GRACE);
-        self.asked.entry(origin).or_insert(PendingMapRepair {
-            shown_by,
-            tries: 0,
-            next,
-        });
+        self.asked.insert(origin, (), shown_by, next);
         effects.timers.advance(Timer::Repair, next);
     }
 
@@ -153,8 +139,8 @@ impl Repair {
         let now = env.now;
         let missing = self.runs.missing(map);
         // `missing` is sorted by origin.
-        self.asked.retain(|origin, _| {
-            let at = missing.binary_search_by_key(origin, |wanted| wanted.origin);
+        self.asked.retain(|asked| {
+            let at = missing.binary_search_by_key(&asked.key(), |wanted| wanted.origin);
             at.is_ok()
         });
         let other = any_other(env, members, effects);
@@ -164,17 +150,11 @@ impl Repair {
             let Some(&Wanted { origin, .. }) = wanted.first() else {
                 continue;
             };
-            let asked = self.asked.entry(origin).or_insert(PendingMapRepair {
-                shown_by: origin.id,
-                tries: 0,
-                next: now,
-            });
-            if asked.next > now {
+            self.asked.insert(origin, (), origin.id, now);
+            let Some(asked) = self.asked.get_mut(origin).filter(|asked| asked.is_due(now)) else {
                 continue;
-            }
-            let to = whom(env, members, asked.tries, asked.shown_by, origin.id, other);
-            asked.next = self.asking.next(env, asked.tries);
-            asked.tries = asked.tries.saturating_add(1);
+            };
+            let to = asked.attempt(env, members, &self.asking, origin.id, other);
             if asked.tries >= REPAIR_ATTEMPTS_BEFORE_DELTA && asked.tries.is_multiple_of(TRIES) {
                 given_up = Some(asked.shown_by);
             }
@@ -187,9 +167,7 @@ impl Repair {
             request.extend(wanted.iter().take(room));
         }
         self.send(env, effects, requests);
-        let next = self.asked.values().map(|asked| asked.next).min();
-        let next = next.map(|next| next.max(earliest(now)));
-        effects.timers.set(Timer::Repair, next);
+        effects.timers.set(Timer::Repair, self.asked.deadline(now));
         given_up
     }
 
@@ -261,9 +239,9 @@ impl Repair {
     /// Postpones an origin's next request while a response is making progress on it. On a slow
     /// link, a response takes longer than an RTT.
     pub(super) fn on_response_progress(&mut self, env: &Env, origin: Origin) {
-        if let Some(asked) = self.asked.get_mut(&origin).filter(|asked| asked.tries > 0) {
+        if let Some(asked) = self.asked.get_mut(origin).filter(|asked| asked.tries > 0) {
             let next = self.asking.next(env, asked.tries);
-            asked.next = asked.next.max(next);
+            asked.postpone(next);
         }
     }
 }
