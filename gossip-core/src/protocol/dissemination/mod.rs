@@ -18,24 +18,20 @@ mod repair;
 pub(crate) mod retries;
 #[cfg(test)]
 mod tests;
+pub(crate) mod trees;
 
 use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
 use crate::base::identity::{Generation, NodeId};
-use crate::context::{Effects, Env, Members, News, Outgoing, Timer};
-use crate::model::membership::peers::handovers;
-#[cfg(feature = "map")]
-use crate::model::membership::segment;
-use crate::model::membership::segment::{Delegation, Division, Segment, Tree, divide};
+use crate::context::{Effects, Env, Members, News, Outgoing};
+use crate::model::membership::segment::{Delegation, Segment};
 use crate::protocol::failure::votes::Votes;
 use crate::wire::message::{Delta, PushHead};
-use relay::Relay;
+use relay::{Payload, Relay};
 use repair::PushRepair;
-
-/// The number of queued updates for one segment that triggers forwarding: a few datagrams' worth.
-const MAX_COALESCED_UPDATES: usize = 64;
+use trees::{all_of_it, hand_on, hand_over};
 
 /// The maximum number of peers that send a new node's first push, usually one per tree (P8f).
 const MAX_ANNOUNCERS: usize = 2;
@@ -46,7 +42,7 @@ const MAX_EARLY_DELTAS: usize = 64;
 /// The eager push component. See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Push {
-    relay: Relay<(NodeId, u64)>,
+    relay: Relay<LogUpdate>,
     /// Pushed deltas that could not be applied on arrival, oldest first.
     early: Vec<Early>,
     /// The repair of missed pushes.
@@ -61,8 +57,7 @@ pub(crate) struct Push {
 /// A pushed delta to forward once the gap before it is repaired (P8).
 #[derive(Debug)]
 struct Early {
-    tree: u8,
-    segment: Segment,
+    head: PushHead,
     origin: NodeId,
     after: u64,
     /// The sender's generation and frontier of the log.
@@ -80,8 +75,7 @@ impl Arrived {
     /// Forwards a delta once the gap before it is repaired.
     pub(crate) fn serve_later(&mut self, head: PushHead, delta: &Delta<'_>) {
         self.early.push(Early {
-            tree: head.tree,
-            segment: head.segment,
+            head,
             origin: delta.origin,
             after: delta.after,
             known: (delta.generation, delta.frontier),
@@ -124,7 +118,7 @@ impl Push {
                 self.push_after(env, members, effects, after, trees);
             }
         }
-        self.pass_on(env, members, effects, votes);
+        self.relay.pass_on(env, members, effects, votes);
     }
 
     /// Pushes the latest entry of this node's log, even if it was pushed before.
@@ -139,7 +133,7 @@ impl Push {
         self.pushed = frontier;
         let trees = env.config.push_trees;
         self.push_after(env, members, effects, frontier.saturating_sub(1), trees);
-        self.pass_on(env, members, effects, votes);
+        self.relay.pass_on(env, members, effects, votes);
     }
 
     /// Records a peer that answered this node while it is joining, and can announce it to others.
@@ -179,26 +173,10 @@ impl Push {
                 self.relay.add(env.now, tree, Segment::ALL, news);
                 continue;
             };
-            send(effects, tree, all_of_it(*to), &news);
+            LogUpdate::send(effects, tree, [all_of_it(*to)], &news);
         }
         for (tree, delegation) in hand_over(env, members, effects) {
-            send(effects, tree, delegation, &news);
-        }
-    }
-
-    /// Forwards all queued updates.
-    fn pass_on(&mut self, env: &Env, members: &Members, effects: &mut Effects, votes: &Votes) {
-        let now = env.now;
-        while let Some(batch) = self.relay.take(now) {
-            let tree = batch.tree;
-            let news = merged(&batch.news);
-            let Division { delegations, own } = split(env, members, votes, tree, batch.segment);
-            for delegation in delegations {
-                send(effects, tree, delegation, &news);
-            }
-            if let Some(segment) = own {
-                self.relay.add(now, tree, segment, news);
-            }
+            LogUpdate::send(effects, tree, [delegation], &news);
         }
     }
 
@@ -214,9 +192,8 @@ impl Push {
     ) {
         let Arrived { news, early } = arrived;
         for (origin, after) in &news {
-            for delegation in hand_on(env, members, effects, *origin, head.tree) {
-                send(effects, head.tree, delegation, &[(*origin, *after)]);
-            }
+            let bridges = hand_on(env, members, effects, *origin, head.tree);
+            LogUpdate::send(effects, head.tree, bridges, &[(*origin, *after)]);
         }
         let live = members.table.home(env.own_id).live();
         let served = head.segment.is_empty_but_for(env.own_id, live);
@@ -227,7 +204,7 @@ impl Push {
         let excess = self.early.len().saturating_sub(MAX_EARLY_DELTAS);
         self.early.drain(..excess);
         if !news.is_empty() {
-            self.serve(env, members, effects, votes, head.tree, head.segment, &news);
+            self.serve(env, members, effects, votes, head, &news);
         }
     }
 
@@ -243,15 +220,7 @@ impl Push {
         let known: SmallVec<[Early; 4]> = self.early.extract_if(.., is_known).collect();
         for early in known {
             let news = [(early.origin, early.after)];
-            self.serve(
-                env,
-                members,
-                effects,
-                votes,
-                early.tree,
-                early.segment,
-                &news,
-            );
+            self.serve(env, members, effects, votes, early.head, &news);
         }
     }
 
@@ -262,30 +231,43 @@ impl Push {
         members: &Members,
         effects: &mut Effects,
         votes: &Votes,
-        tree: u8,
-        segment: Segment,
-        news: &[(NodeId, u64)],
+        head: PushHead,
+        news: &[LogUpdate],
     ) {
         let news = news.iter().copied();
-        let is_enough = self.relay.add(env.now, tree, segment, news) >= MAX_COALESCED_UPDATES;
-        match self.relay.due().filter(|due| *due > env.now) {
-            Some(due) if !is_enough => effects.timers.advance(Timer::Flush, due),
-            _ => self.pass_on(env, members, effects, votes),
+        self.relay.hold(env, members, effects, votes, head, news);
+        self.relay.pass_on_when_due(env, members, effects, votes);
+    }
+}
+
+/// An update of a member log: its origin, and the version after which it starts.
+type LogUpdate = (NodeId, u64);
+
+impl Payload for LogUpdate {
+    type Merged = News;
+
+    fn merge(queued: Vec<Self>) -> News {
+        merged(&queued)
+    }
+
+    fn send(
+        effects: &mut Effects,
+        tree: u8,
+        delegations: impl IntoIterator<Item = Delegation>,
+        news: &[Self],
+    ) {
+        for delegation in delegations {
+            effects.send(Outgoing::Push {
+                tree,
+                delegation,
+                news: News::from_slice(news),
+            });
         }
     }
 }
 
-/// Queues a push to the delegate of a segment.
-fn send(effects: &mut Effects, tree: u8, delegation: Delegation, news: &[(NodeId, u64)]) {
-    effects.send(Outgoing::Push {
-        tree,
-        delegation,
-        news: News::from_slice(news),
-    });
-}
-
 /// Merges the updates of each origin into one that starts at the lowest version.
-fn merged(news: &[(NodeId, u64)]) -> News {
+fn merged(news: &[LogUpdate]) -> News {
     let mut merged = News::new();
     for (origin, after) in news {
         match merged.iter_mut().find(|(known, _)| known == origin) {
@@ -318,102 +300,4 @@ pub(crate) fn note_served(
         record.served |= bit;
     }
     first && bit != 0 && delta.origin != own
-}
-
-/// Selects the bridges of other datacenters that forward this node's writes down their own trees.
-pub(crate) fn hand_over(
-    env: &Env,
-    members: &Members,
-    effects: &mut Effects,
-) -> impl Iterator<Item = (u8, Delegation)> + use<> {
-    let trees = env.config.push_trees;
-    let handovers = handovers(&members.table, env.own_id, trees, &mut effects.rng);
-    handovers
-        .into_iter()
-        .map(move |(tree, to)| (tree, all_of_it(to)))
-}
-
-/// A delegation of the whole id space.
-const fn all_of_it(to: NodeId) -> Delegation {
-    Delegation {
-        to,
-        segment: Segment::ALL,
-    }
-}
-
-/// Selects the remote bridges to which this node forwards the write of a local member that does not
-/// cross datacenters. The configured bridges divide the trees among themselves (D1a).
-pub(crate) fn hand_on(
-    env: &Env,
-    members: &Members,
-    effects: &mut Effects,
-    origin: NodeId,
-    tree: u8,
-) -> SmallVec<[Delegation; 4]> {
-    let (table, own) = (&members.table, env.own_id);
-    let (datacenter, datacenters) = (table.datacenter_of(own), table.datacenters());
-    if table.datacenter_of(origin) != datacenter || datacenters.may_cross(datacenter, origin) {
-        return SmallVec::new();
-    }
-    let bridges = datacenters.bridges_of(datacenter);
-    let turn = usize::from(tree).checked_rem(bridges.len());
-    if turn.and_then(|turn| bridges.get(turn)) != Some(&own) {
-        return SmallVec::new();
-    }
-    let all = hand_over(env, members, effects).filter(|(of, _)| *of == tree);
-    all.map(|(_, delegation)| delegation).collect()
-}
-
-/// Divides a segment of a tree among its members. A member with votes against it is not a delegate
-/// if there is an alternative (P9).
-pub(crate) fn split(
-    env: &Env,
-    members: &Members,
-    votes: &Votes,
-    tree: u8,
-    segment: Segment,
-) -> Division {
-    let fanout = usize::from(env.config.push_fanout);
-    let live = members.table.home(env.own_id).live();
-    divide(
-        live,
-        env.own_id,
-        segment,
-        fanout,
-        tree_of(env, tree),
-        |id| votes.has_any_against(&members.table, id),
-    )
-}
-
-/// Returns the push tree `number` for the current wall-clock interval. Delegates change every
-/// interval to spread the load. Clock skew only makes nodes choose different delegates, so that
-/// fewer updates share datagrams.
-fn tree_of(env: &Env, number: u8) -> Tree {
-    let interval = env.config.interval.as_millis().max(1);
-    let wall = u128::from(env.clock.wall(env.now).as_millis());
-    let interval = wall.checked_div(interval).unwrap_or(0);
-    Tree {
-        number,
-        interval: u64::try_from(interval).unwrap_or(u64::MAX),
-    }
-}
-
-/// The segment that this node serves in a tree, whichever node starts the push.
-#[cfg(feature = "map")]
-pub(crate) fn served(env: &Env, members: &Members, tree: u8) -> Option<Segment> {
-    let live = members.table.home(env.own_id).live();
-    let fanout = usize::from(env.config.push_fanout);
-    segment::served(live, env.own_id, fanout, tree_of(env, tree))
-}
-
-/// The member to which this node advertises its latest updates. It changes every interval, and each
-/// member hears from exactly one other as far as tables and clocks agree.
-#[cfg(feature = "map")]
-pub(crate) fn listener(env: &Env, members: &Members) -> Option<NodeId> {
-    let live = members.table.home(env.own_id).live();
-    let others = live.len().checked_sub(1).filter(|others| *others > 0)?;
-    let own = live.partition_point(|id| *id < env.own_id);
-    let at = own.saturating_add(tree_of(env, 0).distance(others));
-    let wrapped = at.checked_sub(live.len()).unwrap_or(at);
-    live.get(wrapped).copied()
 }

@@ -1,20 +1,46 @@
-//! Coalesces forwarded updates that arrive within a few milliseconds for the same segment and tree
-//! (P5).
+//! Forwards pushed updates down the trees, for both member logs and the map.
+//!
+//! Updates that arrive within a few milliseconds for the same segment and tree are coalesced (P5).
 //!
 //! An isolated update is forwarded immediately. Updates are delayed only when they are frequent,
 //! which is when coalescing pays off.
 
 use alloc::vec::Vec;
+use core::ops::Deref;
 use core::time::Duration;
 
+use super::trees::split;
 use crate::base::time::Instant;
-use crate::model::membership::segment::Segment;
+use crate::context::{Effects, Env, Members, Timer};
+use crate::model::membership::segment::{Delegation, Division, Segment};
+use crate::protocol::failure::votes::Votes;
+use crate::wire::message::PushHead;
 
 /// The coalescing delay: shorter than a hop, but longer than the gap between datagrams in a burst.
 const COALESCE_DELAY: Duration = Duration::from_millis(5);
 
 /// The idle time after which the next update is forwarded immediately.
 const COALESCE_IDLE_TIME: Duration = Duration::from_millis(50);
+
+/// The number of queued updates for one segment that triggers forwarding: a few datagrams' worth.
+const MAX_COALESCED_UPDATES: usize = 64;
+
+/// An update that a [`Relay`] can forward.
+pub(crate) trait Payload: Sized {
+    /// The result of [`merge`](Self::merge).
+    type Merged: Deref<Target = [Self]> + IntoIterator<Item = Self>;
+
+    /// Combines the updates that were queued for one segment.
+    fn merge(queued: Vec<Self>) -> Self::Merged;
+
+    /// Queues a push of `news` to each delegate.
+    fn send(
+        effects: &mut Effects,
+        tree: u8,
+        delegations: impl IntoIterator<Item = Delegation>,
+        news: &[Self],
+    );
+}
 
 /// The queue of updates to forward. See the [module](self).
 #[derive(Debug)]
@@ -28,10 +54,10 @@ pub(crate) struct Relay<N> {
 
 /// The updates for one segment of a tree.
 #[derive(Debug)]
-pub(crate) struct RelayBatch<N> {
-    pub(crate) tree: u8,
-    pub(crate) segment: Segment,
-    pub(crate) news: Vec<N>,
+struct RelayBatch<N> {
+    tree: u8,
+    segment: Segment,
+    news: Vec<N>,
 }
 
 impl<N> Default for Relay<N> {
@@ -76,14 +102,9 @@ impl<N> Relay<N> {
         number
     }
 
-    /// When the queued updates are due. `None` if there are none.
-    pub(crate) const fn due(&self) -> Option<Instant> {
-        self.due
-    }
-
     /// Takes the batch of the widest segment, since its parts may merge with narrower batches.
     /// `None` once the queue is empty.
-    pub(crate) fn take(&mut self, now: Instant) -> Option<RelayBatch<N>> {
+    fn take(&mut self, now: Instant) -> Option<RelayBatch<N>> {
         let widths = self.waiting.iter().map(|batch| batch.segment.width());
         let Some((widest, _)) = widths.enumerate().max_by_key(|(_, width)| *width) else {
             if self.due.take().is_some() {
@@ -92,6 +113,59 @@ impl<N> Relay<N> {
             return None;
         };
         Some(self.waiting.swap_remove(widest))
+    }
+}
+
+impl<N: Payload> Relay<N> {
+    /// Queues updates for the segment of a push, and forwards everything if that segment has
+    /// [`MAX_COALESCED_UPDATES`]. The caller follows up with [`Self::pass_on_when_due`].
+    pub(crate) fn hold(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+        head: PushHead,
+        news: impl IntoIterator<Item = N>,
+    ) {
+        if self.add(env.now, head.tree, head.segment, news) >= MAX_COALESCED_UPDATES {
+            self.pass_on(env, members, effects, votes);
+        }
+    }
+
+    /// Forwards the queued updates if they are due, and otherwise sets the timer.
+    pub(crate) fn pass_on_when_due(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+    ) {
+        match self.due {
+            Some(due) if due > env.now => effects.timers.advance(Timer::Flush, due),
+            Some(_) => self.pass_on(env, members, effects, votes),
+            None => {}
+        }
+    }
+
+    /// Forwards all queued updates: divides each segment and sends to the delegates of its parts.
+    /// The part that falls to this node is queued and divided again.
+    pub(crate) fn pass_on(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+    ) {
+        let now = env.now;
+        while let Some(batch) = self.take(now) {
+            let (tree, news) = (batch.tree, N::merge(batch.news));
+            let Division { delegations, own } = split(env, members, votes, tree, batch.segment);
+            N::send(effects, tree, delegations, &news);
+            if let Some(segment) = own {
+                self.add(now, tree, segment, news);
+            }
+        }
     }
 }
 
@@ -111,17 +185,17 @@ mod tests {
     #[test]
     fn rare_news_goes_on_at_once_and_frequent_news_waits_for_more() {
         let mut relay = Relay::default();
-        assert_eq!(relay.due(), None);
+        assert_eq!(relay.due, None);
         relay.add(at(0), 0, Segment::ALL, [1]);
-        assert_eq!(relay.due(), Some(at(0)), "rare");
+        assert_eq!(relay.due, Some(at(0)), "rare");
         assert_eq!(drain(&mut relay, at(0)), [[1]]);
-        assert_eq!(relay.due(), None);
+        assert_eq!(relay.due, None);
         relay.add(at(10), 0, Segment::ALL, [2]);
         assert_eq!(relay.add(at(12), 0, Segment::ALL, [3]), 2);
-        assert_eq!(relay.due(), Some(at(15)), "the first waits for 5 ms");
+        assert_eq!(relay.due, Some(at(15)), "the first waits for 5 ms");
         assert_eq!(drain(&mut relay, at(15)), [[2, 3]]);
         relay.add(at(65), 0, Segment::ALL, [4]);
-        assert_eq!(relay.due(), Some(at(65)), "rare again");
+        assert_eq!(relay.due, Some(at(65)), "rare again");
     }
 
     #[test]

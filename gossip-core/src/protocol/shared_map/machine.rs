@@ -33,7 +33,7 @@ use crate::model::replica::{
     Ask, Map, OwnLog, Pull, Pushed, Run, Taken, VectorItem, Write, read_pull, read_wanted,
 };
 use crate::protocol::clock_skew::ClockSkew;
-use crate::protocol::dissemination::served;
+use crate::protocol::dissemination::trees::served;
 use crate::protocol::failure::votes::Votes;
 use crate::protocol::local::readiness::MapSync;
 use crate::wire::datagram::{Encoder, Items};

@@ -15,19 +15,15 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, SharedRun, Timer};
-use crate::model::membership::segment::{Delegation, Division, Segment};
+use crate::model::membership::segment::{Delegation, Segment};
 use crate::model::replica::{RecentRuns, VectorItem};
-use crate::protocol::dissemination::relay::Relay;
-use crate::protocol::dissemination::{hand_on, hand_over, listener, split};
+use crate::protocol::dissemination::relay::{Payload, Relay};
+use crate::protocol::dissemination::trees::{hand_on, hand_over, listener};
 use crate::protocol::failure::votes::Votes;
 use crate::wire::message::PushHead;
 
 /// The tree that batches use while none are lost.
 pub(super) const PRIMARY_TREE: u8 = 0;
-
-/// The number of batches queued for one segment at which they are forwarded without further delay.
-/// They fill a few datagrams.
-const MAX_COALESCED_BATCHES: usize = 64;
 
 /// The idle time after which the latest batches are advertised to another node, and the maximum
 /// number advertised. Under sustained writes, the pushes themselves advertise them.
@@ -56,7 +52,7 @@ impl Pushing {
         // The trees of other datacenters start at their bridges. Several bridges receive the
         // batches in case a datagram is lost, and each batch is forwarded once.
         let bridges = hand_over(env, members, effects).map(|(_, delegation)| delegation);
-        send(effects, PRIMARY_TREE, bridges, runs);
+        SharedRun::send(effects, PRIMARY_TREE, bridges, runs);
         for tree in 0..trees {
             let runs = runs.iter().cloned();
             self.relay.add(env.now, tree, Segment::ALL, runs);
@@ -75,20 +71,12 @@ impl Pushing {
     ) {
         self.schedule_advertisement(env, effects, 1);
         let beyond = hand_on(env, members, effects, run.run().origin.id, head.tree);
-        send(
-            effects,
-            head.tree,
-            beyond.into_iter(),
-            core::slice::from_ref(&run),
-        );
+        SharedRun::send(effects, head.tree, beyond, core::slice::from_ref(&run));
         let live = members.table.home(env.own_id).live();
         if head.segment.is_empty_but_for(env.own_id, live) {
             return;
         }
-        let (tree, segment) = (head.tree, head.segment);
-        if self.relay.add(env.now, tree, segment, [run]) >= MAX_COALESCED_BATCHES {
-            self.pass_on(env, members, effects, votes);
-        }
+        self.relay.hold(env, members, effects, votes, head, [run]);
     }
 
     /// Forwards the queued batches if they are due, and otherwise sets the timer.
@@ -99,11 +87,7 @@ impl Pushing {
         effects: &mut Effects,
         votes: &Votes,
     ) {
-        match self.relay.due() {
-            Some(due) if due > env.now => effects.timers.advance(Timer::Flush, due),
-            Some(_) => self.pass_on(env, members, effects, votes),
-            None => {}
-        }
+        self.relay.pass_on_when_due(env, members, effects, votes);
     }
 
     /// Forwards all queued batches.
@@ -114,15 +98,7 @@ impl Pushing {
         effects: &mut Effects,
         votes: &Votes,
     ) {
-        let now = env.now;
-        while let Some(batch) = self.relay.take(now) {
-            let tree = batch.tree;
-            let Division { delegations, own } = split(env, members, votes, tree, batch.segment);
-            send(effects, tree, delegations.into_iter(), &batch.news);
-            if let Some(segment) = own {
-                self.relay.add(now, tree, segment, batch.news);
-            }
-        }
+        self.relay.pass_on(env, members, effects, votes);
     }
 
     /// Counts new batches and restarts the idle advertisement timer.
@@ -153,25 +129,32 @@ impl Pushing {
     }
 }
 
-/// Sends batches to the delegates of segments.
-fn send(
-    effects: &mut Effects,
-    tree: u8,
-    delegations: impl Iterator<Item = Delegation>,
-    runs: &[SharedRun],
-) {
-    let mut delegations = delegations.peekable();
-    if delegations.peek().is_none() {
-        return;
+impl Payload for SharedRun {
+    type Merged = Vec<Self>;
+
+    fn merge(queued: Vec<Self>) -> Vec<Self> {
+        queued
     }
-    // Several messages share them.
-    let runs: Arc<[SharedRun]> = runs.into();
-    for delegation in delegations {
-        effects.send(Outgoing::Map(MapOutgoing::Push {
-            tree,
-            delegation,
-            runs: Arc::clone(&runs),
-            sent: 0,
-        }));
+
+    fn send(
+        effects: &mut Effects,
+        tree: u8,
+        delegations: impl IntoIterator<Item = Delegation>,
+        runs: &[Self],
+    ) {
+        let mut delegations = delegations.into_iter().peekable();
+        if delegations.peek().is_none() {
+            return;
+        }
+        // Several messages share them.
+        let runs: Arc<[Self]> = runs.into();
+        for delegation in delegations {
+            effects.send(Outgoing::Map(MapOutgoing::Push {
+                tree,
+                delegation,
+                runs: Arc::clone(&runs),
+                sent: 0,
+            }));
+        }
     }
 }

@@ -1,0 +1,109 @@
+//! The shape of the push trees: the delegates of a segment, and the bridges to other datacenters.
+
+use smallvec::SmallVec;
+
+use crate::base::identity::NodeId;
+use crate::context::{Effects, Env, Members};
+use crate::model::membership::peers::handovers;
+#[cfg(feature = "map")]
+use crate::model::membership::segment;
+use crate::model::membership::segment::{Delegation, Division, Segment, Tree, divide};
+use crate::protocol::failure::votes::Votes;
+
+/// Selects the bridges of other datacenters that forward this node's writes down their own trees.
+pub(crate) fn hand_over(
+    env: &Env,
+    members: &Members,
+    effects: &mut Effects,
+) -> impl Iterator<Item = (u8, Delegation)> + use<> {
+    let trees = env.config.push_trees;
+    let handovers = handovers(&members.table, env.own_id, trees, &mut effects.rng);
+    handovers
+        .into_iter()
+        .map(move |(tree, to)| (tree, all_of_it(to)))
+}
+
+/// A delegation of the whole id space.
+pub(super) const fn all_of_it(to: NodeId) -> Delegation {
+    Delegation {
+        to,
+        segment: Segment::ALL,
+    }
+}
+
+/// Selects the remote bridges to which this node forwards the write of a local member that does not
+/// cross datacenters. The configured bridges divide the trees among themselves (D1a).
+pub(crate) fn hand_on(
+    env: &Env,
+    members: &Members,
+    effects: &mut Effects,
+    origin: NodeId,
+    tree: u8,
+) -> SmallVec<[Delegation; 4]> {
+    let (table, own) = (&members.table, env.own_id);
+    let (datacenter, datacenters) = (table.datacenter_of(own), table.datacenters());
+    if table.datacenter_of(origin) != datacenter || datacenters.may_cross(datacenter, origin) {
+        return SmallVec::new();
+    }
+    let bridges = datacenters.bridges_of(datacenter);
+    let turn = usize::from(tree).checked_rem(bridges.len());
+    if turn.and_then(|turn| bridges.get(turn)) != Some(&own) {
+        return SmallVec::new();
+    }
+    let all = hand_over(env, members, effects).filter(|(of, _)| *of == tree);
+    all.map(|(_, delegation)| delegation).collect()
+}
+
+/// Divides a segment of a tree among its members. A member with votes against it is not a delegate
+/// if there is an alternative (P9).
+pub(super) fn split(
+    env: &Env,
+    members: &Members,
+    votes: &Votes,
+    tree: u8,
+    segment: Segment,
+) -> Division {
+    let fanout = usize::from(env.config.push_fanout);
+    let live = members.table.home(env.own_id).live();
+    divide(
+        live,
+        env.own_id,
+        segment,
+        fanout,
+        tree_of(env, tree),
+        |id| votes.has_any_against(&members.table, id),
+    )
+}
+
+/// Returns the push tree `number` for the current wall-clock interval. Delegates change every
+/// interval to spread the load. Clock skew only makes nodes choose different delegates, so that
+/// fewer updates share datagrams.
+fn tree_of(env: &Env, number: u8) -> Tree {
+    let interval = env.config.interval.as_millis().max(1);
+    let wall = u128::from(env.clock.wall(env.now).as_millis());
+    let interval = wall.checked_div(interval).unwrap_or(0);
+    Tree {
+        number,
+        interval: u64::try_from(interval).unwrap_or(u64::MAX),
+    }
+}
+
+/// The segment that this node serves in a tree, whichever node starts the push.
+#[cfg(feature = "map")]
+pub(crate) fn served(env: &Env, members: &Members, tree: u8) -> Option<Segment> {
+    let live = members.table.home(env.own_id).live();
+    let fanout = usize::from(env.config.push_fanout);
+    segment::served(live, env.own_id, fanout, tree_of(env, tree))
+}
+
+/// The member to which this node advertises its latest updates. It changes every interval, and each
+/// member hears from exactly one other as far as tables and clocks agree.
+#[cfg(feature = "map")]
+pub(crate) fn listener(env: &Env, members: &Members) -> Option<NodeId> {
+    let live = members.table.home(env.own_id).live();
+    let others = live.len().checked_sub(1).filter(|others| *others > 0)?;
+    let own = live.partition_point(|id| *id < env.own_id);
+    let at = own.saturating_add(tree_of(env, 0).distance(others));
+    let wrapped = at.checked_sub(live.len()).unwrap_or(at);
+    live.get(wrapped).copied()
+}
