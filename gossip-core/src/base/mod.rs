@@ -1,6 +1,7 @@
 //! Layer 1: plain types and small mechanisms that know nothing about the protocol.
 
 pub(crate) mod backoff;
+pub(crate) mod bounded;
 pub(crate) mod codec;
 pub(crate) mod fixed;
 pub(crate) mod growth;

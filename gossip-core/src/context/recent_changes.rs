@@ -7,9 +7,9 @@
 //! - Each member appears once, with the time of its latest change.
 //! - The list is sorted by time and holds at most [`CAPACITY`] members.
 
-use alloc::collections::VecDeque;
 use core::time::Duration;
 
+use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 
@@ -18,19 +18,14 @@ pub(crate) const CAPACITY: usize = 32;
 
 /// Members and when their logs changed, the latest change last.
 #[derive(Debug, Default)]
-pub(crate) struct RecentChanges(VecDeque<(NodeId, Instant)>);
+pub(crate) struct RecentChanges(Bounded<(NodeId, Instant), CAPACITY>);
 
 impl RecentChanges {
     /// Records that a member's log has changed.
     pub(crate) fn note(&mut self, id: NodeId, now: Instant) {
-        debug_assert!(self.0.back().is_none_or(|(_, at)| *at <= now));
-        match self.0.iter().position(|(other, _)| *other == id) {
-            Some(at) => drop(self.0.remove(at)),
-            None if self.0.len() >= CAPACITY => drop(self.0.pop_front()),
-            None => {}
-        }
-        self.0.push_back((id, now));
-        debug_assert!(self.0.len() <= CAPACITY);
+        debug_assert!(self.0.last().is_none_or(|(_, at)| *at <= now));
+        self.0.take_first(|(other, _)| *other == id);
+        self.0.push((id, now));
     }
 
     /// Keeps only the members that satisfy `stays`.

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use crate::base::bounded::Bounded;
 use crate::base::time::Instant;
 use crate::wire::encryption::Addressee;
 use crate::wire::message::Sender;
@@ -22,7 +23,7 @@ pub(super) struct Keys {
     /// The generations of this process that peers may address, oldest first.
     lives: heapless::Deque<Addressee, MAX_OWN_ADDRESSEES>,
     /// The senders that responded from addresses with no known id, oldest first.
-    seeds: Vec<(SocketAddr, Sender)>,
+    seeds: Bounded<(SocketAddr, Sender), MAX_KNOWN_SEEDS>,
     /// The address and time of the last [`Event::EncryptionMismatch`] since the keys changed.
     pub(super) mismatch: Option<(SocketAddr, Instant)>,
 }
@@ -40,9 +41,6 @@ impl Keys {
     /// Records the sender that responded from an address.
     pub(super) fn note_seed(&mut self, address: SocketAddr, life: Sender) {
         self.seeds.retain(|(known, _)| *known != address);
-        if self.seeds.len() >= MAX_KNOWN_SEEDS {
-            self.seeds.remove(0);
-        }
         self.seeds.push((address, life));
     }
 

@@ -4,9 +4,9 @@
 //! would never make contact again. A node therefore retries these addresses occasionally, until the
 //! member returns or newer addresses evict it.
 
-use alloc::collections::VecDeque;
 use core::net::SocketAddr;
 
+use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
 
 /// The maximum number of addresses. A few suffice, since one member that responds brings the
@@ -15,17 +15,13 @@ const MAX_REMOVED_ADDRESSES: usize = 32;
 
 /// The most recently removed members with their addresses, oldest first and without duplicates.
 #[derive(Debug, Default)]
-pub(crate) struct RemovedAddresses(VecDeque<(NodeId, SocketAddr)>);
+pub(crate) struct RemovedAddresses(Bounded<(NodeId, SocketAddr), MAX_REMOVED_ADDRESSES>);
 
 impl RemovedAddresses {
     /// Records a member that was removed while down.
     pub(crate) fn note(&mut self, id: NodeId, address: SocketAddr) {
         self.forget(id);
-        if self.0.len() >= MAX_REMOVED_ADDRESSES {
-            self.0.pop_front();
-        }
-        self.0.push_back((id, address));
-        debug_assert!(self.0.len() <= MAX_REMOVED_ADDRESSES);
+        self.0.push((id, address));
     }
 
     /// Stops contacting a member.

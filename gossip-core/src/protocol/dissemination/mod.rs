@@ -24,6 +24,7 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
+use crate::base::bounded::Bounded;
 use crate::base::identity::{Generation, NodeId};
 use crate::context::{Effects, Env, Members, News, Outgoing};
 use crate::model::membership::segment::{Delegation, Segment};
@@ -44,7 +45,7 @@ const MAX_EARLY_DELTAS: usize = 64;
 pub(crate) struct Push {
     relay: Relay<LogUpdate>,
     /// Pushed deltas that could not be applied on arrival, oldest first.
-    early: Vec<Early>,
+    early: Bounded<Early, MAX_EARLY_DELTAS>,
     /// The repair of missed pushes.
     pub(crate) repair: PushRepair,
     /// The version up to which this node's log has been pushed.
@@ -201,8 +202,7 @@ impl Push {
             return;
         }
         self.early.extend(early);
-        let excess = self.early.len().saturating_sub(MAX_EARLY_DELTAS);
-        self.early.drain(..excess);
+
         if !news.is_empty() {
             self.serve(env, members, effects, votes, head, &news);
         }
@@ -217,7 +217,7 @@ impl Push {
         votes: &Votes,
     ) {
         let is_known = |early: &mut Early| members.known(early.origin) >= early.known;
-        let known: SmallVec<[Early; 4]> = self.early.extract_if(.., is_known).collect();
+        let known: SmallVec<[Early; 4]> = self.early.take_all(is_known).collect();
         for early in known {
             let news = [(early.origin, early.after)];
             self.serve(env, members, effects, votes, early.head, &news);

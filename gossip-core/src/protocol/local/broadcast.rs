@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use super::attributes;
 use crate::api::command::{CommandError, MAX_BROADCASTS};
 use crate::api::event::Event;
+use crate::base::bounded::Bounded;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::{Key, MAX_VALUE, Value};
 use crate::base::time::{Instant, UnixTime};
@@ -37,7 +38,7 @@ pub(crate) struct Broadcasts {
     /// The last broadcast delivered per writer, oldest first, kept when an earlier log replaces the
     /// writer's log. This prevents duplicates if the process rewrites its broadcasts after clocks
     /// were set back.
-    outlived: Vec<(NodeId, BroadcastNumber)>,
+    outlived: Bounded<(NodeId, BroadcastNumber), MAX_DELIVERY_POSITIONS>,
     /// Writers whose broadcasts look expired by the local clock alone, with the delivery position
     /// before them. The decision waits for the clock of a peer.
     undecided: Vec<(NodeId, BroadcastNumber)>,
@@ -151,8 +152,8 @@ impl Broadcasts {
     /// Returns a member's last broadcast that was delivered before its log changed from `old`.
     fn told(&mut self, member: &Record, old: &Log) -> BroadcastNumber {
         let nothing = BroadcastNumber::default();
-        let at = self.outlived.iter().position(|(id, _)| *id == member.id);
-        let outlived = at.map(|at| self.outlived.remove(at).1);
+        let outlived = self.outlived.take_first(|(id, _)| *id == member.id);
+        let outlived = outlived.map(|(_, position)| position);
         // Removing a member discards its delivery position (B4).
         let outlived = outlived.filter(|_| old.frontier() > 0 && old.buried().is_none());
         let told = outlived.unwrap_or_else(|| broadcast::latest(old.entries()));
@@ -161,9 +162,6 @@ impl Broadcasts {
                 || shown.incarnation_start == told.incarnation_start && shown.number < told.number
         };
         if told != nothing && is_behind(broadcast::latest(member.log.entries())) {
-            if self.outlived.len() >= MAX_DELIVERY_POSITIONS {
-                self.outlived.remove(0);
-            }
             self.outlived.push((member.id, told));
         }
         told

@@ -3,10 +3,10 @@
 //! Dropping such a request would cost a retransmission timeout, and behind a NAT the retransmission
 //! may come from yet another address.
 
-use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{MAX_QUERY_TIMEOUT, QueryRequest};
+use crate::base::bounded::Bounded;
 use crate::base::key_value::{Key, Value};
 use crate::base::query_id::Ticket;
 use crate::base::time::Instant;
@@ -18,7 +18,7 @@ const MAX_DEFERRED: usize = 16;
 
 /// The deferred requests, oldest first. See the [module](self).
 #[derive(Debug, Default)]
-pub(crate) struct Deferred(Vec<Request>);
+pub(crate) struct Deferred(Bounded<Request, MAX_DEFERRED>);
 
 /// A request that has not been emitted.
 #[derive(Debug)]
@@ -43,9 +43,6 @@ impl Deferred {
             return;
         };
         self.remove(source.sender, said.ticket);
-        if self.0.len() >= MAX_DEFERRED {
-            self.0.remove(0);
-        }
         let until =
             now.saturating_add(Duration::from_millis(said.left.into()).min(MAX_QUERY_TIMEOUT));
         self.0.push(Request {
@@ -66,15 +63,14 @@ impl Deferred {
     /// Takes the oldest request from `source` whose deadline has not passed.
     pub(crate) fn take(&mut self, now: Instant, source: Source) -> Option<Request> {
         self.expire(now);
-        let index = self.0.iter().position(|it| it.source == source)?;
-        Some(self.0.remove(index))
+        self.0.take_first(|it| it.source == source)
     }
 
     /// Drops the requests whose deadline has passed.
     pub(crate) fn expire(&mut self, now: Instant) {
         self.0.retain(|request| now < request.until);
         if self.0.is_empty() {
-            self.0 = Vec::new();
+            self.0.shrink_to_fit();
         }
     }
 }

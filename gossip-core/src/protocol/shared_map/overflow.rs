@@ -1,8 +1,7 @@
 //! The peers whose writes do not fit into this node's map.
 
-use alloc::vec::Vec;
-
 use crate::api::event::Event;
+use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env};
@@ -18,7 +17,7 @@ const MAX_TRACKED_PEERS: usize = 16;
 #[derive(Debug, Default)]
 pub(super) struct Overflow {
     /// Each peer with the end of its report, oldest first.
-    peers: Vec<(NodeId, Instant)>,
+    peers: Bounded<(NodeId, Instant), MAX_TRACKED_PEERS>,
     next_event: Instant,
 }
 
@@ -30,9 +29,6 @@ impl Overflow {
 
     pub(super) fn on_refused(&mut self, env: &Env, effects: &mut Effects, id: NodeId) {
         self.on_applied(id);
-        if self.peers.len() >= MAX_TRACKED_PEERS {
-            self.peers.remove(0);
-        }
         let until = env.in_intervals(OVERFLOW_REPORT_INTERVALS);
         self.peers.push((id, until));
         if env.now >= self.next_event {

@@ -9,6 +9,7 @@ use super::overflow::Overflow;
 use super::sending::Peer;
 use super::upkeep::keep_own_log_open;
 use crate::base::backoff::Backoff;
+use crate::base::bounded::Bounded;
 use crate::base::hlc::Stamp;
 use crate::base::origin::Origin;
 use crate::base::rtt::{RttEstimator, moving_average};
@@ -73,7 +74,7 @@ pub(super) struct Receiving {
     ahead: Vec<(Origin, ChunkHead, Vec<u8>)>,
     /// The peers whose deltas were too large, with the time until which each is avoided. Oldest
     /// first.
-    avoided_peers: Vec<(Origin, Instant)>,
+    avoided_peers: Bounded<(Origin, Instant), MAX_AVOIDED_PEERS>,
     pub(super) overflow: Overflow,
     /// The sender of the last delta that took several steps to merge.
     merging: Option<Origin>,
@@ -137,7 +138,7 @@ impl Receiving {
     pub(super) fn avoids(&self, env: &Env, peer: Origin) -> bool {
         self.avoided_peers
             .iter()
-            .any(|(avoided_peers, until)| *avoided_peers == peer && env.now < *until)
+            .any(|(avoided, until)| *avoided == peer && env.now < *until)
     }
 
     fn avoid(&mut self, env: &Env, effects: &mut Effects, peer: Origin) {
@@ -145,9 +146,6 @@ impl Receiving {
         self.overflow.on_refused(env, effects, peer.id);
         if self.avoids(env, peer) {
             return;
-        }
-        if self.avoided_peers.len() >= MAX_AVOIDED_PEERS {
-            self.avoided_peers.remove(0);
         }
         self.avoided_peers
             .push((peer, env.in_intervals(AVOID_PEER_INTERVALS)));

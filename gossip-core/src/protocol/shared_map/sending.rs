@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, MapOutgoing, Outgoing, Receiver};
@@ -58,9 +59,9 @@ pub(super) struct Sending {
     /// The latest position in the apply order at the start of each recent round, newest first.
     rounds: [u64; RECENT_ROUNDS],
     /// Each peer's flow control window, least recently used first.
-    windows: Vec<(Origin, ChunkWindow)>,
+    windows: Bounded<(Origin, ChunkWindow), MAX_CHUNK_WINDOWS>,
     /// The responses that wait for a merge to end or for a live set, at most one per peer.
-    postponed: Vec<Postponed>,
+    postponed: Bounded<Postponed, MAX_CHUNK_WINDOWS>,
 }
 
 /// A window of chunks that cannot be written yet.
@@ -147,9 +148,6 @@ impl Sending {
     pub(super) fn postpone(&mut self, answer: Postponed) {
         let (peer, _) = answer.session;
         self.postponed.retain(|other| other.session.0 != peer);
-        if self.postponed.len() >= MAX_CHUNK_WINDOWS {
-            self.postponed.remove(0);
-        }
         self.postponed.push(answer);
     }
 
@@ -195,8 +193,8 @@ impl Sending {
     /// Updates and returns a peer's window size. `goes_on` is as in
     /// [`PullReply`](super::replica::PullReply).
     pub(super) fn window(&mut self, now: Instant, peer: Origin, goes_on: Option<bool>) -> u32 {
-        let at = self.windows.iter().position(|(known, _)| *known == peer);
-        let before = at.map(|at| self.windows.remove(at).1);
+        let before = self.windows.take_first(|(known, _)| *known == peer);
+        let before = before.map(|(_, window)| window);
         let first = ChunkWindow {
             datagrams: INITIAL_WINDOW_CHUNKS,
             sent_at: now,
@@ -206,9 +204,6 @@ impl Sending {
             (Some(before), Some(has_all)) => before.next(now, has_all),
             _ => first,
         };
-        if self.windows.len() >= MAX_CHUNK_WINDOWS {
-            self.windows.remove(0);
-        }
         self.windows.push((peer, window));
         window.datagrams
     }

@@ -17,6 +17,7 @@ use core::time::Duration;
 use siphasher::sip::SipHasher13;
 
 use super::sources::Source;
+use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
 use crate::base::time::{Instant, nanos};
 use crate::model::member_log::attribute::encode_address;
@@ -44,9 +45,9 @@ pub(super) struct AddressValidation {
     /// The maximum length of `validated`.
     capacity: usize,
     /// The destinations of recent SYNs, oldest first, each with its remaining repeats.
-    contacted: VecDeque<(SocketAddr, u8)>,
+    contacted: Bounded<(SocketAddr, u8), MAX_CONTACTED>,
     /// The latest challenges without an echo, oldest first.
-    challenged: VecDeque<(NodeId, SocketAddr)>,
+    challenged: Bounded<(NodeId, SocketAddr), MAX_OPEN_CHALLENGES>,
 }
 
 impl AddressValidation {
@@ -56,8 +57,8 @@ impl AddressValidation {
             secret,
             validated: VecDeque::new(),
             capacity,
-            contacted: VecDeque::new(),
-            challenged: VecDeque::new(),
+            contacted: Bounded::default(),
+            challenged: Bounded::default(),
         }
     }
 
@@ -75,10 +76,7 @@ impl AddressValidation {
         if self.was_contacted(address) {
             return;
         }
-        if self.contacted.len() >= MAX_CONTACTED {
-            self.contacted.pop_front();
-        }
-        self.contacted.push_back((address, 0));
+        self.contacted.push((address, 0));
     }
 
     pub(super) fn was_contacted(&self, address: SocketAddr) -> bool {
@@ -101,10 +99,7 @@ impl AddressValidation {
         if self.challenged.contains(&challenge) {
             return;
         }
-        if self.challenged.len() >= MAX_OPEN_CHALLENGES {
-            self.challenged.pop_front();
-        }
-        self.challenged.push_back(challenge);
+        self.challenged.push(challenge);
     }
 
     /// The addresses of the open challenges to the node `id`.
