@@ -19,4 +19,5 @@ pub(crate) mod rng;
 pub(crate) mod rtt;
 #[cfg(feature = "serde")]
 pub(crate) mod seconds;
+pub(crate) mod throttle;
 pub(crate) mod time;

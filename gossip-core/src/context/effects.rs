@@ -18,6 +18,7 @@ use crate::api::metrics::Metrics;
 use crate::base::hlc::HybridClock;
 use crate::base::identity::{Name, NodeId};
 use crate::base::rng::jitter;
+use crate::base::throttle::Throttle;
 use crate::base::time::Instant;
 use crate::model::membership::Record;
 
@@ -30,7 +31,7 @@ const RETAINED_MESSAGE_CAPACITY: usize = 24;
 /// The event capacity kept between inputs. An idle node emits none.
 const RETAINED_EVENT_CAPACITY: usize = 4;
 
-/// The minimum time between two events of a rate-limited kind.
+/// The length of the [`report_period`].
 const REPORT_PERIOD_INTERVALS: u32 = 60;
 
 /// The effects that components record, and the sources of random numbers and timestamps. The node
@@ -53,12 +54,12 @@ pub(crate) struct Effects {
     pub(crate) metrics: Metrics,
     /// The rate limiter for clock skew events.
     skew: Box<SkewReports>,
-    /// When `TableFull` was last emitted.
-    table_full_at: Option<Instant>,
-    /// When `Refused` was last emitted.
-    refused_at: Option<Instant>,
-    /// When `VersionMismatch` was last emitted.
-    version_mismatch_at: Option<Instant>,
+    /// The rate limiter for `TableFull`.
+    table_full: Throttle,
+    /// The rate limiter for `Refused`.
+    refused: Throttle,
+    /// The rate limiter for `VersionMismatch`.
+    version_mismatch: Throttle,
     messages: Vec<Outgoing>,
     events: Vec<Event>,
 }
@@ -99,9 +100,9 @@ impl Effects {
             stale: Stale::default(),
             metrics: Metrics::default(),
             skew: Box::default(),
-            table_full_at: None,
-            refused_at: None,
-            version_mismatch_at: None,
+            table_full: Throttle::default(),
+            refused: Throttle::default(),
+            version_mismatch: Throttle::default(),
             messages: Vec::new(),
             events: Vec::new(),
         }
@@ -259,8 +260,7 @@ impl Effects {
         address: Option<SocketAddr>,
         by: ClockDeviation,
     ) {
-        let quiet = env.intervals(REPORT_PERIOD_INTERVALS);
-        if self.skew.take_due(env.now, id, quiet) {
+        if self.skew.take_due(env.now, id, report_period(env)) {
             let known = members.table.get(id).and_then(Record::address);
             let address = known.or(address);
             self.emit(Event::ClockSkew { id, address, by });
@@ -269,24 +269,21 @@ impl Effects {
 
     /// Emits [`Event::TableFull`] for a rejected live member, rate-limited.
     pub(crate) fn emit_table_full(&mut self, env: &Env, id: NodeId, name: Name) {
-        if may_emit_again(env, self.table_full_at) {
-            self.table_full_at = Some(env.now);
+        if self.table_full.admit(env.now, report_period(env)) {
             self.emit(Event::TableFull { id, name });
         }
     }
 
     /// Emits [`Event::Refused`] for a member that has no capacity for this node, rate-limited.
     pub(crate) fn emit_refused(&mut self, env: &Env, id: NodeId, address: SocketAddr) {
-        if may_emit_again(env, self.refused_at) {
-            self.refused_at = Some(env.now);
+        if self.refused.admit(env.now, report_period(env)) {
             self.emit(Event::Refused { id, address });
         }
     }
 
     /// Emits [`Event::VersionMismatch`] for a node with another protocol version, rate-limited.
     pub(crate) fn emit_version_mismatch(&mut self, env: &Env, address: SocketAddr, version: u8) {
-        if may_emit_again(env, self.version_mismatch_at) {
-            self.version_mismatch_at = Some(env.now);
+        if self.version_mismatch.admit(env.now, report_period(env)) {
             self.emit(Event::VersionMismatch { address, version });
         }
     }
@@ -297,9 +294,9 @@ impl Effects {
     }
 }
 
-/// Whether an event that was last emitted at `last` may be emitted again.
-fn may_emit_again(env: &Env, last: Option<Instant>) -> bool {
-    last.is_none_or(|at| env.now.saturating_since(at) >= env.intervals(REPORT_PERIOD_INTERVALS))
+/// The minimum time between two events of a rate-limited kind.
+fn report_period(env: &Env) -> Duration {
+    env.intervals(REPORT_PERIOD_INTERVALS)
 }
 
 /// Adds one to a counter.
