@@ -10,6 +10,10 @@ use serde::{Deserialize, Serialize};
 /// application's own transport.
 pub const MAX_QUERIES: usize = 16;
 
+/// The maximum [`timeout`](crate::Command::Query::timeout). Longer ones are clamped to it.
+#[cfg(feature = "queries")]
+pub(crate) const MAX_QUERY_TIMEOUT: core::time::Duration = core::time::Duration::from_secs(60);
+
 /// An id that the application assigns to a query, to match its events. It must be unique among the
 /// node's open queries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

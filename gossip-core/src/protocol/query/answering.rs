@@ -8,11 +8,10 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::MAX_QUERY_TIMEOUT;
 use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::base::key_value::{Key, Value};
-use crate::base::query_id::{AnswerToken, Ticket};
+use crate::base::query_id::{AnswerToken, MAX_QUERY_TIMEOUT, Ticket};
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, count};
 use crate::wire::message::Sender;

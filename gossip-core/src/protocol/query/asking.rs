@@ -10,13 +10,12 @@ use core::time::Duration;
 
 use rand_core::Rng;
 
-use super::MAX_QUERY_TIMEOUT;
 use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::base::backoff::Backoff;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
-use crate::base::query_id::{MAX_QUERIES, QueryId, TICKET, Targets, Ticket};
+use crate::base::query_id::{MAX_QUERIES, MAX_QUERY_TIMEOUT, QueryId, TICKET, Targets, Ticket};
 use crate::base::rtt::RttEstimator;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, Timer};

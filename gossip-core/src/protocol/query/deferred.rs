@@ -5,10 +5,10 @@
 
 use core::time::Duration;
 
-use super::{MAX_QUERY_TIMEOUT, QueryRequest};
+use super::answering::QueryRequest;
 use crate::base::bounded::Bounded;
 use crate::base::key_value::{Key, Value};
-use crate::base::query_id::Ticket;
+use crate::base::query_id::{MAX_QUERY_TIMEOUT, Ticket};
 use crate::base::time::Instant;
 use crate::protocol::trust::Source;
 use crate::wire::message::Sender;

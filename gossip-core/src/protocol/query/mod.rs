@@ -29,9 +29,6 @@ mod deferred;
 mod tests;
 
 #[cfg(feature = "queries")]
-use core::time::Duration;
-
-#[cfg(feature = "queries")]
 use crate::base::codec::Writer;
 #[cfg(feature = "queries")]
 use crate::base::time::Instant;
@@ -47,10 +44,6 @@ pub(crate) use answering::{Answering, QueryRequest, Reply};
 pub(crate) use asking::Asking;
 #[cfg(feature = "queries")]
 pub(crate) use deferred::Deferred;
-
-/// The maximum [`timeout`](crate::Command::Query::timeout). Longer ones are clamped to it.
-#[cfg(feature = "queries")]
-const MAX_QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The query component. See the [module](self).
 #[cfg(feature = "queries")]
