@@ -15,118 +15,21 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::Map;
 use super::apply_order::Applied;
 use super::budget::{Budget, LOOKUP_COST, SCAN_COST, write_cost};
 use super::chunk::ChunkEnd;
-use super::delta_changes::{DeltaChanges, Effect};
 use super::delta_receiver::ChunkOutcome;
 use super::key_index::KeyPlace;
-use super::live_set::{LiveSet, LiveSetPart};
-use super::logs::{LogSlot, OriginLog};
-use super::paged::Paged;
-use super::reopen::OwnLog;
+use super::live_set::LiveSet;
+use super::logs::OriginLog;
+use super::map::Map;
+use super::merge::{DeltaChanges, DeltaFrontier, Effect, Merge, Phase, ReceivedDelta};
+use super::own_log::OwnLog;
 use super::slab::WriteSlot;
 use super::write::Write;
 use crate::base::hlc::Stamp;
 use crate::base::identity::Generation;
 use crate::base::origin::Origin;
-
-/// A fully received delta.
-#[derive(Clone, Debug, Default)]
-pub(super) struct ReceivedDelta {
-    /// Whether the delta includes a live set.
-    pub(super) has_live_set: bool,
-    pub(super) live_set: Paged<LiveSetPart>,
-    pub(super) writes: Paged<(Origin, Box<[u8]>)>,
-    pub(super) claims: BTreeMap<Origin, DeltaFrontier>,
-    pub(super) prune_stamp: Generation,
-    /// The total size of `writes`.
-    pub(super) bytes: usize,
-}
-
-impl ReceivedDelta {
-    /// Frees the parts that grow with the map. Returns whether it has finished.
-    pub(super) fn free(&mut self, budget: &mut Budget) -> bool {
-        budget.free(|| self.writes.pop()) && budget.free(|| self.live_set.pop())
-    }
-}
-
-/// The frontier and GC watermark that a delta asserts for one origin.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct DeltaFrontier {
-    pub(super) frontier: u64,
-    pub(super) floor: u64,
-}
-
-/// What a merge does next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    IndexLiveSet,
-    /// Dooms the writes that the live set does not list, from this slot on.
-    DoomUnlisted(WriteSlot),
-    InsertWrites,
-    Sweep,
-}
-
-/// A delta that is being merged.
-#[derive(Clone, Debug)]
-pub(super) struct Merge {
-    phase: Phase,
-    /// The part of the delta that is not merged yet.
-    delta: ReceivedDelta,
-    end: ChunkEnd,
-    /// The maximum size to which the merge may grow the writes that have a value.
-    limit: usize,
-    /// As in [`ChunkOutcome::Applied`].
-    latest: Stamp,
-    /// Empty if the delta has none.
-    live_set: LiveSet,
-    /// The own frontier when the merge started. The delta cannot have seen later local writes.
-    own_known: u64,
-    /// The latest position in the apply order at the start.
-    position: u64,
-    /// The logs whose frontiers advance. The merge [holds](super::logs::Logs::hold) each once, and
-    /// new ones stay unlisted until the commit.
-    rising: BTreeMap<Origin, LogSlot>,
-    /// The GC watermarks that rise because writes are dropped.
-    floors: BTreeMap<LogSlot, u64>,
-    changes: DeltaChanges,
-    /// The number of new writes.
-    merged: u64,
-    is_contested: bool,
-    /// Whether the replica adopts the effects of a log that it does not keep.
-    owes_marker: bool,
-    dropped_any: bool,
-}
-
-impl Merge {
-    /// Whether the sender may have pruned and forgotten an origin.
-    fn is_forgotten(&self, origin: Origin) -> bool {
-        let live_set = &self.live_set;
-        let is_unknown = !live_set.has_log(origin) && live_set.pruned_upto(origin) == 0;
-        self.delta.has_live_set && is_unknown && origin.generation <= self.delta.prune_stamp
-    }
-
-    /// Whether the sender has pruned an origin at or above this version.
-    fn is_pruned(&self, origin: Origin, version: u64) -> bool {
-        let live_set = &self.live_set;
-        self.delta.has_live_set
-            && !live_set.has_log(origin)
-            && version <= live_set.pruned_upto(origin)
-    }
-
-    /// Whether the merge holds a log.
-    #[cfg(test)]
-    pub(super) fn holds(&self, origin: Origin) -> bool {
-        self.rising.contains_key(&origin)
-    }
-
-    fn raise_floor(&mut self, log: LogSlot, version: u64) {
-        let floor = self.floors.entry(log).or_default();
-        *floor = version.max(*floor);
-    }
-}
 
 impl Map {
     /// Whether a delta has no live set because it was built for an empty replica, and this replica
@@ -291,7 +194,7 @@ impl Map {
             if origin == self.own || !merge.is_forgotten(origin) {
                 return;
             }
-            merge.changes.note_lost(self, origin, &held.write());
+            self.record_lost_value(&mut merge.changes, origin, &held.write());
         }
         budget.spend(write_cost(0));
         // The record of what the write replaced is lost, so it counts as collected.
@@ -302,7 +205,7 @@ impl Map {
             return;
         };
         let first = self.key_index.first(place);
-        merge.changes.note(self, first, slot, Effect::Drops);
+        self.record_delta_change(&mut merge.changes, first, slot, Effect::Drops);
         self.drop_at_commit(place, slot);
         if self.slab.next_siblings(first).next().is_none() {
             self.doomed_keys = self.doomed_keys.saturating_add(1);
@@ -349,7 +252,7 @@ impl Map {
         let slot = self.hold(place, log, bytes)?;
         self.slab.hide(slot);
         self.stage_write(slot);
-        merge.changes.note(self, slot, slot, Effect::Inserts);
+        self.record_delta_change(&mut merge.changes, slot, slot, Effect::Inserts);
         if let (Ok(place), Some(replaced)) = (place, replaced) {
             for slot in replaced.slots {
                 self.drop_at_commit(place, slot);

@@ -4,68 +4,54 @@
 //! events are correct even if the application writes the same keys during the merge.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::changes::{DroppedValue, MapChange};
+use super::change_queue::{DroppedValue, MapChange};
+use super::map::Map;
+use super::merge::{DeltaChanges, Effect};
 use super::slab::{Held, WriteSlot};
-use super::{Map, Write};
-use crate::base::hlc::Stamp;
+use super::write::Write;
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::{Origin, Version};
 
-/// What a delta does with a write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Effect {
-    Drops,
-    Inserts,
-}
-
-/// The write to which a key's change is attributed: the latest that the delta inserts, or else the
-/// latest that it drops.
-type Cause = (Effect, Stamp, Origin);
-
-/// The keys that a delta may change, up to the capacity of the change queue.
-#[derive(Clone, Debug, Default)]
-pub(super) struct DeltaChanges {
-    /// Each key with its rank in the order of the delta.
-    keys: BTreeMap<Key, (usize, Cause)>,
-    dropped: Vec<MapChange>,
-    has_overflowed: bool,
-}
-
-impl DeltaChanges {
-    /// Whether one more event fits. Records an overflow otherwise.
-    fn make_room(&mut self, map: &Map) -> bool {
-        if self.keys.len().saturating_add(self.dropped.len()) >= map.changes.capacity() {
-            self.has_overflowed = true;
-        }
-        !self.has_overflowed
-    }
-
+impl Map {
     /// Records that the delta inserts or drops the write in `slot`. `first` is the first write of
     /// its key.
-    pub(super) fn note(&mut self, map: &Map, first: WriteSlot, slot: WriteSlot, effect: Effect) {
+    pub(super) fn record_delta_change(
+        &self,
+        changes: &mut DeltaChanges,
+        first: WriteSlot,
+        slot: WriteSlot,
+        effect: Effect,
+    ) {
         let has_value = |(_, held): (_, &Held)| held.write().value.is_some();
-        if self.has_overflowed || !map.slab.linked(first).any(has_value) || !self.make_room(map) {
+        if changes.has_overflowed
+            || !self.slab.linked(first).any(has_value)
+            || !changes.make_room(self.changes.capacity())
+        {
             return;
         }
-        let Some(held) = map.slab.get(slot) else {
+        let Some(held) = self.slab.get(slot) else {
             return;
         };
         let write = held.write();
-        if let (Ok(key), Some(origin)) = (Key::new(write.key_text()), map.origin_of(held)) {
-            let (rank, cause) = (self.keys.len(), (effect, write.stamp, origin));
-            let (_, known) = self.keys.entry(key).or_insert((rank, cause));
+        if let (Ok(key), Some(origin)) = (Key::new(write.key_text()), self.origin_of(held)) {
+            let (rank, cause) = (changes.keys.len(), (effect, write.stamp, origin));
+            let (_, known) = changes.keys.entry(key).or_insert((rank, cause));
             *known = cause.max(*known);
         }
     }
 
     /// Records a value that is dropped although no node is known to have replaced it.
-    pub(super) fn note_lost(&mut self, map: &Map, origin: Origin, write: &Write<'_>) {
+    pub(super) fn record_lost_value(
+        &self,
+        changes: &mut DeltaChanges,
+        origin: Origin,
+        write: &Write<'_>,
+    ) {
         if write.value.is_some()
             && let Ok(key) = Key::new(write.key_text())
-            && self.make_room(map)
+            && changes.make_room(self.changes.capacity())
         {
             let dropped = Version {
                 writer: origin.id,
@@ -73,12 +59,10 @@ impl DeltaChanges {
                 value: write.value.and_then(|value| Value::new(value).ok()),
             };
             let value = Box::new(DroppedValue { key, dropped });
-            self.dropped.push(MapChange::Dropped(value));
+            changes.dropped.push(MapChange::Dropped(value));
         }
     }
-}
 
-impl Map {
     /// Switches the slab to its next version, and queues the events for what that changes.
     pub(super) fn commit_slab(&mut self, changes: DeltaChanges) {
         if changes.has_overflowed {

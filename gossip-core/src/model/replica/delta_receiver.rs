@@ -12,13 +12,14 @@ use alloc::vec::Vec;
 
 use super::budget::{Budget, DEFAULT_STEP_BUDGET};
 use super::chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece};
-use super::delta_apply::{DeltaFrontier, ReceivedDelta};
 use super::live_set::{LivePartKind, LiveSetPart};
 use super::logs::Frontier;
+use super::map::Map;
+use super::merge::{DeltaFrontier, ReceivedDelta};
+use super::overhead;
+use super::own_log::OwnLog;
 use super::pull::Pull;
-use super::reopen::OwnLog;
 use super::write::Write;
-use super::{Map, overhead};
 use crate::base::hlc::Stamp;
 use crate::base::origin::Origin;
 

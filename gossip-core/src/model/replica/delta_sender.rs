@@ -20,11 +20,12 @@ use super::chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece};
 use super::delta_codec::DeltaWriter;
 use super::live_set::push_died;
 use super::live_set_builder::LiveSetBuilder;
+use super::map::Map;
+use super::overhead;
 use super::pull::{Ask, Pull, VectorItem};
 use super::recent_runs::Wanted;
 use super::slab::Held;
 use super::version_vector::VersionVector;
-use super::{Map, overhead};
 use crate::base::origin::Origin;
 
 /// The maximum number of sessions, in total and per peer. The least recently used is evicted.

@@ -5,65 +5,21 @@
 //! erased when this replica has held it for its whole TTL on the monotonic clock, or when the
 //! caller supplies a time that other clocks confirm. An erased value is a tombstone.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::Map;
-use super::changes::MapChange;
+use super::change_queue::MapChange;
+use super::expiry_index::{Deadline, Expiries, Position, UNSCHEDULED};
+use super::map::Map;
 use super::slab::{Held, WriteSlot};
 use crate::base::hlc::Stamp;
 use crate::base::key_value::Value;
 use crate::base::origin::Origin;
 use crate::base::time::{UnixTime, millis};
 
-/// Position of a value in the index: its expiry in Unix milliseconds, and its slot.
-type Position = (u64, WriteSlot);
-
-/// Uptime in seconds at which a value will have been held for its whole TTL.
-type Deadline = u32;
-
-/// Deadline of a value that no sweep has seen yet. Writes are inserted without a clock reading, and
-/// the reading of the last sweep is too early if the process was paused since.
-const UNSCHEDULED: Deadline = 0;
-
 /// The monotonic clock may run fast by one part in this many without erasing a value early.
 const DRIFT_DIVISOR: u64 = 2000;
-
-/// Index of the held writes that have both a TTL and a value.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Expiries {
-    by_expiry: BTreeMap<Position, Deadline>,
-    by_deadline: BTreeSet<(Deadline, WriteSlot)>,
-    /// Follows the read time in bounded steps. Values before it count as expired.
-    cursor: Position,
-    /// Total size of the values before `cursor`.
-    expired_bytes: usize,
-}
-
-impl Expiries {
-    pub(super) fn insert(&mut self, position: Position, bytes: usize) {
-        self.by_expiry.insert(position, UNSCHEDULED);
-        self.by_deadline.insert((UNSCHEDULED, position.1));
-        self.resize(position, 0, bytes);
-    }
-
-    pub(super) fn remove(&mut self, position: Position, bytes: usize) {
-        let deadline = self.by_expiry.remove(&position);
-        debug_assert!(deadline.is_some(), "every TTL value is indexed");
-        if let Some(deadline) = deadline {
-            self.by_deadline.remove(&(deadline, position.1));
-            self.resize(position, bytes, 0);
-        }
-    }
-
-    /// Records that the encoding of an indexed write has changed its length.
-    pub(super) fn resize(&mut self, position: Position, old: usize, new: usize) {
-        if position < self.cursor {
-            self.expired_bytes = self.expired_bytes.saturating_sub(old).saturating_add(new);
-        }
-    }
-}
 
 impl Map {
     /// Bytes of the values that have expired but are not erased yet, as of the last sweep.

@@ -9,9 +9,10 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use super::map::Map;
+use super::put::Put;
 use super::slab::{Held, WriteSlot};
 use super::write::{Replaces, Write};
-use super::{Map, Put};
 use crate::base::key_value::Policy;
 use crate::base::origin::Origin;
 use crate::base::time::millis;

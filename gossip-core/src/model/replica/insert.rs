@@ -7,8 +7,10 @@ use smallvec::SmallVec;
 use super::apply_order::Applied;
 use super::key_index::KeyPlace;
 use super::logs::LogSlot;
+use super::map::Map;
 use super::slab::{Held, WriteSlot};
-use super::{CausalContext, Map, Write, write};
+use super::write;
+use super::write::{CausalContext, Write};
 use crate::base::key_value::Key;
 use crate::base::origin::Origin;
 

@@ -6,9 +6,9 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 
-use super::Map;
 use super::budget::{Budget, LOOKUP_COST};
 use super::live_set::{LivePartKind, LiveSetPart, SegmentWriter};
+use super::map::Map;
 use super::paged::Paged;
 use super::slab::WriteSlot;
 use crate::base::origin::Origin;

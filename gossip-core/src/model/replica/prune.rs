@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::budget::{Budget, LOOKUP_COST, write_cost};
+use super::map::Map;
 use super::pruned_origins::exceeds_with_slack;
-use super::write::{CausalContext, Write};
-use super::{DotList, Map};
+use super::write::{CausalContext, DotList, Write};
 use crate::base::hlc::Stamp;
 use crate::base::origin::Origin;
 use crate::base::time::{UnixTime, millis};

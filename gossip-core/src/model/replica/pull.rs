@@ -5,9 +5,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Map;
 use super::chunk::Cursor;
 use super::delta_codec::EncodedItems;
+use super::map::Map;
 use crate::base::identity::Generation;
 use crate::base::origin::Origin;
 use crate::base::{codec, fixed};

@@ -10,16 +10,15 @@
 //!
 //! The remainder is *early*, and is buffered among the [recent batches](super::recent_runs).
 
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use postcard::take_from_bytes;
 use serde::{Deserialize, Serialize};
 
-use super::slab::WriteSlot;
+use super::map::Map;
+use super::overhead;
+use super::unpushed::UnpushedWrite;
 use super::write::{CausalContext, Write};
-use super::{Map, overhead};
 use crate::base::codec;
 use crate::base::memory_budget::MemoryBudget;
 use crate::base::origin::Origin;
@@ -95,60 +94,6 @@ pub enum Pushed {
     Refused,
     /// It has this replica's origin, but another process wrote it. The own log must be reopened.
     Own,
-}
-
-/// Local writes that have not been pushed yet, with consecutive versions.
-///
-/// A write is pushed even if it has died since. A batch that omitted it could be applied only
-/// together with its replacement, which may come from another origin.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Unpushed {
-    writes: VecDeque<(u64, UnpushedWrite)>,
-    /// The number of writes left to anti-entropy.
-    skipped: u64,
-}
-
-/// Where an unpushed write is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum UnpushedWrite {
-    Held(WriteSlot),
-    /// The encoding of a write that has died.
-    Dead(Box<[u8]>),
-}
-
-/// The maximum number of unpushed writes. On overflow, all of them are left to anti-entropy.
-const MAX_UNPUSHED_WRITES: usize = 4096;
-
-impl Unpushed {
-    /// Queues the next version.
-    pub(super) fn add(&mut self, version: u64, slot: WriteSlot) {
-        debug_assert!(
-            (self.writes.back()).is_none_or(|(last, _)| last.checked_add(1) == Some(version)),
-            "versions are consecutive"
-        );
-        if self.writes.len() >= MAX_UNPUSHED_WRITES {
-            self.skip();
-        }
-        self.writes.push_back((version, UnpushedWrite::Held(slot)));
-    }
-
-    /// Leaves all queued writes to anti-entropy.
-    fn skip(&mut self) {
-        let skipped = u64::try_from(self.writes.len()).unwrap_or(u64::MAX);
-        self.skipped = self.skipped.saturating_add(skipped);
-        self.writes.clear();
-    }
-
-    /// Copies a write that is about to be dropped, if it is queued.
-    pub(super) fn keep(&mut self, version: u64, bytes: &[u8]) {
-        let first = self.writes.front().map_or(u64::MAX, |(first, _)| *first);
-        let index = version.checked_sub(first);
-        let index = index.and_then(|index| usize::try_from(index).ok());
-        if let Some((_, write)) = index.and_then(|index| self.writes.get_mut(index)) {
-            debug_assert!(matches!(write, UnpushedWrite::Held(_)), "a write dies once");
-            *write = UnpushedWrite::Dead(bytes.into());
-        }
-    }
 }
 
 impl Map {

@@ -5,8 +5,9 @@ use core::cmp::Reverse;
 use smallvec::SmallVec;
 
 use super::key_index::KeyPlace;
+use super::map::Map;
 use super::slab::WriteSlot;
-use super::{CausalContext, DotList, Map, Replaces, Write};
+use super::write::{CausalContext, DotList, Replaces, Write};
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy};
 use crate::base::origin::Origin;
@@ -16,10 +17,6 @@ const MAX_WRITE_HEADER_BYTES: usize = 48;
 
 /// The maximum size of a dot in a context: an origin and a varint.
 const MAX_DOT_BYTES: usize = 26;
-
-/// A context that would have more dots than this lists only the directly replaced writes. Each dot
-/// costs 20 bytes per datagram; omitting dots costs a live set if a peer needs a delta.
-pub(super) const MAX_CONTEXT_DOTS: usize = 2;
 
 /// The maximum number of last-write-wins siblings that a write replaces. Later writes replace the
 /// rest.

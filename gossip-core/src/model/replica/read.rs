@@ -5,8 +5,9 @@ use core::cmp::Reverse;
 use smallvec::SmallVec;
 
 use super::key_index::KeyPlace;
+use super::map::Map;
 use super::slab::WriteSlot;
-use super::{Map, Write};
+use super::write::Write;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Policy, Value};
 use crate::base::origin::Origin;

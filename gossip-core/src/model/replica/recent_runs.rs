@@ -22,7 +22,8 @@ use core::ops::Bound;
 use serde::{Deserialize, Serialize};
 
 use super::delta_codec::EncodedItems;
-use super::{Map, Pushed, Run};
+use super::map::Map;
+use super::push::{Pushed, Run};
 use crate::base::codec;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;

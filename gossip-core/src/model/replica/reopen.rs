@@ -9,32 +9,14 @@ use alloc::vec::Vec;
 use smallvec::SmallVec;
 
 use super::budget::{Budget, SCAN_COST, write_cost};
+use super::map::Map;
+use super::own_log::{OwnLog, RetiringLog};
+use super::put::Put;
 use super::slab::{Held, WriteSlot};
-use super::write::{CausalContext, Write};
-use super::{DotList, Map, Put};
+use super::write::{CausalContext, DotList, Write};
 use crate::base::hlc::Stamp;
 use crate::base::identity::Generation;
 use crate::base::origin::Origin;
-
-/// The state of a replica's own log at its peers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OwnLog {
-    /// Peers accept it.
-    Sound,
-    /// A peer has pruned and forgotten it. Its writes must be rewritten under a later generation.
-    Pruned,
-    /// Another process has written under the same generation.
-    Contested,
-}
-
-/// An earlier own log whose writes are being moved to the current one.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct RetiringLog {
-    origin: Origin,
-    standing: OwnLog,
-    /// The slot at which the search for its writes continues.
-    next: WriteSlot,
-}
 
 impl Map {
     /// Opens a new own log under a later generation. Unless the old log is [`OwnLog::Sound`], its

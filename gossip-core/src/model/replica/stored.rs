@@ -9,8 +9,8 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::Map;
-use super::changes::ChangeQueue;
+use super::change_queue::ChangeQueue;
+use super::map::Map;
 use super::pruned_origins::PrunedOrigins;
 use super::unstored::Unstored;
 use super::write::{CausalContext, Write};

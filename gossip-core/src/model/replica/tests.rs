@@ -16,6 +16,7 @@ use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::{Key, Policy, Value};
 use crate::base::memory_budget::MemoryBudget;
+use crate::base::time::UnixTime;
 use alloc::vec::Vec;
 use core::time::Duration;
 use std::string::{String, ToString};

@@ -11,10 +11,10 @@ use core::ops::Bound;
 
 use smallvec::SmallVec;
 
-use super::Map;
 use super::apply_order::Applied;
 use super::chunk::Cursor;
 use super::logs::OriginLog;
+use super::map::Map;
 use super::pull::{Ask, Pull, VectorItem};
 use super::recent_runs::Wanted;
 use crate::base::identity::Generation;

@@ -3,9 +3,9 @@
 //! The call that starts an operation runs its first step, which completes it unless the map or the
 //! delta is large. The caller then calls [`Map::work`] while [`Map::has_work`] is true.
 
-use super::Map;
 use super::budget::{Budget, write_cost};
 use super::delta_receiver::ChunkOutcome;
+use super::map::Map;
 
 impl Map {
     /// Whether a delta is being merged, or the writes of an earlier own log are being moved.

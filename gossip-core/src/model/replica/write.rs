@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use postcard::{take_from_bytes, to_extend};
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use super::delta_codec::EncodedItems;
 use crate::base::hlc::Stamp;
@@ -181,6 +182,13 @@ impl Iterator for ContextDots<'_> {
         Some(dot)
     }
 }
+
+/// A small version vector: one version per origin.
+pub(super) type DotList = SmallVec<[(Origin, u64); 4]>;
+
+/// A context that would have more dots than this lists only the directly replaced writes. Each dot
+/// costs 20 bytes per datagram; omitting dots costs a live set if a peer needs a delta.
+pub(super) const MAX_CONTEXT_DOTS: usize = 2;
 
 #[cfg(test)]
 mod tests {

@@ -19,7 +19,7 @@ fn a_key_that_hundreds_write_in_turn_stays_small() {
     for (time, at) in (1..400).zip((0..200).cycle()) {
         let next = (at + 1) % 200;
         put(&mut maps[at], time, "k", "v");
-        assert!(context(&maps[at], "k").len() <= put::MAX_CONTEXT_DOTS);
+        assert!(context(&maps[at], "k").len() <= write::MAX_CONTEXT_DOTS);
         let [from, to] = maps.get_disjoint_mut([at, next]).unwrap();
         learn(to, from);
     }

@@ -1,5 +1,7 @@
 //! Long operations in small steps: what readers, events and the store see between two of them.
 
+use alloc::collections::BTreeSet;
+
 use alloc::collections::BTreeMap;
 
 use rand_chacha::ChaCha8Rng;

@@ -1,0 +1,146 @@
+//! Change events of the map, and the bounded queue that holds them.
+
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use crate::base::hlc::Stamp;
+use crate::base::identity::NodeId;
+use crate::base::key_value::{Key, Value};
+use crate::base::origin::Version;
+
+/// An event returned by [`Map::poll_change`](super::Map::poll_change).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MapChange {
+    /// The value of a key has changed.
+    Value(Box<ValueChange>),
+    /// A key has concurrent writes.
+    Conflict(Box<Conflict>),
+    /// A value was dropped because a peer had pruned and forgotten its log.
+    Dropped(Box<DroppedValue>),
+    /// The queue overflowed and changes were lost.
+    Lagged,
+}
+
+/// A change of the value that `get` returns for a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ValueChange {
+    /// The key.
+    pub key: Key,
+    /// The previous value.
+    pub old: Option<Value>,
+    /// The new value.
+    pub new: Option<Value>,
+    /// The node whose write caused the change, by being applied or by dying.
+    pub writer: NodeId,
+    /// The stamp of that write.
+    pub stamp: Stamp,
+}
+
+/// Concurrent writes of one key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Conflict {
+    /// The key.
+    pub key: Key,
+    /// The current siblings, newest first, at most
+    /// [`MAX_CONFLICT_VERSIONS`](super::MAX_CONFLICT_VERSIONS).
+    pub standing: Vec<Version>,
+    /// The last-write-wins losers, newest first, at most
+    /// [`MAX_CONFLICT_VERSIONS`](super::MAX_CONFLICT_VERSIONS).
+    pub lost: Vec<Version>,
+}
+
+/// A value that was dropped although no node is known to have replaced it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DroppedValue {
+    /// The key.
+    pub key: Key,
+    /// The value and its writer.
+    pub dropped: Version,
+}
+
+/// A bounded queue of changes.
+///
+/// On overflow, [`MapChange::Lagged`] replaces its contents. The queue then counts as full until
+/// the application has polled that marker, so that no events are built only to be discarded.
+#[derive(Clone, Debug)]
+pub(super) struct ChangeQueue {
+    queue: VecDeque<MapChange>,
+    capacity: usize,
+}
+
+impl ChangeQueue {
+    pub(super) const fn new(capacity: usize) -> Self {
+        Self {
+            queue: VecDeque::new(),
+            capacity,
+        }
+    }
+
+    pub(super) const fn capacity(&self) -> usize {
+        self.capacity
+    }
+
+    /// Whether the queue accepts changes. If not, callers can skip building them.
+    pub(super) fn is_open(&self) -> bool {
+        self.queue.len() < self.capacity
+    }
+
+    pub(super) fn push(&mut self, change: MapChange) {
+        if self.is_open() {
+            self.queue.push_back(change);
+        }
+        if !self.is_open() {
+            self.queue.clear();
+            self.queue.resize(self.capacity.max(1), MapChange::Lagged);
+        }
+    }
+
+    pub(super) fn pop(&mut self) -> Option<MapChange> {
+        let change = self.queue.pop_front();
+        if change == Some(MapChange::Lagged) {
+            self.queue.clear();
+        }
+        change
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn change(n: u64) -> MapChange {
+        MapChange::Value(Box::new(ValueChange {
+            key: Key::new("key").unwrap(),
+            old: None,
+            new: None,
+            writer: NodeId::from_u64(n),
+            stamp: Stamp::ZERO,
+        }))
+    }
+
+    #[test]
+    fn overflow_yields_one_lagged_marker_and_reopens_after_poll() {
+        let mut queue = ChangeQueue::new(3);
+        (1..=2).for_each(|n| queue.push(change(n)));
+        assert!(queue.is_open());
+        queue.push(change(3));
+        assert!(!queue.is_open());
+        assert_eq!(queue.pop(), Some(MapChange::Lagged));
+        assert_eq!(queue.pop(), None);
+        queue.push(change(4));
+        assert_eq!(queue.pop(), Some(change(4)));
+    }
+
+    #[test]
+    fn a_zero_capacity_queue_yields_only_lagged() {
+        let mut queue = ChangeQueue::new(0);
+        queue.push(change(1));
+        assert_eq!(queue.pop(), Some(MapChange::Lagged));
+        assert_eq!(queue.pop(), None);
+    }
+}

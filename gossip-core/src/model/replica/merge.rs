@@ -1,0 +1,143 @@
+//! The state of a delta that is being merged. [`delta_apply`](super::delta_apply) advances it.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use super::budget::Budget;
+use super::change_queue::MapChange;
+use super::chunk::ChunkEnd;
+use super::live_set::{LiveSet, LiveSetPart};
+use super::logs::LogSlot;
+use super::paged::Paged;
+use super::slab::WriteSlot;
+use crate::base::hlc::Stamp;
+use crate::base::identity::Generation;
+use crate::base::key_value::Key;
+use crate::base::origin::Origin;
+
+/// A fully received delta.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ReceivedDelta {
+    /// Whether the delta includes a live set.
+    pub(super) has_live_set: bool,
+    pub(super) live_set: Paged<LiveSetPart>,
+    pub(super) writes: Paged<(Origin, Box<[u8]>)>,
+    pub(super) claims: BTreeMap<Origin, DeltaFrontier>,
+    pub(super) prune_stamp: Generation,
+    /// The total size of `writes`.
+    pub(super) bytes: usize,
+}
+
+impl ReceivedDelta {
+    /// Frees the parts that grow with the map. Returns whether it has finished.
+    pub(super) fn free(&mut self, budget: &mut Budget) -> bool {
+        budget.free(|| self.writes.pop()) && budget.free(|| self.live_set.pop())
+    }
+}
+
+/// The frontier and GC watermark that a delta asserts for one origin.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DeltaFrontier {
+    pub(super) frontier: u64,
+    pub(super) floor: u64,
+}
+
+/// What a merge does next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    IndexLiveSet,
+    /// Dooms the writes that the live set does not list, from this slot on.
+    DoomUnlisted(WriteSlot),
+    InsertWrites,
+    Sweep,
+}
+
+/// A delta that is being merged.
+#[derive(Clone, Debug)]
+pub(super) struct Merge {
+    pub(super) phase: Phase,
+    /// The part of the delta that is not merged yet.
+    pub(super) delta: ReceivedDelta,
+    pub(super) end: ChunkEnd,
+    /// The maximum size to which the merge may grow the writes that have a value.
+    pub(super) limit: usize,
+    /// As in [`ChunkOutcome::Applied`](super::ChunkOutcome::Applied).
+    pub(super) latest: Stamp,
+    /// Empty if the delta has none.
+    pub(super) live_set: LiveSet,
+    /// The own frontier when the merge started. The delta cannot have seen later local writes.
+    pub(super) own_known: u64,
+    /// The latest position in the apply order at the start.
+    pub(super) position: u64,
+    /// The logs whose frontiers advance. The merge [holds](super::logs::Logs::hold) each once, and
+    /// new ones stay unlisted until the commit.
+    pub(super) rising: BTreeMap<Origin, LogSlot>,
+    /// The GC watermarks that rise because writes are dropped.
+    pub(super) floors: BTreeMap<LogSlot, u64>,
+    pub(super) changes: DeltaChanges,
+    /// The number of new writes.
+    pub(super) merged: u64,
+    pub(super) is_contested: bool,
+    /// Whether the replica adopts the effects of a log that it does not keep.
+    pub(super) owes_marker: bool,
+    pub(super) dropped_any: bool,
+}
+
+impl Merge {
+    /// Whether the sender may have pruned and forgotten an origin.
+    pub(super) fn is_forgotten(&self, origin: Origin) -> bool {
+        let live_set = &self.live_set;
+        let is_unknown = !live_set.has_log(origin) && live_set.pruned_upto(origin) == 0;
+        self.delta.has_live_set && is_unknown && origin.generation <= self.delta.prune_stamp
+    }
+
+    /// Whether the sender has pruned an origin at or above this version.
+    pub(super) fn is_pruned(&self, origin: Origin, version: u64) -> bool {
+        let live_set = &self.live_set;
+        self.delta.has_live_set
+            && !live_set.has_log(origin)
+            && version <= live_set.pruned_upto(origin)
+    }
+
+    /// Whether the merge holds a log.
+    #[cfg(test)]
+    pub(super) fn holds(&self, origin: Origin) -> bool {
+        self.rising.contains_key(&origin)
+    }
+
+    pub(super) fn raise_floor(&mut self, log: LogSlot, version: u64) {
+        let floor = self.floors.entry(log).or_default();
+        *floor = version.max(*floor);
+    }
+}
+
+/// What a delta does with a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Effect {
+    Drops,
+    Inserts,
+}
+
+/// The write to which a key's change is attributed: the latest that the delta inserts, or else the
+/// latest that it drops.
+type Cause = (Effect, Stamp, Origin);
+
+/// The keys that a delta may change, up to the capacity of the change queue.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DeltaChanges {
+    /// Each key with its rank in the order of the delta.
+    pub(super) keys: BTreeMap<Key, (usize, Cause)>,
+    pub(super) dropped: Vec<MapChange>,
+    pub(super) has_overflowed: bool,
+}
+
+impl DeltaChanges {
+    /// Whether one more event fits. Records an overflow otherwise.
+    pub(super) fn make_room(&mut self, capacity: usize) -> bool {
+        if self.keys.len().saturating_add(self.dropped.len()) >= capacity {
+            self.has_overflowed = true;
+        }
+        !self.has_overflowed
+    }
+}

@@ -1,0 +1,24 @@
+//! The state of a replica's own log, which may need [reopening](super::reopen).
+
+use super::slab::WriteSlot;
+use crate::base::origin::Origin;
+
+/// The state of a replica's own log at its peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnLog {
+    /// Peers accept it.
+    Sound,
+    /// A peer has pruned and forgotten it. Its writes must be rewritten under a later generation.
+    Pruned,
+    /// Another process has written under the same generation.
+    Contested,
+}
+
+/// An earlier own log whose writes are being moved to the current one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RetiringLog {
+    pub(super) origin: Origin,
+    pub(super) standing: OwnLog,
+    /// The slot at which the search for its writes continues.
+    pub(super) next: WriteSlot,
+}

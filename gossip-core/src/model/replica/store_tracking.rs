@@ -1,0 +1,121 @@
+//! Recording and encoding a replica's [unstored](super::unstored) changes.
+
+use alloc::collections::BTreeMap;
+use core::mem::take;
+
+use super::budget::{Budget, write_cost};
+use super::map::Map;
+use super::slab::WriteSlot;
+use super::unstored::Unstored;
+use crate::base::origin::Origin;
+
+/// The encoded changes are compacted when they exceed this many per slab slot, plus [`UNSTORED_SLACK_CHANGES`].
+/// Compaction takes O(n log n), and happens only if the caller has stopped polling.
+const MAX_CHANGES_PER_SLOT: usize = 4;
+
+const UNSTORED_SLACK_CHANGES: usize = 65_536;
+
+/// Whether a store with these frontiers may hold a write.
+fn may_hold(frontiers: &BTreeMap<Origin, u64>, origin: Origin, version: u64) -> bool {
+    frontiers.get(&origin) >= Some(&version)
+}
+
+impl Map {
+    /// Records that a visible write is new, or has lost its value or part of its context.
+    pub(super) fn note_unstored(&mut self, slot: WriteSlot) {
+        if self.unstored.is_noting() {
+            self.unstored.slots.push(slot);
+            self.limit_unstored();
+        }
+    }
+
+    /// Records that a visible write was dropped.
+    pub(super) fn note_gone(&mut self, origin: Origin, version: u64) {
+        let unstored = &mut self.unstored;
+        if unstored.is_noting()
+            && (may_hold(&unstored.frontiers, origin, version) || unstored.encoded.len() > 0)
+        {
+            unstored.gone.push((origin, version));
+            self.limit_unstored();
+        }
+    }
+
+    /// Encodes the recorded changes if they exceed what one step should handle.
+    fn limit_unstored(&mut self) {
+        let max = self.step.div_euclid(write_cost(0));
+        let Unstored { slots, gone, .. } = &mut self.unstored;
+        if slots.len().saturating_add(gone.len()) > max.saturating_mul(2) {
+            slots.sort_unstable();
+            slots.dedup();
+            if slots.len().saturating_add(gone.len()) > max {
+                self.encode_unstored();
+                self.compact_unstored();
+            }
+        }
+    }
+
+    /// Encodes the recorded changes.
+    pub(super) fn encode_unstored(&mut self) {
+        for (origin, version) in take(&mut self.unstored.gone) {
+            self.unstored.encoded.set(origin, version, None);
+        }
+        let mut slots = take(&mut self.unstored.slots);
+        slots.sort_unstable();
+        slots.dedup();
+        for slot in slots {
+            if let Some(held) = self.slab.get_visible(slot)
+                && let Some(origin) = self.origin_of(held)
+            {
+                (self.unstored.encoded).set(origin, held.version, Some(&held.bytes));
+            }
+        }
+    }
+
+    fn compact_unstored(&mut self) {
+        let slots = usize::try_from(self.slab.end()).unwrap_or(usize::MAX);
+        let max = slots.saturating_mul(MAX_CHANGES_PER_SLOT);
+        let unstored = &mut self.unstored;
+        if unstored.encoded.len() > max.saturating_add(UNSTORED_SLACK_CHANGES) {
+            let is_absent = |origin, version| !may_hold(&unstored.frontiers, origin, version);
+            unstored.encoded.compact(is_absent);
+        }
+    }
+
+    /// Stages the insertion of a write by the delta that is being merged.
+    pub(super) fn stage_write(&mut self, slot: WriteSlot) {
+        if self.unstored.is_noting()
+            && let Some(held) = self.slab.get(slot)
+            && let Some(origin) = self.origin_of(held)
+        {
+            (self.unstored.staged).set(origin, held.version, Some(&held.bytes));
+        }
+    }
+
+    /// Stages the removal of a write by the delta that is being merged.
+    pub(super) fn stage_removal(&mut self, slot: WriteSlot) {
+        if self.unstored.is_noting()
+            && let Some(held) = self.slab.get(slot)
+            && let Some(origin) = self.origin_of(held)
+        {
+            self.unstored.staged.set(origin, held.version, None);
+        }
+    }
+
+    /// Appends the staged changes to all earlier ones. Call this before the slab switches versions.
+    pub(super) fn commit_staged(&mut self) {
+        if self.unstored.staged.len() > 0 {
+            self.encode_unstored();
+            self.compact_unstored();
+            let staged = take(&mut self.unstored.staged);
+            self.unstored.encoded.chain(staged);
+        }
+    }
+
+    /// Frees the changes of an aborted merge. Returns whether all are freed.
+    pub(super) fn free_staged(&mut self, budget: &mut Budget) -> bool {
+        while budget.is_left() && self.unstored.staged.drop_segment() {
+            budget.spend(write_cost(256 * 1024));
+        }
+        self.unstored.staged.len() == 0
+    }
+}
