@@ -21,9 +21,8 @@ use core::time::Duration;
 use crate::base::identity::Name;
 use crate::base::key_value::{Key, Value};
 pub use admission::{AddressRange, AddressRangeError, Admission};
-pub use check::{ConfigError, ConfigWarning};
 pub use digest::SettingsDigest;
-pub use setting::Setting;
+pub use setting::{ConfigError, ConfigWarning, Setting};
 
 /// The default of `Config::neighbours`.
 pub(crate) const DEFAULT_NEIGHBOURS: u8 = 8;

@@ -1,45 +1,12 @@
 //! The valid and recommended ranges of the settings.
 
 use alloc::vec::Vec;
-use core::fmt::{self, Display};
 use core::time::Duration;
 
-use super::{Config, Setting};
+use super::Config;
+use super::setting::{ConfigError, ConfigWarning, Setting};
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
-
-/// A setting is outside its valid range.
-#[derive(Clone, Debug, PartialEq, thiserror::Error)]
-#[error("{field} is {value}, which is out of range: use {allowed}")]
-pub struct ConfigError {
-    /// The field of [`Config`].
-    pub field: &'static str,
-    /// The configured value.
-    pub value: Setting,
-    /// The valid range.
-    pub allowed: &'static str,
-}
-
-/// A setting is valid but outside its recommended range.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ConfigWarning {
-    /// The field of [`Config`].
-    pub field: &'static str,
-    /// The configured value.
-    pub value: Setting,
-    /// The recommended range.
-    pub recommended: &'static str,
-}
-
-impl Display for ConfigWarning {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} is {}; the recommended range is {}",
-            self.field, self.value, self.recommended
-        )
-    }
-}
 
 impl Config {
     /// Lists the settings that are valid but outside their recommended range.

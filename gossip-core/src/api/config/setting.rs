@@ -58,6 +58,39 @@ impl Display for Decimal {
     }
 }
 
+/// A setting is outside its valid range.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[error("{field} is {value}, which is out of range: use {allowed}")]
+pub struct ConfigError {
+    /// The field of [`Config`](super::Config).
+    pub field: &'static str,
+    /// The configured value.
+    pub value: Setting,
+    /// The valid range.
+    pub allowed: &'static str,
+}
+
+/// A setting is valid but outside its recommended range.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ConfigWarning {
+    /// The field of [`Config`](super::Config).
+    pub field: &'static str,
+    /// The configured value.
+    pub value: Setting,
+    /// The recommended range.
+    pub recommended: &'static str,
+}
+
+impl Display for ConfigWarning {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} is {}; the recommended range is {}",
+            self.field, self.value, self.recommended
+        )
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use alloc::string::ToString;
