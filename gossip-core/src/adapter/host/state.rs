@@ -8,8 +8,8 @@ use core::ops::{Deref, DerefMut};
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use super::platform::{Clock, Network, Storage};
 use super::waiters::{Interest, Released, Waiters};
-use super::{Clock, Network, Storage};
 use crate::adapter::{Convergence, Durations, Faults};
 use crate::api::command::{Command, CommandError};
 use crate::base::time::Instant;

@@ -1,16 +1,20 @@
 //! The host on a manual clock, with no socket.
 
+use alloc::vec::Vec;
 use core::cell::Cell;
 use core::pin::pin;
 use core::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
+use core::task::{Context, Poll, Waker};
 use std::io::{self, ErrorKind};
 use std::sync::{LazyLock, Mutex};
 use std::task::Wake;
+use std::time::SystemTime;
 use std::{thread_local, vec};
 
 use super::driver::MAX_RECEIVE_ERRORS;
 use super::*;
 use crate::base::key_value::Value;
+use crate::base::time::Instant;
 
 thread_local! {
     static ELAPSED: Cell<Duration> = const { Cell::new(Duration::ZERO) };

@@ -7,7 +7,7 @@ use core::task::{Context, Poll, Waker};
 use core::time::Duration;
 use std::io;
 
-use super::Owner;
+use super::owner::Owner;
 use super::state::{Host, Phase, State};
 use super::waiters::{Interest, WaiterId};
 use crate::adapter::{NoAgreement, agreed};

@@ -1,0 +1,61 @@
+//! What an adapter supplies to a host: clocks, name resolution and storage.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt::Debug;
+use core::net::SocketAddr;
+use core::task::{Context, Poll, Waker};
+use core::time::Duration;
+use std::time::SystemTime;
+
+use crate::adapter::{Faults, SpawnError};
+use crate::base::time::Instant;
+use crate::node::Node;
+
+/// The clocks that a host reads.
+#[derive(Clone, Copy, Debug)]
+pub struct Clock {
+    /// The monotonic clock, normally [`std::time::Instant::now`].
+    pub monotonic: fn() -> std::time::Instant,
+    /// The wall clock, normally [`SystemTime::now`].
+    pub wall: fn() -> SystemTime,
+}
+
+/// Name resolution and address translation. Called with the node locked, so it must never block.
+pub trait Network: Debug + Send {
+    /// Sets the waker to wake when [`poll_seeds`](Self::poll_seeds) has work. Waking it locks the
+    /// node, so the methods of this trait must not do so.
+    fn set_waker(&mut self, waker: Waker);
+    /// Replaces the seeds. They reach the node in the next [`poll_seeds`](Self::poll_seeds).
+    ///
+    /// # Errors
+    /// A seed is invalid, and nothing has changed.
+    fn set_seeds(&mut self, seeds: &[String]) -> Result<(), SpawnError>;
+    /// Applies finished lookups and starts those that are due. Returns when to call it again.
+    fn poll_seeds(&mut self, now: Instant, node: &mut Node, faults: &mut Faults)
+    -> Option<Instant>;
+    /// Translates a destination from the node's form to the socket's.
+    fn outgoing(&self, to: SocketAddr) -> SocketAddr;
+    /// Translates a source from the socket's form to the node's.
+    fn incoming(&self, from: SocketAddr) -> SocketAddr;
+}
+
+/// A node's persistent store. The methods are those of `gossip_store::Store`, which depends on this
+/// crate and therefore cannot be named here.
+pub trait Storage: Debug + Send + Sync {
+    /// Takes the records that were loaded when the store was opened.
+    fn take_records(&mut self) -> Vec<(Vec<u8>, Vec<u8>)>;
+    /// Queues the node's changes if the pace allows it. Otherwise returns the time left.
+    fn follow(&self, node: &mut Node) -> Option<Duration>;
+    /// Queues the node's changes regardless of the pace. Returns the latest batch number.
+    fn catch_up(&self, node: &mut Node) -> u64;
+    /// Blocks until a batch is durable. Returns `None` if `timeout` elapses first.
+    fn wait(&self, batch: u64, timeout: Duration) -> Option<()>;
+    /// Polls whether a batch is durable.
+    fn poll_stored(&self, cx: &Context<'_>, batch: u64) -> Poll<()>;
+    /// The error of the latest commit, if it failed.
+    fn failure(&self) -> Option<String>;
+    /// Commits the queued batches and closes the store. Blocks on the disk, and returns the error
+    /// if batches were lost.
+    fn close(&self) -> Option<String>;
+}
