@@ -8,7 +8,10 @@ use redb::{
 };
 
 use crate::backend::{Overlay, Shared};
-use crate::{Record, creation};
+use crate::creation;
+
+/// A key and its value.
+pub(crate) type Record = (Vec<u8>, Vec<u8>);
 
 const RECORDS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("records");
 

@@ -8,8 +8,8 @@ use gossip_core::StoreBatch;
 use redb::backends::FileBackend;
 
 use crate::backend::Shared;
-use crate::database::Database;
-use crate::{OpenError, Record};
+use crate::database::{Database, Record};
+use crate::error::OpenError;
 
 /// Files up to this length in bytes are never compacted.
 const MIN_COMPACTION_LEN: u64 = 4 << 20;

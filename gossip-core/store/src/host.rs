@@ -6,7 +6,8 @@ use std::time::Duration;
 use gossip_core::Node;
 use gossip_core::adapter::host::Storage;
 
-use crate::{Record, Store};
+use crate::Store;
+use crate::database::Record;
 
 #[doc(hidden)]
 impl Storage for Store {

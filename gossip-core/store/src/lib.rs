@@ -45,12 +45,12 @@
 mod backend;
 mod creation;
 mod database;
+mod error;
 mod file;
 mod host;
 mod writer;
 
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::thread::{self, JoinHandle};
@@ -58,14 +58,13 @@ use std::time::{Duration, Instant};
 
 use gossip_core::{Node, StoreBatch};
 
+use database::Record;
+pub use error::{NotStored, OpenError};
 use file::File;
 use writer::Writer;
 
 /// Upper limit of the pace, so that adding it to an `Instant` cannot overflow.
 const MAX_PACE: Duration = Duration::from_secs(100 * 365 * 86_400);
-
-/// A key and its value.
-type Record = (Vec<u8>, Vec<u8>);
 
 /// A node's store file and its writer thread. Dropping the store [closes](Self::close) it.
 #[derive(Debug)]
@@ -214,58 +213,6 @@ impl Drop for Store {
     fn drop(&mut self) {
         self.close();
     }
-}
-
-/// The reason why a store cannot be opened, read or removed.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum OpenError {
-    /// Another process has the store open.
-    #[error("{} is open in another process: stop that process, or use a different store", .0.display())]
-    Locked(PathBuf),
-    /// The file is corrupt, or is not a store.
-    #[error("{} is not a sound store ({why}): restore a backup, or remove it so that the node fetches the map from its peers", path.display())]
-    Damaged {
-        /// The store file.
-        path: PathBuf,
-        /// A description of the damage.
-        why: String,
-    },
-    /// An I/O operation failed.
-    #[error("cannot access the store {}: {source}; {}", path.display(), remedy(source))]
-    System {
-        /// The store file.
-        path: PathBuf,
-        /// The operating system's error.
-        source: io::Error,
-    },
-}
-
-/// What the operator can do about an I/O error.
-fn remedy(error: &io::Error) -> &'static str {
-    use io::ErrorKind as Kind;
-    match error.kind() {
-        Kind::StorageFull | Kind::QuotaExceeded => "free some disk space",
-        Kind::FileTooLarge => "raise the file size limit",
-        Kind::PermissionDenied => "check the permissions of the file and its directory",
-        Kind::ReadOnlyFilesystem => "use a writable file system",
-        Kind::NotFound | Kind::NotADirectory => "check the path, and that its directory exists",
-        Kind::InvalidFilename => "use a shorter or simpler path",
-        Kind::IsADirectory | Kind::InvalidInput => "move it away, or use a different path",
-        _ => "check the disk and the system log",
-    }
-}
-
-/// The reason why a batch is not known to be durable.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum NotStored {
-    /// The timeout elapsed, and the batch is still queued. Holds the error if commits are failing.
-    #[error("not on the disk yet{}", .0.as_ref().map(|why| format!(": {why}")).unwrap_or_default())]
-    Late(Option<String>),
-    /// The node has no store, or has stopped.
-    #[error("the node has no store: start it with `restore`")]
-    NoStore,
 }
 
 #[cfg(test)]

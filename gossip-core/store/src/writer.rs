@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use gossip_core::StoreBatch;
 
-use crate::NotStored;
+use crate::error::NotStored;
 use crate::file::File;
 
 /// The delay before a failed commit is retried.

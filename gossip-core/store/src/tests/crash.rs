@@ -13,9 +13,8 @@ use rand_core::{Rng, SeedableRng};
 use redb::StorageBackend;
 
 use super::disk::{Disk, below};
-use crate::Record;
 use crate::backend::Overlay;
-use crate::database::Database;
+use crate::database::{Database, Record};
 
 const PAGE: usize = 4096;
 
