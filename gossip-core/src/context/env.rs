@@ -87,9 +87,9 @@ impl Env {
 
     /// Whether a member has come up again within the last interval.
     pub(crate) fn has_just_come_up(&self, member: &Record) -> bool {
-        member.flaps > 0
-            && member.condition == MemberState::Live
-            && self.now.saturating_since(member.since) < self.config.interval
+        member.flaps() > 0
+            && member.condition() == MemberState::Live
+            && self.now.saturating_since(member.since()) < self.config.interval
     }
 
     /// The largest datagram, in bytes.

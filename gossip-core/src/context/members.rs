@@ -39,7 +39,7 @@ impl Members {
             Receiver::Repeater(address, sender) => Some((address, Some(sender))),
             Receiver::Member(id) => {
                 let record = self.table.get(id)?;
-                let generation = record.log.generation();
+                let generation = record.log().generation();
                 Some((record.address()?, Some(Sender { id, generation })))
             }
         }
@@ -54,14 +54,14 @@ impl Members {
     /// The known generation and frontier of a member's log. Both are zero for an unknown member.
     pub(crate) fn known(&self, id: NodeId) -> (Generation, u64) {
         let record = self.table.get(id);
-        record.map_or((Generation::ZERO, 0), |record| record.log.known())
+        record.map_or((Generation::ZERO, 0), |record| record.log().known())
     }
 
     /// The log of this node.
     pub(crate) fn own_log(&self, env: &Env) -> Option<&Log> {
         let own = self.table.get(env.own_id);
         debug_assert!(own.is_some(), "a node is in its own table");
-        own.map(|own| &own.log)
+        own.map(|own| own.log())
     }
 
     /// Appends an entry to this node's log. The caller schedules the push.

@@ -81,12 +81,12 @@ impl Node {
     /// under a correct generation.
     fn forget_future(&mut self, limit: Stamp) {
         let (table, own) = (&self.members.table, self.env.own_id);
-        let is_future = |record: &Record| record.log.generation().stamp() > limit;
+        let is_future = |record: &Record| record.log().generation().stamp() > limit;
         let future = table
             .iter()
-            .filter(|record| record.id != own && is_future(record));
-        let present = future.filter(|record| record.condition != MemberState::Removed);
-        let present: Vec<NodeId> = present.map(|record| record.id).collect();
+            .filter(|record| record.id() != own && is_future(record));
+        let present = future.filter(|record| record.condition() != MemberState::Removed);
+        let present: Vec<NodeId> = present.map(|record| record.id()).collect();
         for id in present {
             self.remove(id);
             self.removal.sought.forget(id);

@@ -354,7 +354,7 @@ impl Node {
             Planned::Burial(id) => {
                 let held = self.members.table.get(id);
                 held.map_or(EncodeProgress::All, |record| {
-                    let mut log = record.log.clone();
+                    let mut log = record.log().clone();
                     log.bury(self.env.age_of(log.generation()));
                     write_log(encoder, id, &log, 0, cut)
                 })
@@ -408,8 +408,8 @@ impl Node {
     fn write_list(&self, encoder: &mut Encoder<'_>, region: Region) {
         let salt = self.salt();
         for record in self.members.table.region(region) {
-            let (generation, frontier) = record.log.known();
-            let summary = summary(salt, record.id, generation, frontier);
+            let (generation, frontier) = record.log().known();
+            let summary = summary(salt, record.id(), generation, frontier);
             let fits = encoder.item(&Item::Summary(summary));
             debug_assert!(fits, "the caller has checked that");
         }
@@ -427,7 +427,7 @@ impl Node {
     ) -> EncodeProgress {
         let held = self.members.table.get(origin);
         held.map_or(EncodeProgress::All, |record| {
-            write_log(encoder, origin, &record.log, after, cut)
+            write_log(encoder, origin, record.log(), after, cut)
         })
     }
 

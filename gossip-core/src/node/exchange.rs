@@ -14,10 +14,8 @@ use crate::model::member_log::attribute::{ADDRESS, Declared, VOTES, decode_addre
 use crate::model::member_log::entry::Entries;
 use crate::model::member_log::log::has_member_tombstone;
 use crate::model::member_log::table_hash::Salt;
+use crate::model::membership::change::MemberChange;
 use crate::model::membership::{MemberState, Record};
-use crate::protocol::anti_entropy::apply::{
-    Attributes, MemberChange, emit_attributes, emit_status,
-};
 use crate::protocol::anti_entropy::staging::Sent;
 use crate::protocol::anti_entropy::step::{
     FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP, Learned, MAX_REORDER_DELAY, recognise,
@@ -25,6 +23,7 @@ use crate::protocol::anti_entropy::step::{
 use crate::protocol::anti_entropy::{AntiEntropy, DeltaOutcome};
 use crate::protocol::dissemination::{Arrived, note_served};
 use crate::protocol::failure::own_votes::LogChange;
+use crate::protocol::member_events::{Attributes, emit_attributes, emit_status};
 #[cfg(feature = "map")]
 use crate::protocol::shared_map::Peer;
 use crate::protocol::trust::{Action, Source};
@@ -402,7 +401,7 @@ impl Node {
         let attributes = emit_status(env, members, effects, change, told.unwrap_or_default());
         self.failure.record_unreported(members, id);
         self.introduce(Some(id));
-        if attributes == Attributes::Told {
+        if attributes == Attributes::Reported {
             emit_attributes(&self.members, &mut self.effects, id, &change.old);
         }
         if !change.is_removed {

@@ -6,9 +6,9 @@ use super::machine::Node;
 use crate::base::identity::{Generation, NodeId};
 use crate::context::{Stale, Timer};
 use crate::model::member_log::log::Log;
-use crate::protocol::anti_entropy::apply::emit_attributes;
-use crate::protocol::failure::introductions::Acquaintance;
 use crate::protocol::local::{Standing, raise_generation};
+use crate::protocol::member_events::Acquaintance;
+use crate::protocol::member_events::emit_attributes;
 
 /// The maximum number of recomputation passes per input.
 ///

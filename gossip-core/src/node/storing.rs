@@ -173,7 +173,7 @@ impl Node {
                     unknown = unknown.saturating_add(1);
                     unknown <= most
                 },
-                |record| record.condition != MemberState::Removed,
+                |record| record.condition() != MemberState::Removed,
             );
             if !stays {
                 batch.remove(RecordKey::Member(*id));
@@ -181,11 +181,11 @@ impl Node {
             stays
         });
         for record in table.iter() {
-            if record.condition != MemberState::Removed
+            if record.condition() != MemberState::Removed
                 && let Some(address) = record.address()
-                && stored.addresses.insert(record.id, address) != Some(address)
+                && stored.addresses.insert(record.id(), address) != Some(address)
             {
-                batch.put(RecordKey::Member(record.id), &encode_address(address));
+                batch.put(RecordKey::Member(record.id()), &encode_address(address));
             }
         }
     }

@@ -232,14 +232,14 @@ impl Node {
             let Some(record) = self.removal.current(&self.members) else {
                 continue;
             };
-            let id = record.id;
-            let is_due = match record.condition {
+            let id = record.id();
+            let is_due = match record.condition() {
                 MemberState::Down => self.failure.is_removable(&self.env, &self.members, record),
                 _ => removal::has_left_for_long(&self.env, record),
             };
             if is_due {
                 self.remove(id);
-            } else if let Some(age) = removal::collectable(&self.env, &record.log) {
+            } else if let Some(age) = removal::collectable(&self.env, record.log()) {
                 self.members.table.change_log(id, |log| log.collect(age));
             }
         }

@@ -15,7 +15,7 @@ use crate::map::Reading;
 use crate::model::member_log::attribute::{Declared, user_key};
 use crate::model::member_log::entry::Entry;
 use crate::model::membership::ring::Liveness;
-use crate::model::membership::{MemberState, Record, Told};
+use crate::model::membership::{MemberState, Record, Reported};
 #[cfg(any(all(test, feature = "map"), feature = "unstable"))]
 use crate::model::replica::Map;
 use crate::protocol::failure::Heartbeats;
@@ -87,7 +87,7 @@ impl<'a> Member<'a> {
     /// The member's id.
     #[must_use]
     pub const fn id(&self) -> NodeId {
-        self.record.id
+        self.record.id()
     }
 
     /// The member's name, from which its id is derived.
@@ -107,7 +107,7 @@ impl<'a> Member<'a> {
     /// The member's generation.
     #[must_use]
     pub const fn generation(&self) -> Generation {
-        self.record.log.generation()
+        self.record.log().generation()
     }
 
     /// The member's datacenter, if it has one.
@@ -123,14 +123,14 @@ impl<'a> Member<'a> {
     /// events too. An application that reads it after each member event sees every change.
     #[must_use]
     pub fn status(&self) -> Status {
-        match (self.record.condition, self.record.declared()) {
+        match (self.record.condition(), self.record.declared()) {
             (MemberState::Down, _) => Status::Down,
             (MemberState::Left | MemberState::Removed, _) | (_, Declared::Left) => Status::Left,
             (_, Declared::Up) if self.is_unproven() => Status::Joining,
             _ if self
                 .node
                 .failure
-                .observation(self.record.id)
+                .observation(self.record.id())
                 .is_some_and(|seen| seen.is_suspect() || seen.is_silent()) =>
             {
                 Status::Suspect
@@ -144,7 +144,7 @@ impl<'a> Member<'a> {
     /// Whether the member has not been reported as up. Its log alone is no evidence, since it still
     /// says `Up` after a crash.
     fn is_unproven(&self) -> bool {
-        self.record.told != Told::Up && self.record.id != self.node.env.own_id
+        self.record.reported() != Reported::Up && self.record.id() != self.node.env.own_id
     }
 
     /// When the member's current incarnation joined the cluster. `None` unless it declares itself
@@ -164,23 +164,23 @@ impl<'a> Member<'a> {
     #[must_use]
     pub fn is_bridge(&self) -> bool {
         let bridges = self.node.members.table.datacenters().bridges();
-        bridges.contains(Liveness::Live, self.record.id)
+        bridges.contains(Liveness::Live, self.record.id())
     }
 
     /// The version up to which this node knows the member's log.
     #[must_use]
     pub const fn frontier(&self) -> u64 {
-        self.record.log.frontier()
+        self.record.log().frontier()
     }
 
     /// The member's heartbeat counter, if it is this node or a ring neighbour. Other members send
     /// no heartbeats to this node.
     #[must_use]
     pub fn heartbeat(&self) -> Option<u64> {
-        if self.record.id == self.node.env.own_id {
+        if self.record.id() == self.node.env.own_id {
             return Some(self.node.failure.beats());
         }
-        self.node.failure.observation(self.record.id)?.counter()
+        self.node.failure.observation(self.record.id())?.counter()
     }
 
     /// The member's heartbeat statistics, if it is a ring neighbour. As for [`Node::phi`], the
@@ -188,19 +188,19 @@ impl<'a> Member<'a> {
     #[must_use]
     pub fn heartbeats(&self) -> Option<Heartbeats> {
         let node = self.node;
-        node.failure.heartbeats(node.env.now, self.record.id)
+        node.failure.heartbeats(node.env.now, self.record.id())
     }
 
     /// The size of the member's state in bytes, as counted for `max_state`. O(1).
     #[must_use]
     pub fn state_bytes(&self) -> usize {
-        self.record.log.size()
+        self.record.log().size()
     }
 
     /// How many times the member went down and came up again under the same generation.
     #[must_use]
     pub const fn flaps(&self) -> u16 {
-        self.record.flaps
+        self.record.flaps()
     }
 
     /// The member's digest of the settings that must match on all nodes.
@@ -218,7 +218,7 @@ impl<'a> Member<'a> {
         crate::protocol::local::settings::mismatch(
             &self.node.env,
             &self.node.members,
-            &self.record.log,
+            self.record.log(),
         )
         .is_some()
     }
@@ -226,7 +226,7 @@ impl<'a> Member<'a> {
     /// The member's attributes, in the order in which they were written. O(size of its state).
     pub fn attributes(&self) -> impl Iterator<Item = (&'a str, &'a [u8])> + use<'a> {
         self.record
-            .log
+            .log()
             .entries()
             .filter_map(|entry| Some((user_key(entry.key)?, entry.value?)))
     }
@@ -240,7 +240,7 @@ impl<'a> Member<'a> {
     /// The value of one attribute. O(size of the member's state).
     #[must_use]
     pub fn attribute(&self, key: &Key) -> Option<&'a [u8]> {
-        self.record.log.get(key.as_str().as_bytes())
+        self.record.log().get(key.as_str().as_bytes())
     }
 
     /// The version of the member's latest write of an attribute. Later writes have greater
@@ -251,7 +251,7 @@ impl<'a> Member<'a> {
     }
 
     fn entry(&self, key: &Key) -> Option<Entry<'a>> {
-        let mut entries = self.record.log.entries();
+        let mut entries = self.record.log().entries();
         entries.find(|entry| entry.key == key.as_str().as_bytes())
     }
 
@@ -260,7 +260,7 @@ impl<'a> Member<'a> {
     #[must_use]
     pub fn written(&self, key: &Key) -> Option<UnixTime> {
         let entry = self.entry(key)?;
-        let began = self.record.log.generation().stamp().time();
+        let began = self.record.log().generation().stamp().time();
         Some(UnixTime::from_millis(
             began.as_millis().saturating_add(entry.age),
         ))
@@ -305,7 +305,7 @@ impl Node {
         self.members
             .table
             .iter()
-            .filter(|record| record.condition != MemberState::Removed)
+            .filter(|record| record.condition() != MemberState::Removed)
             .map(|record| Member { node: self, record })
     }
 
@@ -313,7 +313,7 @@ impl Node {
     #[must_use]
     pub fn member(&self, id: NodeId) -> Option<Member<'_>> {
         let record = self.members.table.get(id)?;
-        (record.condition != MemberState::Removed).then_some(Member { node: self, record })
+        (record.condition() != MemberState::Removed).then_some(Member { node: self, record })
     }
 
     /// The current phi of a ring neighbour: `-log10` of the probability that its next message
@@ -329,7 +329,7 @@ impl Node {
     /// The valid votes against a member, including that of this node.
     pub fn votes(&self, id: NodeId) -> impl Iterator<Item = Vote> + '_ {
         let record = self.members.table.get(id);
-        let generation = record.map_or(Generation::ZERO, |record| record.log.generation());
+        let generation = record.map_or(Generation::ZERO, |record| record.log().generation());
         let vote = move |observer| Vote {
             observer,
             subject: id,

@@ -6,6 +6,7 @@ pub(crate) mod clock_skew;
 pub(crate) mod dissemination;
 pub(crate) mod failure;
 pub(crate) mod local;
+pub(crate) mod member_events;
 pub(crate) mod path_mtu;
 pub(crate) mod query;
 pub(crate) mod removal;

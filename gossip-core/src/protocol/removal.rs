@@ -26,7 +26,6 @@ use alloc::collections::BinaryHeap;
 use alloc::vec::Vec;
 
 use super::removed_addresses::RemovedAddresses;
-use crate::api::event::Event;
 use crate::base::hlc::WallClock;
 use crate::base::identity::NodeId;
 use crate::base::rng::chance;
@@ -37,6 +36,7 @@ use crate::model::member_log::entry::{Entries, Entry};
 use crate::model::member_log::log::Log;
 use crate::model::membership::member::unix_seconds_at;
 use crate::model::membership::{MemberState, Record};
+use crate::protocol::member_events::emit_removed;
 use crate::wire::message::Delta;
 
 /// The minimum number of intervals for which a tombstone is kept, regardless of the limits.
@@ -157,16 +157,16 @@ impl Removal {
         let Some(record) = record else {
             return;
         };
-        debug_assert_ne!(record.condition, MemberState::Removed, "once is enough");
-        let (name, generation) = (record.display_name(), record.log.generation());
-        if record.condition == MemberState::Down
+        debug_assert_ne!(record.condition(), MemberState::Removed, "once is enough");
+        let (name, generation) = (record.display_name(), record.log().generation());
+        if record.condition() == MemberState::Down
             && let Some(address) = record.address()
         {
             self.sought.note(id, address);
         }
         // All nodes agree on when a member left. For a down member, each uses its own time of
         // removal.
-        let left = record.log.entries().find(says_left);
+        let left = record.log().entries().find(says_left);
         let now = env.age_of(generation);
         let age = left.map_or(now, |left| left.age.min(now));
         members.table.change_log(id, |log| log.bury(age));
@@ -174,7 +174,7 @@ impl Removal {
         members.table.set_state(id, env.now, MemberState::Removed);
         effects.stale.neighbours = true;
         effects.stale.verdicts = true;
-        effects.emit(Event::MemberRemoved { id, name });
+        emit_removed(members, effects, id, name);
     }
 }
 
@@ -191,7 +191,7 @@ pub(crate) fn may_return(env: &Env, members: &Members, effects: &mut Effects, id
     let Some(record) = unheard else {
         return true;
     };
-    let gone_for = nanos(env.now.saturating_since(record.since));
+    let gone_for = nanos(env.now.saturating_since(record.since()));
     let times = gone_for.div_euclid(nanos(env.intervals(UNHEARD_BACKOFF_INTERVALS)).max(1));
     let times = usize::try_from(times).unwrap_or(usize::MAX);
     chance(&mut effects.rng, 1, times.max(1))
@@ -206,10 +206,10 @@ fn says_left(entry: &Entry<'_>) -> bool {
 /// Returns the members that left at or before `prune_time`.
 pub(crate) fn left_up_to(env: &Env, members: &Members, prune_time: u64) -> Vec<NodeId> {
     let has_left =
-        |record: &&Record| record.condition == MemberState::Left && record.id != env.own_id;
+        |record: &&Record| record.condition() == MemberState::Left && record.id() != env.own_id;
     let left = members.table.iter().filter(has_left);
     let over = left.filter(|record| gone(&env.clock, env.now, record) <= prune_time);
-    over.map(|record| record.id).collect()
+    over.map(|record| record.id()).collect()
 }
 
 /// Prunes the tombstones created at or before `prune_time`.
@@ -224,9 +224,9 @@ pub(crate) fn prune_up_to(env: &Env, members: &mut Members, prune_time: u64) {
 
 /// Whether a member left at least `remove_after` ago.
 pub(crate) fn has_left_for_long(env: &Env, record: &Record) -> bool {
-    record.condition == MemberState::Left
-        && record.id != env.own_id
-        && env.now.saturating_since(record.since) >= env.config.remove_after
+    record.condition() == MemberState::Left
+        && record.id() != env.own_id
+        && env.now.saturating_since(record.since()) >= env.config.remove_after
 }
 
 /// Returns the age up to which a log's attribute tombstones can be collected, if any are older than
@@ -244,10 +244,9 @@ pub(crate) fn due_prune_time(env: &Env, members: &Members) -> u64 {
     let kept = env.config.forget_after.as_secs();
     // Wait a sixteenth longer than necessary, so that tombstones are pruned in batches.
     let latest = second.saturating_sub(kept.saturating_add(kept.div_euclid(16)));
-    let is_overdue = members
-        .table
-        .iter()
-        .any(|record| is_removed(record.condition) && gone(&env.clock, env.now, record) <= latest);
+    let is_overdue = members.table.iter().any(|record| {
+        is_removed(record.condition()) && gone(&env.clock, env.now, record) <= latest
+    });
     let overdue = if is_overdue {
         second.saturating_sub(kept)
     } else {
@@ -277,7 +276,7 @@ fn excess_prune_time(
 ) -> u64 {
     let max = usize::try_from(max).unwrap_or(usize::MAX);
     let records = members.table.iter();
-    let counted = records.filter(|record| counts(record.condition));
+    let counted = records.filter(|record| counts(record.condition()));
     let count = counted.clone().count();
     if count <= max {
         return 0;
@@ -301,10 +300,10 @@ fn second(clock: &WallClock, now: Instant) -> u64 {
 /// The result is capped at the time when this node learned of it. A later time is forged or comes
 /// from a skewed clock.
 fn gone(clock: &WallClock, now: Instant, record: &Record) -> u64 {
-    let ago = now.saturating_since(record.since).as_secs();
+    let ago = now.saturating_since(record.since()).as_secs();
     let learned = second(clock, now).saturating_sub(ago);
-    let said = record.log.entries().find(says_left);
-    let left = said.map(|said| unix_seconds_at(record.log.generation(), said.age));
+    let said = record.log().entries().find(says_left);
+    let left = said.map(|said| unix_seconds_at(record.log().generation(), said.age));
     record.buried().or(left).unwrap_or(learned).min(learned)
 }
 
@@ -314,6 +313,7 @@ mod tests {
 
     use super::*;
     use crate::api::config::Config;
+    use crate::api::event::Event;
     use crate::context::Outgoing;
     use crate::protocol::testing::{Context, OWN, WALL, address, at, context, generation, log_of};
 
@@ -347,7 +347,7 @@ mod tests {
             .table
             .get(NodeId::from_u64(1))
             .unwrap()
-            .log
+            .log()
             .clone();
         context.env.now = at(40_000);
         raise(&mut removal, &mut context, wall() + 20);
@@ -480,7 +480,7 @@ mod tests {
                         continue;
                     };
                     if has_left_for_long(&context.env, record) {
-                        let id = record.id;
+                        let id = record.id();
                         removal.remove(
                             &context.env,
                             &mut context.members,
@@ -490,7 +490,7 @@ mod tests {
                     }
                 }
             }
-            let of = |condition| move |record: &&Record| record.condition == condition;
+            let of = |condition| move |record: &&Record| record.condition() == condition;
             let left = context
                 .members
                 .table
@@ -515,7 +515,7 @@ mod tests {
             .table
             .get_mut(down)
             .unwrap()
-            .record_contact(at(0), crate::model::membership::Contact::Sends);
+            .assume_heard(at(0));
         context
             .members
             .table
@@ -568,7 +568,7 @@ mod tests {
         removal.remove(&context.env, &mut context.members, &mut context.effects, id);
         let record = context.members.table.get(id).unwrap();
         assert_eq!(
-            (record.condition, record.address()),
+            (record.condition(), record.address()),
             (MemberState::Removed, None)
         );
         assert_eq!(record.buried(), Some(wall() + 5));

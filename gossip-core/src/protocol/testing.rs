@@ -14,7 +14,7 @@ use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::{ADDRESS, Declared, STATUS, encode_address};
 use crate::model::member_log::log::Log;
 use crate::model::member_log::table_hash::HashKey;
-use crate::model::membership::{Table, Told};
+use crate::model::membership::{Reported, Table};
 use crate::protocol::clock_skew::ClockSkew;
 use crate::protocol::path_mtu::PathMtu;
 
@@ -96,7 +96,7 @@ impl Context {
             .table
             .get_mut(id)
             .expect("it is known now")
-            .told = Told::Up;
+            .assume_reported(Reported::Up);
         id
     }
 }

@@ -246,7 +246,7 @@ fn logs_are_merged_as_the_vectors_say() {
                 DeltaOutcome::Done
             };
             let known = context.members.table.get(node).map(|record| {
-                let log = &record.log;
+                let log = record.log();
                 let entries = log.entries().map(|entry| says(entry.key, entry.value));
                 let entries: Vec<Value> = entries.collect();
                 json!({ "generation": life(log.generation()), "frontier": log.frontier(), "entries": entries })

@@ -1,8 +1,13 @@
 //! A member's record in the table.
 
 use core::net::SocketAddr;
+use core::time::Duration;
 
 use super::datacenter::DatacenterId;
+use super::ownership::{
+    ContactFields, DoubtFields, FlapFields, Key, PushFields, ReportFields, TableFields,
+    ValidationFields,
+};
 use crate::api::config::{DEFAULT_NEIGHBOURS, SettingsDigest};
 use crate::base::identity::{Generation, Name, NodeId, is_reachable};
 use crate::base::time::{Instant, UnixTime};
@@ -14,36 +19,40 @@ use crate::model::member_log::log::Log;
 
 /// The local state of a member. It duplicates nothing from the log except the datacenter and the
 /// bridge flag.
+///
+/// Each group of fields is written by one [owner](super::ownership). The groups are not nested
+/// structs, because their padding would enlarge the record.
 #[derive(Debug)]
 pub(crate) struct Record {
-    pub(crate) id: NodeId,
-    pub(crate) log: Log,
-    /// The last direct contact with the member, and its time. A single field would take seven more
-    /// bytes.
-    pub(crate) contact: Contact,
+    id: NodeId,
+
+    // `TableFields`
+    log: Log,
+    condition: MemberState,
+    since: Instant,
+    datacenter_id: DatacenterId,
+    is_configured_bridge: bool,
+
+    // `ContactFields`
+    contact: Contact,
     contact_at: Instant,
-    /// When the member entered its condition or, if it is live, when it declared itself up.
-    pub(crate) since: Instant,
-    pub(crate) condition: MemberState,
-    /// The member's datacenter, cached from its log.
-    pub(crate) datacenter_id: DatacenterId,
-    /// Whether the member is a configured bridge, cached from its log.
-    pub(crate) is_configured_bridge: bool,
-    /// How often the member went down and came up again under the same generation.
-    pub(crate) flaps: u16,
-    /// The number of recent flaps without a long calm period between them.
-    pub(crate) recent_flaps: u8,
-    /// Whether the member has echoed a token from the address in its log. The table resets this
-    /// when the address or generation changes.
-    pub(crate) is_proven: bool,
-    /// What has been reported to the application about the member.
-    pub(crate) told: Told,
-    /// Whether the member is being probed before it is reported as up, and has not responded yet.
-    pub(crate) is_doubted: bool,
-    /// Whether the member has a later generation than the one reported to the application.
-    pub(crate) returns: bool,
-    /// A bit mask of the push trees in which this node has relayed the member's latest update.
-    pub(crate) served: u8,
+
+    // `FlapFields`
+    flaps: u16,
+    recent_flaps: u8,
+
+    // `DoubtFields`
+    is_doubted: bool,
+
+    // `ReportFields`
+    reported: Reported,
+    has_unreported_restart: bool,
+
+    // `ValidationFields`
+    is_proven: bool,
+
+    // `PushFields`
+    served: u8,
 }
 
 const _: () = assert!(
@@ -78,7 +87,7 @@ pub(crate) enum MemberState {
 
 /// What has been reported to the application about a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Told {
+pub(crate) enum Reported {
     /// Nothing, or that it was removed.
     Never,
     /// That it is up.
@@ -89,7 +98,7 @@ pub(crate) enum Told {
 
 impl Record {
     /// Creates a live member with an empty log.
-    pub(crate) fn new(id: NodeId, now: Instant) -> Self {
+    pub(super) fn new(id: NodeId, now: Instant) -> Self {
         Self {
             id,
             log: Log::new(Generation::ZERO),
@@ -102,16 +111,86 @@ impl Record {
             flaps: 0,
             recent_flaps: 0,
             is_proven: false,
-            told: Told::Never,
+            reported: Reported::Never,
             is_doubted: false,
-            returns: false,
+            has_unreported_restart: false,
             served: 0,
         }
     }
 
+    /// The member's id.
+    pub(crate) const fn id(&self) -> NodeId {
+        self.id
+    }
+
+    /// This node's replica of the member's log.
+    pub(crate) const fn log(&self) -> &Log {
+        &self.log
+    }
+
+    /// The member's state in this node's view.
+    pub(crate) const fn condition(&self) -> MemberState {
+        self.condition
+    }
+
+    /// When the member entered its state or, if it is live, when it declared itself up.
+    pub(crate) const fn since(&self) -> Instant {
+        self.since
+    }
+
+    /// The member's datacenter, cached from its log.
+    pub(crate) const fn datacenter_id(&self) -> DatacenterId {
+        self.datacenter_id
+    }
+
+    /// Whether the member is a configured bridge, cached from its log.
+    pub(crate) const fn is_configured_bridge(&self) -> bool {
+        self.is_configured_bridge
+    }
+
+    /// What the last direct contact with the member has proved.
+    pub(crate) const fn contact(&self) -> Contact {
+        self.contact
+    }
+
+    /// How often the member went down and came up again under the same generation.
+    pub(crate) const fn flaps(&self) -> u16 {
+        self.flaps
+    }
+
+    /// The number of recent flaps without a long calm period between them.
+    pub(crate) const fn recent_flaps(&self) -> u8 {
+        self.recent_flaps
+    }
+
+    /// Whether the member is being probed before it is reported as up, and has not responded yet.
+    pub(crate) const fn is_doubted(&self) -> bool {
+        self.is_doubted
+    }
+
+    /// What has been reported to the application about the member.
+    pub(crate) const fn reported(&self) -> Reported {
+        self.reported
+    }
+
+    /// Whether the member has a later generation than the one reported to the application.
+    pub(crate) const fn has_unreported_restart(&self) -> bool {
+        self.has_unreported_restart
+    }
+
+    /// Whether the member has echoed a token from its current address and generation.
+    pub(crate) const fn is_proven(&self) -> bool {
+        self.is_proven
+    }
+
+    /// A bit mask of the push trees in which this node has relayed the member's latest update.
+    pub(crate) const fn served(&self) -> u8 {
+        self.served
+    }
+
     /// Whether the member declares itself up or leaving but has not been reported as up.
     pub(crate) fn is_unreported(&self) -> bool {
-        (self.told != Told::Up || self.returns)
+        (self.reported != Reported::Up || self.has_unreported_restart)
             && self.condition == MemberState::Live
             && matches!(self.declared(), Declared::Up | Declared::Leaving)
             && self.address().is_some()
@@ -121,11 +200,6 @@ impl Record {
     /// observation is more current.
     pub(crate) fn heard(&self) -> Option<Instant> {
         (self.contact != Contact::None).then_some(self.contact_at)
-    }
-
-    /// Records direct contact with the member.
-    pub(crate) const fn record_contact(&mut self, now: Instant, contact: Contact) {
-        (self.contact, self.contact_at) = (contact, now);
     }
 
     /// The status that the member declares.
@@ -177,6 +251,124 @@ impl Record {
     /// The member's name as reported to the application.
     pub(crate) fn display_name(&self) -> Name {
         Name::new(self.name()).unwrap_or_else(|_| Name::placeholder())
+    }
+}
+
+/// The transitions. Each takes the key of the group that it writes.
+impl Record {
+    /// Modifies the log. The validation lapses if the address or the generation changes.
+    pub(super) fn change_log<R>(
+        &mut self,
+        _: Key<TableFields>,
+        change: impl FnOnce(&mut Log) -> R,
+    ) -> R {
+        let validated = (self.log.generation(), self.address());
+        let result = change(&mut self.log);
+        self.is_proven &= validated == (self.log.generation(), self.address());
+        result
+    }
+
+    /// Records that the log holds a new update, which has not been relayed in any tree.
+    pub(super) const fn begin_update(&mut self, _: Key<TableFields>) {
+        self.served = 0;
+    }
+
+    /// Enters a state, or enters the current one anew. A doubt lapses.
+    pub(super) const fn enter(
+        &mut self,
+        _: Key<TableFields>,
+        now: Instant,
+        condition: MemberState,
+    ) {
+        (self.condition, self.since) = (condition, now);
+        self.is_doubted = false;
+    }
+
+    /// Excludes a process pause of `gap` from the time spent in the current state.
+    pub(super) fn discount_pause(&mut self, _: Key<TableFields>, now: Instant, gap: Duration) {
+        self.since = self.since.saturating_add(gap).min(now);
+    }
+
+    /// Caches the datacenter and the bridge flag.
+    pub(super) const fn relocate(&mut self, _: Key<TableFields>, to: (DatacenterId, bool)) {
+        (self.datacenter_id, self.is_configured_bridge) = to;
+    }
+
+    /// Records direct contact with the member.
+    pub(crate) const fn record_contact(
+        &mut self,
+        _: Key<ContactFields>,
+        now: Instant,
+        contact: Contact,
+    ) {
+        (self.contact, self.contact_at) = (contact, now);
+    }
+
+    /// Counts a recovery under the same generation.
+    pub(crate) const fn count_flap(&mut self, _: Key<FlapFields>) {
+        self.flaps = self.flaps.saturating_add(1);
+        self.recent_flaps = self.recent_flaps.saturating_add(1);
+    }
+
+    /// Ends the current series of flaps.
+    pub(crate) const fn forget_recent_flaps(&mut self, _: Key<FlapFields>) {
+        self.recent_flaps = 0;
+    }
+
+    /// Starts doubting the member. Returns whether it was not doubted before.
+    pub(crate) const fn begin_doubt(&mut self, _: Key<DoubtFields>) -> bool {
+        !core::mem::replace(&mut self.is_doubted, true)
+    }
+
+    /// Stops doubting the member. Returns whether it was doubted.
+    pub(crate) const fn end_doubt(&mut self, _: Key<DoubtFields>) -> bool {
+        core::mem::replace(&mut self.is_doubted, false)
+    }
+
+    /// Records that the current generation was reported as up.
+    pub(crate) const fn report_up(&mut self, _: Key<ReportFields>) {
+        (self.reported, self.has_unreported_restart) = (Reported::Up, false);
+    }
+
+    /// Records that the member was reported as down or as having left.
+    pub(crate) const fn report_ended(&mut self, _: Key<ReportFields>) {
+        self.reported = Reported::Ended;
+    }
+
+    /// Records that the application no longer knows the member.
+    pub(crate) const fn report_removed(&mut self, _: Key<ReportFields>) {
+        (self.reported, self.has_unreported_restart) = (Reported::Never, false);
+    }
+
+    /// Records a restart, which has to be reported if the application knows the member.
+    pub(crate) fn record_restart(&mut self, _: Key<ReportFields>) {
+        self.has_unreported_restart |= self.reported != Reported::Never;
+    }
+
+    /// Records that the member has echoed a token from the address in its log.
+    pub(crate) const fn validate_address(&mut self, _: Key<ValidationFields>) {
+        self.is_proven = true;
+    }
+
+    /// Records that the latest update was relayed in the trees of the bit mask.
+    pub(crate) const fn mark_served(&mut self, _: Key<PushFields>, trees: u8) {
+        self.served |= trees;
+    }
+}
+
+/// Fixtures for tests that run without the owning component.
+#[cfg(test)]
+impl Record {
+    pub(crate) const fn assume_reported(&mut self, reported: Reported) {
+        self.reported = reported;
+    }
+
+    pub(crate) const fn assume_heard(&mut self, now: Instant) {
+        (self.contact, self.contact_at) = (Contact::Sends, now);
+    }
+
+    pub(crate) const fn assume_served(&mut self, trees: u8) {
+        self.served = trees;
     }
 }
 

@@ -9,7 +9,7 @@
 
 use alloc::vec::Vec;
 
-use super::member::{Record, Told};
+use super::member::{Record, Reported};
 use super::ring::Neighbours;
 use super::table::Table;
 use crate::api::config::DEFAULT_NEIGHBOURS;
@@ -26,9 +26,13 @@ pub(crate) fn neighbours(table: &Table, own: NodeId, k: usize) -> Neighbours {
     let mut found = table.home(own).around(own, k, &[]);
     if found
         .iter()
-        .any(|id| table.get(*id).is_some_and(|record| record.is_doubted))
+        .any(|id| table.get(*id).is_some_and(|record| record.is_doubted()))
     {
-        let is_told_up = |id| table.get(id).is_some_and(|record| record.told == Told::Up);
+        let is_told_up = |id| {
+            table
+                .get(id)
+                .is_some_and(|record| record.reported() == Reported::Up)
+        };
         table.home(own).add_around(own, k, is_told_up, &mut found);
     }
     if table.is_bridge(own) {
@@ -65,7 +69,7 @@ pub(crate) fn down_nearby(table: &Table, own: NodeId, k: usize) -> Neighbours {
 
 /// Returns the members that went down after `moment`, sorted by id.
 pub(crate) fn down_since(table: &Table, moment: Instant) -> Vec<NodeId> {
-    let is_fresh = |id: &NodeId| table.get(*id).is_some_and(|record| record.since > moment);
+    let is_fresh = |id: &NodeId| table.get(*id).is_some_and(|record| record.since() > moment);
     let mut fallen: Vec<NodeId> = table.down().filter(is_fresh).collect();
     fallen.sort_unstable();
     fallen

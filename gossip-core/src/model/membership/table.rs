@@ -24,12 +24,14 @@ mod index;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::ops::Range;
+use core::time::Duration;
 
 use siphasher::sip::SipHasher13;
 
 use super::buckets::Buckets;
 use super::datacenter::{DatacenterId, Datacenters};
-use super::member::{MemberState, Record, Told};
+use super::member::{MemberState, Record};
+use super::ownership::{Group, TableFields};
 use super::region::{Region, SPLIT_BITS};
 use super::ring::{Liveness, Ring};
 use crate::api::config::DEFAULT_NEIGHBOURS;
@@ -45,6 +47,13 @@ use index::{Index, Slot, position};
 
 /// The number of members above which a cluster counts as large.
 const LARGE_CLUSTER_MEMBERS: usize = 256;
+
+/// The permission to write a member's log, state and datacenter.
+pub(crate) struct TableKey(());
+
+impl Group for TableFields {
+    type Key = TableKey;
+}
 
 /// The member table. See the [module](self).
 #[derive(Debug)]
@@ -177,10 +186,10 @@ impl Table {
     fn span(&self, region: Region) -> Range<usize> {
         let start = self
             .slots
-            .partition_point(|slot| self.at(*slot).id < region.first());
+            .partition_point(|slot| self.at(*slot).id() < region.first());
         let end = self
             .slots
-            .partition_point(|slot| self.at(*slot).id <= region.last());
+            .partition_point(|slot| self.at(*slot).id() <= region.last());
         start..end
     }
 
@@ -189,7 +198,7 @@ impl Table {
     /// per five shared bits.
     pub(crate) fn crowded(&self, region: Region) -> Region {
         let narrow = match self.slots.get(self.span(region)) {
-            Some([first, .., last]) => Region::around(self.at(*first).id, self.at(*last).id),
+            Some([first, .., last]) => Region::around(self.at(*first).id(), self.at(*last).id()),
             _ => region,
         };
         let is_deep = narrow.bits() >= region.bits().saturating_add(SPLIT_BITS);
@@ -239,7 +248,7 @@ impl Table {
     /// The datacenter of a member.
     pub(crate) fn datacenter_of(&self, id: NodeId) -> DatacenterId {
         self.get(id)
-            .map_or(DatacenterId::UNNAMED, |record| record.datacenter_id)
+            .map_or(DatacenterId::UNNAMED, |record| record.datacenter_id())
     }
 
     /// Whether two members are in the same datacenter.
@@ -280,7 +289,7 @@ impl Table {
     /// The position of an id among all records, or the position that it would take.
     pub(crate) fn position(&self, id: NodeId) -> Result<usize, usize> {
         self.slots
-            .binary_search_by_key(&id, |slot| self.at(*slot).id)
+            .binary_search_by_key(&id, |slot| self.at(*slot).id())
     }
 
     /// The record at a position, in the order of the ids.
@@ -294,7 +303,7 @@ impl Table {
 
     /// A member's condition, if it is known.
     pub(crate) fn condition(&self, id: NodeId) -> Option<MemberState> {
-        self.get(id).map(|record| record.condition)
+        self.get(id).map(|record| record.condition())
     }
 
     /// Whether a member is known and live.
@@ -318,7 +327,7 @@ impl Table {
     /// Whether a member is live under this generation.
     pub(crate) fn is_live_under(&self, id: NodeId, generation: Generation) -> bool {
         self.get(id).is_some_and(|record| {
-            record.condition == MemberState::Live && record.log.generation() == generation
+            record.condition() == MemberState::Live && record.log().generation() == generation
         })
     }
 
@@ -326,12 +335,11 @@ impl Table {
     /// among the first records.
     pub(crate) fn lives_at(&self, address: SocketAddr) -> bool {
         self.records.iter().any(|record| {
-            record.condition == MemberState::Live && record.address() == Some(address)
+            record.condition() == MemberState::Live && record.address() == Some(address)
         })
     }
 
-    /// Returns a record for modification. Do not change its log, condition or datacenter through
-    /// it.
+    /// Returns a record for modification. Each write needs the key of its [owner](super::ownership).
     pub(crate) fn get_mut(&mut self, id: NodeId) -> Option<&mut Record> {
         let slot = self.slot(id)?;
         self.records.get_mut(position(slot))
@@ -346,7 +354,7 @@ impl Table {
         generation: Generation,
     ) -> Option<&mut ReplayWindow> {
         let slot = self.slot(id)?;
-        if self.at(slot).log.generation() != generation {
+        if self.at(slot).log().generation() != generation {
             return None;
         }
         let more = self.records.len().saturating_sub(self.arrived.len());
@@ -358,11 +366,6 @@ impl Table {
             (*of, *arrived) = (generation, ReplayWindow::new());
         }
         Some(arrived)
-    }
-
-    /// All members, in any order.
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Record> {
-        self.records.iter_mut()
     }
 
     /// Adds a live record if the member is unknown.
@@ -428,12 +431,10 @@ impl Table {
         let slot = self.slot(id)?;
         let record = self.records.get_mut(position(slot))?;
         let before = contribution_of(&self.hash_key, record);
-        let size = record.log.size();
-        let place = (record.log.generation(), record.address());
-        let result = change(&mut record.log);
-        record.is_proven &= place == (record.log.generation(), record.address());
+        let size = record.log().size();
+        let result = record.change_log(TableKey(()), change);
         debug_assert!(size <= self.state_bytes, "the log was counted");
-        let grown = record.log.size();
+        let grown = record.log().size();
         let after = contribution_of(&self.hash_key, record);
         self.state_bytes = self.state_bytes.saturating_sub(size).saturating_add(grown);
         self.add_to_hash(id, after.wrapping_sub(before));
@@ -457,6 +458,9 @@ impl Table {
     pub(crate) fn apply(&mut self, id: NodeId, now: Instant, claim: &Claim<'_>) {
         let is_new = self.add(id, now);
         self.change_log(id, |log| log.apply(claim));
+        if let Some(record) = self.get_mut(id) {
+            record.begin_update(TableKey(()));
+        }
         if is_new {
             // The datacenter is known only once the log is applied.
             let (datacenter, named) = self.get(id).map_or((DatacenterId::UNNAMED, false), seat);
@@ -480,16 +484,20 @@ impl Table {
             }
         };
         let from = seat(record);
-        let to = (datacenter, record.log.get(BRIDGE).is_some());
+        let to = (datacenter, record.log().get(BRIDGE).is_some());
         if to == from {
             return;
         }
-        (record.datacenter_id, record.is_configured_bridge) = to;
+        record.relocate(TableKey(()), to);
         // A new member is in no datacenter before its first log is applied.
-        if let Some(liveness) = liveness(record.condition)
-            && self.datacenters.ring(from.0).contains(liveness, record.id)
+        if let Some(liveness) = liveness(record.condition())
+            && self
+                .datacenters
+                .ring(from.0)
+                .contains(liveness, record.id())
         {
-            self.datacenters.move_member(from, to, liveness, record.id);
+            self.datacenters
+                .move_member(from, to, liveness, record.id());
         }
     }
 
@@ -500,15 +508,11 @@ impl Table {
         let Some(record) = record else {
             return false;
         };
-        let old = core::mem::replace(&mut record.condition, condition);
+        let old = record.condition();
         if old == condition {
             return false;
         }
-        record.since = now;
-        record.is_doubted = false;
-        if condition == MemberState::Removed {
-            (record.told, record.returns) = (Told::Never, false);
-        }
+        record.enter(TableKey(()), now, condition);
         let (datacenter, named) = seat(record);
         self.note_change(id);
         if let Some(liveness) = liveness(old) {
@@ -520,6 +524,24 @@ impl Table {
         true
     }
 
+    /// Restarts a member's time in its current state.
+    pub(crate) fn reenter_state(&mut self, id: NodeId, now: Instant) {
+        if let Some(record) = self.get_mut(id) {
+            record.enter(TableKey(()), now, record.condition());
+        }
+    }
+
+    /// Excludes a process pause of `gap` from the time that unreported members have waited.
+    pub(crate) fn discount_pause(&mut self, now: Instant, gap: Duration) {
+        for record in self
+            .records
+            .iter_mut()
+            .filter(|record| record.is_unreported())
+        {
+            record.discount_pause(TableKey(()), now, gap);
+        }
+    }
+
     /// Releases spare capacity.
     pub(crate) fn trim(&mut self) {
         self.records.shrink_to_fit();
@@ -529,14 +551,15 @@ impl Table {
 
     /// Drops the member tombstones that satisfy `is_over`. O(members).
     pub(crate) fn prune(&mut self, is_over: impl Fn(&Record) -> bool) {
-        let is_over = |record: &Record| record.condition == MemberState::Removed && is_over(record);
-        let over: Vec<NodeId> = self.iter().filter(|r| is_over(r)).map(|r| r.id).collect();
+        let is_over =
+            |record: &Record| record.condition() == MemberState::Removed && is_over(record);
+        let over: Vec<NodeId> = self.iter().filter(|r| is_over(r)).map(|r| r.id()).collect();
         if over.is_empty() {
             return;
         }
         for id in &over {
             let change = self.own_contribution(*id).wrapping_neg();
-            let size = self.get(*id).map_or(0, |record| record.log.size());
+            let size = self.get(*id).map_or(0, |record| record.log().size());
             debug_assert!(size <= self.state_bytes, "the log was counted");
             self.state_bytes = self.state_bytes.saturating_sub(size);
             self.add_to_hash(*id, change);
@@ -546,11 +569,11 @@ impl Table {
         let stays = |id: &NodeId| over.binary_search(id).is_err();
         #[cfg(feature = "encryption")]
         {
-            let mut staying = self.records.iter().map(|record| stays(&record.id));
+            let mut staying = self.records.iter().map(|record| stays(&record.id()));
             self.arrived.retain(|_| staying.next() == Some(true));
         }
-        let order: Vec<NodeId> = self.iter().map(|record| record.id).collect();
-        self.records.retain(|record| stays(&record.id));
+        let order: Vec<NodeId> = self.iter().map(|record| record.id()).collect();
+        self.records.retain(|record| stays(&record.id()));
         // The remaining records have moved, so their slots are stale.
         self.index.rebuild(&self.records);
         let slots = order.iter().filter_map(|id| self.slot(*id)).collect();
@@ -560,7 +583,7 @@ impl Table {
 
     fn slot(&self, id: NodeId) -> Option<Slot> {
         // The most frequent lookup is for the node's own record, which is the first.
-        if self.records.first().is_some_and(|first| first.id == id) {
+        if self.records.first().is_some_and(|first| first.id() == id) {
             return Some(0);
         }
         self.index.find(&self.records, id)
@@ -577,12 +600,16 @@ impl Table {
 
 /// What a record contributes to the table hash.
 fn contribution_of(key: &HashKey, record: &Record) -> u128 {
-    key.contribution(record.id, record.log.generation(), record.log.frontier())
+    key.contribution(
+        record.id(),
+        record.log().generation(),
+        record.log().frontier(),
+    )
 }
 
 /// A member's datacenter, and whether it is a configured bridge.
 const fn seat(record: &Record) -> (DatacenterId, bool) {
-    (record.datacenter_id, record.is_configured_bridge)
+    (record.datacenter_id(), record.is_configured_bridge())
 }
 
 /// The ring state for a condition, or `None` if such members are not on a ring.

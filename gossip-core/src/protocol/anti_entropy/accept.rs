@@ -1,6 +1,6 @@
 //! Decides whether an incoming delta is applied, staged or rejected.
 
-use super::apply::{MemberChange, apply};
+use super::apply::apply;
 use super::machine::{AntiEntropy, held};
 use super::staging::{Acceptance, Sent};
 use super::step::DeltaOutcome;
@@ -13,6 +13,7 @@ use crate::model::member_log::attribute::{
 use crate::model::member_log::entry::Entries;
 use crate::model::member_log::log::{Claim, Log};
 use crate::model::membership::capacity::Account;
+use crate::model::membership::change::MemberChange;
 use crate::wire::message::Delta;
 
 /// The bytes that a new member takes in the table, excluding its log.
@@ -223,7 +224,7 @@ pub(super) mod tests {
         assert!(change.unwrap().is_new);
         assert_eq!(context.members.known(ID), (generation(), 2));
         assert_eq!(
-            context.members.table.get(ID).unwrap().condition,
+            context.members.table.get(ID).unwrap().condition(),
             MemberState::Live
         );
     }

@@ -1,51 +1,19 @@
-//! Applies complete deltas to the table and emits the resulting events.
+//! Applies complete deltas to the table.
 //!
 //! `apply` modifies the table and returns a [`MemberChange`]. The node passes it to the other
-//! components, and then emits events through [`emit_status`] and [`emit_attributes`].
+//! components, and then emits events through [`member_events`](crate::protocol::member_events).
 
 use alloc::vec::Vec;
-use core::net::SocketAddr;
 
-use smallvec::SmallVec;
-
-use crate::api::event::Event;
 use crate::base::identity::{Generation, Name, NodeId};
-use crate::base::key_value::{Key, Value};
 use crate::context::{Effects, Env, Members, add};
-use crate::model::member_log::attribute::{ADDRESS, Declared, STATUS, VOTES, user_key};
+use crate::model::member_log::attribute::{ADDRESS, Declared, VOTES};
 use crate::model::member_log::entry::Entries;
-use crate::model::member_log::log::{Claim, Log, keys};
+use crate::model::member_log::log::{Claim, Log};
+use crate::model::membership::change::MemberChange;
 use crate::model::membership::observers::is_near;
-use crate::model::membership::{MemberState, Record, Told};
-
-/// What a complete delta changed about a member, for the other components.
-#[derive(Debug)]
-pub(crate) struct MemberChange {
-    pub(crate) id: NodeId,
-    /// The previous log.
-    pub(crate) old: Log,
-    /// The previous condition.
-    pub(crate) was: MemberState,
-    /// Whether the member was unknown before.
-    pub(crate) is_new: bool,
-    /// Whether the member's generation changed.
-    pub(crate) restarted: bool,
-    /// Whether the new log marks the member as removed.
-    pub(crate) is_removed: bool,
-    /// The member's last address, if this delta removed it while it was down.
-    pub(crate) address_when_removed: Option<SocketAddr>,
-    /// The member's current vote list, encoded.
-    pub(crate) votes: Vec<u8>,
-}
-
-/// Whether a member's attribute changes are reported to the application.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Attributes {
-    /// Reported, because the application knows the member.
-    Told,
-    /// Deferred until the member is reported as up.
-    HeldBack,
-}
+use crate::model::membership::{MemberState, Record};
+use crate::protocol::member_events::emit_removed;
 
 /// Applies a complete delta about another member to the table.
 pub(super) fn apply(
@@ -58,15 +26,12 @@ pub(super) fn apply(
     debug_assert_ne!(id, env.own_id, "only this node writes its log");
     let now = env.now;
     let held = members.table.get(id);
-    let old = held.map_or_else(|| Log::new(Generation::ZERO), |record| record.log.clone());
-    let was = held.map_or(MemberState::Live, |record| record.condition);
+    let old = held.map_or_else(|| Log::new(Generation::ZERO), |record| record.log().clone());
+    let was = held.map_or(MemberState::Live, |record| record.condition());
     let name = held.map_or_else(Name::placeholder, Record::display_name);
-    let down = held.filter(|record| record.condition == MemberState::Down);
+    let down = held.filter(|record| record.condition() == MemberState::Down);
     let down_at = down.and_then(Record::address);
     members.table.apply(id, now, claim);
-    if let Some(record) = members.table.get_mut(id) {
-        record.served = 0;
-    }
     members.recent_changes.note(id, now);
     count_entries(effects, claim, &old);
 
@@ -74,7 +39,7 @@ pub(super) fn apply(
         debug_assert!(false, "the table has taken over the claim");
         return None;
     };
-    let new = &record.log;
+    let new = record.log();
     debug_assert_eq!(new.generation(), claim.generation);
     debug_assert!(new.frontier() >= claim.frontier);
     let restarted = old.frontier() > 0 && new.generation() > old.generation();
@@ -96,7 +61,7 @@ pub(super) fn apply(
     effects.stale.verdicts |= changed;
     let is_removed_now = changed && is_removed && !is_new;
     if is_removed_now {
-        effects.emit(Event::MemberRemoved { id, name });
+        emit_removed(members, effects, id, name);
     }
     Some(MemberChange {
         id,
@@ -130,110 +95,14 @@ fn condition_of(record: &Record, was: MemberState, restarted: bool) -> MemberSta
     }
 }
 
-/// Emits `MemberLeft` if a reported member has left, and records a restart. `told` is the
-/// generation under which the member was reported as up.
-pub(crate) fn emit_status(
-    env: &Env,
-    members: &mut Members,
-    effects: &mut Effects,
-    change: &MemberChange,
-    told: Generation,
-) -> Attributes {
-    let (id, now) = (change.id, env.now);
-    let before = change
-        .old
-        .get(STATUS)
-        .map(Declared::decode)
-        .filter(|_| change.was != MemberState::Removed);
-    let Some(record) = members.table.get_mut(id) else {
-        debug_assert!(false, "a member that has changed is in the table");
-        return Attributes::HeldBack;
-    };
-    record.returns |= change.restarted && record.told != Told::Never;
-    let took_part = matches!(before, Some(Declared::Up | Declared::Leaving));
-    if record.is_unreported() && (change.restarted || !took_part) {
-        // The wait to report the member as up starts now.
-        record.since = now;
-        record.is_doubted = false;
-    }
-    if record.told == Told::Never {
-        return Attributes::HeldBack;
-    }
-    let has_left = record.condition == MemberState::Left && change.was != MemberState::Left;
-    // The application considers a member up until another event, even if it has restarted and
-    // leaves before rejoining. A member that was marked down may also turn out to have left.
-    let ends = record.told == Told::Up || took_part && !record.returns;
-    if has_left && ends {
-        record.told = Told::Ended;
-        let event = Event::MemberLeft {
-            id,
-            name: record.display_name(),
-            generation: told,
-        };
-        effects.emit(event);
-    }
-    Attributes::Told
-}
-
-/// Emits an event for each attribute of a member that differs from the log `old`.
-pub(crate) fn emit_attributes(members: &Members, effects: &mut Effects, id: NodeId, old: &Log) {
-    let record = members.table.get(id);
-    let changes = record.map(|record| changes(old, &record.log));
-    for (key, value) in changes.into_iter().flatten() {
-        effects.emit(Event::AttributeChanged { id, key, value });
-    }
-}
-
-/// Returns the application keys whose values differ between two states of a log, with their new
-/// values. O(n log n) in the total number of entries.
-fn changes(old: &Log, new: &Log) -> SmallVec<[(Key, Option<Value>); 2]> {
-    let same_generation = old.generation() == new.generation();
-    let mut changes = SmallVec::new();
-    let mut note = |key: &[u8], value: Option<&[u8]>| {
-        let Some(Ok(key)) = user_key(key).map(Key::new) else {
-            return;
-        };
-        if let Ok(value) = value.map(Value::new).transpose() {
-            changes.push((key, value));
-        }
-    };
-    let known = if same_generation { old.frontier() } else { 0 };
-    let complete = same_generation && new.floor() <= known;
-    // If the old log was only extended, only keys written since then can differ.
-    let later = new.after(if complete { known } else { 0 });
-    let keys = keys(later);
-    let find = |key: &[u8]| keys.binary_search_by_key(&key, |(key, _)| *key);
-    let mut before = alloc::vec![None; keys.len()];
-    for entry in old.entries() {
-        match find(entry.key).map(|at| before.get_mut(at)) {
-            Ok(Some(before)) => *before = entry.value,
-            Err(_) if !complete && entry.value.is_some() => note(entry.key, None),
-            _ => {}
-        }
-    }
-    for entry in later {
-        let before = find(entry.key).ok().and_then(|at| *before.get(at)?);
-        if entry.version > known && before != entry.value {
-            note(entry.key, entry.value);
-        }
-    }
-    changes
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::hlc::Stamp;
+    use crate::api::event::Event;
+    use crate::model::member_log::attribute::STATUS;
+    use crate::model::membership::Reported;
+    use crate::protocol::member_events::{Attributes, emit_attributes, emit_status};
     use crate::protocol::testing::{Context, address, context, generation, log_of};
-    use proptest::prelude::*;
-    use std::collections::BTreeMap;
-
-    fn shown(log: &Log) -> BTreeMap<&[u8], &[u8]> {
-        let entries = log.entries();
-        entries
-            .filter_map(|entry| Some((entry.key, entry.value?)))
-            .collect()
-    }
 
     /// Applies a log and returns the resulting events.
     fn learn(context: &mut Context, number: u16, log: &Log) -> Vec<Event> {
@@ -252,7 +121,7 @@ mod tests {
             &mut context.effects,
             &change,
             log.generation(),
-        ) == Attributes::Told
+        ) == Attributes::Reported
         {
             emit_attributes(&context.members, &mut context.effects, id, &change.old);
         }
@@ -281,7 +150,7 @@ mod tests {
         log.write(0, STATUS, Some(Declared::Up.encode()));
         assert_eq!(learn(&mut context, 1, &log), []);
         assert!(record(&mut context, 1).is_unreported());
-        record(&mut context, 1).told = Told::Up;
+        record(&mut context, 1).assume_reported(Reported::Up);
         log.write(0, b"role", Some(b"web"));
         let events = learn(&mut context, 1, &log);
         assert_eq!(attribute(&events), Some(&b"web"[..]));
@@ -291,11 +160,11 @@ mod tests {
     fn a_member_that_has_restarted_is_to_be_told_again_once_it_is_up() {
         let mut context = context(|_| ());
         learn(&mut context, 1, &log_of(generation(), 1, Declared::Up));
-        record(&mut context, 1).told = Told::Up;
+        record(&mut context, 1).assume_reported(Reported::Up);
         let later = Generation::new(generation().stamp().next());
         let mut second = log_of(later, 1, Declared::Joining);
         learn(&mut context, 1, &second);
-        assert!(record(&mut context, 1).returns);
+        assert!(record(&mut context, 1).has_unreported_restart());
         assert!(!record(&mut context, 1).is_unreported());
         second.write(0, STATUS, Some(Declared::Up.encode()));
         learn(&mut context, 1, &second);
@@ -307,7 +176,7 @@ mod tests {
         let mut context = context(|_| ());
         let mut log = log_of(generation(), 1, Declared::Up);
         learn(&mut context, 1, &log);
-        record(&mut context, 1).told = Told::Up;
+        record(&mut context, 1).assume_reported(Reported::Up);
         log.write(0, STATUS, Some(Declared::Left.encode()));
         let events = learn(&mut context, 1, &log);
         assert!(matches!(events[..], [Event::MemberLeft { .. }]));
@@ -324,7 +193,7 @@ mod tests {
     fn a_member_that_restarts_and_leaves_before_it_has_joined_again_is_told_to_have_left() {
         let mut context = context(|_| ());
         learn(&mut context, 1, &log_of(generation(), 1, Declared::Up));
-        record(&mut context, 1).told = Told::Up;
+        record(&mut context, 1).assume_reported(Reported::Up);
         let later = Generation::new(generation().stamp().next());
         let mut second = log_of(later, 1, Declared::Joining);
         assert_eq!(learn(&mut context, 1, &second), []);
@@ -337,7 +206,7 @@ mod tests {
     fn a_member_that_was_held_down_and_restarts_to_leave_is_not_told_again() {
         let mut context = context(|_| ());
         learn(&mut context, 1, &log_of(generation(), 1, Declared::Up));
-        record(&mut context, 1).told = Told::Ended;
+        record(&mut context, 1).assume_reported(Reported::Ended);
         let later = Generation::new(generation().stamp().next());
         let mut second = log_of(later, 1, Declared::Up);
         assert_eq!(learn(&mut context, 1, &second), []);
@@ -364,7 +233,7 @@ mod tests {
         log.write(0, b"role", Some(b"db"));
         learn(&mut context, 1, &log);
         assert_eq!(
-            context.members.table.get(id).unwrap().condition,
+            context.members.table.get(id).unwrap().condition(),
             MemberState::Down
         );
         log.bury(0);
@@ -378,49 +247,5 @@ mod tests {
         )
         .unwrap();
         assert_eq!(change.address_when_removed, Some(address(1)));
-    }
-
-    proptest! {
-        /// Exactly the keys whose values changed are reported, once each, after any sequence of
-        /// writes, deletes, garbage collection and restarts.
-        #[test]
-        fn each_changed_attribute_is_reported_once(
-            writes in proptest::collection::vec((0_u8..6, any::<Option<bool>>(), any::<bool>()), 1..60),
-            copy_at in 0_usize..60, restarts in any::<bool>(),
-        ) {
-            let generation = |n| Generation::new(Stamp::from_bits(n));
-            let mut log = Log::new(generation(1));
-            let mut old = Log::default();
-            for (step, (key, value, collect)) in writes.into_iter().enumerate() {
-                let age = u64::try_from(step).unwrap();
-                let value = value.map(|v| [u8::from(v)]);
-                log.write(age, &[key + 97], value.as_ref().map(|v| &v[..]));
-                if collect {
-                    log.collect(age.saturating_sub(3));
-                }
-                if step == copy_at {
-                    old = log.clone();
-                    if restarts {
-                        log.reissue(generation(2), age);
-                    }
-                }
-            }
-            let told = changes(&old, &log);
-            let mut after: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
-            for (key, value) in shown(&old) {
-                after.insert(key.to_vec(), value.to_vec());
-            }
-            for (key, value) in told {
-                let key = key.as_str().as_bytes().to_vec();
-                let before = match value {
-                    Some(value) => after.insert(key, value.as_bytes().to_vec()) != Some(value.as_bytes().to_vec()),
-                    None => after.remove(&key).is_some(),
-                };
-                prop_assert!(before, "what is told differs");
-            }
-            let expected: BTreeMap<Vec<u8>, Vec<u8>> =
-                shown(&log).into_iter().map(|(k, v)| (k.to_vec(), v.to_vec())).collect();
-            prop_assert_eq!(after, expected);
-        }
     }
 }

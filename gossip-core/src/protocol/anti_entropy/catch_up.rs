@@ -257,7 +257,7 @@ impl CatchUp {
             let is_up = record.declared() == Declared::Up;
             (!is_up, !env.has_just_come_up(record))
         })?;
-        Some((best.address()?, Receiver::Member(best.id)))
+        Some((best.address()?, Receiver::Member(best.id())))
     }
 }
 

@@ -279,8 +279,8 @@ fn request_unknown_sender(members: &Members, leg: &mut ExchangeStep) {
 /// Whether a live member has the sender's id, under another generation and at another address.
 fn lives_elsewhere(members: &Members, from: SocketAddr, sender: Sender) -> bool {
     members.table.get(sender.id).is_some_and(|record| {
-        record.condition == MemberState::Live
-            && record.log.generation() != sender.generation
+        record.condition() == MemberState::Live
+            && record.log().generation() != sender.generation
             && record.address().is_some_and(|address| address != from)
     })
 }
@@ -288,7 +288,7 @@ fn lives_elsewhere(members: &Members, from: SocketAddr, sender: Sender) -> bool 
 /// Whether this node has removed the sender's current generation.
 fn is_removed(members: &Members, sender: Sender) -> bool {
     members.table.get(sender.id).is_some_and(|record| {
-        record.condition == MemberState::Removed && record.log.generation() == sender.generation
+        record.condition() == MemberState::Removed && record.log().generation() == sender.generation
     })
 }
 

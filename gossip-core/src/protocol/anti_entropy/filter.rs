@@ -73,7 +73,7 @@ type Trace = (NodeId, Generation, u64);
 /// Encodes a filter of the table's logs in a region, for a datagram with `room` bytes left.
 pub(crate) fn write(table: &Table, region: Region, salt: Salt, room: usize) -> Vec<u8> {
     let records = table.region(region);
-    let logs = records.map(|r| (r.id, r.log.generation(), r.log.frontier()));
+    let logs = records.map(|r| (r.id(), r.log().generation(), r.log().frontier()));
     let mut bytes = Vec::new();
     codec::append(&mut bytes, &region);
     bytes.append(&mut bits_of(
@@ -148,8 +148,8 @@ mod tests {
         let bytes = write(&context.members.table, Region::ALL, salt, usize::MAX);
         let filter = Filter::read(&bytes, salt).unwrap();
         assert!(context.members.table.iter().all(|record| {
-            let (generation, frontier) = (record.log.generation(), record.log.frontier());
-            filter.known(record.id, generation, frontier) == frontier
+            let (generation, frontier) = (record.log().generation(), record.log().frontier());
+            filter.known(record.id(), generation, frontier) == frontier
         }));
         let others = (0..members).map(|number| number * 2 + 1);
         let is_held = |number: &u16| {

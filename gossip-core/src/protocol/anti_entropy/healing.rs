@@ -78,7 +78,8 @@ impl AntiEntropy {
         sender: Sender,
     ) -> bool {
         let is_down = |record: &Record| {
-            record.condition == MemberState::Down && record.log.generation() == sender.generation
+            record.condition() == MemberState::Down
+                && record.log().generation() == sender.generation
         };
         let begins = members.table.down_len() > CAPACITY
             && self.may_wait(env)

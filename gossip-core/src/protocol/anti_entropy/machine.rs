@@ -102,6 +102,6 @@ impl AntiEntropy {
 
 /// Returns an origin's log if a delta can extend it. A member tombstone cannot be extended.
 pub(super) fn held(table: &Table, origin: NodeId) -> Option<&Log> {
-    let held = |record: &&Record| record.condition != MemberState::Removed;
-    table.get(origin).filter(held).map(|record| &record.log)
+    let held = |record: &&Record| record.condition() != MemberState::Removed;
+    table.get(origin).filter(held).map(Record::log)
 }

@@ -46,8 +46,8 @@ pub(super) fn send_unlisted_logs(
         if leg.plan.len() >= max_planned(env) {
             break;
         }
-        if leg.named.binary_search(&record.id).is_err() {
-            leg.give(record.id, 0);
+        if leg.named.binary_search(&record.id()).is_err() {
+            leg.give(record.id(), 0);
         }
     }
 }
@@ -72,10 +72,10 @@ pub(super) fn send_logs_not_in_filter(
         if leg.plan.len() >= max_planned(env) {
             break;
         }
-        let (generation, frontier) = record.log.known();
-        let known = filter.known(record.id, generation, frontier);
+        let (generation, frontier) = record.log().known();
+        let known = filter.known(record.id(), generation, frontier);
         if known < frontier {
-            leg.give(record.id, record.log.serve_from(generation, known));
+            leg.give(record.id(), record.log().serve_from(generation, known));
         }
     }
 }

@@ -14,6 +14,7 @@ use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::recent_changes::CAPACITY;
 use crate::context::{Env, Members, Planned};
+use crate::model::membership::Record;
 use crate::model::membership::Region;
 use crate::protocol::path_mtu::PathMtu;
 use crate::wire::message::MAX_DELTA_HEADER_BYTES;
@@ -142,13 +143,13 @@ fn rounds_of_pushing(members: usize, fanout: u8, loss: f64) -> f64 {
 /// (P8d). Zero, the whole log, if the GC watermark has passed `after` since it was planned.
 pub(crate) fn lowest_equivalent_start(members: &Members, origin: NodeId, after: u64) -> u64 {
     let record = members.table.get(origin);
-    record.map_or(0, |record| record.log.lowest_equivalent_start(after))
+    record.map_or(0, |record| record.log().lowest_equivalent_start(after))
 }
 
 /// An upper bound on the encoded size of an origin's delta above `after`.
 pub(super) fn delta_size(members: &Members, origin: NodeId, after: u64) -> usize {
     let after = lowest_equivalent_start(members, origin, after);
-    let log = members.table.get(origin).map(|record| &record.log);
+    let log = members.table.get(origin).map(Record::log);
     let entries = log.map_or(0, |log| log.after(after).rest().len());
     entries.saturating_add(MAX_DELTA_HEADER_BYTES)
 }

@@ -135,9 +135,9 @@ impl Relocations {
 /// Returns the new address if the delta is of a later generation and would move a live member.
 fn moves_to(members: &Members, delta: &Delta<'_>) -> Option<SocketAddr> {
     let record = members.table.get(delta.origin)?;
-    let is_later = delta.generation > record.log.generation();
+    let is_later = delta.generation > record.log().generation();
     let lives_at = Some(record)
-        .filter(|record| is_later && record.condition == MemberState::Live)
+        .filter(|record| is_later && record.condition() == MemberState::Live)
         .and_then(Record::address)?;
     let to = last_address(delta.entries).filter(is_reachable)?;
     (to != lives_at).then_some(to)

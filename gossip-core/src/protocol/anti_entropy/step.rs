@@ -20,6 +20,7 @@ use super::staging::Sent;
 use crate::base::identity::{Generation, NodeId};
 use crate::context::{Env, Members, Planned};
 use crate::model::member_log::table_hash::{DIGEST, Salt};
+use crate::model::membership::Record;
 use crate::model::membership::Region;
 use crate::model::membership::region::PARTS;
 use crate::wire::message::{
@@ -326,9 +327,9 @@ impl ExchangeStep {
         };
         self.name(members, origin, generation, told.frontier);
         if let Some(record) = members.table.get(origin)
-            && told.frontier < record.log.frontier()
+            && told.frontier < record.log().frontier()
         {
-            let after = record.log.serve_from(generation, told.frontier);
+            let after = record.log().serve_from(generation, told.frontier);
             self.give(origin, after);
         }
     }
@@ -345,7 +346,7 @@ impl ExchangeStep {
             debug_assert!(false, "only an origin in the table is recognised");
             return;
         };
-        let log = &record.log;
+        let log = record.log();
         let after = log.resume_from(generation, told.frontier, resume.least_frontier);
         if self.may_give {
             // The rest of a partial delta may start below the GC watermark.
@@ -386,7 +387,7 @@ impl ExchangeStep {
             self.ask(origin);
         } else if ours > theirs {
             let (generation, frontier) = theirs;
-            let log = members.table.get(origin).map(|record| &record.log);
+            let log = members.table.get(origin).map(Record::log);
             debug_assert!(log.is_some(), "something is known of the origin");
             let after = log.map_or(0, |log| log.serve_from(generation, frontier));
             self.give(origin, after);
@@ -397,9 +398,9 @@ impl ExchangeStep {
     fn send_logs_with_prefix(&mut self, members: &Members, prefix: u32) {
         let region = Region::with_prefix(prefix);
         for record in members.table.region(region).take(MAX_ORIGINS_PER_PREFIX) {
-            self.name(members, record.id, Generation::ZERO, 0);
-            self.unknown.push(record.id);
-            self.give(record.id, 0);
+            self.name(members, record.id(), Generation::ZERO, 0);
+            self.unknown.push(record.id());
+            self.give(record.id(), 0);
         }
     }
 
@@ -455,7 +456,7 @@ pub(crate) fn recognise(
     told: Summary,
 ) -> Option<(NodeId, Generation)> {
     let alike = members.table.region(Region::with_prefix(told.prefix));
-    let identities = alike.map(|record| (record.id, record.log.generation()));
+    let identities = alike.map(|record| (record.id(), record.log().generation()));
     identities
         .take(MAX_ORIGINS_PER_PREFIX)
         .find(|(id, generation)| salt.check(*id, *generation) == told.check)

@@ -2,7 +2,6 @@
 
 use std::vec::Vec;
 
-use super::apply::MemberChange;
 use super::staging::Sent;
 use super::*;
 use crate::api::config::{Config, Mode};
@@ -14,6 +13,7 @@ use crate::model::member_log::attribute::{
     Declared, MAX_VOTES, PublishedVote, VOTES, decode_votes, encode_votes,
 };
 use crate::model::member_log::log::Log;
+use crate::model::membership::change::MemberChange;
 use crate::protocol::testing::{Context, WALL, context, generation, log_of};
 use crate::wire::message::Delta;
 
@@ -86,10 +86,15 @@ fn a_newer_log_has_been_served_in_no_tree() {
     let mut context = context(|_| {});
     let mut log = log_of(generation(), 2, Declared::Up);
     accept(&mut context, &whole(&log));
-    context.members.table.get_mut(ORIGIN).unwrap().served = 3;
+    context
+        .members
+        .table
+        .get_mut(ORIGIN)
+        .unwrap()
+        .assume_served(3);
     log.write(1, b"k", Some(b"v"));
     accept(&mut context, &whole(&log)).1.unwrap();
-    assert_eq!(context.members.table.get(ORIGIN).unwrap().served, 0);
+    assert_eq!(context.members.table.get(ORIGIN).unwrap().served(), 0);
 }
 
 #[test]

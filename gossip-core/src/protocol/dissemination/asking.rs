@@ -135,7 +135,8 @@ pub(crate) fn whom(
         _ if tries.is_multiple_of(3) => Some(writer),
         _ => None,
     };
-    let lives = |record: &&Record| record.condition == MemberState::Live && record.id != env.own_id;
+    let lives =
+        |record: &&Record| record.condition() == MemberState::Live && record.id() != env.own_id;
     let is_reachable = |id: &NodeId| {
         let record = members.table.get(*id).filter(lives);
         record.and_then(Record::address).is_some()

@@ -27,12 +27,20 @@ use smallvec::SmallVec;
 use crate::base::bounded::Bounded;
 use crate::base::identity::{Generation, NodeId};
 use crate::context::{Effects, Env, Members, News, Outgoing};
+use crate::model::membership::ownership::{Group, PushFields};
 use crate::model::membership::segment::{Delegation, Segment};
 use crate::protocol::failure::votes::Votes;
 use crate::wire::message::{Delta, PushHead};
 use relay::{Payload, Relay};
 use repair::PushRepair;
 use trees::{all_of_it, hand_on, hand_over};
+
+/// The permission to write the push trees in which a member's update was relayed.
+pub(crate) struct PushKey(());
+
+impl Group for PushFields {
+    type Key = PushKey;
+}
 
 /// The maximum number of peers that send a new node's first push, usually one per tree (P8f).
 const MAX_ANNOUNCERS: usize = 2;
@@ -293,11 +301,11 @@ pub(crate) fn note_served(
     let Some(record) = members.table.get_mut(delta.origin) else {
         return false;
     };
-    let known = record.log.known();
+    let known = record.log().known();
     let is_latest = known == (delta.generation, delta.frontier);
-    let first = is_new || is_latest && record.served & bit == 0;
+    let first = is_new || is_latest && record.served() & bit == 0;
     if first {
-        record.served |= bit;
+        record.mark_served(PushKey(()), bit);
     }
     first && bit != 0 && delta.origin != own
 }

@@ -54,7 +54,6 @@ fn a_push_is_passed_on_once_in_each_tree() {
         .members
         .table
         .apply(origin, context.env.now, &log.claim_after(0));
-    context.members.table.get_mut(origin).unwrap().served = 0;
     assert!(note_served(
         &context.env,
         &mut context.members,

@@ -1,16 +1,24 @@
 //! Heartbeats, other evidence of liveness, and the suspicion that follows from their absence.
 
+use super::flaps::{self, damping};
 use super::loss::{Loss, probe_timeout};
 use super::observation::{Beat, Due, LivenessChange, Observation, position};
-use super::verdicts::damping;
 use super::{Failure, MAX_OBSERVED, Sign};
 use crate::api::event::{Event, SuspicionReason};
 use crate::base::identity::{Generation, NodeId};
 use crate::context::{Effects, Env, Members, Outgoing, Receiver, Timer, count};
 use crate::model::membership::observers::{down_nearby, neighbours};
+use crate::model::membership::ownership::{ContactFields, Group};
 use crate::model::membership::ring::Neighbours;
-use crate::model::membership::{Contact, MemberState, Record, Table, Told};
+use crate::model::membership::{Contact, MemberState, Record, Reported, Table};
 use crate::wire::message::{Hint, Sender};
+
+/// The permission to write the last contact with a member.
+pub(crate) struct ContactKey(());
+
+impl Group for ContactFields {
+    type Key = ContactKey;
+}
 
 /// Intervals for which a former neighbour still gets heartbeats, so that ring changes do not cause
 /// suspicion (F3).
@@ -78,18 +86,18 @@ impl Failure {
         let Some(record) = members.table.get_mut(sender.id) else {
             return;
         };
-        if record.log.generation() != sender.generation {
+        if record.log().generation() != sender.generation {
             return;
         }
         debug_assert!(record.heard() <= Some(env.now), "time went back");
         // `Contact::Hears` holds for an interval, whatever else the member sends.
         if hears {
-            record.record_contact(env.now, Contact::Hears);
-        } else if record.contact != Contact::Hears || record.heard() <= Some(lately) {
-            record.record_contact(env.now, Contact::Sends);
+            record.record_contact(ContactKey(()), env.now, Contact::Hears);
+        } else if record.contact() != Contact::Hears || record.heard() <= Some(lately) {
+            record.record_contact(ContactKey(()), env.now, Contact::Sends);
         }
         // This node now hears the member, so it stays down only if a majority is still against it.
-        let down = record.condition == MemberState::Down;
+        let down = record.condition() == MemberState::Down;
         let answer = probe_timeout(env.config.interval);
         if let Some(lost) = self.probes.unanswered(sender.id, answer) {
             self.answers.note(lost);
@@ -113,8 +121,8 @@ impl Failure {
         };
         let record = members.table.get(sender.id);
         record.is_some_and(|record| {
-            record.log.generation() == sender.generation
-                && (record.condition == MemberState::Down || is_asked())
+            record.log().generation() == sender.generation
+                && (record.condition() == MemberState::Down || is_asked())
         })
     }
 
@@ -126,7 +134,7 @@ impl Failure {
         let found = observed.find(is_meant).or_else(|| {
             let alike = table.region(hint.region());
             alike
-                .map(|record| (record.id, record.log.generation()))
+                .map(|record| (record.id(), record.log().generation()))
                 .find(is_meant)
         });
         found.map(|(id, generation)| Sender { id, generation })
@@ -326,7 +334,9 @@ impl Failure {
     /// Emits `MemberSuspected` if the member was reported as up.
     fn emit_suspected(&mut self, env: &Env, members: &Members, effects: &mut Effects, id: NodeId) {
         let is_told_up = |record: &Record| {
-            record.condition == MemberState::Live && record.told == Told::Up && !record.returns
+            record.condition() == MemberState::Live
+                && record.reported() == Reported::Up
+                && !record.has_unreported_restart()
         };
         if !members.table.get(id).is_some_and(is_told_up) {
             return;
@@ -506,9 +516,7 @@ impl Failure {
             observation.restarted(generation, &self.detector, env.now);
         }
         self.probes.restarted(id);
-        if let Some(record) = members.table.get_mut(id) {
-            record.recent_flaps = 0;
-        }
+        flaps::on_restart(members, id);
         effects.stale.all_of_liveness();
     }
 

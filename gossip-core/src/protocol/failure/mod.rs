@@ -18,14 +18,15 @@
 //! - Heartbeats go to neighbours, and for a while to former neighbours. No member is both.
 
 mod detector;
-mod doubts;
+mod flaps;
 mod heartbeats;
-pub(crate) mod introductions;
 mod loss;
 mod observation;
 pub(crate) mod own_votes;
 mod phi;
+pub(crate) mod probe_targets;
 mod probes;
+pub(crate) mod up_checks;
 mod verdict;
 mod verdicts;
 pub(crate) mod votes;
@@ -41,20 +42,18 @@ use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::MAX_VOTES;
+use crate::protocol::member_events::ReportedGenerations;
 use detector::Detector;
-use introductions::UpReports;
 use loss::{Loss, ProbeLoss};
 pub use observation::Heartbeats;
 use observation::{Observation, find, position, silent};
 use probes::Probes;
+use up_checks::UpReports;
 use votes::Votes;
 
 /// Intervals after which a down observer is replaced on the ring for verdicts. By then its
 /// replacements have had time to find the subject silent themselves (F23).
 const SETTLING_INTERVALS: u32 = 12;
-
-/// Intervals after which a recovered member no longer counts as flapping.
-const STEADY_INTERVALS: u32 = 300;
 
 /// The maximum number of observed members, including down ones, since each may need a slot in the
 /// vote list. Neighbours are observed regardless.
@@ -88,6 +87,8 @@ pub(crate) struct Failure {
     /// Whether all other members are down.
     isolated: bool,
     introductions: UpReports,
+    /// Held here because a verdict emits `MemberDown` at once.
+    reported_generations: ReportedGenerations,
 }
 
 /// What a message proves about whether its sender hears this node (F4a).
@@ -131,6 +132,7 @@ impl Failure {
             next_verdicts: Instant::ORIGIN,
             isolated: false,
             introductions: UpReports::default(),
+            reported_generations: ReportedGenerations::default(),
         }
     }
 

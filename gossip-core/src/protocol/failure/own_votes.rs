@@ -12,15 +12,16 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
+use super::flaps::STEADY_INTERVALS;
 use super::observation::silent;
-use super::{Failure, SETTLING_INTERVALS, STEADY_INTERVALS};
+use super::{Failure, SETTLING_INTERVALS};
 use crate::base::identity::NodeId;
 use crate::base::time::{Instant, UnixTime, millis, part};
 use crate::context::{Effects, Env, Members, Timer};
 use crate::model::member_log::attribute::{
     MAX_VOTES, PublishedVote, VOTES, decode_votes, encode_votes,
 };
-use crate::model::membership::{MemberState, Record, Told};
+use crate::model::membership::{MemberState, Record, Reported};
 
 /// The maximum rate of publishing lists that only withdraw votes (F18a).
 const WITHDRAWALS_PER_INTERVAL: u32 = 5;
@@ -69,7 +70,7 @@ impl Failure {
     fn add_votes_against_silent(&self, env: &Env, members: &Members, list: &mut List) {
         let standing = |record: &Record| {
             self.votes.own.iter().find(|vote| {
-                vote.subject == record.id && vote.generation == record.log.generation()
+                vote.subject == record.id() && vote.generation == record.log().generation()
             })
         };
         let silent = silent(&self.observations).filter_map(|id| members.table.get(id));
@@ -101,10 +102,11 @@ impl Failure {
                 observation.generation > vote.generation && lately(observation.observed_from())
             }
             None => members.table.get(vote.subject).is_some_and(|record| {
-                let generation = record.log.generation();
+                let generation = record.log().generation();
                 let is_down =
-                    record.condition == MemberState::Down && generation == vote.generation;
-                let is_removed = record.condition == MemberState::Removed && lately(record.since);
+                    record.condition() == MemberState::Down && generation == vote.generation;
+                let is_removed =
+                    record.condition() == MemberState::Removed && lately(record.since());
                 is_removed
                     || (is_down || generation > vote.generation) && lately(self.neighbours_since)
             }),
@@ -125,7 +127,7 @@ impl Failure {
         let takes_a_place = is_crowded
             && own
                 .iter()
-                .any(|vote| vote.subject == down.id && vote.frontier >= down.log.frontier());
+                .any(|vote| vote.subject == down.id() && vote.frontier >= down.log().frontier());
         let patience = env.config.remove_after;
         let is_table_full = members.table.is_crowded(&env.config);
         if takes_a_place || is_table_full {
@@ -232,7 +234,7 @@ impl Failure {
     /// Drops all votes of a member that no longer counts as a voter. This revives no member.
     pub(crate) fn withdraw_all_votes_of(&mut self, env: &Env, members: &Members, author: NodeId) {
         let record = members.table.get(author);
-        let published = record.and_then(|record| record.log.get(VOTES));
+        let published = record.and_then(|record| record.log().get(VOTES));
         let published = decode_votes(published.unwrap_or_default());
         let (now, most) = (env.now, max_votes(env));
         let none = core::iter::empty();
@@ -244,9 +246,9 @@ impl Failure {
 /// Creates a vote against a member's currently known generation and frontier.
 fn vote_against(env: &Env, subject: &Record) -> PublishedVote {
     PublishedVote {
-        subject: subject.id,
-        generation: subject.log.generation(),
-        frontier: subject.log.frontier(),
+        subject: subject.id(),
+        generation: subject.log().generation(),
+        frontier: subject.log().frontier(),
         age: env.age(),
     }
 }
@@ -255,8 +257,8 @@ fn vote_against(env: &Env, subject: &Record) -> PublishedVote {
 /// the subject later.
 fn is_long_down(env: &Env, members: &Members, vote: &PublishedVote) -> bool {
     members.table.get(vote.subject).is_some_and(|record| {
-        record.condition == MemberState::Down
-            && env.now.saturating_since(record.since) >= env.config.interval
+        record.condition() == MemberState::Down
+            && env.now.saturating_since(record.since()) >= env.config.interval
     })
 }
 
@@ -271,7 +273,7 @@ fn counts_from<'a>(
     let record = members.table.get(author);
     debug_assert!(record.is_some(), "votes of a member that is unknown");
     let generation_start = record.map_or(UnixTime::default(), |record| {
-        record.log.generation().stamp().time()
+        record.log().generation().stamp().time()
     });
     let (now, second_thought) = (env.now, env.in_intervals(1));
     let wall = env.clock.wall(now).as_millis();
@@ -279,7 +281,7 @@ fn counts_from<'a>(
     move |vote| {
         let voted_at = generation_start.as_millis().saturating_add(vote.age);
         let subject = members.table.get(vote.subject);
-        let is_known = subject.is_some_and(|subject| subject.told != Told::Never);
+        let is_known = subject.is_some_and(|subject| subject.reported() != Reported::Never);
         if is_known && wall.saturating_sub(voted_at) > late {
             second_thought
         } else {
@@ -291,7 +293,7 @@ fn counts_from<'a>(
 /// Whether a member has been in its current state so long that the voters have removed it (F40).
 fn is_overdue(env: &Env, members: &Members, id: NodeId) -> bool {
     let record = members.table.get(id);
-    record.is_none_or(|record| env.now.saturating_since(record.since) >= env.config.remove_after)
+    record.is_none_or(|record| env.now.saturating_since(record.since()) >= env.config.remove_after)
 }
 
 /// The byte budget of this node's vote list, which is one entry and must fit in a datagram.

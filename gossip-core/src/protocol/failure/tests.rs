@@ -61,7 +61,7 @@ fn hear_votes(
         .table
         .get(id(author))
         .unwrap()
-        .log
+        .log()
         .get(VOTES);
     let old = old.unwrap_or_default().to_vec();
     let new = encode_votes(votes.iter(), usize::MAX);
@@ -103,7 +103,7 @@ fn fall_silent(
 
 /// The subjects of the votes that this node publishes.
 fn published(context: &Context) -> Vec<NodeId> {
-    let log = &context.members.table.get(OWN).unwrap().log;
+    let log = context.members.table.get(OWN).unwrap().log();
     let votes = decode_votes(log.get(VOTES).unwrap_or_default());
     votes.map(|vote| vote.subject).collect()
 }

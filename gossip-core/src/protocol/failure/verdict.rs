@@ -286,7 +286,7 @@ impl Evidence<'_> {
         let record = self.table.get(subject);
         record.is_some_and(|record| {
             let speaks = |vote: &HeldVote| {
-                vote.is_valid(&record.log, self.now) || vote.is_refuted(&record.log)
+                vote.is_valid(record.log(), self.now) || vote.is_refuted(record.log())
             };
             against.iter().any(speaks)
         })
@@ -316,9 +316,9 @@ impl Evidence<'_> {
                 continue;
             }
             let vote = held.iter().find(|vote| vote.observer == observer);
-            let votes_against = vote.is_some_and(|vote| vote.is_valid(&record.log, self.now));
+            let votes_against = vote.is_some_and(|vote| vote.is_valid(record.log(), self.now));
             let cannot_vouch = || {
-                vote.is_some_and(|vote| vote.is_refuted(&record.log))
+                vote.is_some_and(|vote| vote.is_refuted(record.log()))
                     || self.votes.is_full(observer)
                     || self.is_new_among_dead(observer)
             };
@@ -331,12 +331,12 @@ impl Evidence<'_> {
             }
         }
         let is_of_other = |vote: &&HeldVote| {
-            !observers.contains(&vote.observer) && vote.is_valid(&record.log, self.now)
+            !observers.contains(&vote.observer) && vote.is_valid(record.log(), self.now)
         };
         for vote in held.iter().filter(is_of_other) {
-            if self.table.datacenter_of(vote.observer) != record.datacenter_id {
+            if self.table.datacenter_of(vote.observer) != record.datacenter_id() {
                 tally.from_elsewhere = tally.from_elsewhere.saturating_add(1);
-            } else if record.condition == MemberState::Live {
+            } else if record.condition() == MemberState::Live {
                 tally.from_afar = tally.from_afar.saturating_add(1);
             }
         }
@@ -363,13 +363,13 @@ impl Evidence<'_> {
     /// is probably dead itself.
     fn is_new_among_dead(&self, observer: NodeId) -> bool {
         let is_new = |record: &Record| {
-            record.condition == MemberState::Live
-                && record.recent_flaps == 0
-                && record.since > self.settled_before
+            record.condition() == MemberState::Live
+                && record.recent_flaps() == 0
+                && record.since() > self.settled_before
         };
         !self.votes.saturated().is_empty()
             && self.table.get(observer).is_some_and(|record| {
-                (record.is_doubted || is_new(record)) && self.lacks_votes_around(observer)
+                (record.is_doubted() || is_new(record)) && self.lacks_votes_around(observer)
             })
     }
 
@@ -407,23 +407,23 @@ impl Evidence<'_> {
     /// - it is in another datacenter with a down member or a vote against a bridge, and this node
     ///   hears no bridge there that started before `settled`. Newer ones have not had time to vote.
     pub(super) fn has_evidence_against(&self, member: &Record, settled: UnixTime) -> bool {
-        let is_contested = self.finds_silent(member.id) || self.is_voted_against(member.id);
-        if is_contested || self.tally_alone(member.id).vouching == 0 {
+        let is_contested = self.finds_silent(member.id()) || self.is_voted_against(member.id());
+        if is_contested || self.tally_alone(member.id()).vouching == 0 {
             return true;
         }
         let datacenters = self.table.datacenters();
-        let bridges = datacenters.bridges_of(member.datacenter_id);
+        let bridges = datacenters.bridges_of(member.datacenter_id());
         let is_shaken = || {
-            let down = datacenters.ring(member.datacenter_id).down();
+            let down = datacenters.ring(member.datacenter_id()).down();
             !down.is_empty() || bridges.iter().any(|bridge| self.is_voted_against(*bridge))
         };
-        let began = |bridge: &Record| bridge.log.generation().stamp().time();
+        let began = |bridge: &Record| bridge.log().generation().stamp().time();
         let heard = |id: &NodeId| {
             self.table
                 .get(*id)
                 .is_some_and(|bridge| self.has_heard(bridge) && began(bridge) <= settled)
         };
-        member.datacenter_id != self.table.datacenter_of(self.own)
+        member.datacenter_id() != self.table.datacenter_of(self.own)
             && is_shaken()
             && !bridges.iter().any(heard)
     }
@@ -438,18 +438,19 @@ impl Evidence<'_> {
         let can_ask = self.table.reaches(self.own, id);
         let mut votes = self.votes.against(id).iter();
         votes.any(|vote| {
-            vote.is_against_generation_of(&record.log) && (can_ask || !vote.is_refuted(&record.log))
+            vote.is_against_generation_of(record.log())
+                && (can_ask || !vote.is_refuted(record.log()))
         })
     }
 
     /// Returns the members to probe about a doubted member: itself if it is local or has a vote
     /// against it, and its bridges if it is remote.
     pub(super) fn asked_about(&self, member: &Record) -> impl Iterator<Item = NodeId> + '_ {
-        let is_here = member.datacenter_id == self.table.datacenter_of(self.own);
-        let bridges = self.table.datacenters().bridges_of(member.datacenter_id);
+        let is_here = member.datacenter_id() == self.table.datacenter_of(self.own);
+        let bridges = self.table.datacenters().bridges_of(member.datacenter_id());
         let bridges = if is_here { &[] } else { bridges };
-        let itself = is_here || self.is_voted_against(member.id);
-        bridges.iter().copied().chain(itself.then_some(member.id))
+        let itself = is_here || self.is_voted_against(member.id());
+        bridges.iter().copied().chain(itself.then_some(member.id()))
     }
 
     /// Whether this node has recently received a message from the member.

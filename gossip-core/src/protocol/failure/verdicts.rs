@@ -4,11 +4,11 @@ use alloc::vec::Vec;
 use core::cell::OnceCell;
 
 use super::loss::probe_timeout;
-use super::observation::{Damping, Observation};
+use super::observation::Observation;
 use super::probes::{Inference, PROBE_TURN_PERIOD};
 use super::verdict::{Evidence, Verdict};
 use super::votes::Votes;
-use super::{Failure, SETTLING_INTERVALS, STEADY_INTERVALS};
+use super::{Failure, SETTLING_INTERVALS, flaps};
 use crate::api::event::{DownReason, Event};
 use crate::base::identity::NodeId;
 use crate::base::rng::below;
@@ -16,7 +16,8 @@ use crate::base::time::{Instant, millis, part};
 use crate::context::{Effects, Env, Members, Timer, count};
 use crate::model::member_log::attribute::{VOTES, decode_votes};
 use crate::model::membership::ring::Neighbours;
-use crate::model::membership::{Contact, MemberState, Record, Told};
+use crate::model::membership::{Contact, MemberState, Record};
+use crate::protocol::member_events::emit_down;
 
 /// Intervals for which a message makes its sender count as heard.
 const HEARD_INTERVALS: u32 = 3;
@@ -135,7 +136,7 @@ impl Failure {
     ) {
         let lately = Some(env.intervals_ago(intervals));
         let has_shown =
-            |record: &Record| record.contact == Contact::Hears && record.heard() > lately;
+            |record: &Record| record.contact() == Contact::Hears && record.heard() > lately;
         let is_clear = match self.observation(id) {
             Some(_) => self.evidence(env, members).hears(id),
             None => members.table.get(id).is_some_and(has_shown),
@@ -273,17 +274,14 @@ impl Failure {
         id: NodeId,
     ) -> bool {
         debug_assert_ne!(id, env.own_id, "a node never takes itself down");
-        let steady = env.intervals(STEADY_INTERVALS);
         let Some(record) = members.table.get_mut(id) else {
             debug_assert!(false, "a verdict about a member that is unknown");
             return false;
         };
-        if record.condition != MemberState::Live {
+        if record.condition() != MemberState::Live {
             return false;
         }
-        if env.now.saturating_since(record.since) > steady {
-            record.recent_flaps = 0;
-        }
+        flaps::on_down(env, record);
         members.table.set_state(id, env.now, MemberState::Down);
         count(&mut effects.metrics.verdicts);
         self.probes.cancel_probe(id);
@@ -292,33 +290,20 @@ impl Failure {
             observation.end_suspicion();
             observation.hasten(env.now);
         }
-        self.emit_down(env, members, effects, id);
-        true
-    }
-
-    /// Emits `MemberDown` if the member was reported as up.
-    fn emit_down(&self, env: &Env, members: &mut Members, effects: &mut Effects, id: NodeId) {
-        let record = members.table.get_mut(id);
-        let Some(record) = record.filter(|record| record.told == Told::Up) else {
-            return;
+        let reason = match self.votes.has_valid_against(members.table.get(id), env.now) {
+            true => DownReason::Votes,
+            false => DownReason::Silence,
         };
-        record.told = Told::Ended;
-        let Some(record) = members.table.get(id) else {
-            return;
-        };
-        let has_votes = self.votes.has_valid_against(Some(record), env.now);
-        let event = Event::MemberDown {
+        let suspicion = self.suspicion(env, members, id);
+        emit_down(
+            members,
+            effects,
+            &self.reported_generations,
             id,
-            name: record.display_name(),
-            generation: self.reported_generation(record),
-            phi: self.phi(env.now, id),
-            votes: self.count_votes(env, members, id),
-            reason: match has_votes {
-                true => DownReason::Votes,
-                false => DownReason::Silence,
-            },
-        };
-        effects.emit(event);
+            suspicion,
+            reason,
+        );
+        true
     }
 
     /// Marks a down member up again.
@@ -333,11 +318,8 @@ impl Failure {
         // When many members are probed for recovery, spend the pings on those with no other
         // evidence.
         self.probes.cancel_probe(id);
-        if let Some(record) = members.table.get_mut(id) {
-            record.flaps = record.flaps.saturating_add(1);
-            record.recent_flaps = record.recent_flaps.saturating_add(1);
-        }
-        let damping = damping(env, members, id);
+        flaps::on_recovery(members, id);
+        let damping = flaps::damping(env, members, id);
         if let Some(observation) = self.observation_mut(id) {
             observation.damp(damping);
         }
@@ -369,9 +351,9 @@ impl Failure {
     /// Whether a down member is due for removal: it has been down long enough, and its failure is
     /// certain enough.
     pub(crate) fn is_removable(&self, env: &Env, members: &Members, down: &Record) -> bool {
-        debug_assert_eq!(down.condition, MemberState::Down);
-        env.now.saturating_since(down.since) >= self.kept_for(env, members, down)
-            && self.evidence(env, members).may_be_removed(down.id)
+        debug_assert_eq!(down.condition(), MemberState::Down);
+        env.now.saturating_since(down.since()) >= self.kept_for(env, members, down)
+            && self.evidence(env, members).may_be_removed(down.id())
     }
 
     /// Whether this node accepts another node's removal of a member (N11). For a live member it
@@ -412,11 +394,11 @@ pub(super) fn inference(env: &Env, members: &Members, votes: &Votes, id: NodeId)
     let Some(record) = members.table.get(id) else {
         return Inference::None;
     };
-    if record.datacenter_id != members.table.datacenter_of(env.own_id) {
+    if record.datacenter_id() != members.table.datacenter_of(env.own_id) {
         return Inference::Elsewhere;
     }
     let long_ago = env.intervals_ago(REFUTATION_INTERVALS);
-    if record.condition == MemberState::Down || has_just_voted(env, record) {
+    if record.condition() == MemberState::Down || has_just_voted(env, record) {
         Inference::Independent
     } else if votes.has_valid_against(Some(record), long_ago) {
         Inference::Unrefuted
@@ -427,9 +409,9 @@ pub(super) fn inference(env: &Env, members: &Members, votes: &Votes, id: NodeId)
 
 /// Whether a member has voted recently, by its own clock.
 fn has_just_voted(env: &Env, record: &Record) -> bool {
-    let age = env.age_of(record.log.generation());
+    let age = env.age_of(record.log().generation());
     let lately = millis(env.intervals(SETTLING_INTERVALS));
-    let mut votes = decode_votes(record.log.get(VOTES).unwrap_or_default());
+    let mut votes = decode_votes(record.log().get(VOTES).unwrap_or_default());
     votes.any(|vote| age.saturating_sub(vote.age) < lately)
 }
 
@@ -440,15 +422,4 @@ fn has_just_voted(env: &Env, record: &Record) -> bool {
 fn has_just_come_up(env: &Env, members: &Members, id: NodeId) -> bool {
     let record = members.table.get(id);
     record.is_some_and(|record| env.has_just_come_up(record))
-}
-
-/// Returns the flap damping for a member (F43).
-pub(super) fn damping(env: &Env, members: &Members, id: NodeId) -> Damping {
-    members
-        .table
-        .get(id)
-        .map_or(Damping::default(), |record| Damping {
-            doublings: u32::from(record.recent_flaps.saturating_sub(1)),
-            until: record.since.saturating_add(env.intervals(STEADY_INTERVALS)),
-        })
 }

@@ -99,7 +99,7 @@ impl Votes {
         let counts = |vote: &HeldVote| {
             let is_void = |log| !vote.is_against_generation_of(log) || vote.is_refuted(log);
             table.is_live(vote.observer)
-                || table.get(id).is_some_and(|record| !is_void(&record.log))
+                || table.get(id).is_some_and(|record| !is_void(record.log()))
         };
         self.against(id).iter().any(counts) || self.own.iter().any(|vote| vote.subject == id)
     }
@@ -229,8 +229,8 @@ impl Votes {
         now: Instant,
     ) -> impl Iterator<Item = &'a HeldVote> {
         subject.into_iter().flat_map(move |record| {
-            let against = self.against(record.id).iter();
-            against.filter(move |vote| vote.is_valid(&record.log, now))
+            let against = self.against(record.id()).iter();
+            against.filter(move |vote| vote.is_valid(record.log(), now))
         })
     }
 

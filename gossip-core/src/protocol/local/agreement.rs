@@ -117,7 +117,7 @@ impl Watch {
     /// O(log members) if the value has changed, plus the search in the member's log.
     fn look(&mut self, id: NodeId, record: Option<&Record>) {
         let new = record.map(|record| {
-            let value = record.log.get(self.key.as_str().as_bytes());
+            let value = record.log().get(self.key.as_str().as_bytes());
             // A value's digest is never 0, so an empty value differs from a missing one.
             value.map_or(0, |value| self.digest.hash(value) | 1)
         });
@@ -232,7 +232,7 @@ impl Watches {
         let digest = SipHasher24::new_with_keys(effects.rng.next_u64(), effects.rng.next_u64());
         let mut watch = Watch::new(key, digest);
         for record in counting(&members.table, env.own_id) {
-            watch.look(record.id, Some(record));
+            watch.look(record.id(), Some(record));
         }
         self.0.push(watch);
         members.table.track_changes();
@@ -310,8 +310,8 @@ pub(crate) fn agreement(env: &Env, members: &Members, standing: Standing, key: &
     let ours = members.own_log(env).and_then(|own| own.get(key));
     let mut by_value: BTreeMap<Option<&[u8]>, Vec<NodeId>> = BTreeMap::new();
     for record in counting(&members.table, env.own_id) {
-        let value = record.log.get(key);
-        by_value.entry(value).or_default().push(record.id);
+        let value = record.log().get(key);
+        by_value.entry(value).or_default().push(record.id());
     }
     let first = by_value.remove_entry(&ours);
     let shown = first.into_iter().chain(by_value);
@@ -333,8 +333,8 @@ fn counting(table: &Table, own: NodeId) -> impl Iterator<Item = &Record> {
 
 /// Whether a member's values count: it is live and, unless it is this node, no longer joining.
 fn counts(record: &Record, own: NodeId) -> bool {
-    record.condition == MemberState::Live
-        && (record.id == own || record.declared() != Declared::Joining)
+    record.condition() == MemberState::Live
+        && (record.id() == own || record.declared() != Declared::Joining)
 }
 
 /// This node's value of an attribute.

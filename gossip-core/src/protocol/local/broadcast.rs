@@ -152,7 +152,7 @@ impl Broadcasts {
     /// Returns a member's last broadcast that was delivered before its log changed from `old`.
     fn told(&mut self, member: &Record, old: &Log) -> BroadcastNumber {
         let nothing = BroadcastNumber::default();
-        let outlived = self.outlived.take_first(|(id, _)| *id == member.id);
+        let outlived = self.outlived.take_first(|(id, _)| *id == member.id());
         let outlived = outlived.map(|(_, position)| position);
         // Removing a member discards its delivery position (B4).
         let outlived = outlived.filter(|_| old.frontier() > 0 && old.buried().is_none());
@@ -161,8 +161,8 @@ impl Broadcasts {
             shown == nothing
                 || shown.incarnation_start == told.incarnation_start && shown.number < told.number
         };
-        if told != nothing && is_behind(broadcast::latest(member.log.entries())) {
-            self.outlived.push((member.id, told));
+        if told != nothing && is_behind(broadcast::latest(member.log().entries())) {
+            self.outlived.push((member.id(), told));
         }
         told
     }
@@ -198,7 +198,7 @@ impl Broadcasts {
         let told = self.told(record, old);
         // A live writer expires its own broadcasts, so clocks do not matter. A newly learned member
         // may have died long ago.
-        let ends_them = record.condition == MemberState::Live && old.frontier() > 0;
+        let ends_them = record.condition() == MemberState::Live && old.frontier() > 0;
         match self.undecided.iter().position(|(id, _)| *id == from) {
             Some(at) => {
                 let (_, delivered) = self.undecided.swap_remove(at);
@@ -308,7 +308,7 @@ fn seems_old(env: &Env, body: &Body<'_>, now: UnixTime) -> bool {
 
 /// The broadcasts in a member's log, in their writer's order.
 pub(crate) fn held(record: &Record) -> impl Iterator<Item = (Body<'_>, Broadcast<'_>)> {
-    record.log.entries().filter_map(|entry| {
+    record.log().entries().filter_map(|entry| {
         let number = broadcast::number(entry.key)?;
         let body = Body::decode(entry.value?)?;
         let broadcast = Broadcast {

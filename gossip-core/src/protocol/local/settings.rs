@@ -69,7 +69,7 @@ impl Local {
             let found = mismatch(env, members, log)?;
             log.get(STATUS).map(|_| found)
         };
-        let Some(log) = members.table.get(id).map(|record| &record.log) else {
+        let Some(log) = members.table.get(id).map(|record| record.log()) else {
             debug_assert!(false, "a member that has changed is in the table");
             return;
         };

@@ -674,7 +674,7 @@ fn tombstones_make_room_for_attributes_and_the_latest_of_them_stay() {
 
 /// Makes a member publish a value of the attribute `k`.
 fn show(context: &mut Context, id: NodeId, value: &[u8]) {
-    let log = &context.members.table.get(id).unwrap().log;
+    let log = context.members.table.get(id).unwrap().log();
     let mut next = log.clone();
     next.write(1, b"k", Some(value));
     let known = log.frontier();

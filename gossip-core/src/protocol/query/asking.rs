@@ -20,7 +20,7 @@ use crate::base::rtt::RttEstimator;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, Timer};
 use crate::model::member_log::attribute::Declared;
-use crate::model::membership::{MemberState, Record, Table, Told};
+use crate::model::membership::{MemberState, Record, Reported, Table};
 use crate::wire::message::Sender;
 
 /// The maximum number of requests sent per [`QUERY_BATCH_PAUSE`]: 1,000 in 50 ms.
@@ -188,8 +188,8 @@ impl Asking {
         let query = self.open.iter().find(|query| query.secret == secret)?;
         let record = table.get(query.targets.get(place)?.id)?;
         Some(Sender {
-            id: record.id,
-            generation: record.log.generation(),
+            id: record.id(),
+            generation: record.log().generation(),
         })
     }
 
@@ -324,18 +324,18 @@ fn choose(env: &Env, members: &Members, targets: &Targets) -> Vec<Target> {
     let (own, table) = (env.own_id, &members.table);
     // Match the views, so that no member is awaited that was never reported as up.
     let is_up = |record: &Record| {
-        record.id != own
-            && record.condition == MemberState::Live
+        record.id() != own
+            && record.condition() == MemberState::Live
             && record.declared() == Declared::Up
-            && record.told == Told::Up
+            && record.reported() == Reported::Up
     };
     let others = table.iter().filter(|record| is_up(record));
     let ids: Vec<NodeId> = match targets {
-        Targets::All => others.map(|record| record.id).collect(),
+        Targets::All => others.map(|record| record.id()).collect(),
         Targets::Showing { key, value } => {
             let key = key.as_str().as_bytes();
-            let shows = |record: &&Record| record.log.get(key) == Some(value.as_bytes());
-            others.filter(shows).map(|record| record.id).collect()
+            let shows = |record: &&Record| record.log().get(key) == Some(value.as_bytes());
+            others.filter(shows).map(|record| record.id()).collect()
         }
         Targets::Members(ids) => {
             let mut ids = ids.clone();
@@ -361,7 +361,7 @@ fn choose(env: &Env, members: &Members, targets: &Targets) -> Vec<Target> {
 /// Whether a member can no longer answer. One that has restarted still can.
 fn has_gone(record: Option<&Record>) -> bool {
     record.is_none_or(|record| {
-        record.condition != MemberState::Live
+        record.condition() != MemberState::Live
             || matches!(record.declared(), Declared::Leaving | Declared::Left)
     })
 }

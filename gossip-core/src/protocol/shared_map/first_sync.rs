@@ -137,14 +137,14 @@ impl FirstSync {
 /// Whether no other member has been up for longer.
 fn is_oldest(env: &Env, members: &Members) -> bool {
     let own = age(&members.table, env.own_id);
-    let mut others = members.table.iter().map(|record| record.id);
+    let mut others = members.table.iter().map(|record| record.id());
     !others.any(|id| age(&members.table, id) < own)
 }
 
 /// The sort key that puts the oldest member first, and members that are not up last.
 fn age(table: &Table, id: NodeId) -> (UnixTime, NodeId) {
     let record = table.get(id);
-    let live = record.filter(|record| record.condition == MemberState::Live);
+    let live = record.filter(|record| record.condition() == MemberState::Live);
     let since = live.and_then(Record::up_since);
     (since.unwrap_or(NOT_UP), id)
 }

@@ -413,7 +413,7 @@ impl Receiving {
         }
         self.tries = self.tries.saturating_add(1);
         let enough = enough.unwrap_or(u32::MAX);
-        let lives = |record: &&Record| record.condition == MemberState::Live;
+        let lives = |record: &&Record| record.condition() == MemberState::Live;
         let record = members.table.get(peer.id).filter(lives);
         match record.and_then(Record::address) {
             Some(to) if self.tries <= enough => self.ask(env, effects, to, peer, Vec::new()),

@@ -103,6 +103,7 @@ fn is_closed(env: &Env, members: &Members, origin: Origin) -> bool {
     let is_future = origin.generation.stamp() > env.clock.limit(env.now);
     is_future
         || members.table.get(origin.id).is_none_or(|record| {
-            record.condition == MemberState::Removed || record.log.generation() > origin.generation
+            record.condition() == MemberState::Removed
+                || record.log().generation() > origin.generation
         })
 }

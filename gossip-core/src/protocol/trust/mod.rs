@@ -32,11 +32,19 @@ use smallvec::SmallVec;
 
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
+use crate::model::membership::ownership::{Group, ValidationFields};
 use crate::model::membership::{MemberState, Record, Table};
 use crate::wire::message::Sender;
 pub(crate) use sources::Source;
 use sources::{ObservedSources, is_current};
 use validation::{AddressValidation, MAX_ADDRESSES_PER_SENDER};
+
+/// The permission to write whether a member's address is validated.
+pub(crate) struct ValidationKey(());
+
+impl Group for ValidationFields {
+    type Key = ValidationKey;
+}
 
 /// What a datagram asks of its receiver. The [module](self) lists who may cause each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +111,7 @@ impl Trust {
             Action::IntroduceAddress => current() || self.validation.is_validated(address),
             // A wrong local clock may be the reason why this node knows no live member.
             Action::ReportClock if table.live_len() <= 1 => contacted(),
-            Action::ReportClock => member().is_some_and(|it| it.condition == MemberState::Live),
+            Action::ReportClock => member().is_some_and(|it| it.condition() == MemberState::Live),
             #[cfg(feature = "map")]
             Action::RequestMap => member().is_some() && validated(),
             Action::Query => current(),
@@ -124,7 +132,8 @@ impl Trust {
         }
         // A datagram of an earlier generation may be a replay, and another process may have
         // validated the address since.
-        let is_superseded = record.is_some_and(|it| it.log.generation() > source.sender.generation);
+        let is_superseded =
+            record.is_some_and(|it| it.log().generation() > source.sender.generation);
         match is_superseded {
             true => self.validation.was_validated_by(source),
             false => self.validation.is_validated(source.address),
@@ -211,7 +220,7 @@ impl Trust {
         if let Some(record) = table.get_mut(source.sender.id)
             && is_advertised(record, proved)
         {
-            record.is_proven = true;
+            record.validate_address(ValidationKey(()));
         }
         let own = self.validation.validated_by(source.sender).count();
         Some(Proof {
@@ -263,8 +272,8 @@ impl Trust {
     /// cannot be replayed from there. The advertised address still covers the new process.
     pub(crate) fn on_restart(&mut self, record: &Record) {
         self.validation.forget(|source| {
-            source.sender.id == record.id
-                && source.sender.generation < record.log.generation()
+            source.sender.id == record.id()
+                && source.sender.generation < record.log().generation()
                 && record.address() != Some(source.address)
         });
     }
@@ -273,7 +282,7 @@ impl Trust {
     pub(crate) fn trim(&mut self, table: &Table) {
         self.validation.trim(|source| {
             let record = table.get(source.sender.id);
-            record.is_some_and(|it| it.is_proven && it.address() == Some(source.address))
+            record.is_some_and(|it| it.is_proven() && it.address() == Some(source.address))
         });
         self.sources.trim(table);
     }
@@ -285,7 +294,7 @@ fn is_advertised(record: &Record, source: Source) -> bool {
 }
 
 fn is_validated_in_table(record: &Record, source: Source) -> bool {
-    record.is_proven && is_advertised(record, source)
+    record.is_proven() && is_advertised(record, source)
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ pub(crate) struct Source {
 
 /// Whether `record` has the generation of `sender`.
 pub(super) fn is_current(record: &Record, sender: Sender) -> bool {
-    record.log.generation() == sender.generation
+    record.log().generation() == sender.generation
 }
 
 /// The source addresses of members that do not send from their advertised address: at most one per
@@ -41,7 +41,7 @@ impl ObservedSources {
     }
 
     pub(super) fn get(&self, record: &Record) -> Option<SocketAddr> {
-        let index = (self.0).binary_search_by_key(&record.id, |known| known.sender.id);
+        let index = (self.0).binary_search_by_key(&record.id(), |known| known.sender.id);
         let source = self.0.get(index.ok()?)?;
         let differs = record.address().is_some_and(|it| it != source.address);
         (differs && is_current(record, source.sender)).then_some(source.address)

@@ -6,7 +6,7 @@ use hashbrown::HashTable;
 use siphasher::sip::SipHasher13;
 
 use crate::base::identity::NodeId;
-use crate::model::membership::Record;
+use crate::model::membership::member::Record;
 
 /// The position of a record in the slab.
 pub(super) type Slot = u32;
@@ -73,7 +73,7 @@ impl Index {
     pub(super) fn rebuild(&mut self, records: &[Record]) {
         self.slots.clear();
         for (slot, record) in (0..).zip(records) {
-            self.insert(records, self.hash(record.id), slot);
+            self.insert(records, self.hash(record.id()), slot);
         }
     }
 
@@ -101,7 +101,7 @@ fn hash(key: &SipHasher13, id: NodeId) -> u64 {
 fn id_at(records: &[Record], slot: Slot) -> Option<NodeId> {
     let record = records.get(position(slot));
     debug_assert!(record.is_some(), "slots name records");
-    Some(record?.id)
+    Some(record?.id())
 }
 
 /// A slot as a position in the slab.

@@ -10,24 +10,24 @@ impl Table {
     fn check(&self) {
         let len = self.records.len();
         assert_eq!((self.slots.len(), self.index.len()), (len, len));
-        assert!(self.iter().is_sorted_by(|one, next| one.id < next.id));
+        assert!(self.iter().is_sorted_by(|one, next| one.id() < next.id()));
         for slot in &self.slots {
-            assert_eq!(self.slot(self.at(*slot).id), Some(*slot));
+            assert_eq!(self.slot(self.at(*slot).id()), Some(*slot));
         }
         self.datacenters.check();
         let mut on_rings = 0;
         for record in &self.records {
-            let liveness = liveness(record.condition);
+            let liveness = liveness(record.condition());
             on_rings += usize::from(liveness.is_some());
-            let ring = self.datacenters.ring(record.datacenter_id);
-            assert!(liveness.is_none_or(|liveness| ring.contains(liveness, record.id)));
+            let ring = self.datacenters.ring(record.datacenter_id());
+            assert!(liveness.is_none_or(|liveness| ring.contains(liveness, record.id())));
         }
         assert_eq!(self.live_len() + self.down_len(), on_rings);
         assert_eq!(self.hash, self.sum(Region::ALL));
         for region in self.buckets.regions() {
             assert_eq!(self.region_hash(region), self.sum(region));
         }
-        let bytes: usize = self.records.iter().map(|record| record.log.size()).sum();
+        let bytes: usize = self.records.iter().map(|record| record.log().size()).sum();
         assert_eq!(self.state_bytes, bytes);
     }
 }
@@ -58,7 +58,7 @@ fn learn(table: &mut Table, id: u64, generation: u64, frontier: u64) {
 /// A member publishes its datacenter.
 fn live_at(table: &mut Table, id: NodeId, datacenter: u8) {
     let mut log = Log::new(Generation::new(Stamp::from_bits(1)));
-    let known = table.get(id).map_or(0, |record| record.log.frontier());
+    let known = table.get(id).map_or(0, |record| record.log().frontier());
     for _ in 0..=known {
         log.write(
             0,
@@ -121,12 +121,12 @@ fn pruned_tombstones_leave_no_trace() {
     for n in (0..1_000).step_by(3) {
         table.set_state(NodeId::from_u64(n << 54), NOW, MemberState::Removed);
     }
-    table.prune(|record| record.id.as_u64().is_multiple_of(2 << 54));
+    table.prune(|record| record.id().as_u64().is_multiple_of(2 << 54));
     table.check();
     // The 167 even multiples of three are pruned; the 167 odd ones have not expired.
     assert_eq!(table.len(), 1_000 - 167);
     assert_eq!(
-        table.get(NodeId::from_u64(6 << 54)).map(|r| r.condition),
+        table.get(NodeId::from_u64(6 << 54)).map(|r| r.condition()),
         None
     );
     let kept = table.condition(NodeId::from_u64(3 << 54));
@@ -164,21 +164,21 @@ proptest! {
             };
             table.set_state(id, NOW, condition);
             if step == 3 {
-                table.prune(|record| record.id == id);
+                table.prune(|record| record.id() == id);
             }
         }
-        let count = |c| table.iter().filter(|record| record.condition == c).count();
+        let count = |c| table.iter().filter(|record| record.condition() == c).count();
         prop_assert_eq!(table.live_len(), count(MemberState::Live));
         prop_assert_eq!(table.down_len(), count(MemberState::Down));
         prop_assert_eq!(table.down().count(), table.down_len());
         for record in table.iter() {
-            let ring = table.home(record.id);
+            let ring = table.home(record.id());
             let local_bridges = |condition| table.iter().filter(move |other| {
-                other.condition == condition && other.datacenter() == record.datacenter()
+                other.condition() == condition && other.datacenter() == record.datacenter()
             });
-            if liveness(record.condition).is_some() {
-                prop_assert!(local_bridges(MemberState::Live).map(|r| r.id).eq(ring.live().iter().copied()));
-                prop_assert!(local_bridges(MemberState::Down).map(|r| r.id).eq(ring.down().iter().copied()));
+            if liveness(record.condition()).is_some() {
+                prop_assert!(local_bridges(MemberState::Live).map(|r| r.id()).eq(ring.live().iter().copied()));
+                prop_assert!(local_bridges(MemberState::Down).map(|r| r.id()).eq(ring.down().iter().copied()));
             }
         }
         table.check();

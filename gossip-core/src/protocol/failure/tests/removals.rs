@@ -1,6 +1,7 @@
 //! Interactions between votes and member removal.
 
 use super::*;
+use crate::protocol::failure::flaps::STEADY_INTERVALS;
 
 #[test]
 fn the_votes_of_a_removed_member_are_dropped_and_revive_nobody() {

@@ -139,10 +139,7 @@ impl Scene {
     }
 
     fn hears(mut self, whom: u64) -> Self {
-        self.table
-            .get_mut(id(whom))
-            .unwrap()
-            .record_contact(NOW, crate::model::membership::Contact::Sends);
+        self.table.get_mut(id(whom)).unwrap().assume_heard(NOW);
         self
     }
 
@@ -361,7 +358,7 @@ fn down_by_the_rule(evidence: &Evidence<'_>, contested: &[NodeId]) -> BTreeSet<N
             let holds_down = if contested.contains(&observer) {
                 down.contains(&observer)
             } else {
-                evidence.table.get(observer).unwrap().condition != MemberState::Live
+                evidence.table.get(observer).unwrap().condition() != MemberState::Live
             };
             if observer == evidence.own || holds_down || evidence.finds_silent(observer) {
                 continue;
@@ -370,7 +367,7 @@ fn down_by_the_rule(evidence: &Evidence<'_>, contested: &[NodeId]) -> BTreeSet<N
             let held = evidence.votes.against(subject);
             against += usize::from(
                 held.iter()
-                    .any(|c| c.observer == observer && c.is_valid(&record.log, evidence.now)),
+                    .any(|c| c.observer == observer && c.is_valid(record.log(), evidence.now)),
             );
         }
         if evidence.finds_silent(subject) {

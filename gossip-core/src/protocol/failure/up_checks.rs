@@ -18,13 +18,21 @@ use super::own_votes::LATE_VOTE_INTERVALS;
 use super::verdict::Evidence;
 use super::verdicts::MAX_EVALUATIONS_PER_INTERVAL;
 use super::{Failure, SETTLING_INTERVALS};
-use crate::api::event::{Event, UpCause};
 use crate::base::identity::{Generation, NodeId};
 use crate::base::time::{Instant, UnixTime, millis, part};
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::entry::Entry;
-use crate::model::membership::{Record, Told};
+use crate::model::membership::ownership::{DoubtFields, Group};
+use crate::model::membership::{Record, Reported};
 use crate::protocol::clock_skew::ClockSkew;
+use crate::protocol::member_events::{Acquaintance, Suspicion, emit_up};
+
+/// The permission to write whether a member is doubted.
+pub(crate) struct DoubtKey(());
+
+impl Group for DoubtFields {
+    type Key = DoubtKey;
+}
 
 /// Intervals to wait for synchronisation before probing the member directly.
 const SYNC_WAIT_INTERVALS: u32 = 3;
@@ -53,8 +61,6 @@ pub(super) struct UpReports {
     hears_since: Instant,
     /// A member that this node has heard, preferably one in its own datacenter.
     heard: Option<NodeId>,
-    /// Members that restarted after being reported as up, with the generation that was reported.
-    returning: Vec<(NodeId, Generation)>,
     /// Datagrams received before this time may have been queued during a process pause, so they do
     /// not prove that their senders are still alive.
     trusted_from: Instant,
@@ -73,15 +79,6 @@ enum ReportAction {
     Introduce,
     Wait,
     Ask,
-}
-
-/// Whether the application already knew a member that is reported as up.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Acquaintance {
-    /// Reported for the first time. Its attributes are reported next.
-    New,
-    /// Reported before.
-    Old,
 }
 
 impl Failure {
@@ -118,33 +115,25 @@ impl Failure {
     /// members could not respond during the pause.
     pub(super) fn discount_pause(&mut self, env: &Env, members: &mut Members, gap: Duration) {
         self.introductions.trusted_from = env.in_intervals(1);
-        for record in members
-            .table
-            .iter_mut()
-            .filter(|record| record.is_unreported())
-        {
-            record.since = record.since.saturating_add(gap).min(env.now);
-        }
+        members.table.discount_pause(env.now, gap);
     }
 
     /// Records that a member has restarted from the generation `before`.
     pub(crate) fn record_restart(&mut self, members: &Members, id: NodeId, before: Generation) {
-        let is_told_up = |id| {
-            let record = members.table.get(id);
-            record.filter(|record: &&Record| record.told == Told::Up)
-        };
-        let returning = &mut self.introductions.returning;
-        returning.retain(|(id, _)| is_told_up(*id).is_some_and(|record| record.returns));
-        if is_told_up(id).is_some_and(|record| !record.returns) {
-            returning.push((id, before));
-        }
+        self.reported_generations.on_restart(members, id, before);
     }
 
     /// Returns the generation under which a member was last reported as up.
     pub(crate) fn reported_generation(&self, record: &Record) -> Generation {
-        let mut returning = self.introductions.returning.iter();
-        let told = returning.find(|(id, _)| *id == record.id);
-        told.map_or(record.log.generation(), |(_, generation)| *generation)
+        self.reported_generations.of(record)
+    }
+
+    /// Returns what a member event says about the suspicion of a member.
+    pub(super) fn suspicion(&self, env: &Env, members: &Members, id: NodeId) -> Suspicion {
+        Suspicion {
+            phi: self.phi(env.now, id),
+            votes: self.count_votes(env, members, id),
+        }
     }
 
     /// Returns when the next batch is due, if the last one was truncated.
@@ -180,7 +169,7 @@ impl Failure {
         // A member may have many attributes, and a batch must fit in the event queue.
         let most = usize::from(env.config.event_queue / EVENT_SLOTS_PER_MEMBER).max(1);
         let mut look = |record: &Record| {
-            if !record.is_unreported() || record.id == env.own_id {
+            if !record.is_unreported() || record.id() == env.own_id {
                 return;
             }
             if ready.len() >= most {
@@ -191,7 +180,7 @@ impl Failure {
             let doubts =
                 || may_speak && (evidence.has_evidence_against(record, settled) || is_unvouched());
             match self.next_step(env, members, &evidence, record, doubts) {
-                ReportAction::Introduce => ready.push(record.id),
+                ReportAction::Introduce => ready.push(record.id()),
                 ReportAction::Wait => waits = true,
                 ReportAction::Ask => asked.extend(evidence.asked_about(record)),
             }
@@ -213,8 +202,7 @@ impl Failure {
                 && can_answer
                 && record.is_unreported()
             {
-                effects.stale.neighbours |= !record.is_doubted;
-                record.is_doubted = true;
+                effects.stale.neighbours |= record.begin_doubt(DoubtKey(()));
             }
             self.probe_in_doubt(env, members, effects, id);
         }
@@ -234,22 +222,22 @@ impl Failure {
         if is_heard {
             return ReportAction::Introduce;
         }
-        let waited = env.now.saturating_since(record.since);
-        if record.is_doubted || has_evidence_against() {
+        let waited = env.now.saturating_since(record.since());
+        if record.is_doubted() || has_evidence_against() {
             return match waited < env.intervals(DOUBT_INTERVALS) {
                 true => ReportAction::Ask,
                 false => ReportAction::Introduce,
             };
         }
-        let has_learned = self.introductions.learned_at >= Some(record.since);
+        let has_learned = self.introductions.learned_at >= Some(record.since());
         // Votes about the member take time to arrive, and only while this node hears others.
-        let known_since = record.since.max(self.introductions.trusted_from);
+        let known_since = record.since().max(self.introductions.trusted_from);
         let listens_since = known_since.max(self.introductions.hears_since);
         let learns_until = listens_since.saturating_add(env.intervals(SYNC_WAIT_INTERVALS));
         let is_late = self.introductions.heard_at >= Some(learns_until);
         // Only local members vote against local members. If all have died, there are no votes.
         let is_alone = self.is_alone(env, members)
-            && record.datacenter_id == members.table.datacenter_of(env.own_id);
+            && record.datacenter_id() == members.table.datacenter_of(env.own_id);
         if is_fresh(env, record) || !is_alone && has_learned {
             ReportAction::Introduce
         } else if is_late {
@@ -267,39 +255,17 @@ impl Failure {
         effects: &mut Effects,
         id: NodeId,
     ) -> Acquaintance {
-        self.introductions
-            .returning
-            .retain(|(other, _)| *other != id);
-        let Some(record) = members.table.get_mut(id) else {
-            debug_assert!(false, "a member that is unknown is up");
-            return Acquaintance::Old;
-        };
-        let (acquaintance, cause) = match record.told {
-            Told::Never => (Acquaintance::New, UpCause::Joined),
-            Told::Up | Told::Ended if record.returns => (Acquaintance::Old, UpCause::Restarted),
-            Told::Up | Told::Ended => (Acquaintance::Old, UpCause::Recovered),
-        };
-        (record.told, record.returns) = (Told::Up, false);
-        effects.stale.neighbours |= core::mem::take(&mut record.is_doubted);
-        let Some((record, address)) = members
-            .table
-            .get(id)
-            .and_then(|record| Some((record, record.address()?)))
-        else {
-            debug_assert!(false, "a member without an address is not introduced");
-            return Acquaintance::Old;
-        };
-        let event = Event::MemberUp {
+        if let Some(record) = members.table.get_mut(id) {
+            effects.stale.neighbours |= record.end_doubt(DoubtKey(()));
+        }
+        let suspicion = self.suspicion(env, members, id);
+        emit_up(
+            members,
+            effects,
+            &mut self.reported_generations,
             id,
-            name: record.display_name(),
-            address,
-            generation: record.log.generation(),
-            cause,
-            phi: self.phi(env.now, id),
-            votes: self.count_votes(env, members, id),
-        };
-        effects.emit(event);
-        acquaintance
+            suspicion,
+        )
     }
 }
 
@@ -307,9 +273,9 @@ impl Failure {
 /// the local datacenter have died than a survivor can vote against. Its observers would appear to
 /// vouch for it while being dead themselves.
 fn may_lack_votes(env: &Env, members: &Members, evidence: &Evidence<'_>, record: &Record) -> bool {
-    record.told == Told::Never
+    record.reported() == Reported::Never
         && evidence.lacks_votes_around(env.own_id)
-        && record.datacenter_id == members.table.datacenter_of(env.own_id)
+        && record.datacenter_id() == members.table.datacenter_of(env.own_id)
         && !is_fresh(env, record)
 }
 
@@ -324,11 +290,11 @@ fn settled_start(env: &Env, members: &Members, clocks: &ClockSkew) -> UnixTime {
 /// Whether a member's latest entry is so recent that its failure could not be known yet. False if
 /// the local clock is behind, since the entry's age is then unknown.
 fn is_fresh(env: &Env, record: &Record) -> bool {
-    let began = record.log.generation();
+    let began = record.log().generation();
     let lately = env.intervals(LATE_VOTE_INTERVALS);
     let is_ahead = began.stamp().time() > env.clock.wall(env.now).saturating_add(lately);
     let lately = millis(lately);
-    let latest = record.log.entries().last();
+    let latest = record.log().entries().last();
     let is_new = |entry: Entry<'_>| env.age_of(began).saturating_sub(entry.age) <= lately;
     !is_ahead && latest.is_some_and(is_new)
 }
@@ -345,7 +311,12 @@ mod tests {
         let mut failure = Failure::new(&context.env.config);
         context.env.now = context.env.in_intervals(100);
         let [survivor, dead, member, _] = [2, 3, 4, 5].map(|member| context.learn(member));
-        context.members.table.get_mut(member).unwrap().told = Told::Never;
+        context
+            .members
+            .table
+            .get_mut(member)
+            .unwrap()
+            .assume_reported(Reported::Never);
         let ((generation, frontier), now) = (context.members.known(dead), context.env.now);
         let vote = PublishedVote {
             subject: dead,

@@ -1,0 +1,51 @@
+//! Maintains each member's flap history, and derives the flap damping from it (F43).
+
+use super::observation::Damping;
+use crate::base::identity::NodeId;
+use crate::context::{Env, Members};
+use crate::model::membership::member::Record;
+use crate::model::membership::ownership::{FlapFields, Group};
+
+/// Intervals after which a recovered member no longer counts as flapping.
+pub(super) const STEADY_INTERVALS: u32 = 300;
+
+/// The permission to write a member's flap history.
+pub(crate) struct FlapKey(());
+
+impl Group for FlapFields {
+    type Key = FlapKey;
+}
+
+/// Forgets the recent flaps of a live member that is about to go down, if it has been steady.
+pub(super) fn on_down(env: &Env, record: &mut Record) {
+    if env.now.saturating_since(record.since()) > env.intervals(STEADY_INTERVALS) {
+        record.forget_recent_flaps(FlapKey(()));
+    }
+}
+
+/// Counts a flap of a member that has come up again.
+pub(super) fn on_recovery(members: &mut Members, id: NodeId) {
+    if let Some(record) = members.table.get_mut(id) {
+        record.count_flap(FlapKey(()));
+    }
+}
+
+/// Forgets the recent flaps of a member that has restarted.
+pub(super) fn on_restart(members: &mut Members, id: NodeId) {
+    if let Some(record) = members.table.get_mut(id) {
+        record.forget_recent_flaps(FlapKey(()));
+    }
+}
+
+/// Returns the flap damping for a member.
+pub(super) fn damping(env: &Env, members: &Members, id: NodeId) -> Damping {
+    members
+        .table
+        .get(id)
+        .map_or(Damping::default(), |record| Damping {
+            doublings: u32::from(record.recent_flaps().saturating_sub(1)),
+            until: record
+                .since()
+                .saturating_add(env.intervals(STEADY_INTERVALS)),
+        })
+}

@@ -1,0 +1,315 @@
+//! Tracks what has been reported to the application about each member, and emits the member events.
+//!
+//! Other components decide when a member is up, down or removed. This module decides whether the
+//! application hears of it, and is the only one that writes a member's [`Reported`] state.
+//!
+//! | Input | State | Next state | Event |
+//! |---|---|---|---|
+//! | up ([`emit_up`]) | `Never` | `Up` | `MemberUp` (joined), then all attributes |
+//! | | `Up` or `Ended`, restarted | `Up` | `MemberUp` (restarted) |
+//! | | `Ended` | `Up` | `MemberUp` (recovered) |
+//! | down ([`emit_down`]) | `Up` | `Ended` | `MemberDown` |
+//! | left ([`emit_status`]) | `Up` | `Ended` | `MemberLeft` |
+//! | | `Ended`, not restarted, was up or leaving | `Ended` | `MemberLeft` |
+//! | restart ([`emit_status`]) | `Up` or `Ended` | the same, restarted | none |
+//! | attributes ([`emit_attributes`]) | `Up` or `Ended` | the same | `AttributeChanged` |
+//! | removed ([`emit_removed`]) | any | `Never` | `MemberRemoved` |
+//!
+//! Any other combination changes and emits nothing. "Restarted" is
+//! [`Record::has_unreported_restart`]. It lasts until the member is reported as up or removed, and
+//! until then `MemberDown` and `MemberLeft` carry the generation from [`ReportedGenerations`].
+
+use alloc::vec::Vec;
+
+use smallvec::SmallVec;
+
+use crate::api::event::{DownReason, Event, UpCause};
+use crate::base::identity::{Generation, Name, NodeId};
+use crate::base::key_value::{Key, Value};
+use crate::context::{Effects, Env, Members};
+use crate::model::member_log::attribute::{Declared, STATUS, user_key};
+use crate::model::member_log::log::{Log, keys};
+use crate::model::membership::change::MemberChange;
+use crate::model::membership::ownership::{Group, ReportFields};
+use crate::model::membership::{MemberState, Record, Reported};
+
+/// The permission to write what has been reported about a member.
+pub(crate) struct ReportKey(());
+
+impl Group for ReportFields {
+    type Key = ReportKey;
+}
+
+/// Whether a member's attribute changes are reported to the application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Attributes {
+    /// Reported, because the application knows the member.
+    Reported,
+    /// Deferred until the member is reported as up.
+    HeldBack,
+}
+
+/// Whether the application already knew a member that is reported as up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Acquaintance {
+    /// Reported for the first time. Its attributes are reported next.
+    New,
+    /// Reported before.
+    Old,
+}
+
+/// The failure detector's view of a member, as included in an event.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Suspicion {
+    /// The member's phi, if this node observes it.
+    pub(crate) phi: Option<f64>,
+    /// The number of valid votes against the member.
+    pub(crate) votes: usize,
+}
+
+/// The reported generations of members that restarted while reported as up. They are few, so the
+/// record has no field for it.
+#[derive(Debug, Default)]
+pub(crate) struct ReportedGenerations(Vec<(NodeId, Generation)>);
+
+impl ReportedGenerations {
+    /// Records that a member has restarted from the generation `before`. Call it before
+    /// [`emit_status`].
+    pub(crate) fn on_restart(&mut self, members: &Members, id: NodeId, before: Generation) {
+        let reported_up = |id| {
+            let record = members.table.get(id);
+            record.filter(|record: &&Record| record.reported() == Reported::Up)
+        };
+        self.0
+            .retain(|(id, _)| reported_up(*id).is_some_and(Record::has_unreported_restart));
+        if reported_up(id).is_some_and(|record| !record.has_unreported_restart()) {
+            self.0.push((id, before));
+        }
+    }
+
+    /// Returns the generation under which a member was last reported as up.
+    pub(crate) fn of(&self, record: &Record) -> Generation {
+        let reported = self.0.iter().find(|(id, _)| *id == record.id());
+        reported.map_or(record.log().generation(), |(_, generation)| *generation)
+    }
+}
+
+/// Emits `MemberUp`.
+pub(crate) fn emit_up(
+    members: &mut Members,
+    effects: &mut Effects,
+    generations: &mut ReportedGenerations,
+    id: NodeId,
+    suspicion: Suspicion,
+) -> Acquaintance {
+    generations.0.retain(|(other, _)| *other != id);
+    let Some(record) = members.table.get_mut(id) else {
+        debug_assert!(false, "a member that is unknown is up");
+        return Acquaintance::Old;
+    };
+    let (acquaintance, cause) = match record.reported() {
+        Reported::Never => (Acquaintance::New, UpCause::Joined),
+        _ if record.has_unreported_restart() => (Acquaintance::Old, UpCause::Restarted),
+        Reported::Up | Reported::Ended => (Acquaintance::Old, UpCause::Recovered),
+    };
+    record.report_up(ReportKey(()));
+    let Some(address) = record.address() else {
+        debug_assert!(false, "a member without an address is not reported");
+        return Acquaintance::Old;
+    };
+    effects.emit(Event::MemberUp {
+        id,
+        name: record.display_name(),
+        address,
+        generation: record.log().generation(),
+        cause,
+        phi: suspicion.phi,
+        votes: suspicion.votes,
+    });
+    acquaintance
+}
+
+/// Emits `MemberDown` if the member was reported as up.
+pub(crate) fn emit_down(
+    members: &mut Members,
+    effects: &mut Effects,
+    generations: &ReportedGenerations,
+    id: NodeId,
+    suspicion: Suspicion,
+    reason: DownReason,
+) {
+    let record = members.table.get_mut(id);
+    let Some(record) = record.filter(|record| record.reported() == Reported::Up) else {
+        return;
+    };
+    record.report_ended(ReportKey(()));
+    effects.emit(Event::MemberDown {
+        id,
+        name: record.display_name(),
+        generation: generations.of(record),
+        phi: suspicion.phi,
+        votes: suspicion.votes,
+        reason,
+    });
+}
+
+/// Emits `MemberRemoved`. `name` is the name before the removal, since a tombstone has none.
+pub(crate) fn emit_removed(members: &mut Members, effects: &mut Effects, id: NodeId, name: Name) {
+    if let Some(record) = members.table.get_mut(id) {
+        record.report_removed(ReportKey(()));
+    }
+    effects.emit(Event::MemberRemoved { id, name });
+}
+
+/// Emits `MemberLeft` if a reported member has left, and records a restart. `generation` is the
+/// generation under which the member was reported as up.
+pub(crate) fn emit_status(
+    env: &Env,
+    members: &mut Members,
+    effects: &mut Effects,
+    change: &MemberChange,
+    generation: Generation,
+) -> Attributes {
+    let (id, now) = (change.id, env.now);
+    let before = change
+        .old
+        .get(STATUS)
+        .map(Declared::decode)
+        .filter(|_| change.was != MemberState::Removed);
+    let Some(record) = members.table.get_mut(id) else {
+        debug_assert!(false, "a member that has changed is in the table");
+        return Attributes::HeldBack;
+    };
+    if change.restarted {
+        record.record_restart(ReportKey(()));
+    }
+    let took_part = matches!(before, Some(Declared::Up | Declared::Leaving));
+    let begins_wait = record.is_unreported() && (change.restarted || !took_part);
+    let is_known = record.reported() != Reported::Never;
+    let has_left = record.condition() == MemberState::Left && change.was != MemberState::Left;
+    // The application considers a member up until another event, even if it has restarted and
+    // leaves before rejoining. A member that was marked down may also turn out to have left.
+    let ends = record.reported() == Reported::Up || took_part && !record.has_unreported_restart();
+    if is_known && has_left && ends {
+        record.report_ended(ReportKey(()));
+        let event = Event::MemberLeft {
+            id,
+            name: record.display_name(),
+            generation,
+        };
+        effects.emit(event);
+    }
+    if begins_wait {
+        // The wait to report the member as up starts now.
+        members.table.reenter_state(id, now);
+    }
+    if is_known {
+        Attributes::Reported
+    } else {
+        Attributes::HeldBack
+    }
+}
+
+/// Emits an event for each attribute of a member that differs from the log `old`.
+pub(crate) fn emit_attributes(members: &Members, effects: &mut Effects, id: NodeId, old: &Log) {
+    let record = members.table.get(id);
+    let changes = record.map(|record| changes(old, record.log()));
+    for (key, value) in changes.into_iter().flatten() {
+        effects.emit(Event::AttributeChanged { id, key, value });
+    }
+}
+
+/// Returns the application keys whose values differ between two states of a log, with their new
+/// values. O(n log n) in the total number of entries.
+fn changes(old: &Log, new: &Log) -> SmallVec<[(Key, Option<Value>); 2]> {
+    let same_generation = old.generation() == new.generation();
+    let mut changes = SmallVec::new();
+    let mut note = |key: &[u8], value: Option<&[u8]>| {
+        let Some(Ok(key)) = user_key(key).map(Key::new) else {
+            return;
+        };
+        if let Ok(value) = value.map(Value::new).transpose() {
+            changes.push((key, value));
+        }
+    };
+    let known = if same_generation { old.frontier() } else { 0 };
+    let complete = same_generation && new.floor() <= known;
+    // If the old log was only extended, only keys written since then can differ.
+    let later = new.after(if complete { known } else { 0 });
+    let keys = keys(later);
+    let find = |key: &[u8]| keys.binary_search_by_key(&key, |(key, _)| *key);
+    let mut before = alloc::vec![None; keys.len()];
+    for entry in old.entries() {
+        match find(entry.key).map(|at| before.get_mut(at)) {
+            Ok(Some(before)) => *before = entry.value,
+            Err(_) if !complete && entry.value.is_some() => note(entry.key, None),
+            _ => {}
+        }
+    }
+    for entry in later {
+        let before = find(entry.key).ok().and_then(|at| *before.get(at)?);
+        if entry.version > known && before != entry.value {
+            note(entry.key, entry.value);
+        }
+    }
+    changes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::hlc::Stamp;
+    use proptest::prelude::*;
+    use std::collections::BTreeMap;
+
+    fn shown(log: &Log) -> BTreeMap<&[u8], &[u8]> {
+        let entries = log.entries();
+        entries
+            .filter_map(|entry| Some((entry.key, entry.value?)))
+            .collect()
+    }
+
+    proptest! {
+        /// Exactly the keys whose values changed are reported, once each, after any sequence of
+        /// writes, deletes, garbage collection and restarts.
+        #[test]
+        fn each_changed_attribute_is_reported_once(
+            writes in proptest::collection::vec((0_u8..6, any::<Option<bool>>(), any::<bool>()), 1..60),
+            copy_at in 0_usize..60, restarts in any::<bool>(),
+        ) {
+            let generation = |n| Generation::new(Stamp::from_bits(n));
+            let mut log = Log::new(generation(1));
+            let mut old = Log::default();
+            for (step, (key, value, collect)) in writes.into_iter().enumerate() {
+                let age = u64::try_from(step).unwrap();
+                let value = value.map(|v| [u8::from(v)]);
+                log.write(age, &[key + 97], value.as_ref().map(|v| &v[..]));
+                if collect {
+                    log.collect(age.saturating_sub(3));
+                }
+                if step == copy_at {
+                    old = log.clone();
+                    if restarts {
+                        log.reissue(generation(2), age);
+                    }
+                }
+            }
+            let told = changes(&old, &log);
+            let mut after: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
+            for (key, value) in shown(&old) {
+                after.insert(key.to_vec(), value.to_vec());
+            }
+            for (key, value) in told {
+                let key = key.as_str().as_bytes().to_vec();
+                let before = match value {
+                    Some(value) => after.insert(key, value.as_bytes().to_vec()) != Some(value.as_bytes().to_vec()),
+                    None => after.remove(&key).is_some(),
+                };
+                prop_assert!(before, "what is told differs");
+            }
+            let expected: BTreeMap<Vec<u8>, Vec<u8>> =
+                shown(&log).into_iter().map(|(k, v)| (k.to_vec(), v.to_vec())).collect();
+            prop_assert_eq!(after, expected);
+        }
+    }
+}
