@@ -10,14 +10,14 @@ use crate::api::metrics::Metrics;
 use crate::base::identity::{Generation, Name, NodeId};
 use crate::base::key_value::Key;
 use crate::base::time::UnixTime;
-#[cfg(feature = "map")]
-use crate::map::Reading;
 use crate::model::member_log::attribute::{Declared, user_key};
 use crate::model::member_log::entry::Entry;
 use crate::model::membership::ring::Liveness;
 use crate::model::membership::{MemberState, Record, Reported};
 #[cfg(any(all(test, feature = "map"), feature = "unstable"))]
 use crate::model::replica::Map;
+#[cfg(feature = "map")]
+use crate::model::replica::Reading;
 use crate::protocol::failure::Heartbeats;
 use crate::protocol::local::Standing;
 use crate::protocol::local::agreement::{Agreement, agreement};
