@@ -17,6 +17,7 @@
 //! - Nothing is concluded if the small probes go unanswered too, since the peer is then gone. A
 //!   size fails only after enough large probes to rule out chance at the current loss rate.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -91,9 +92,8 @@ impl Lengths {
 /// The known path MTUs, and the search in progress.
 #[derive(Debug, Default)]
 pub(crate) struct PathMtu {
-    /// The paths with a low MTU and their limits, sorted by address. A `BTreeMap` would take 5 kB
-    /// of flash.
-    limits: Vec<(SocketAddr, usize)>,
+    /// The paths with a low MTU and their limits.
+    limits: BTreeMap<SocketAddr, usize>,
     /// The paths that recently carried large datagrams, or any datagram if their MTU is low.
     suspects: Vec<Suspect>,
     /// Whether any suspect has ever reached [`MIN_PATH_ACTIVE_INTERVALS`]. Until then, rounds skip the list.
@@ -182,22 +182,14 @@ impl PathMtu {
     }
 
     fn limit(&self, to: SocketAddr) -> Option<usize> {
-        let (_, limit) = self.limits.get(self.position(to).ok()?)?;
-        Some(*limit)
+        self.limits.get(&to).copied()
     }
 
     fn set_limit(&mut self, to: SocketAddr, limit: Option<usize>) {
-        if let Ok(at) = self.position(to) {
-            self.limits.remove(at);
-        }
-        if let (Err(at), Some(limit)) = (self.position(to), limit) {
-            self.limits.insert(at, (to, limit));
-        }
-    }
-
-    fn position(&self, to: SocketAddr) -> Result<usize, usize> {
-        self.limits
-            .binary_search_by_key(&to, |(address, _)| *address)
+        match limit {
+            Some(limit) => self.limits.insert(to, limit),
+            None => self.limits.remove(&to),
+        };
     }
 
     /// The number of paths with a known low MTU.
@@ -344,7 +336,7 @@ impl PathMtu {
         });
         self.set_limit(address, limit);
         if self.limits.len() > MAX_LOW_MTU_PATHS {
-            self.limits.remove(0);
+            self.limits.pop_first();
         }
         (search.limit != limit).then_some(Found { address, limit })
     }

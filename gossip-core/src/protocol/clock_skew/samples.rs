@@ -60,13 +60,6 @@ pub(super) enum OwnClock {
     IsRight,
 }
 
-/// Inserts into a sorted list with spare capacity. `core`'s sort would take 4 kB of flash.
-fn insert(sorted: &mut heapless::Vec<i64, MAX_CLOCK_SAMPLES>, number: i64) {
-    let at = sorted.partition_point(|other| *other < number);
-    let is_kept = sorted.insert(at, number).is_ok();
-    debug_assert!(is_kept, "there is room");
-}
-
 impl PeerClocks {
     /// Records a sample of a peer's clock.
     pub(super) fn note(&mut self, now: Instant, peer: NodeId, wall: UnixTime) {
@@ -104,13 +97,10 @@ impl PeerClocks {
     /// Returns how far `time` is ahead of the median of the peers' clocks, in milliseconds. Any of
     /// the `peers` without a sample count as agreeing with `time`, up to [`MAX_CLOCK_SAMPLES`] in all.
     pub(super) fn ahead(&self, now: Instant, time: UnixTime, peers: usize) -> i64 {
-        let mut ahead = heapless::Vec::new();
-        for by in each_ahead(&self.offsets, now, time) {
-            insert(&mut ahead, by);
-        }
-        while ahead.len() < peers.min(MAX_CLOCK_SAMPLES) {
-            insert(&mut ahead, 0);
-        }
+        let mut ahead: heapless::Vec<i64, MAX_CLOCK_SAMPLES> =
+            each_ahead(&self.offsets, now, time).collect();
+        ahead.extend((ahead.len()..peers.min(MAX_CLOCK_SAMPLES)).map(|_| 0));
+        ahead.sort_unstable();
         let last = ahead.len().saturating_sub(1);
         // With an even count, use the middle value that is closer to `time`.
         let middle = [last.div_euclid(2), last.div_ceil(2)];
