@@ -9,10 +9,10 @@ use super::slab::WriteSlot;
 use super::unstored::Unstored;
 use crate::base::origin::Origin;
 
-/// The encoded changes are compacted when they exceed this many per slab slot, plus [`UNSTORED_SLACK_CHANGES`].
-/// Compaction takes O(n log n), and happens only if the caller has stopped polling.
+/// The encoded changes are compacted when they exceed this many per slab slot, plus
+/// [`UNSTORED_SLACK_CHANGES`]. Compaction takes O(n log n), and happens only if the caller has
+/// stopped polling.
 const MAX_CHANGES_PER_SLOT: usize = 4;
-
 const UNSTORED_SLACK_CHANGES: usize = 65_536;
 
 /// Whether a store with these frontiers may hold a write.

@@ -97,20 +97,21 @@ mod records {
 /// A stub for builds without the `store` feature.
 #[cfg(not(feature = "store"))]
 mod records {
+    use crate::base::origin::Origin;
 
     #[derive(Clone, Debug, Default)]
     pub(crate) struct Records;
 
     impl Records {
-        pub(super) const fn len(&self) -> usize {
+        pub(crate) const fn len(&self) -> usize {
             0
         }
 
-        pub(super) const fn set(&mut self, _: Origin, _: u64, _: Option<&[u8]>) {}
+        pub(crate) const fn set(&mut self, _: Origin, _: u64, _: Option<&[u8]>) {}
 
-        pub(super) const fn chain(&mut self, _: Self) {}
+        pub(crate) const fn chain(&mut self, _: Self) {}
 
-        pub(super) const fn drop_segment(&mut self) -> bool {
+        pub(crate) const fn drop_segment(&mut self) -> bool {
             false
         }
 
