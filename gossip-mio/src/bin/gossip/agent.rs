@@ -34,8 +34,8 @@ use crate::peers::Peers;
 #[cfg(unix)]
 use crate::reload::Reload;
 #[cfg(unix)]
-use crate::report::say;
-use crate::report::{Format, Line, Names, Report, complain};
+use crate::report::print_stderr;
+use crate::report::{Format, Line, Names, Report, print_diagnostic};
 #[cfg(unix)]
 use crate::service;
 use crate::settings::{Flags, Settings};
@@ -69,17 +69,17 @@ pub(crate) struct Options {
 }
 
 /// The interval of the periodic checks: faults, the roster and the key file.
-const FAULTS: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A send failure is logged only after this long without one.
-const QUIET: Duration = Duration::from_secs(60);
+const SEND_FAILURE_QUIET_PERIOD: Duration = Duration::from_secs(60);
 
 /// The process exits at most this long after its node stops, including the wait for event handlers
 /// and clients.
-const LAST_WORDS: Duration = Duration::from_secs(2);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Signals within this time count as one.
-const AT_ONCE: Duration = Duration::from_millis(500);
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
 pub(crate) fn run(options: Options) -> Result<ExitCode, Failure> {
     let settings = options.flags.settings()?;
@@ -132,7 +132,7 @@ fn live(
         .collect();
     let (config, key_file) = settings.config()?;
     if let Some(warning) = key_file.as_ref().and_then(KeyFile::warning) {
-        complain("warning", &warning);
+        print_diagnostic("warning", &warning);
     }
     let key_file = key_file.map(|file| Arc::new(Mutex::new(file)));
     let warnings = config.warnings();
@@ -147,7 +147,7 @@ fn live(
         None => spawn(config.clone())?,
     };
     for warning in warnings {
-        complain("warning", &warning.to_string());
+        print_diagnostic("warning", &warning.to_string());
     }
     let mut agent = Agent {
         id: handle.read(Node::id),
@@ -187,7 +187,7 @@ fn live(
     let server = agent.answer(control, config)?;
     agent.watch_keys()?;
     if options.stdin {
-        agent.obey_lines()?;
+        agent.spawn_stdin_thread()?;
     }
     #[cfg(unix)]
     agent.begin_service(Arc::clone(server.control()), interval)?;
@@ -201,44 +201,44 @@ fn live(
     };
     #[cfg(not(unix))]
     let forget = || Ok(());
-    end_with(handle.clone(), file.clone(), forget.clone())?;
-    let told = agent.run(events);
+    exit_after_node(handle.clone(), file.clone(), forget.clone())?;
+    let outcome = agent.run(events);
     #[cfg(unix)]
-    agent.reload.handlers().finish(AT_ONCE);
+    agent.reload.handlers().finish(SHUTDOWN_GRACE);
     handle
         .join()
         .map_err(|e| Failure::Runtime(format!("the UDP socket failed: {e}; restart the agent")))?;
     if let Some(reason) = handle.faults().store {
-        complain(
+        print_diagnostic(
             "warning",
             &format!("the last changes could not be stored: {reason}"),
         );
     }
     forget()?;
-    told
+    outcome
 }
 
 /// Counts map conflicts since the last periodic check, to rate-limit their log lines. A healed
 /// partition can cause thousands.
 #[derive(Default)]
 struct Conflicts {
-    told: usize,
-    untold: usize,
+    logged: usize,
+    suppressed: usize,
 }
 
 impl Conflicts {
     /// The maximum number of conflicts logged individually per check.
-    const MOST: usize = 10;
+    const MAX_LOGGED_CONFLICTS: usize = 10;
 
     /// Counts a conflict, and returns whether to log it.
     fn admit(&mut self) -> bool {
-        let is_told = self.told < Self::MOST;
-        *(if is_told {
-            &mut self.told
+        let is_logged = self.logged < Self::MAX_LOGGED_CONFLICTS;
+        *(if is_logged {
+            &mut self.logged
         } else {
-            &mut self.untold
+            &mut self.suppressed
         }) += 1;
-        is_told
+        is_logged
     }
 }
 
@@ -293,24 +293,26 @@ impl Agent {
         begin("service", move || {
             for signal in signals.forever() {
                 if signal == SIGUSR1 {
-                    say(&status::lines(&control.status()));
+                    print_stderr(&status::lines(&control.status()));
                     continue;
                 }
                 match reload.reload() {
-                    Ok(changed) => complain("reloaded", &changed.join(", ")),
-                    Err(failure) => complain("warning", &failure.to_string()),
+                    Ok(changed) => print_diagnostic("reloaded", &changed.join(", ")),
+                    Err(failure) => print_diagnostic("warning", &failure.to_string()),
                 }
             }
         })?;
-        service::tell(self.handle.clone(), interval);
+        service::spawn_notifier(self.handle.clone(), interval);
         Ok(())
     }
 
     /// Starts a thread that executes the commands on standard input.
-    fn obey_lines(&self) -> Result<(), Failure> {
+    fn spawn_stdin_thread(&self) -> Result<(), Failure> {
         let (name, handle) = (self.name.clone(), self.handle.clone());
         let report = Arc::clone(&self.report);
-        begin("stdin", move || lines::obey(&handle, &name, &report))
+        begin("stdin", move || {
+            lines::run_stdin_commands(&handle, &name, &report)
+        })
     }
 
     /// Starts a thread that polls the key file. It is separate from the event loop, so that a slow
@@ -322,10 +324,10 @@ impl Agent {
         let (handle, peers) = (self.handle.clone(), Arc::clone(&self.peers));
         begin("keys", move || {
             loop {
-                thread::sleep(FAULTS);
+                thread::sleep(CHECK_INTERVAL);
                 let complaint = peers.key_file().and_then(|mut file| file.refresh(&handle));
                 if let Some(complaint) = complaint {
-                    complain("warning", &complaint);
+                    print_diagnostic("warning", &complaint);
                 }
             }
         })
@@ -344,9 +346,9 @@ impl Agent {
         let mut looked = Instant::now();
         let (mut may_be_ready, mut was_ready) = (false, false);
         loop {
-            match events.next_timeout(FAULTS) {
+            match events.next_timeout(CHECK_INTERVAL) {
                 Ok(event) => {
-                    self.tell(&event);
+                    self.report_event(&event);
                     may_be_ready |= matches!(event, Event::MapSynced | Event::Lagged);
                     if let Event::IdentityConflict { address } = event {
                         conflict = Some(address);
@@ -361,12 +363,12 @@ impl Agent {
                 self.print(&Line::ready());
             }
             // This also runs under a constant stream of events.
-            if looked.elapsed() >= FAULTS {
+            if looked.elapsed() >= CHECK_INTERVAL {
                 looked = Instant::now();
-                self.look_around(&mut faults);
+                self.run_periodic_checks(&mut faults);
             }
         }
-        self.sum_up();
+        self.log_suppressed_conflicts();
         match conflict {
             Some(address) => Err(Failure::Runtime(format!(
                 "a live node at {address} already has this name: choose another --name"
@@ -376,20 +378,20 @@ impl Agent {
     }
 
     /// Logs the number of conflicts that were not logged individually.
-    fn sum_up(&mut self) {
-        match mem::take(&mut self.conflicts).untold {
+    fn log_suppressed_conflicts(&mut self) {
+        match mem::take(&mut self.conflicts).suppressed {
             0 => {}
-            untold => self.report().line(&self.name, &Line::conflicts(untold)),
+            suppressed => self.report().line(&self.name, &Line::conflicts(suppressed)),
         }
     }
 
     /// The periodic check: updates the roster and status times, and logs new seed, store and send
     /// faults.
-    fn look_around(&mut self, before: &mut Faults) {
-        self.sum_up();
-        self.peers.look_back();
+    fn run_periodic_checks(&mut self, before: &mut Faults) {
+        self.log_suppressed_conflicts();
+        self.peers.fetch_status_history();
         if let Some(roster) = self.peers.roster() {
-            roster.look(&self.handle);
+            roster.check(&self.handle);
         }
         let now = self.handle.faults();
         let unresolved = now.unresolved.iter();
@@ -403,7 +405,7 @@ impl Agent {
         }
         if now.send > before.send {
             let last = self.unsent.replace(Instant::now());
-            if last.is_none_or(|at| at.elapsed() >= QUIET) {
+            if last.is_none_or(|at| at.elapsed() >= SEND_FAILURE_QUIET_PERIOD) {
                 self.print(&Line::unsent());
             }
         }
@@ -414,7 +416,7 @@ impl Agent {
         }
     }
 
-    fn tell(&mut self, event: &Event) {
+    fn report_event(&mut self, event: &Event) {
         if self.peers.take(event) {
             return;
         }
@@ -435,7 +437,7 @@ impl Agent {
             self.names.remember(*id, name.as_str());
         }
         // The event with the name may have been dropped, but the node still knows it.
-        if self.names.are_too_many() {
+        if self.names.is_over_capacity() {
             self.handle.read(|node| self.names.learn(node));
         } else if !self.names.know(event) {
             self.handle.read(|node| self.names.learn_of(node, event));
@@ -493,7 +495,7 @@ fn leave_on_signal(handle: Handle, file: SocketFile) -> Result<(), Failure> {
             let _ = handle.leave();
         }
         // Tools such as `timeout` signal both the process and its group.
-        Some(first) if first.elapsed() < AT_ONCE => {}
+        Some(first) if first.elapsed() < SHUTDOWN_GRACE => {}
         Some(_) => {
             file.remove();
             process::exit(130);
@@ -502,15 +504,15 @@ fn leave_on_signal(handle: Handle, file: SocketFile) -> Result<(), Failure> {
     on_signal(leave).map_err(|e| Failure::Runtime(format!("cannot listen for Ctrl-C: {e}")))
 }
 
-/// Exits the process `LAST_WORDS` after the node stops, even if standard output is blocked.
-fn end_with(
+/// Exits the process `EXIT_TIMEOUT` after the node stops, even if standard output is blocked.
+fn exit_after_node(
     handle: Handle,
     file: SocketFile,
     forget: impl FnOnce() -> Result<(), Failure> + Send + 'static,
 ) -> Result<(), Failure> {
     begin("end", move || {
         let is_lost = handle.join().is_err();
-        thread::sleep(LAST_WORDS);
+        thread::sleep(EXIT_TIMEOUT);
         let has_failed = forget().is_err() || is_lost;
         file.remove();
         process::exit(i32::from(has_failed));

@@ -2,10 +2,10 @@
 //! at the IP header.
 
 /// The length of a UDP header.
-const HEADER: usize = 8;
+const UDP_HEADER_BYTES: usize = 8;
 
 /// The IP protocol number of UDP.
-const UDP: u8 = 17;
+const IP_PROTOCOL_UDP: u8 = 17;
 
 /// The hex digits of a dump line such as `0x0010:  7f00 0001  ....`, or `None` for other lines.
 pub(crate) fn digits(line: &str) -> Option<&str> {
@@ -26,8 +26,8 @@ pub(crate) fn payload(packet: &[u8]) -> Option<&[u8]> {
         6 => (40, 40 + number(4)?, packet.get(6)?),
         _ => return None,
     };
-    let payload = packet.get(header + HEADER..length)?;
-    (*carries == UDP).then_some(payload)
+    let payload = packet.get(header + UDP_HEADER_BYTES..length)?;
+    (*carries == IP_PROTOCOL_UDP).then_some(payload)
 }
 
 #[cfg(test)]
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digits_stand_between_the_place_and_the_text() {
+    fn hex_digits_exclude_the_offset_and_ascii_columns() {
         let line = "\t0x0010:  7f00 0001 1f0a  ......";
         assert_eq!(digits(line), Some("7f00 0001 1f0a"));
         assert_eq!(digits("0x0010:  7f00 00"), Some("7f00 00"));
@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_is_found_once_all_of_it_is_there() {
+    fn payload_requires_a_complete_packet() {
         let mut four = [&[0x45, 0, 0, 31][..], &[0; 16], &[0; 8], b"abc"].concat();
         let mut six = [&[0x60, 0, 0, 0, 0, 11][..], &[0; 34], &[0; 8], b"abc"].concat();
         assert_eq!(payload(&four), None, "it is no UDP");

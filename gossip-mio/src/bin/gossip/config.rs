@@ -6,12 +6,12 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 
 use crate::Failure;
-use crate::report::{Format, Report, complain};
+use crate::report::{Format, Report, print_diagnostic};
 use crate::settings::Settings;
 
 /// Validate or print an agent config file
 #[derive(Args, Debug)]
-#[command(after_long_help = EXAMPLE)]
+#[command(after_long_help = CONFIG_EXAMPLE)]
 pub(crate) struct Options {
     #[command(subcommand)]
     task: Task,
@@ -31,7 +31,7 @@ enum Task {
     },
 }
 
-const EXAMPLE: &str = "\
+const CONFIG_EXAMPLE: &str = "\
 The file is TOML and needs only the settings that differ from gossip config print:
 
   preset = \"lan\"                    # lan, wan or local: the defaults for [protocol]
@@ -74,7 +74,7 @@ pub(crate) fn run(options: Options) -> Result<ExitCode, Failure> {
         Task::Check { file } => {
             let config = read(file)?.check()?;
             for warning in config.warnings() {
-                complain("warning", &warning.to_string());
+                print_diagnostic("warning", &warning.to_string());
             }
         }
         Task::Print { file } => {

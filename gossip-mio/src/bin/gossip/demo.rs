@@ -25,7 +25,7 @@ use crate::{Failure, parse, store};
 /// restarts, and another leaves. The demo takes about 12 intervals. It exits with 0 if every step
 /// meets its time limit, and with 1 otherwise.
 #[derive(Args, Debug)]
-#[command(after_long_help = JSON)]
+#[command(after_long_help = DEMO_JSON_HELP)]
 pub(crate) struct Options {
     /// The number of nodes, 4 to 50
     #[arg(long, value_name = "N", default_value = "5", value_parser = nodes)]
@@ -43,7 +43,7 @@ pub(crate) struct Options {
     output: Output,
 }
 
-const JSON: &str = "\
+const DEMO_JSON_HELP: &str = "\
 With --json, each line has t (seconds since the start), time (RFC 3339, UTC) and event.
 Events are those of gossip agent, with observer naming the node that emitted them, and:
   phi      observer, name, phi (null if not observed), status, votes
@@ -58,27 +58,27 @@ fn nodes(text: &str) -> Result<usize, String> {
 }
 
 /// The interval at which the nodes' views are polled while no events arrive.
-const TICK: Duration = Duration::from_millis(20);
+const VIEW_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The attribute that the demo changes, and its old and new values.
-const SCHEMA: &str = "schema";
-const OLD: &str = "v4";
-const NEW: &str = "v5";
+const SCHEMA_ATTRIBUTE: &str = "schema";
+const OLD_SCHEMA: &str = "v4";
+const NEW_SCHEMA: &str = "v5";
 
 /// The scheduling delay to tolerate on a busy host. With a 1 s interval, the default
 /// `acceptable_pause` already covers it.
-const HICCUP: Duration = Duration::from_millis(500);
+const TOLERATED_STALL: Duration = Duration::from_millis(500);
 
 /// The number of heartbeats to wait for, so that the failure detectors have interval samples.
-const HEARTBEATS: u64 = 6;
+const WARM_UP_HEARTBEATS: u64 = 6;
 
 /// The node that is killed and restarted, and the node that leaves.
-const VICTIM: &str = "node-4";
-const LEAVER: &str = "node-3";
+const CRASHING_NODE: &str = "node-4";
+const LEAVING_NODE: &str = "node-3";
 
 /// A step of the demo.
 #[derive(Clone, Copy)]
-enum Act {
+enum DemoStep {
     Meet,
     Schema,
     Listen,
@@ -88,7 +88,7 @@ enum Act {
     Survive,
 }
 
-impl Act {
+impl DemoStep {
     /// All steps in order. The last one runs only with `--store`.
     const ALL: [Self; 7] = [
         Self::Meet,
@@ -115,11 +115,15 @@ impl Act {
     fn asked(self, nodes: usize) -> String {
         match self {
             Self::Meet => format!("{nodes} nodes join through three seeds"),
-            Self::Schema => format!("node-1 changes schema from {OLD} to {NEW}, all agree"),
-            Self::Listen => format!("every node receives {HEARTBEATS} heartbeats per neighbour"),
-            Self::Kill => format!("{VICTIM} is killed, all others mark it down"),
-            Self::Restart => format!("{VICTIM} restarts with a new generation"),
-            Self::Leave => format!("{LEAVER} leaves, no node marks it down"),
+            Self::Schema => {
+                format!("node-1 changes schema from {OLD_SCHEMA} to {NEW_SCHEMA}, all agree")
+            }
+            Self::Listen => {
+                format!("every node receives {WARM_UP_HEARTBEATS} heartbeats per neighbour")
+            }
+            Self::Kill => format!("{CRASHING_NODE} is killed, all others mark it down"),
+            Self::Restart => format!("{CRASHING_NODE} restarts with a new generation"),
+            Self::Leave => format!("{LEAVING_NODE} leaves, no node marks it down"),
             Self::Survive => "all are killed and restart from disk, without seeds".to_owned(),
         }
     }
@@ -135,7 +139,7 @@ impl Act {
 }
 
 /// A message from a node's event thread.
-enum News {
+enum NodeMessage {
     Event(Event),
     /// The node saw a newer schema and adopted it.
     Adopted,
@@ -143,7 +147,7 @@ enum News {
 
 /// What to display or to guard against while waiting for a step to finish.
 #[derive(Clone, Copy)]
-enum Watch {
+enum StepMonitor {
     Nothing,
     Phi(NodeId),
     NeverDown(NodeId),
@@ -175,18 +179,19 @@ impl Peer {
         })
     }
 
-    /// Whether this node has received `HEARTBEATS` heartbeats from each neighbour.
-    fn knows_the_rhythm(&self) -> bool {
+    /// Whether this node has received `WARM_UP_HEARTBEATS` heartbeats from each neighbour.
+    fn has_heartbeat_samples(&self) -> bool {
         self.handle.read(|node| {
             let mut heard = node.members().filter_map(|member| member.heartbeat());
-            heard.all(|count| count >= HEARTBEATS)
+            heard.all(|count| count >= WARM_UP_HEARTBEATS)
         })
     }
 
     /// Whether this node has the new schema and sees that all others have it.
     fn sees_agreement(&self, key: &Key) -> bool {
-        self.handle
-            .read(|node| own(node, key) == Some(NEW.as_bytes()) && node.agreement(key).is_reached())
+        self.handle.read(|node| {
+            own(node, key) == Some(NEW_SCHEMA.as_bytes()) && node.agreement(key).is_reached()
+        })
     }
 }
 
@@ -203,28 +208,28 @@ struct Demo {
     /// The generation of the node that was killed.
     killed: Option<Generation>,
     /// The directory of the nodes' stores, with `--store`.
-    stores: Option<Folder>,
+    stores: Option<TempDirectory>,
     story: Story,
-    tell: Sender<(String, News)>,
-    news: Receiver<(String, News)>,
+    outbox: Sender<(String, NodeMessage)>,
+    inbox: Receiver<(String, NodeMessage)>,
 }
 
 pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
-    let (tell, news) = mpsc::channel();
+    let (outbox, inbox) = mpsc::channel();
     let mut demo = Demo {
         nodes: options.nodes,
         interval: options.interval,
-        schema: Key::new(SCHEMA).map_err(|e| Failure::Usage(e.to_string()))?,
+        schema: Key::new(SCHEMA_ATTRIBUTE).map_err(|e| Failure::Usage(e.to_string()))?,
         peers: Vec::new(),
         killed: None,
-        stores: options.store.then(Folder::new).transpose()?,
+        stores: options.store.then(TempDirectory::new).transpose()?,
         story: Story::new(
             Report::new(options.output.format()),
             options.nodes,
             options.interval,
         ),
-        tell,
-        news,
+        outbox,
+        inbox,
     };
     demo.play()?;
     match demo.story.finish()? {
@@ -237,8 +242,8 @@ impl Demo {
     fn play(&mut self) -> Result<(), Failure> {
         let mut go_on = true;
         let has_stores = self.stores.is_some();
-        let acts = Act::ALL.into_iter();
-        for act in acts.filter(|act| has_stores || !matches!(act, Act::Survive)) {
+        let acts = DemoStep::ALL.into_iter();
+        for act in acts.filter(|act| has_stores || !matches!(act, DemoStep::Survive)) {
             let asked = act.asked(self.nodes);
             // With very short intervals, the host's own delays dominate.
             let limit = self
@@ -256,61 +261,68 @@ impl Demo {
     }
 
     /// Runs a step and waits for its effect. Returns the time taken, or `None` if it failed.
-    fn perform(&mut self, act: Act, limit: Duration) -> Result<Option<Duration>, Failure> {
+    fn perform(&mut self, act: DemoStep, limit: Duration) -> Result<Option<Duration>, Failure> {
         let begun = Instant::now();
         let (nodes, schema) = (self.nodes, self.schema.clone());
         match act {
-            Act::Meet => {
+            DemoStep::Meet => {
                 for number in 1..=nodes {
                     self.start(format!("node-{number}"), None)?;
                 }
-                self.wait(begun, limit, Watch::Nothing, |peer| peer.knows(nodes))
+                self.wait(begun, limit, StepMonitor::Nothing, |peer| peer.knows(nodes))
             }
-            Act::Schema => {
-                self.story
-                    .tell(Tone::Strong, format!("node-1 sets {SCHEMA} = {NEW}"))?;
+            DemoStep::Schema => {
+                self.story.print_message(
+                    Tone::Strong,
+                    format!("node-1 sets {SCHEMA_ATTRIBUTE} = {NEW_SCHEMA}"),
+                )?;
                 if let Some(first) = self.peers.first() {
-                    set(&first.handle, &schema, NEW)?;
+                    set(&first.handle, &schema, NEW_SCHEMA)?;
                 }
-                self.wait(begun, limit, Watch::Nothing, |peer| {
+                self.wait(begun, limit, StepMonitor::Nothing, |peer| {
                     peer.sees_agreement(&schema)
                 })
             }
-            Act::Listen => {
+            DemoStep::Listen => {
                 let learning = "the failure detectors sample heartbeat intervals";
-                self.story.tell(Tone::Plain, learning)?;
-                self.wait(begun, limit, Watch::Nothing, Peer::knows_the_rhythm)
+                self.story.print_message(Tone::Plain, learning)?;
+                self.wait(
+                    begun,
+                    limit,
+                    StepMonitor::Nothing,
+                    Peer::has_heartbeat_samples,
+                )
             }
-            Act::Kill => {
-                let victim = self.take(VICTIM)?;
+            DemoStep::Kill => {
+                let victim = self.take(CRASHING_NODE)?;
                 self.killed = Some(victim.handle.read(Node::generation));
                 victim.handle.shutdown();
-                let killed = format!("{VICTIM} is killed");
-                self.story.tell(Tone::Bad, killed)?;
-                self.wait(begun, limit, Watch::Phi(victim.id), |peer| {
+                let killed = format!("{CRASHING_NODE} is killed");
+                self.story.print_message(Tone::Bad, killed)?;
+                self.wait(begun, limit, StepMonitor::Phi(victim.id), |peer| {
                     peer.status_of(victim.id) == Some(Status::Down)
                 })
             }
-            Act::Restart => {
+            DemoStep::Restart => {
                 let old = self.killed;
-                let id = self.start(VICTIM.to_owned(), None)?;
-                self.wait(begun, limit, Watch::Nothing, |peer| {
+                let id = self.start(CRASHING_NODE.to_owned(), None)?;
+                self.wait(begun, limit, StepMonitor::Nothing, |peer| {
                     peer.status_of(id) == Some(Status::Up)
                         && peer.generation_of(id) > old
                         && peer.knows(nodes)
                         && peer.sees_agreement(&schema)
                 })
             }
-            Act::Leave => {
-                let leaver = self.take(LEAVER)?;
+            DemoStep::Leave => {
+                let leaver = self.take(LEAVING_NODE)?;
                 self.story
-                    .tell(Tone::Strong, format!("{LEAVER} leaves gracefully"))?;
+                    .print_message(Tone::Strong, format!("{LEAVING_NODE} leaves gracefully"))?;
                 leaver.handle.leave()?;
-                self.wait(begun, limit, Watch::NeverDown(leaver.id), |peer| {
+                self.wait(begun, limit, StepMonitor::NeverDown(leaver.id), |peer| {
                     peer.status_of(leaver.id) == Some(Status::Left)
                 })
             }
-            Act::Survive => self.survive(limit),
+            DemoStep::Survive => self.survive(limit),
         }
     }
 
@@ -326,15 +338,15 @@ impl Demo {
             first.handle.put(kept.clone(), value()?)?;
             first.handle.put(deleted.clone(), value()?)?;
             first.handle.delete(deleted.clone())?;
-            let says = "node-1 writes color = blue to the shared map and deletes typo";
-            self.story.tell(Tone::Strong, says)?;
+            let message = "node-1 writes color = blue to the shared map and deletes typo";
+            self.story.print_message(Tone::Strong, message)?;
             let flushed = first.handle.flush(limit);
             flushed.map_err(|e| Failure::Runtime(e.to_string()))?;
         }
         let killed = core::mem::take(&mut self.peers);
         let count = killed.len();
         self.story
-            .tell(Tone::Bad, format!("all {count} nodes are killed"))?;
+            .print_message(Tone::Bad, format!("all {count} nodes are killed"))?;
         for peer in &killed {
             peer.handle.shutdown();
         }
@@ -350,7 +362,7 @@ impl Demo {
         for (name, address) in started {
             self.start(name, Some(address))?;
         }
-        self.wait(begun, limit, Watch::Nothing, |peer| {
+        self.wait(begun, limit, StepMonitor::Nothing, |peer| {
             peer.knows(count)
                 && peer.handle.get(&kept).is_some()
                 && peer.handle.get(&deleted).is_none()
@@ -363,7 +375,7 @@ impl Demo {
         let mut config = Config::new(&name, former.unwrap_or(any));
         config.node.interval = self.interval;
         // Scheduling delays do not shrink with the interval.
-        let hiccup = HICCUP.as_secs_f64() / self.interval.as_secs_f64();
+        let hiccup = TOLERATED_STALL.as_secs_f64() / self.interval.as_secs_f64();
         config.node.acceptable_pause = config.node.acceptable_pause.max(hiccup);
         config.node.cluster = "gossip demo".to_owned();
         if former.is_none() {
@@ -371,11 +383,11 @@ impl Demo {
             config.node.seeds = seeds.map(|peer| peer.handle.local_addr()).collect();
         }
         let (handle, events) = match &self.stores {
-            Some(folder) => restore(config, store::open(&folder.0, &legal(&name)?)?)?,
+            Some(directory) => restore(config, store::open(&directory.0, &legal(&name)?)?)?,
             None => spawn(config)?,
         };
         if former.is_none() {
-            set(&handle, &self.schema, OLD)?;
+            set(&handle, &self.schema, OLD_SCHEMA)?;
         }
         let id = handle.read(Node::id);
         self.story.started(id, &name, handle.local_addr())?;
@@ -384,7 +396,7 @@ impl Demo {
             self.schema.clone(),
             handle.clone(),
             events,
-            self.tell.clone(),
+            self.outbox.clone(),
         );
         self.peers.push(Peer { name, id, handle });
         Ok(id)
@@ -403,7 +415,7 @@ impl Demo {
         &mut self,
         begun: Instant,
         limit: Duration,
-        watch: Watch,
+        watch: StepMonitor,
         wanted: impl Fn(&Peer) -> bool,
     ) -> Result<Option<Duration>, Failure> {
         loop {
@@ -411,24 +423,26 @@ impl Demo {
             let done = self.peers.iter().all(&wanted);
             if done || took > limit {
                 // Events for the state just observed may still be in the channel.
-                while let Ok((observer, news)) = self.news.recv_timeout(TICK) {
-                    self.hear(&observer, &news)?;
+                while let Ok((observer, inbox)) = self.inbox.recv_timeout(VIEW_POLL_INTERVAL) {
+                    self.on_message(&observer, &inbox)?;
                 }
-                if let Watch::Phi(id) = watch {
+                if let StepMonitor::Phi(id) = watch {
                     self.story.last_levels(id, &self.levels(id))?;
                 }
                 return Ok(done.then_some(took));
             }
-            if let Ok((observer, news)) = self.news.recv_timeout(TICK) {
-                self.hear(&observer, &news)?;
-                if let (Watch::NeverDown(watched), News::Event(Event::MemberDown { id, .. })) =
-                    (watch, news)
+            if let Ok((observer, inbox)) = self.inbox.recv_timeout(VIEW_POLL_INTERVAL) {
+                self.on_message(&observer, &inbox)?;
+                if let (
+                    StepMonitor::NeverDown(watched),
+                    NodeMessage::Event(Event::MemberDown { id, .. }),
+                ) = (watch, inbox)
                     && id == watched
                 {
                     return Ok(None);
                 }
             }
-            if let Watch::Phi(id) = watch
+            if let StepMonitor::Phi(id) = watch
                 && self.story.wants_levels()
             {
                 let levels = self.levels(id);
@@ -437,10 +451,10 @@ impl Demo {
         }
     }
 
-    fn hear(&mut self, observer: &str, news: &News) -> Result<(), Failure> {
-        match news {
-            News::Event(event) => self.story.event(observer, event)?,
-            News::Adopted => self.story.adopted(observer, NEW)?,
+    fn on_message(&mut self, observer: &str, inbox: &NodeMessage) -> Result<(), Failure> {
+        match inbox {
+            NodeMessage::Event(event) => self.story.event(observer, event)?,
+            NodeMessage::Adopted => self.story.adopted(observer, NEW_SCHEMA)?,
         }
         Ok(())
     }
@@ -472,9 +486,9 @@ fn legal(name: &str) -> Result<Name, Failure> {
 }
 
 /// A temporary directory that is removed on drop.
-struct Folder(PathBuf);
+struct TempDirectory(PathBuf);
 
-impl Folder {
+impl TempDirectory {
     fn new() -> Result<Self, Failure> {
         let path = env::temp_dir().join(format!("gossip-demo-{}", process::id()));
         fs::create_dir_all(&path)
@@ -483,7 +497,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TempDirectory {
     fn drop(&mut self) {
         // A leftover temporary directory is harmless.
         let _ = fs::remove_dir_all(&self.0);
@@ -492,7 +506,13 @@ impl Drop for Folder {
 
 /// Spawns a thread that forwards a node's events and, like an application, adopts any newer schema.
 /// It ends when the node stops.
-fn listen(name: String, schema: Key, handle: Handle, events: Events, tell: Sender<(String, News)>) {
+fn listen(
+    name: String,
+    schema: Key,
+    handle: Handle,
+    events: Events,
+    outbox: Sender<(String, NodeMessage)>,
+) {
     thread::spawn(move || {
         for event in events {
             let newer = match &event {
@@ -505,9 +525,9 @@ fn listen(name: String, schema: Key, handle: Handle, events: Events, tell: Sende
                 _ => false,
             };
             // The receiver is gone once the demo has ended.
-            let _ = tell.send((name.clone(), News::Event(event)));
-            if newer && set(&handle, &schema, NEW).is_ok() {
-                let _ = tell.send((name.clone(), News::Adopted));
+            let _ = outbox.send((name.clone(), NodeMessage::Event(event)));
+            if newer && set(&handle, &schema, NEW_SCHEMA).is_ok() {
+                let _ = outbox.send((name.clone(), NodeMessage::Adopted));
             }
         }
     });

@@ -9,12 +9,12 @@ use gossip_mio::gossip_core::Dissection;
 
 #[cfg(unix)]
 use crate::client;
-use crate::report::complain;
+use crate::report::print_diagnostic;
 use crate::{Failure, capture, parse};
 
 /// Decode gossip datagrams from a packet capture
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = DISSECT_EXAMPLES)]
 pub(crate) struct Options {
     /// One UDP payload in hexadecimal. Without it, read one payload per line, or the output of
     /// tcpdump -x, from standard input
@@ -28,7 +28,7 @@ pub(crate) struct Options {
     names: Option<String>,
 }
 
-const EXAMPLES: &str = "\
+const DISSECT_EXAMPLES: &str = "\
 Spaces and colons between digits are ignored. Encrypted datagrams cannot be decoded.
 
   tcpdump -i lo -l -n -x udp port 7946 | gossip dissect --names
@@ -46,19 +46,19 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
     #[cfg(not(unix))]
     let names = BTreeMap::new();
     if let Some(digits) = &options.datagram {
-        let text = tell(digits).map_err(Failure::Usage)?;
+        let text = decode_hex(digits).map_err(Failure::Usage)?;
         writeln!(out, "{}", named(&text, &names))?;
         return Ok(ExitCode::SUCCESS);
     }
     let mut all_read = ExitCode::SUCCESS;
     let mut packet = Some(Vec::new());
     for (number, line) in (1_u64..).zip(io::stdin().lock().lines()) {
-        let told = match line {
-            Ok(line) => tell_line(&line, &mut packet),
+        let decoded = match line {
+            Ok(line) => decode_line(&line, &mut packet),
             Err(e) if e.kind() == ErrorKind::InvalidData => Err("not valid UTF-8".to_owned()),
             Err(e) => return Err(Failure::Runtime(format!("cannot read standard input: {e}"))),
         };
-        match told {
+        match decoded {
             Ok(None) => {}
             Ok(Some(text)) => match writeln!(out, "{}", named(&text, &names)) {
                 // For example, when piped into `head`.
@@ -66,7 +66,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
                 result => result?,
             },
             Err(sentence) => {
-                complain("warning", &format!("line {number}: {sentence}"));
+                print_diagnostic("warning", &format!("line {number}: {sentence}"));
                 all_read = ExitCode::FAILURE;
             }
         }
@@ -89,7 +89,7 @@ fn named(text: &str, names: &BTreeMap<String, String>) -> String {
 
 /// Decodes one input line. For tcpdump output, `packet` accumulates the bytes of the current
 /// packet, and is `None` once that has been decoded.
-fn tell_line(line: &str, packet: &mut Option<Vec<u8>>) -> Result<Option<String>, String> {
+fn decode_line(line: &str, packet: &mut Option<Vec<u8>>) -> Result<Option<String>, String> {
     if let Some(digits) = capture::digits(line) {
         let Some(bytes) = packet else {
             // Link-layer padding of a short packet.
@@ -99,9 +99,9 @@ fn tell_line(line: &str, packet: &mut Option<Vec<u8>>) -> Result<Option<String>,
         let Some(datagram) = capture::payload(bytes) else {
             return Ok(None);
         };
-        let told = tell_datagram(datagram);
+        let decoded = decode_datagram(datagram);
         *packet = None;
-        return told.map(Some);
+        return decoded.map(Some);
     }
     if line.contains(" > ") {
         let before = packet.replace(Vec::new());
@@ -113,13 +113,13 @@ fn tell_line(line: &str, packet: &mut Option<Vec<u8>>) -> Result<Option<String>,
     }
     match line.trim().is_empty() {
         true => Ok(None),
-        false => tell(line).map(Some),
+        false => decode_hex(line).map(Some),
     }
 }
 
 /// Decodes a datagram from hexadecimal digits.
-fn tell(digits: &str) -> Result<String, String> {
-    tell_datagram(&read(digits)?)
+fn decode_hex(digits: &str) -> Result<String, String> {
+    decode_datagram(&read(digits)?)
 }
 
 fn read(digits: &str) -> Result<Vec<u8>, String> {
@@ -129,7 +129,7 @@ fn read(digits: &str) -> Result<Vec<u8>, String> {
     parse::hex(&digits).ok_or_else(|| sentence.to_owned())
 }
 
-fn tell_datagram(datagram: &[u8]) -> Result<String, String> {
+fn decode_datagram(datagram: &[u8]) -> Result<String, String> {
     match Dissection::of(datagram) {
         Ok(read) => Ok(read.to_string()),
         Err(error) => Err(error.to_string()),

@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{self, Path, PathBuf};
 
 /// The longest file name, in bytes, on common file systems.
-pub(crate) const MAX_FILE_NAME: usize = 255;
+pub(crate) const MAX_FILE_NAME_BYTES: usize = 255;
 
 /// Creates a directory and its ancestors, and makes their entries durable.
 pub(crate) fn create_dir_all(directory: &Path) -> io::Result<()> {
@@ -42,15 +42,15 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
 
 /// The temporary file beside `path`. A name that leaves no space for the suffix is shortened.
 fn draft_of(path: &Path) -> PathBuf {
-    const SUFFIX: &str = ".new";
+    const DRAFT_SUFFIX: &str = ".new";
     let name = path.file_name().unwrap_or_default();
-    if name.len() + SUFFIX.len() <= MAX_FILE_NAME {
+    if name.len() + DRAFT_SUFFIX.len() <= MAX_FILE_NAME_BYTES {
         let mut name = name.to_owned();
-        name.push(SUFFIX);
+        name.push(DRAFT_SUFFIX);
         return path.with_file_name(name);
     }
     let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(name);
-    path.with_file_name(format!(".{hash:016x}{SUFFIX}"))
+    path.with_file_name(format!(".{hash:016x}{DRAFT_SUFFIX}"))
 }
 
 /// Creates a file with the mode and owner of `model`, and never with more permissions than that.
@@ -100,15 +100,15 @@ mod tests {
     #[test]
     fn a_replaced_file_keeps_its_mode_whatever_its_name_and_despite_a_stale_draft() {
         for name in ["keys".to_owned(), "k".repeat(252), "k".repeat(255)] {
-            let folder = tempfile::tempdir().unwrap();
-            let path = folder.path().join(name);
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path().join(name);
             replace(&path, b"old").unwrap();
             fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
             fs::write(draft_of(&path), "a draft").unwrap();
             replace(&path, b"new").unwrap();
             assert_eq!(fs::read(&path).unwrap(), b"new");
             assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o640);
-            assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+            assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
         }
     }
 }

@@ -55,7 +55,7 @@ mod tests {
 
     /// Parses the command lines in `ops`, which no other test runs.
     #[test]
-    fn what_operators_are_given_uses_options_that_there_are() {
+    fn ops_files_use_valid_options() {
         let unit = include_str!("../../../ops/gossip.service").lines();
         let unit = unit.filter_map(|line| line.strip_prefix("Exec")?.split_once('='));
         let mut lines: Vec<Vec<&str>> = unit

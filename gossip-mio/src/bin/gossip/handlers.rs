@@ -23,23 +23,23 @@ use wildmatch::WildMatch;
 
 use crate::control::journal::Entry;
 use crate::parse;
-use crate::report::complain;
+use crate::report::print_diagnostic;
 
 /// The maximum number of programs running at once.
-const AT_ONCE: usize = 4;
+const MAX_RUNNING_HANDLERS: usize = 4;
 
 /// The maximum number of queued jobs.
-const WAITING: usize = 256;
+const MAX_QUEUED_HANDLERS: usize = 256;
 
 /// The time after which a program is killed.
-const PATIENCE: Duration = Duration::from_secs(10);
+const HANDLER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The interval at which a running program is polled for exit.
-const LOOK: Duration = Duration::from_millis(20);
+const CHILD_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The longest field that is passed as an environment variable, in bytes. The OS refuses to start a
 /// program whose environment is too large.
-const LONGEST: usize = 4096;
+const MAX_VARIABLE_BYTES: usize = 4096;
 
 /// A program, and the events that trigger it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -104,7 +104,7 @@ impl TryFrom<Vec<String>> for Program {
 struct Handler {
     rule: Rule,
     /// Whether the warning about a filter on an unknown field has been printed.
-    has_complained: AtomicBool,
+    has_warned: AtomicBool,
 }
 
 impl Handler {
@@ -114,12 +114,12 @@ impl Handler {
         }
         self.rule.filter.iter().all(|(field, pattern)| {
             let Some(value) = event.get(field) else {
-                if !self.has_complained.swap(true, Ordering::Relaxed) {
+                if !self.has_warned.swap(true, Ordering::Relaxed) {
                     let event = &self.rule.event.0;
                     let sentence = format!(
                         "the handler for {event} will never run because the event has no field {field}: gossip agent --help lists the fields"
                     );
-                    complain("warning", &sentence);
+                    print_diagnostic("warning", &sentence);
                 }
                 return false;
             };
@@ -127,12 +127,12 @@ impl Handler {
         })
     }
 
-    /// Runs the program for an event, and kills it after `patience`.
+    /// Runs the program for an event, and kills it after `timeout`.
     fn run(
         &self,
         event: &Value,
         socket: Option<&PathBuf>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), Failed> {
         let mut words = self.rule.run.0.iter();
         let program = words.next().map_or("", String::as_str);
@@ -151,9 +151,9 @@ impl Handler {
         let begun = Instant::now();
         let mut child = command.spawn().map_err(Failed::Start)?;
         feed(&mut child, event);
-        while begun.elapsed() < patience {
+        while begun.elapsed() < timeout {
             match child.try_wait() {
-                Ok(None) => thread::sleep(LOOK),
+                Ok(None) => thread::sleep(CHILD_POLL_INTERVAL),
                 Ok(Some(status)) if status.success() => return Ok(()),
                 Ok(Some(status)) => return Err(Failed::Status(status.to_string())),
                 Err(e) => return Err(Failed::Status(e.to_string())),
@@ -187,7 +187,9 @@ fn variables(event: &Value) -> Vec<(String, String)> {
         let value = text(value).replace('\0', "");
         (format!("GOSSIP_{}", field.to_uppercase()), value)
     });
-    named.filter(|(_, value)| value.len() <= LONGEST).collect()
+    named
+        .filter(|(_, value)| value.len() <= MAX_VARIABLE_BYTES)
+        .collect()
 }
 
 /// A field as text.
@@ -251,7 +253,7 @@ impl Handlers {
         let handler = |rule: &Rule| {
             Arc::new(Handler {
                 rule: rule.clone(),
-                has_complained: AtomicBool::new(false),
+                has_warned: AtomicBool::new(false),
             })
         };
         let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
@@ -270,13 +272,13 @@ impl Handlers {
         drop(all);
         for handler in wanting {
             let mut work = self.work();
-            if work.waiting.len() >= WAITING {
+            if work.waiting.len() >= MAX_QUEUED_HANDLERS {
                 work.skipped += 1;
                 self.counts.skipped.fetch_add(1, Ordering::Relaxed);
                 continue;
             }
             work.waiting.push_back((handler, Arc::clone(entry)));
-            if work.threads < AT_ONCE {
+            if work.threads < MAX_RUNNING_HANDLERS {
                 let handlers = Arc::clone(self);
                 let thread = thread::Builder::new().name("handler".to_owned());
                 // If spawning fails, the next event tries again.
@@ -299,37 +301,39 @@ impl Handlers {
             drop(work);
             if skipped > 0 {
                 let sentence = format!(
-                    "{skipped} events were not passed to their handlers because {WAITING} were already queued"
+                    "{skipped} events were not passed to their handlers because {MAX_QUEUED_HANDLERS} were already queued"
                 );
-                complain("warning", &sentence);
+                print_diagnostic("warning", &sentence);
             }
             let Some((handler, entry)) = next else {
                 return self.idle.notify_all();
             };
-            let ended = handler.run(&entry.object, self.socket.as_ref(), PATIENCE);
-            let (count, says) = match ended {
+            let ended = handler.run(&entry.object, self.socket.as_ref(), HANDLER_TIMEOUT);
+            let (count, message) = match ended {
                 Ok(()) => (&self.counts.done, None),
                 Err(Failed::Start(e)) => (&self.counts.failed, Some(format!("cannot start: {e}"))),
-                Err(Failed::Status(says)) => (&self.counts.failed, Some(format!("failed: {says}"))),
+                Err(Failed::Status(message)) => {
+                    (&self.counts.failed, Some(format!("failed: {message}")))
+                }
                 Err(Failed::Late) => {
-                    let says = format!("was killed after {} s", PATIENCE.as_secs());
-                    (&self.counts.killed, Some(says))
+                    let message = format!("was killed after {} s", HANDLER_TIMEOUT.as_secs());
+                    (&self.counts.killed, Some(message))
                 }
             };
             count.fetch_add(1, Ordering::Relaxed);
-            if let Some(says) = says {
+            if let Some(message) = message {
                 let rule = &handler.rule;
                 let program = rule.run.0.first().map_or("", String::as_str);
-                let sentence = format!("handler {program} for {} {says}", rule.event.0);
-                complain("warning", &sentence);
+                let sentence = format!("handler {program} for {} {message}", rule.event.0);
+                print_diagnostic("warning", &sentence);
             }
         }
     }
 
-    /// Waits at most `patience` for all jobs. Programs still running then outlive the agent.
-    pub(crate) fn finish(&self, patience: Duration) {
+    /// Waits at most `timeout` for all jobs. Programs still running then outlive the agent.
+    pub(crate) fn finish(&self, timeout: Duration) {
         let busy = |work: &mut Work| work.threads > 0;
-        let _ = self.idle.wait_timeout_while(self.work(), patience, busy);
+        let _ = self.idle.wait_timeout_while(self.work(), timeout, busy);
     }
 }
 
@@ -342,12 +346,12 @@ mod tests {
     fn handler(text: &str) -> Handler {
         Handler {
             rule: toml::from_str(text).unwrap(),
-            has_complained: AtomicBool::new(false),
+            has_warned: AtomicBool::new(false),
         }
     }
 
     #[test]
-    fn a_rule_wants_events_of_its_name_whose_fields_match() {
+    fn rule_matches_event_name_and_fields() {
         let down = json!({ "event": "member_down", "name": "db-1", "votes": 2, "phi": null });
         for (filter, expected) in [
             ("", true),
@@ -366,18 +370,18 @@ mod tests {
     }
 
     #[test]
-    fn what_others_say_cannot_keep_a_program_from_starting() {
-        let long = "x".repeat(LONGEST + 1);
+    fn untrusted_fields_cannot_prevent_a_spawn() {
+        let long = "x".repeat(MAX_VARIABLE_BYTES + 1);
         let event = json!({ "event": "broadcast", "payload": "a\0b", "topic": long });
         let expected = [("GOSSIP_EVENT", "broadcast"), ("GOSSIP_PAYLOAD", "ab")];
         let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
         assert_eq!(variables(&event), expected);
         let handler = handler("event = 'broadcast'\nrun = ['true']");
-        assert!(handler.run(&event, None, PATIENCE).is_ok());
+        assert!(handler.run(&event, None, HANDLER_TIMEOUT).is_ok());
     }
 
     #[test]
-    fn a_program_that_hangs_is_killed_with_all_that_it_has_started() {
+    fn hung_handler_is_killed_with_its_children() {
         let file = env::temp_dir().join(format!("gossip-hangs-{}", std::process::id()));
         let script = format!("sleep 60 & echo $! > {}; wait", file.display());
         let rule = format!("event = 'broadcast'\nrun = ['sh', '-c', '{script}']");
@@ -389,13 +393,15 @@ mod tests {
         let started = Pid::from_raw(started.trim().parse().unwrap()).unwrap();
         // The init process may take a moment to reap the orphan.
         let begun = Instant::now();
-        while rustix::process::test_kill_process(started).is_ok() && begun.elapsed() < PATIENCE {
+        while rustix::process::test_kill_process(started).is_ok()
+            && begun.elapsed() < HANDLER_TIMEOUT
+        {
             let stat = std::fs::read_to_string(format!("/proc/{}/stat", started.as_raw_nonzero()));
             if stat.is_ok_and(|stat| stat.contains(") Z ")) {
                 return;
             }
-            thread::sleep(LOOK);
+            thread::sleep(CHILD_POLL_INTERVAL);
         }
-        assert!(begun.elapsed() < PATIENCE, "it still runs");
+        assert!(begun.elapsed() < HANDLER_TIMEOUT, "it still runs");
     }
 }

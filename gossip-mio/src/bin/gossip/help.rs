@@ -7,12 +7,12 @@ use clap::{Command, CommandFactory};
 use crate::Cli;
 #[cfg(unix)]
 use crate::control::routes::ROUTES;
-use crate::lines::LINES;
+use crate::lines::STDIN_HELP;
 use crate::schema;
 
 /// Every subcommand under its heading. Commands that a platform lacks are skipped.
 #[rustfmt::skip]
-pub(crate) const GROUPS: [(&str, &[&str]); 8] = [
+pub(crate) const COMMAND_GROUPS: [(&str, &[&str]); 8] = [
     ("Run a node", &["agent", "demo", "config"]),
     ("Inspect the cluster", &["status", "members", "member", "neighbours", "top", "events", "metrics"]),
     ("Shared map", &["get", "ls", "watch", "put", "keep", "resolve", "delete"]),
@@ -30,13 +30,13 @@ Getting started:
   gossip agent --name b --bind 127.0.0.1:7947 --seed 127.0.0.1:7946 &";
 
 #[cfg(unix)]
-const CLIENT: &str = "  gossip members --agent a
+const CLIENT_HELP: &str = "  gossip members --agent a
 
 Most commands contact an agent on this host. If only one is running, --agent is optional. Run \
 gossip help COMMAND for details.";
 
 #[cfg(not(unix))]
-const CLIENT: &str = "
+const CLIENT_HELP: &str = "
 The commands that contact a running agent need Unix sockets and are not available on this system.";
 
 const EXIT_CODES: &str = "\
@@ -45,7 +45,7 @@ Exit codes: 0 success, 1 failure, 2 usage or configuration error, 3 agent not re
 
 /// The text after the options of `gossip --help`.
 pub(crate) fn overview() -> String {
-    format!("{FIRST_STEPS}\n{CLIENT}\n\n{EXIT_CODES}")
+    format!("{FIRST_STEPS}\n{CLIENT_HELP}\n\n{EXIT_CODES}")
 }
 
 /// The command line with its subcommands listed by group, which clap cannot do by itself.
@@ -55,7 +55,7 @@ pub(crate) fn command() -> Command {
     let (header, literal) = (styles.get_header(), styles.get_literal());
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     // Writing to a string cannot fail.
-    for (heading, names) in GROUPS {
+    for (heading, names) in COMMAND_GROUPS {
         let mut rows = String::new();
         for one in names
             .iter()
@@ -77,7 +77,7 @@ pub(crate) fn command() -> Command {
 
 /// The text after the options of `gossip agent --help`.
 pub(crate) fn agent() -> String {
-    let mut text = format!("{LINES}\n\n{EVENTS}");
+    let mut text = format!("{STDIN_HELP}\n\n{EVENTS_HELP}");
     for event in schema::events() {
         let _ = write!(text, "\n  {:<19}  {}", event.name, event.description);
         if !event.fields.is_empty() {
@@ -88,7 +88,7 @@ pub(crate) fn agent() -> String {
     text += VALUE_EVENT;
     #[cfg(unix)]
     {
-        text += API;
+        text += API_HELP;
         for route in ROUTES {
             let (method, path, summary) = (route.method, route.path, route.summary);
             let _ = write!(text, "\n  {method:<4} {path:<18}  {summary}");
@@ -101,12 +101,12 @@ pub(crate) fn agent() -> String {
                 let _ = write!(text, "\n{:27}{kind}: {}", "", route.input.join(", "));
             }
         }
-        text += RESERVED;
+        text += RESERVED_HELP;
     }
     text
 }
 
-const EVENTS: &str = "\
+const EVENTS_HELP: &str = "\
 With --json, each log line is an object with t (seconds since the start), time (RFC 3339, UTC), \
 event and the event's fields. Values that are not UTF-8 appear as {\"hex\": \"00ff\"}. Events:";
 
@@ -116,7 +116,7 @@ const VALUE_EVENT: &str = "
                        Fields: id, name, key, value, stamp, siblings, deleted";
 
 #[cfg(unix)]
-const API: &str = "
+const API_HELP: &str = "
 
 The control socket serves HTTP/1.1 and JSON, and --http serves the GET routes over TCP:
   curl --unix-socket PATH http://localhost/v1/status
@@ -124,7 +124,7 @@ The control socket serves HTTP/1.1 and JSON, and --http serves the GET routes ov
 Routes (optional inputs are in brackets):";
 
 #[cfg(unix)]
-const RESERVED: &str = "
+const RESERVED_HELP: &str = "
 
 Query topics that start with gossip/ are reserved. Agents answer them automatically.";
 
@@ -137,7 +137,7 @@ mod tests {
     fn every_command_is_in_exactly_one_group() {
         let command = Cli::command();
         let mut all: Vec<_> = command.get_subcommands().map(Command::get_name).collect();
-        let mut grouped = GROUPS.map(|(_, names)| names).concat();
+        let mut grouped = COMMAND_GROUPS.map(|(_, names)| names).concat();
         all.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(grouped, all);

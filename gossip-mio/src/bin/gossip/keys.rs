@@ -92,9 +92,9 @@ impl KeyFile {
             }
             Err(sentence) => Some(format!("keeping the previous keys: {sentence}")),
         };
-        let told = complaint == self.complaint;
+        let is_repeated = complaint == self.complaint;
         self.complaint.clone_from(&complaint);
-        complaint.filter(|_| !told)
+        complaint.filter(|_| !is_repeated)
     }
 }
 
@@ -241,7 +241,7 @@ mod tests {
     /// For any two key lists, including full ones, the node accepts every step and ends up with the
     /// new keys and the new primary key.
     #[test]
-    fn all_keys_can_be_changed_for_others() {
+    fn any_key_list_can_replace_any_other() {
         let lists: [&[u8]; 9] = [
             &[1],
             &[2],
@@ -284,7 +284,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn a_key_file_that_others_may_read_is_warned_of_and_one_that_they_may_write_is_refused() {
+    fn readable_key_file_warns_and_writable_is_refused() {
         use std::os::unix::fs::PermissionsExt;
         let path = std::env::temp_dir().join(format!("gossip-keys-{}", std::process::id()));
         fs::write(&path, "a5".repeat(32)).unwrap();

@@ -7,11 +7,11 @@ use std::sync::{Mutex, PoisonError};
 use gossip_mio::Handle;
 use gossip_mio::gossip_core::{Command, CommandError, Key, Policy, Value};
 
-use crate::report::{Line, Report, complain};
+use crate::report::{Line, Report, print_diagnostic};
 use crate::{map, parse};
 
 /// The help text that lists the commands.
-pub(crate) const LINES: &str = "\
+pub(crate) const STDIN_HELP: &str = "\
 Commands for --stdin, one per line:
   set KEY=VALUE         Set an attribute of this node
   unset KEY             Delete an attribute of this node
@@ -26,16 +26,16 @@ Commands for --stdin, one per line:
 
 /// A parsed input line.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Asked {
+pub(crate) enum LineCommand {
     Command(Command),
     Get(Key),
 }
 
-type Refusal = Box<dyn Error + Send + Sync>;
+type LineError = Box<dyn Error + Send + Sync>;
 
-impl Asked {
+impl LineCommand {
     /// Parses a line.
-    pub(crate) fn by(line: &str) -> Result<Self, Refusal> {
+    pub(crate) fn by(line: &str) -> Result<Self, LineError> {
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         let pair = |usage: &str| pair(rest, usage);
         let key = |usage: &str| named(rest, usage);
@@ -86,7 +86,7 @@ impl Asked {
     }
 
     /// Executes the command, and prints the result of a `get`.
-    fn act(self, handle: &Handle, agent: &str, report: &Mutex<Report>) -> Result<(), Refusal> {
+    fn act(self, handle: &Handle, agent: &str, report: &Mutex<Report>) -> Result<(), LineError> {
         let key = match self {
             Self::Command(Command::Delete { key }) => {
                 return match handle.delete(key)? {
@@ -105,14 +105,14 @@ impl Asked {
     }
 }
 
-fn pair(text: &str, usage: &str) -> Result<(Key, Value), Refusal> {
+fn pair(text: &str, usage: &str) -> Result<(Key, Value), LineError> {
     if !text.contains('=') {
         return Err(format!("missing '=': use {usage}").into());
     }
     parse::attribute(text)
 }
 
-fn named(text: &str, usage: &str) -> Result<Key, Refusal> {
+fn named(text: &str, usage: &str) -> Result<Key, LineError> {
     if text.is_empty() {
         return Err(format!("missing key: use {usage}").into());
     }
@@ -120,18 +120,18 @@ fn named(text: &str, usage: &str) -> Result<Key, Refusal> {
 }
 
 /// The maximum line length in bytes, which exceeds the largest key plus the largest value.
-const LONGEST: usize = 128 * 1024;
+const MAX_LINE_BYTES: usize = 128 * 1024;
 
 /// Reads a line without its terminator, or returns `None` at the end of the input. A line that
-/// exceeds [`LONGEST`] is skipped and yields an error.
+/// exceeds [`MAX_LINE_BYTES`] is skipped and yields an error.
 fn next_line(input: &mut impl BufRead) -> io::Result<Option<Result<String, &'static str>>> {
-    let most = u64::try_from(LONGEST).unwrap_or(u64::MAX);
+    let max = u64::try_from(MAX_LINE_BYTES).unwrap_or(u64::MAX);
     let mut line = Vec::new();
-    input.by_ref().take(most).read_until(b'\n', &mut line)?;
+    input.by_ref().take(max).read_until(b'\n', &mut line)?;
     if line.is_empty() {
         return Ok(None);
     }
-    if line.last() != Some(&b'\n') && line.len() >= LONGEST {
+    if line.last() != Some(&b'\n') && line.len() >= MAX_LINE_BYTES {
         input.skip_until(b'\n')?;
         return Ok(Some(Err("the line is longer than 128 KiB")));
     }
@@ -142,21 +142,21 @@ fn next_line(input: &mut impl BufRead) -> io::Result<Option<Result<String, &'sta
 }
 
 /// Executes the commands on standard input until it is closed.
-pub(crate) fn obey(handle: &Handle, agent: &str, report: &Mutex<Report>) {
+pub(crate) fn run_stdin_commands(handle: &Handle, agent: &str, report: &Mutex<Report>) {
     let mut input = io::stdin().lock();
     loop {
         let line = match next_line(&mut input) {
             Ok(Some(Ok(line))) => line,
             Ok(Some(Err(reason))) => {
-                complain("warning", &format!("ignored: {reason}"));
+                print_diagnostic("warning", &format!("ignored: {reason}"));
                 continue;
             }
             Ok(None) => return,
             Err(e) => {
-                return complain("warning", &format!("cannot read standard input: {e}"));
+                return print_diagnostic("warning", &format!("cannot read standard input: {e}"));
             }
         };
-        let done = Asked::by(&line).and_then(|asked| asked.act(handle, agent, report));
+        let done = LineCommand::by(&line).and_then(|asked| asked.act(handle, agent, report));
         if let Err(error) = done {
             let unresolved = error.downcast_ref::<CommandError>();
             let remedy = match unresolved {
@@ -165,7 +165,7 @@ pub(crate) fn obey(handle: &Handle, agent: &str, report: &Mutex<Report>) {
                 ),
                 _ => error.to_string(),
             };
-            complain(
+            print_diagnostic(
                 "warning",
                 &format!("ignored: {}: {remedy}", parse::shorten(&line)),
             );
@@ -182,41 +182,53 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_too_long_is_passed_over_and_takes_little_memory() {
-        let long = "x".repeat(LONGEST + 1);
+    fn overlong_line_is_skipped_in_bounded_memory() {
+        let long = "x".repeat(MAX_LINE_BYTES + 1);
         let text = format!("a b \r\n{long}\n\nlast");
         let mut input = text.as_bytes();
         let mut lines = Vec::new();
         while let Some(line) = next_line(&mut input).unwrap() {
             lines.push(line.map_err(|_| ()));
         }
-        let said = ["a b ", "", "last"].map(|text| Ok(text.to_owned()));
-        let [first, empty, last] = said;
+        let expected = ["a b ", "", "last"].map(|text| Ok(text.to_owned()));
+        let [first, empty, last] = expected;
         assert_eq!(lines, [first, Err(()), empty, last]);
     }
 
     #[test]
-    fn a_line_begins_with_a_word() {
+    fn parses_each_command() {
         let value = Value::new("b=c").unwrap();
         let put = Command::put(key("a"), value.clone());
-        assert_eq!(Asked::by("put a=b=c").unwrap(), Asked::Command(put));
-        assert_eq!(Asked::by("get a b").unwrap(), Asked::Get(key("a b")));
+        assert_eq!(
+            LineCommand::by("put a=b=c").unwrap(),
+            LineCommand::Command(put)
+        );
+        assert_eq!(
+            LineCommand::by("get a b").unwrap(),
+            LineCommand::Get(key("a b"))
+        );
         let prefixes = vec![key("a"), key("b")];
         let watch = Command::WatchMap { prefixes };
-        assert_eq!(Asked::by("watch a b").unwrap(), Asked::Command(watch));
+        assert_eq!(
+            LineCommand::by("watch a b").unwrap(),
+            LineCommand::Command(watch)
+        );
         let (name, payload) = (key("put"), value.clone());
         let broadcast = Command::Broadcast { name, payload };
-        let asked = Asked::by("broadcast put=b=c").unwrap();
-        assert_eq!(asked, Asked::Command(broadcast));
+        let asked = LineCommand::by("broadcast put=b=c").unwrap();
+        assert_eq!(asked, LineCommand::Command(broadcast));
         let set = Command::Set {
             key: key("a"),
             value,
         };
-        assert_eq!(Asked::by("set a=b=c").unwrap(), Asked::Command(set));
+        assert_eq!(
+            LineCommand::by("set a=b=c").unwrap(),
+            LineCommand::Command(set)
+        );
     }
 
     #[test]
-    fn a_line_that_asks_for_nothing_is_told_what_to_write() {
+    fn invalid_line_gets_a_usage_message() {
         for (line, expected) in [
             ("put a", "missing '=': use put KEY=VALUE"),
             ("resolve", "missing '=': use resolve KEY=VALUE"),
@@ -224,11 +236,15 @@ mod tests {
             ("delete ", "missing key: use delete KEY"),
             ("unset", "missing key: use unset KEY"),
         ] {
-            assert_eq!(Asked::by(line).unwrap_err().to_string(), expected, "{line}");
+            assert_eq!(
+                LineCommand::by(line).unwrap_err().to_string(),
+                expected,
+                "{line}"
+            );
         }
         // A typo must not be sent to the cluster.
         for line in ["hello", "", "role=db", "sett a=b"] {
-            let refused = Asked::by(line).unwrap_err().to_string();
+            let refused = LineCommand::by(line).unwrap_err().to_string();
             assert!(
                 refused.contains("unknown command: use set, unset"),
                 "{line}: {refused}"

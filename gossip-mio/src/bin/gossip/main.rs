@@ -117,10 +117,10 @@ fn fail(failure: &Failure) -> ExitCode {
         #[cfg(unix)]
         Failure::Unmet(sentence) => (4, sentence),
         #[cfg(unix)]
-        Failure::Told => return ExitCode::from(4),
-        Failure::Unread => return ExitCode::SUCCESS,
+        Failure::UnmetReported => return ExitCode::from(4),
+        Failure::StdoutClosed => return ExitCode::SUCCESS,
     };
-    report::complain("error", sentence);
+    report::print_diagnostic("error", sentence);
     ExitCode::from(code)
 }
 
@@ -139,9 +139,9 @@ pub(crate) enum Failure {
     Unmet(String),
     /// Like `Unmet`, but the result has already been printed.
     #[cfg(unix)]
-    Told,
+    UnmetReported,
     /// Standard output was closed, for example by `head`. No error is printed.
-    Unread,
+    StdoutClosed,
 }
 
 impl Display for Failure {
@@ -151,8 +151,8 @@ impl Display for Failure {
             #[cfg(unix)]
             Self::NoAgent(sentence) | Self::Unmet(sentence) => f.write_str(sentence),
             #[cfg(unix)]
-            Self::Told => Ok(()),
-            Self::Unread => Ok(()),
+            Self::UnmetReported => Ok(()),
+            Self::StdoutClosed => Ok(()),
         }
     }
 }
@@ -183,7 +183,7 @@ impl From<io::Error> for Failure {
     /// A bare I/O error always comes from writing to standard output.
     fn from(error: io::Error) -> Self {
         match error.kind() {
-            io::ErrorKind::BrokenPipe => Self::Unread,
+            io::ErrorKind::BrokenPipe => Self::StdoutClosed,
             _ => Self::Runtime(format!("cannot write to standard output: {error}")),
         }
     }

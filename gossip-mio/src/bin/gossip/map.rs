@@ -8,28 +8,32 @@ use crate::printable::readable;
 use crate::report::{Line, Names, Tone};
 
 /// Describes a change to a key's value.
-pub(crate) fn changing(key: &Key, old: Option<&Value>, new: Option<&Value>) -> String {
-    let says = match new {
+pub(crate) fn describe_change(key: &Key, old: Option<&Value>, new: Option<&Value>) -> String {
+    let details = match new {
         Some(new) => format!("{key} = {}", readable(new)),
         None => format!("{key} deleted"),
     };
     match old {
-        Some(old) => format!("{says} (was {})", readable(old)),
-        None => says,
+        Some(old) => format!("{details} (was {})", readable(old)),
+        None => details,
     }
 }
 
 /// Describes a conflict between concurrent writes.
-pub(crate) fn colliding(
+pub(crate) fn describe_conflict(
     key: &Key,
     standing: &[Version],
     lost: &[Version],
     names: &Names,
 ) -> String {
     let words = |versions: &[Version]| {
-        let words = versions
-            .iter()
-            .map(|v| format!("{} by {}", said(v.value.as_ref()), names.of(v.writer)));
+        let words = versions.iter().map(|v| {
+            format!(
+                "{} by {}",
+                display_value(v.value.as_ref()),
+                names.of(v.writer)
+            )
+        });
         words.collect::<Vec<_>>().join(", ")
     };
     let fate = match lost {
@@ -40,8 +44,8 @@ pub(crate) fn colliding(
 }
 
 /// Describes a value that was dropped without having been replaced.
-pub(crate) fn dropping(key: &Key, dropped: &Version) -> String {
-    let value = said(dropped.value.as_ref());
+pub(crate) fn describe_drop(key: &Key, dropped: &Version) -> String {
+    let value = display_value(dropped.value.as_ref());
     format!("{key} = {value} was dropped: peers have pruned its writer")
 }
 
@@ -80,7 +84,7 @@ impl Line {
             let line = line().with("key", key.as_str()).with("value", json!(null));
             let line = line.with("siblings", 0);
             let line = line.with("deleted", node.is_deleted(key));
-            return vec![line.saying(nothing_under(node, key))];
+            return vec![line.with_details(nothing_under(node, key))];
         }
         let siblings = readings.len();
         let line = |reading: &Reading<'_>| {
@@ -92,13 +96,13 @@ impl Line {
                 .with("value", json!(value))
                 .with("stamp", reading.stamp.to_string())
                 .with("siblings", siblings)
-                .saying(format!("{key} = {}", said(value.as_ref())))
+                .with_details(format!("{key} = {}", display_value(value.as_ref())))
         };
         readings.iter().map(line).collect()
     }
 }
 
-fn said(value: Option<&Value>) -> String {
+fn display_value(value: Option<&Value>) -> String {
     value.map_or_else(|| "a delete".to_owned(), readable)
 }
 

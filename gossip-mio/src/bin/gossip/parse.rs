@@ -131,7 +131,7 @@ pub(crate) fn attribute_glob(text: &str) -> Result<(Key, String), Box<dyn Error 
 #[cfg(unix)]
 pub(crate) fn event(text: &str) -> Result<String, String> {
     // The events that the agent emits in addition to the node's.
-    const OWN: [&str; 9] = [
+    const AGENT_EVENTS: [&str; 9] = [
         "started",
         "ready",
         "seed_unresolved",
@@ -145,10 +145,10 @@ pub(crate) fn event(text: &str) -> Result<String, String> {
     let read = serde_json::from_value::<Event>(serde_json::json!({ "event": text }));
     let error = read.map_or_else(|error| error.to_string(), |_| String::new());
     // For a known event, serde complains about missing fields instead.
-    if OWN.contains(&text) || !error.starts_with("unknown variant") {
+    if AGENT_EVENTS.contains(&text) || !error.starts_with("unknown variant") {
         return Ok(text.to_owned());
     }
-    let known: Vec<_> = quoted(&error).skip(1).chain(OWN).collect();
+    let known: Vec<_> = quoted(&error).skip(1).chain(AGENT_EVENTS).collect();
     // Users may type a label from the text output, such as `down`.
     let longer = known.iter().find(|known| known.ends_with(text));
     let remedy = match longer.copied().or(nearest(text, known.iter().copied())) {
@@ -166,10 +166,10 @@ pub(crate) fn quoted(message: &str) -> impl Iterator<Item = &str> {
 /// The known word that `wrong` is probably a typo of, if any.
 pub(crate) fn nearest<'a>(wrong: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     /// The similarity that a suggestion must exceed, from 0 to 1.
-    const SIMILAR: f64 = 0.5;
+    const MIN_SIMILARITY: f64 = 0.5;
     let likeness = |word: &str| strsim::normalized_damerau_levenshtein(wrong, word);
     let nearest = known.max_by(|a, b| likeness(a).total_cmp(&likeness(b)));
-    nearest.filter(|word| likeness(word) > SIMILAR)
+    nearest.filter(|word| likeness(word) > MIN_SIMILARITY)
 }
 
 /// The number of answers that a query requires.
@@ -289,8 +289,8 @@ pub(crate) fn sentence(error: &clap::Error) -> String {
 
 /// Quotes a value for an error message, truncated if it is long.
 pub(crate) fn shorten(value: &str) -> String {
-    const SHOWN: usize = 40;
-    match value.char_indices().nth(SHOWN) {
+    const MAX_QUOTED_CHARS: usize = 40;
+    match value.char_indices().nth(MAX_QUOTED_CHARS) {
         Some((end, _)) => format!("{:?}…", value.get(..end).unwrap_or_default()),
         None => format!("{value:?}"),
     }
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_lines_get_a_sentence_with_the_remedy() {
+    fn invalid_arguments_get_a_remedy() {
         let long_key = format!("gossip agent --name a --set {}=v", "k".repeat(65));
         let long_value = format!("gossip agent --name a --set k={}", "v".repeat(1025));
         for (line, expected) in [

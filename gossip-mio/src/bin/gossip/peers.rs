@@ -17,28 +17,28 @@ use gossip_mio::gossip_core::{
 use serde_json::{Value, json};
 
 use crate::keys::KeyFile;
-use crate::report::complain;
+use crate::report::print_diagnostic;
 use crate::roster::Roster;
 use crate::since::Since;
 
 /// The timeout for queries that are answered immediately.
-pub(crate) const AT_ONCE: Duration = Duration::from_secs(1);
+pub(crate) const PEER_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a received query counts as proof that the path from its sender works. During a
 /// connectivity test, members query each other at about the same time.
-const LATELY: Duration = Duration::from_secs(6);
+const RECENT_QUERY_WINDOW: Duration = Duration::from_secs(6);
 
 /// How long to wait for `QueryDone` beyond the query's timeout.
-const GRACE: Duration = Duration::from_secs(2);
+const QUERY_DONE_GRACE: Duration = Duration::from_secs(2);
 
 /// The maximum number of member ids in a payload, which is limited to 1024 bytes.
-const NAMED: usize = 40;
+const MAX_IDS_PER_PAYLOAD: usize = 40;
 
 /// The number of longest-running members that are asked about changes before this agent joined.
-const OLDEST: usize = 3;
+const HISTORY_QUERY_MEMBERS: usize = 3;
 
 /// The first id for these queries. Those from the control socket are numbered from 1.
-const FIRST: u64 = 1 << 63;
+const FIRST_PEER_QUERY_ID: u64 = 1 << 63;
 
 /// A query from one agent to others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,7 +101,7 @@ pub(crate) struct Reply {
     /// The local wall-clock time of arrival.
     pub(crate) wall: SystemTime,
     /// The payload, or null if it is not JSON, as from a member that is not an agent.
-    pub(crate) says: Value,
+    pub(crate) body: Value,
 }
 
 /// The members that one member cannot reach.
@@ -121,10 +121,10 @@ impl Unreached {
 
     /// Parses an answer, or returns `None` if it is malformed.
     #[cfg(unix)]
-    pub(crate) fn of(says: &Value) -> Option<Self> {
-        let ids = |field: &str| serde_json::from_value(says.get(field)?.clone()).ok();
+    pub(crate) fn of(body: &Value) -> Option<Self> {
+        let ids = |field: &str| serde_json::from_value(body.get(field)?.clone()).ok();
         Some(Self {
-            knows: usize::try_from(says.get("knows")?.as_u64()?).ok()?,
+            knows: usize::try_from(body.get("knows")?.as_u64()?).ok()?,
             heard: ids("heard")?,
             unheard: ids("unheard")?,
         })
@@ -135,25 +135,25 @@ impl Unreached {
         self.heard.contains(&id) || self.unheard.contains(&id)
     }
 
-    /// Whether the lists may have been truncated at `NAMED`.
+    /// Whether the lists may have been truncated at `MAX_IDS_PER_PAYLOAD`.
     #[cfg(unix)]
     pub(crate) fn is_partial(&self) -> bool {
-        self.heard.len() + self.unheard.len() >= NAMED
+        self.heard.len() + self.unheard.len() >= MAX_IDS_PER_PAYLOAD
     }
 }
 
 /// A query in progress.
 #[derive(Debug)]
-struct Survey {
+struct PendingQuery {
     begun: Instant,
     replies: Vec<Reply>,
     is_over: bool,
 }
 
 #[derive(Debug, Default)]
-struct Surveys {
+struct PendingQueries {
     count: u64,
-    open: HashMap<QueryId, Survey>,
+    open: HashMap<QueryId, PendingQuery>,
 }
 
 /// Sends and answers the queries between agents.
@@ -161,13 +161,13 @@ struct Surveys {
 pub(crate) struct Peers {
     handle: Handle,
     keys: Option<Arc<Mutex<KeyFile>>>,
-    surveys: Mutex<Surveys>,
+    surveys: Mutex<PendingQueries>,
     /// When each member's latest query arrived.
     heard: Mutex<HashMap<NodeId, Instant>>,
-    news: Condvar,
+    updated: Condvar,
     since: Mutex<Since>,
-    /// Whether a `look_back` thread is running.
-    looks_back: AtomicBool,
+    /// Whether a `fetch_status_history` thread is running.
+    is_fetching_history: AtomicBool,
     roster: Option<Roster>,
 }
 
@@ -182,9 +182,9 @@ impl Peers {
             keys,
             surveys: Mutex::default(),
             heard: Mutex::default(),
-            news: Condvar::new(),
+            updated: Condvar::new(),
             since: Mutex::default(),
-            looks_back: AtomicBool::new(false),
+            is_fetching_history: AtomicBool::new(false),
             roster,
         }
     }
@@ -210,14 +210,14 @@ impl Peers {
         Some(file.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn surveys(&self) -> MutexGuard<'_, Surveys> {
+    fn surveys(&self) -> MutexGuard<'_, PendingQueries> {
         self.surveys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The members whose queries arrived within `LATELY`.
+    /// The members whose queries arrived within `RECENT_QUERY_WINDOW`.
     fn heard(&self) -> MutexGuard<'_, HashMap<NodeId, Instant>> {
         let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
-        heard.retain(|_, at| at.elapsed() < LATELY);
+        heard.retain(|_, at| at.elapsed() < RECENT_QUERY_WINDOW);
         heard
     }
 
@@ -249,8 +249,8 @@ impl Peers {
         let name = Key::new(question.name()).map_err(|e| e.to_string())?;
         let mut surveys = self.surveys();
         surveys.count += 1;
-        let id = QueryId(FIRST + surveys.count);
-        let survey = Survey {
+        let id = QueryId(FIRST_PEER_QUERY_ID + surveys.count);
+        let survey = PendingQuery {
             begun: Instant::now(),
             replies: Vec::new(),
             is_over: false,
@@ -264,14 +264,15 @@ impl Peers {
             payload,
             timeout,
         });
-        let patience = match asked {
-            Ok(()) => timeout.saturating_add(GRACE),
+        let reply_timeout = match asked {
+            Ok(()) => timeout.saturating_add(QUERY_DONE_GRACE),
             Err(_) => Duration::ZERO,
         };
-        let goes_on = |surveys: &mut Surveys| surveys.open.get(&id).is_some_and(|one| !one.is_over);
+        let goes_on =
+            |surveys: &mut PendingQueries| surveys.open.get(&id).is_some_and(|one| !one.is_over);
         let waited = self
-            .news
-            .wait_timeout_while(self.surveys(), patience, goes_on);
+            .updated
+            .wait_timeout_while(self.surveys(), reply_timeout, goes_on);
         let mut surveys = waited.unwrap_or_else(PoisonError::into_inner).0;
         let survey = surveys.open.remove(&id);
         drop(surveys);
@@ -306,21 +307,21 @@ impl Peers {
                 query,
                 from,
                 payload,
-            } if query.0 >= FIRST => {
+            } if query.0 >= FIRST_PEER_QUERY_ID => {
                 if let Some(survey) = self.surveys().open.get_mut(query) {
                     survey.replies.push(Reply {
                         from: *from,
                         took: survey.begun.elapsed(),
                         wall: SystemTime::now(),
-                        says: serde_json::from_slice(payload.as_bytes()).unwrap_or_default(),
+                        body: serde_json::from_slice(payload.as_bytes()).unwrap_or_default(),
                     });
                 }
             }
-            Event::QueryDone { query, .. } if query.0 >= FIRST => {
+            Event::QueryDone { query, .. } if query.0 >= FIRST_PEER_QUERY_ID => {
                 if let Some(survey) = self.surveys().open.get_mut(query) {
                     survey.is_over = true;
                 }
-                self.news.notify_all();
+                self.updated.notify_all();
             }
             event => {
                 self.since().follow(event, SystemTime::now());
@@ -337,12 +338,12 @@ impl Peers {
         token: AnswerToken,
         about: &gossip_core::Value,
     ) {
-        let says = match question {
+        let body = match question {
             Question::Ping => return self.reply(token, gossip_core::Value::default()),
             Question::Leave => {
                 let name = self.handle.read(|node| Some(node.member(from)?.name()));
                 let by = name.map_or_else(|| from.to_string(), |name| name.to_string());
-                complain(
+                print_diagnostic(
                     "warning",
                     &format!("leaving the cluster at the request of {by}"),
                 );
@@ -365,25 +366,28 @@ impl Peers {
             Question::Since => {
                 let ids: Vec<NodeId> = serde_json::from_slice(about.as_bytes()).unwrap_or_default();
                 let (since, now) = (self.since(), SystemTime::now());
-                let ages = ids.into_iter().take(NAMED).map(|id| since.age(id, now));
+                let ages = ids
+                    .into_iter()
+                    .take(MAX_IDS_PER_PAYLOAD)
+                    .map(|id| since.age(id, now));
                 json!({ "ages_s": ages.collect::<Vec<_>>() })
             }
             Question::Keys => self.keys(),
             Question::Health => self.health(),
             Question::Reach => {
                 let peers = Arc::clone(self);
-                let look = move || {
+                let check = move || {
                     // On an error, the requester lists this agent as missing.
                     if let Ok(unreached) = peers.unreached() {
                         peers.reply(token, encoded(&unreached.form()));
                     }
                 };
                 let thread = thread::Builder::new().name("reach".to_owned());
-                let _ = thread.spawn(look);
+                let _ = thread.spawn(check);
                 return;
             }
         };
-        self.reply(token, encoded(&says));
+        self.reply(token, encoded(&body));
     }
 
     fn reply(&self, token: AnswerToken, payload: gossip_core::Value) {
@@ -409,7 +413,7 @@ impl Peers {
 
     /// Asks other agents, on a background thread, for the times at which members went down or left
     /// before this agent joined.
-    pub(crate) fn look_back(self: &Arc<Self>) {
+    pub(crate) fn fetch_status_history(self: &Arc<Self>) {
         let gone = self.handle.read(|node| {
             let metrics = node.metrics();
             // Skip the scan in the common case that all members are live.
@@ -421,15 +425,15 @@ impl Peers {
             gone.map(|one| one.id()).collect()
         });
         let unknown = self.since().unknown(gone);
-        if unknown.is_empty() || self.looks_back.swap(true, Ordering::Relaxed) {
+        if unknown.is_empty() || self.is_fetching_history.swap(true, Ordering::Relaxed) {
             return;
         }
         let peers = Arc::clone(self);
         let ask = move || {
-            for some in unknown.chunks(NAMED) {
+            for some in unknown.chunks(MAX_IDS_PER_PAYLOAD) {
                 peers.learn_since(some);
             }
-            peers.looks_back.store(false, Ordering::Relaxed);
+            peers.is_fetching_history.store(false, Ordering::Relaxed);
         };
         // If spawning fails, the next call tries again.
         if thread::Builder::new()
@@ -437,7 +441,7 @@ impl Peers {
             .spawn(ask)
             .is_err()
         {
-            self.looks_back.store(false, Ordering::Relaxed);
+            self.is_fetching_history.store(false, Ordering::Relaxed);
         }
     }
 
@@ -449,21 +453,25 @@ impl Peers {
             up.map(|one| (one.up_since(), one.id())).collect()
         });
         oldest.sort_unstable();
-        let oldest: Vec<_> = oldest.into_iter().map(|(_, id)| id).take(OLDEST).collect();
+        let oldest: Vec<_> = oldest
+            .into_iter()
+            .map(|(_, id)| id)
+            .take(HISTORY_QUERY_MEMBERS)
+            .collect();
         if oldest.is_empty() {
             return;
         }
         let targets = Targets::Members(oldest);
-        let replies = self.ask_about(Question::Since, &json!(gone), targets, AT_ONCE);
+        let replies = self.ask_about(Question::Since, &json!(gone), targets, PEER_QUERY_TIMEOUT);
         let replies = replies.unwrap_or_default();
         if replies.is_empty() {
             return;
         }
         let now = SystemTime::now();
-        for (place, id) in gone.iter().enumerate() {
+        for (position, id) in gone.iter().enumerate() {
             let is_gone = |node: &Node| node.member(*id).is_some_and(|one| is_gone(&one));
-            let ages = replies.iter().filter_map(|reply| reply.says.get("ages_s"));
-            let ages = ages.filter_map(|ages| ages.get(place)?.as_u64());
+            let ages = replies.iter().filter_map(|reply| reply.body.get("ages_s"));
+            let ages = ages.filter_map(|ages| ages.get(position)?.as_u64());
             // The member may have recovered in the meantime.
             if self.handle.read(is_gone) {
                 self.since().learn(*id, ages, now);
@@ -477,18 +485,20 @@ impl Peers {
             let others = node.members().filter(|one| one.id() != node.id());
             others.filter(takes_part).map(|one| one.id()).collect()
         });
-        let replies = self.ask(Question::Ping, Targets::All, AT_ONCE)?;
+        let replies = self.ask(Question::Ping, Targets::All, PEER_QUERY_TIMEOUT)?;
         let mut answered: HashSet<_> = replies.iter().map(|reply| reply.from).collect();
         if answered.len() < others.len() {
             // Retry once, in case the burst of queries caused packet loss.
             let silent = others.iter().copied().filter(|id| !answered.contains(id));
             let silent = Targets::Members(silent.collect());
-            let late = self.ask(Question::Ping, silent, AT_ONCE)?;
+            let late = self.ask(Question::Ping, silent, PEER_QUERY_TIMEOUT)?;
             answered.extend(late.iter().map(|reply| reply.from));
         }
         let silent = others.iter().copied().filter(|id| !answered.contains(id));
         let heard = self.heard();
-        let (heard, unheard) = silent.take(NAMED).partition(|id| heard.contains_key(id));
+        let (heard, unheard) = silent
+            .take(MAX_IDS_PER_PAYLOAD)
+            .partition(|id| heard.contains_key(id));
         Ok(Unreached {
             knows: others.len(),
             heard,
@@ -513,9 +523,9 @@ pub(crate) fn millis(time: SystemTime) -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-fn encoded(says: &Value) -> gossip_core::Value {
-    // An oversized payload would be sent empty, but `NAMED` keeps all within the limit.
-    gossip_core::Value::new(says.to_string()).unwrap_or_default()
+fn encoded(body: &Value) -> gossip_core::Value {
+    // An oversized payload would be sent empty, but `MAX_IDS_PER_PAYLOAD` keeps all within the limit.
+    gossip_core::Value::new(body.to_string()).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -525,7 +535,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn questions_have_names_that_no_attribute_should_have() {
+    fn query_names_use_the_reserved_prefix() {
         for question in Question::ALL {
             let name = Key::new(question.name()).unwrap();
             assert_eq!(Question::of(&name), Some(question));
@@ -538,7 +548,7 @@ mod tests {
         let longest = Unreached {
             knows: 1_000_000,
             heard: Vec::new(),
-            unheard: vec![NodeId::of(&Name::new("a").unwrap()); NAMED],
+            unheard: vec![NodeId::of(&Name::new("a").unwrap()); MAX_IDS_PER_PAYLOAD],
         };
         assert!(gossip_core::Value::new(longest.form().to_string()).is_ok());
     }

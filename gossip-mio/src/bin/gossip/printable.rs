@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_prints_nothing_is_escaped_and_json_stays_the_same() {
+    fn invisible_characters_are_escaped_as_valid_json() {
         let name = "a\u{2028}b\u{202e}c\u{2069}é";
         let json = serde_json::json!({ "name": name }).to_string();
         let line = escaped(&json);

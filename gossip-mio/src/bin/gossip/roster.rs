@@ -99,7 +99,7 @@ impl Roster {
     }
 
     /// Updates the roster from the member table, and saves it if it has changed.
-    pub(crate) fn look(&self, handle: &Handle) {
+    pub(crate) fn check(&self, handle: &Handle) {
         let mut state = self.state();
         let is_late = !state.missing.is_empty() && self.begun.elapsed() > self.timeout;
         if is_late {
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_come_back_is_missing_unless_somebody_kept_running() {
+    fn absent_members_are_missing_unless_a_peer_kept_running() {
         let before = ["b", "c", "d"].map(|name| entry(name, 1));
         let missing = |others: &[(Status, Entry)]| {
             let mut state = State {
@@ -172,18 +172,25 @@ mod tests {
             let entries = state.entries.iter().map(name).collect::<String>();
             (state.missing.iter().map(name).collect(), entries)
         };
-        let told = |missing: &str, entries: &str| (missing.to_owned(), entries.to_owned());
-        assert_eq!(missing(&[]), told("bcd", "bcd"));
+        let expected = |missing: &str, entries: &str| (missing.to_owned(), entries.to_owned());
+        assert_eq!(missing(&[]), expected("bcd", "bcd"));
         let started = (Status::Up, entry("c", 2));
-        assert_eq!(missing(std::slice::from_ref(&started)), told("bd", "bcd"));
-        let left = (Status::Left, entry("d", 2));
-        assert_eq!(missing(&[started.clone(), left]), told("b", "bc"));
-        let down = (Status::Down, entry("b", 1));
-        assert_eq!(missing(&[started, down]), told("", "bc"), "c knows of b");
-        let lives_on = (Status::Up, entry("b", 1));
         assert_eq!(
-            missing(&[lives_on]),
-            told("", "b"),
+            missing(std::slice::from_ref(&started)),
+            expected("bd", "bcd")
+        );
+        let left = (Status::Left, entry("d", 2));
+        assert_eq!(missing(&[started.clone(), left]), expected("b", "bc"));
+        let down = (Status::Down, entry("b", 1));
+        assert_eq!(
+            missing(&[started, down]),
+            expected("", "bc"),
+            "c knows of b"
+        );
+        let still_running = (Status::Up, entry("b", 1));
+        assert_eq!(
+            missing(&[still_running]),
+            expected("", "b"),
             "the others were removed"
         );
     }

@@ -13,24 +13,24 @@ use sd_notify::NotifyState;
 use crate::control::health::hangs;
 
 /// The time between status checks.
-const AGAIN: Duration = Duration::from_secs(1);
+const NOTIFY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reports startup, then starts a thread for updates. Does nothing without `NOTIFY_SOCKET`.
-pub(crate) fn tell(handle: Handle, interval: Duration) {
+pub(crate) fn spawn_notifier(handle: Handle, interval: Duration) {
     if env::var_os("NOTIFY_SOCKET").is_none() {
         return;
     }
     let _ = sd_notify::notify(&[NotifyState::Ready]);
     // systemd restarts the agent if no keepalive arrives within this time.
     let watchdog = sd_notify::watchdog_enabled();
-    let pause = watchdog.map_or(AGAIN, |limit| AGAIN.min(limit / 3));
-    let tells = move || {
-        let mut told = String::new();
+    let pause = watchdog.map_or(NOTIFY_INTERVAL, |limit| NOTIFY_INTERVAL.min(limit / 3));
+    let notify_loop = move || {
+        let mut last_status = String::new();
         loop {
             let status = status(&handle);
-            if status != told {
+            if status != last_status {
                 let _ = sd_notify::notify(&[NotifyState::Status(&status)]);
-                told = status;
+                last_status = status;
             }
             if watchdog.is_some() && !hangs(handle.last_turn(), interval) {
                 let _ = sd_notify::notify(&[NotifyState::Watchdog]);
@@ -41,7 +41,7 @@ pub(crate) fn tell(handle: Handle, interval: Duration) {
     // If spawning fails, the watchdog, if enabled, restarts the agent.
     let _ = thread::Builder::new()
         .name("notify".to_owned())
-        .spawn(tells);
+        .spawn(notify_loop);
 }
 
 /// A one-line summary of the cluster.

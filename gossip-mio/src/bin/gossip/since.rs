@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_an_agent_has_not_seen_it_learns_once_from_whoever_saw_it_first() {
+    fn unseen_change_takes_the_earliest_reported_time() {
         let second = |at| UNIX_EPOCH + Duration::from_secs(at);
         let [a, b] = ["a", "b"].map(|name| NodeId::of(&Name::new(name).unwrap()));
         let mut since = Since::default();

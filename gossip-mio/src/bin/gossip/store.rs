@@ -14,25 +14,25 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Map, json};
 
 use crate::Failure;
-use crate::durable::{self, MAX_FILE_NAME};
+use crate::durable::{self, MAX_FILE_NAME_BYTES};
 use crate::report::{Format, Report};
 
 /// Characters of a node name that are percent-encoded in a file name, besides all non-ASCII ones.
-const ESCAPED: &AsciiSet = &CONTROLS.add(b'/').add(b'\\').add(b'%');
+const STORE_NAME_ESCAPES: &AsciiSet = &CONTROLS.add(b'/').add(b'\\').add(b'%');
 
 const STORE_SUFFIX: &str = ".redb";
 const ROSTER_SUFFIX: &str = ".members";
 
 /// How many characters of an overlong name remain in its file name.
-const SHORTENED_LEN: usize = 64;
+const SHORTENED_NAME_CHARS: usize = 64;
 
 /// The first bytes of a store with an intact header.
-const MAGIC: [u8; 9] = *b"redb\x1A\x0A\xA9\x0D\x0A";
+const STORE_MAGIC: [u8; 9] = *b"redb\x1A\x0A\xA9\x0D\x0A";
 
 /// The path of a node's store in a state directory.
-pub(crate) fn file(folder: &Path, name: &Name) -> PathBuf {
-    let stem = utf8_percent_encode(name.as_str(), ESCAPED).to_string();
-    folder.join(file_name(&stem, name, STORE_SUFFIX))
+pub(crate) fn file(directory: &Path, name: &Name) -> PathBuf {
+    let stem = utf8_percent_encode(name.as_str(), STORE_NAME_ESCAPES).to_string();
+    directory.join(file_name(&stem, name, STORE_SUFFIX))
 }
 
 /// The path of the roster beside a store.
@@ -47,22 +47,22 @@ pub(crate) fn roster_file(store: &Path) -> PathBuf {
 
 /// Joins `stem` and `suffix`. If that is too long, the id of `name` replaces most of the stem.
 fn file_name(stem: &str, name: &Name, suffix: &str) -> String {
-    if stem.len() + suffix.len() <= MAX_FILE_NAME {
+    if stem.len() + suffix.len() <= MAX_FILE_NAME_BYTES {
         return format!("{stem}{suffix}");
     }
-    let start: String = stem.chars().take(SHORTENED_LEN).collect();
+    let start: String = stem.chars().take(SHORTENED_NAME_CHARS).collect();
     // Percent-encoding never produces `%-`, so this is not the file of a shorter name.
     format!("{start}%-{}{suffix}", NodeId::of(name))
 }
 
 /// Opens a node's store, and creates it and its directory if necessary.
-pub(crate) fn open(folder: &Path, name: &Name) -> Result<Store, Failure> {
-    let file = file(folder, name);
+pub(crate) fn open(directory: &Path, name: &Name) -> Result<Store, Failure> {
+    let file = file(directory, name);
     if !file.exists() {
-        durable::create_dir_all(folder).map_err(|e| {
+        durable::create_dir_all(directory).map_err(|e| {
             Failure::Runtime(format!(
                 "cannot create the state directory {}: {e}; choose another with --state",
-                folder.display()
+                directory.display()
             ))
         })?;
     }
@@ -128,11 +128,11 @@ fn shell_argument(path: &Path) -> String {
 
 /// Whether a file is named or begins like a store. A damaged store can contain anything.
 fn is_store(file: &Path) -> bool {
-    let mut start = [0; MAGIC.len()];
+    let mut start = [0; STORE_MAGIC.len()];
     file.to_string_lossy().ends_with(STORE_SUFFIX)
         || fs::File::open(file)
             .and_then(|mut file| file.read_exact(&mut start))
-            .is_ok_and(|()| start == MAGIC)
+            .is_ok_and(|()| start == STORE_MAGIC)
 }
 
 /// Suppresses panic messages. The store turns redb's panics on a corrupt file into errors.
@@ -311,7 +311,7 @@ mod tests {
         });
         let mut seen = BTreeSet::new();
         for file in names.flat_map(|name| files(&name)) {
-            assert!(file.len() <= MAX_FILE_NAME, "{file}");
+            assert!(file.len() <= MAX_FILE_NAME_BYTES, "{file}");
             assert!(seen.insert(file.clone()), "{file}");
         }
     }

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use crate::report::{Format, Line, Names, Report, Tone, rounded};
 
 /// The number of nodes whose views are printed as text.
-const SPEAKERS: usize = 8;
+const MAX_PRINTED_NODES: usize = 8;
 
 /// One node's view of another.
 pub(crate) struct Level {
@@ -80,9 +80,13 @@ impl Story {
         self.report.format() == Format::Text
     }
 
-    pub(crate) fn tell(&mut self, tone: Tone, sentence: impl AsRef<str>) -> io::Result<()> {
+    pub(crate) fn print_message(
+        &mut self,
+        tone: Tone,
+        sentence: impl AsRef<str>,
+    ) -> io::Result<()> {
         match self.report.format() {
-            Format::Text => self.report.tell(tone, sentence.as_ref()),
+            Format::Text => self.report.print_message(tone, sentence.as_ref()),
             Format::Json => Ok(()),
         }
     }
@@ -119,7 +123,7 @@ impl Story {
             ),
         };
         let (_, _, tone) = step.outcome.words();
-        self.tell(tone, sentence)
+        self.print_message(tone, sentence)
     }
 
     pub(crate) fn started(
@@ -133,13 +137,13 @@ impl Story {
             Format::Json => self.report.observed(name, Line::started(id, name, address)),
             Format::Text => self
                 .report
-                .tell(Tone::Strong, format_args!("{name} starts at {address}")),
+                .print_message(Tone::Strong, format_args!("{name} starts at {address}")),
         }
     }
 
     pub(crate) fn adopted(&mut self, observer: &str, value: &str) -> io::Result<()> {
         match self.speaks(observer) {
-            true => self.tell(
+            true => self.print_message(
                 Tone::Plain,
                 format!("{observer} sees {value} and adopts it"),
             ),
@@ -152,15 +156,15 @@ impl Story {
             return self.report.observed(observer, Line::of(event, &self.names));
         }
         match self.sentence(observer, event) {
-            Some((tone, sentence)) if self.speaks(observer) => self.tell(tone, sentence),
+            Some((tone, sentence)) if self.speaks(observer) => self.print_message(tone, sentence),
             _ => Ok(()),
         }
     }
 
-    /// Whether this node is among the first `SPEAKERS`.
+    /// Whether this node is among the first `MAX_PRINTED_NODES`.
     fn speaks(&self, observer: &str) -> bool {
         let number = observer.rsplit('-').next().and_then(|n| n.parse().ok());
-        number.is_none_or(|n: usize| n <= SPEAKERS)
+        number.is_none_or(|n: usize| n <= MAX_PRINTED_NODES)
     }
 
     /// The timeline entry for an event, if it is worth printing.
@@ -228,7 +232,7 @@ impl Story {
     pub(crate) fn levels(&mut self, id: NodeId, levels: &[Level]) -> io::Result<()> {
         self.next_levels = Instant::now() + self.pace;
         let name = self.names.of(id);
-        let shown = levels.iter().take(SPEAKERS);
+        let shown = levels.iter().take(MAX_PRINTED_NODES);
         if !self.is_text() {
             for level in levels {
                 let mut fields = Map::new();
@@ -250,7 +254,7 @@ impl Story {
                 .map(|level| format!("{} {}", level.observer, phi(level.phi).trim_start()))
                 .collect();
             let sentence = format!("phi of {name}: {}", shown.join(", "));
-            self.report.tell(Tone::Plain, sentence)
+            self.report.print_message(Tone::Plain, sentence)
         }
     }
 

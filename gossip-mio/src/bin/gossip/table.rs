@@ -3,10 +3,10 @@
 use crate::report::Tone;
 
 /// The space between two columns.
-const GAP: usize = 2;
+const COLUMN_GAP_CHARS: usize = 2;
 
 /// The width below which a column is not shrunk.
-const NARROW: usize = 8;
+const MIN_COLUMN_CHARS: usize = 8;
 
 /// A table cell. An empty one is shown as a dash.
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ pub(crate) fn lines(titles: &[&str], rows: &[Vec<Cell>], screen: usize) -> Vec<S
             let text = shortened(&cell.text, *width);
             line.push_str(&" ".repeat(space));
             line.push_str(&cell.tone.paint(&text));
-            space = width - text.chars().count().min(*width) + GAP;
+            space = width - text.chars().count().min(*width) + COLUMN_GAP_CHARS;
         }
         line
     };
@@ -62,10 +62,10 @@ pub(crate) fn lines(titles: &[&str], rows: &[Vec<Cell>], screen: usize) -> Vec<S
 
 /// Shrinks the widest columns until all fit. Returns whether they do.
 pub(crate) fn fit(widths: &mut [usize], screen: usize) -> bool {
-    let gaps = GAP * widths.len().saturating_sub(1);
+    let gaps = COLUMN_GAP_CHARS * widths.len().saturating_sub(1);
     while widths.iter().sum::<usize>() + gaps > screen {
         match widths.iter_mut().max() {
-            Some(widest) if *widest > NARROW => *widest -= 1,
+            Some(widest) if *widest > MIN_COLUMN_CHARS => *widest -= 1,
             _ => return false,
         }
     }

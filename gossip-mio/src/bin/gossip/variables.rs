@@ -10,7 +10,7 @@ use clap::builder::Resettable;
 use clap::{Arg, ArgAction};
 
 /// The prefix of all variable names.
-const PREFIX: &str = "GOSSIP_";
+const VARIABLE_PREFIX: &str = "GOSSIP_";
 
 /// Configures how a flag is read from its variable. An empty variable counts as unset, because
 /// container tooling often cannot omit one. A repeatable flag's variable is comma-separated.
@@ -31,7 +31,7 @@ pub(crate) fn read(option: Arg) -> Arg {
 /// The source of an option's value, for error messages: the flag or its variable.
 pub(crate) fn source(option: &str) -> String {
     let name = option.trim_start_matches('-').to_uppercase();
-    let variable = format!("{PREFIX}{}", name.replace('-', "_"));
+    let variable = format!("{VARIABLE_PREFIX}{}", name.replace('-', "_"));
     match option.starts_with("--") && !is_given(option) && env::var_os(&variable).is_some() {
         true => variable,
         false => option.to_owned(),
@@ -55,7 +55,7 @@ mod tests {
     use crate::Cli;
 
     #[test]
-    fn the_variable_of_an_option_has_its_name() {
+    fn variable_is_named_after_its_option() {
         let program = Cli::command();
         let agent = program.find_subcommand("agent").unwrap();
         let mut count = 0;
@@ -64,7 +64,7 @@ mod tests {
                 continue;
             };
             let long = option.get_long().unwrap().to_uppercase();
-            let expected = format!("{PREFIX}{}", long.replace('-', "_"));
+            let expected = format!("{VARIABLE_PREFIX}{}", long.replace('-', "_"));
             assert_eq!(variable, expected.as_str());
             // Kubernetes sets such variables for a service named gossip.
             let is_taken = expected.contains("_PORT") || expected.contains("_SERVICE");

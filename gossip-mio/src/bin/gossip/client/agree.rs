@@ -7,10 +7,10 @@ use clap::Args;
 use gossip_mio::gossip_core::Key;
 use serde_json::Value;
 
-use super::Reach;
-use super::hold::AGAIN;
+use super::ClientOptions;
+use super::hold::WAIT_POLL_INTERVAL;
 use super::link::{Link, encoded};
-use super::print::{items, part, print, said, text};
+use super::print::{display_value, items, part, print, text};
 use crate::report::Tone;
 use crate::table::Cell;
 use crate::{Failure, parse};
@@ -30,23 +30,23 @@ pub(crate) struct Agree {
     wait: Duration,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 impl Agree {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let link = self.reach.link()?;
+        let link = self.client.link()?;
         let begun = Instant::now();
-        let (agreement, apart) = loop {
+        let (agreement, disagreement) = loop {
             let agreement = agreement(&link, &self.key)?;
-            let apart = apart(&agreement);
-            if apart.is_none() || begun.elapsed() >= self.wait {
-                break (agreement, apart);
+            let disagreement = disagreement(&agreement);
+            if disagreement.is_none() || begun.elapsed() >= self.wait {
+                break (agreement, disagreement);
             }
-            thread::sleep(AGAIN);
+            thread::sleep(WAIT_POLL_INTERVAL);
         };
-        let mut report = self.reach.report();
-        match self.reach.is_json() {
+        let mut report = self.client.report();
+        match self.client.is_json() {
             true => report.text(&agreement.to_string())?,
             false => print(
                 &mut report,
@@ -54,9 +54,9 @@ impl Agree {
                 &rows(&agreement),
             )?,
         }
-        match apart {
-            Some(apart) => Err(Failure::Unmet(format!(
-                "{apart}: set the attribute where it differs, or allow more time with --wait"
+        match disagreement {
+            Some(disagreement) => Err(Failure::Unmet(format!(
+                "{disagreement}: set the attribute where it differs, or allow more time with --wait"
             ))),
             None => Ok(()),
         }
@@ -70,12 +70,12 @@ pub(super) fn agreement(link: &Link, key: &Key) -> Result<Value, Failure> {
 
 /// The reason why the live members do not agree, if any. An attribute that no member has does not
 /// count as agreement, because the key is probably misspelt or not set yet.
-pub(super) fn apart(agreement: &Value) -> Option<String> {
+pub(super) fn disagreement(agreement: &Value) -> Option<String> {
     let key = text(agreement, "key");
     let shown = items(part(agreement, "shown"));
     if part(agreement, "agreed") == true {
-        let nobody = shown.iter().all(|one| part(one, "value").is_null());
-        return nobody.then(|| format!("no member has {key}"));
+        let is_unset = shown.iter().all(|one| part(one, "value").is_null());
+        return is_unset.then(|| format!("no member has {key}"));
     }
     Some(match shown.len() {
         0 | 1 => "the agent has not joined its cluster".to_owned(),
@@ -88,12 +88,12 @@ fn rows(agreement: &Value) -> Vec<Vec<Cell>> {
     let mut shown: Vec<_> = items(part(agreement, "shown")).iter().collect();
     let count = |one: &Value| items(part(one, "members")).len();
     shown.sort_by_key(|one| std::cmp::Reverse(count(one)));
-    let row = |(place, one): (usize, &&Value)| {
+    let row = |(position, one): (usize, &&Value)| {
         let value = match part(one, "value") {
             Value::Null => Cell::in_tone("(none)", Tone::Doubt),
-            value if said(value).is_empty() => Cell::from("\"\""),
-            value if place == 0 => Cell::from(said(value)),
-            value => Cell::in_tone(said(value), Tone::Doubt),
+            value if display_value(value).is_empty() => Cell::from("\"\""),
+            value if position == 0 => Cell::from(display_value(value)),
+            value => Cell::in_tone(display_value(value), Tone::Doubt),
         };
         vec![
             value,
@@ -111,11 +111,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_value_at_all_members_is_agreement_and_none_at_all_is_not() {
+    fn agreement_requires_one_value_that_is_set() {
         let shown = |agreed: bool, values: &[Value]| {
             let shown = values.iter().map(|value| json!({ "value": value }));
             let shown: Vec<_> = shown.collect();
-            apart(&json!({ "key": "k", "agreed": agreed, "shown": shown }))
+            disagreement(&json!({ "key": "k", "agreed": agreed, "shown": shown }))
         };
         assert_eq!(shown(true, &[json!("1")]), None);
         assert_eq!(shown(true, &[Value::Null]).unwrap(), "no member has k");

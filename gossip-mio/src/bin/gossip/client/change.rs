@@ -7,14 +7,14 @@ use clap::Args;
 use gossip_mio::gossip_core::{self, Key, Name, NodeId};
 use serde_json::json;
 
-use super::Reach;
-use super::print::{items, part, said, text};
+use super::ClientOptions;
+use super::print::{display_value, items, part, text};
 use crate::{Failure, parse};
 
 type Bytes = gossip_core::Value;
 
 /// The polling interval while waiting for the agent to exit.
-const SOON: Duration = Duration::from_millis(50);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Set attributes of the agent atomically
 #[derive(Args, Debug)]
@@ -24,7 +24,7 @@ pub(crate) struct Set {
     attributes: Vec<(Key, Bytes)>,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// Delete attributes of the agent
@@ -35,7 +35,7 @@ pub(crate) struct Unset {
     keys: Vec<Key>,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// Send a message to all members
@@ -46,7 +46,7 @@ pub(crate) struct Broadcast {
     pair: (Key, Bytes),
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// Reload the agent's config file
@@ -57,7 +57,7 @@ pub(crate) struct Broadcast {
 #[derive(Args, Debug)]
 pub(crate) struct Reload {
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// Leave the cluster gracefully and stop the agent
@@ -68,7 +68,7 @@ pub(crate) struct Leave {
     forget: bool,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// Remove a down or departed member from all agents now
@@ -85,14 +85,14 @@ pub(crate) struct Forget {
     expel: bool,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 impl Set {
     pub(super) fn run(self) -> Result<(), Failure> {
         let changes = self.attributes.into_iter();
         let changes = changes.map(|(key, value)| (key, Some(value))).collect();
-        self.reach
+        self.client
             .command(&gossip_core::Command::SetMany { changes })
     }
 }
@@ -100,7 +100,7 @@ impl Set {
 impl Unset {
     pub(super) fn run(self) -> Result<(), Failure> {
         let changes = self.keys.into_iter().map(|key| (key, None)).collect();
-        self.reach
+        self.client
             .command(&gossip_core::Command::SetMany { changes })
     }
 }
@@ -108,16 +108,16 @@ impl Unset {
 impl Broadcast {
     pub(super) fn run(self) -> Result<(), Failure> {
         let (name, payload) = self.pair;
-        self.reach
+        self.client
             .command(&gossip_core::Command::Broadcast { name, payload })
     }
 }
 
 impl Reload {
     pub(super) fn run(self) -> Result<(), Failure> {
-        let answer = self.reach.link()?.post("/v1/reload", &json!({}))?;
-        let mut report = self.reach.report();
-        Ok(match (self.reach.is_json(), text(&answer, "changed")) {
+        let answer = self.client.link()?.post("/v1/reload", &json!({}))?;
+        let mut report = self.client.report();
+        Ok(match (self.client.is_json(), text(&answer, "changed")) {
             (true, _) => report.text(&answer.to_string()),
             (false, changed) if changed.is_empty() => report.text("no changes"),
             (false, changed) => report.text(&format!("reloaded {changed}")),
@@ -127,15 +127,15 @@ impl Reload {
 
 impl Leave {
     pub(super) fn run(self) -> Result<(), Failure> {
-        let link = self.reach.link()?;
+        let link = self.client.link()?;
         let begun = Instant::now();
         link.post("/v1/leave", &json!({ "forget": self.forget }))?;
         while link.is_alive() {
-            if begun.elapsed() > self.reach.whom.timeout {
+            if begun.elapsed() > self.client.selector.timeout {
                 let sentence = "the agent is still leaving: raise --timeout to wait longer";
                 return Err(Failure::Unmet(sentence.to_owned()));
             }
-            thread::sleep(SOON);
+            thread::sleep(EXIT_POLL_INTERVAL);
         }
         Ok(())
     }
@@ -143,13 +143,16 @@ impl Leave {
 
 impl Forget {
     pub(super) fn run(self) -> Result<(), Failure> {
-        let link = self.reach.link()?;
+        let link = self.client.link()?;
         let answer = if self.expel {
             link.post("/v1/expel", &json!({ "name": self.name.as_str() }))?
         } else {
             link.post("/v1/forget", &json!({ "id": NodeId::of(&self.name) }))?
         };
-        let kept: Vec<String> = items(part(&answer, "kept_by")).iter().map(said).collect();
+        let kept: Vec<String> = items(part(&answer, "kept_by"))
+            .iter()
+            .map(display_value)
+            .collect();
         if !kept.is_empty() {
             return Err(Failure::Unmet(format!(
                 "{} may still list {} and gossip it back: run this command again, here or there",
@@ -157,8 +160,8 @@ impl Forget {
                 self.name
             )));
         }
-        let mut report = self.reach.report();
-        Ok(match self.reach.is_json() {
+        let mut report = self.client.report();
+        Ok(match self.client.is_json() {
             true => report.text(&answer.to_string()),
             false => report.text(&format!("{} was removed from all agents", self.name)),
         }?)

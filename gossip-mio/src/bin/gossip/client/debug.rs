@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
-use super::Whom;
+use super::AgentSelector;
 use super::link::{Link, Stream, encoded, next};
 use super::metrics::name_of;
 use super::print::{items, part, text};
@@ -22,13 +22,13 @@ use crate::report::{Format, Report, wall};
 use crate::{Failure, parse};
 
 /// The interval between metrics samples.
-const EVERY: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval at which the interrupt flag is polled.
-const LOOK: Duration = Duration::from_millis(50);
+const INTERRUPT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The routes that are fetched once, each with its file name in the bundle.
-const ONCE: [(&str, &str); 4] = [
+const SNAPSHOT_ROUTES: [(&str, &str); 4] = [
     ("/v1/status", "status.json"),
     ("/v1/members", "members.json"),
     ("/v1/neighbours", "neighbours.json"),
@@ -51,22 +51,22 @@ pub(crate) struct Debug {
     out: Option<PathBuf>,
 
     #[command(flatten)]
-    whom: Whom,
+    selector: AgentSelector,
 }
 
 impl Debug {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let link = self.whom.link()?;
+        let link = self.selector.link()?;
         let mut files = Vec::new();
         let mut name = String::new();
-        for (target, file) in ONCE {
+        for (target, file) in SNAPSHOT_ROUTES {
             let answer = link.get(target)?;
             if target == "/v1/status" {
                 name = encoded(&text(&answer, "name"));
             }
             files.push((file, format!("{answer:#}\n")));
         }
-        let events = Events::begin(link.listen("/v1/events?after=0")?)?;
+        let events = EventCollector::begin(link.listen("/v1/events?after=0")?)?;
 
         let is_over = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM] {
@@ -99,8 +99,8 @@ impl Debug {
         write(file, &files, now)
             .map_err(|e| Failure::Runtime(format!("cannot write {shown}: {e}")))?;
         let seconds = begun.elapsed().as_secs();
-        let says = format!("{shown}: {seconds} s and {count} events");
-        Report::new(Format::Text).text(&says)?;
+        let message = format!("{shown}: {seconds} s and {count} events");
+        Report::new(Format::Text).text(&message)?;
         ended
     }
 
@@ -109,7 +109,7 @@ impl Debug {
     fn watch(
         &self,
         link: &Link,
-        events: &Events,
+        events: &EventCollector,
         is_over: &AtomicBool,
     ) -> (String, Option<Value>, Result<(), Failure>) {
         let (mut lines, mut last) = (String::new(), None);
@@ -119,7 +119,7 @@ impl Debug {
         loop {
             let elapsed = begun.elapsed();
             if elapsed >= due {
-                due += EVERY;
+                due += SAMPLE_INTERVAL;
                 progress.show(elapsed, events.count());
                 match link.get("/v1/metrics") {
                     Ok(all) => {
@@ -135,29 +135,29 @@ impl Debug {
             if elapsed >= self.length || is_over.load(Ordering::Relaxed) {
                 return (lines, last, Ok(()));
             }
-            thread::sleep(LOOK);
+            thread::sleep(INTERRUPT_POLL_INTERVAL);
         }
     }
 }
 
 /// The events collected in the background, as JSON lines, and their count.
-struct Events(Arc<Mutex<(String, usize)>>);
+struct EventCollector(Arc<Mutex<(String, usize)>>);
 
-impl Events {
+impl EventCollector {
     fn begin(mut stream: Stream) -> Result<Self, Failure> {
-        let told = Arc::new(Mutex::new((String::new(), 0)));
-        let to = Arc::clone(&told);
-        let hear = move || {
+        let collected = Arc::new(Mutex::new((String::new(), 0)));
+        let to = Arc::clone(&collected);
+        let collect_events = move || {
             while let Ok(Some(event)) = next(&mut stream) {
-                let mut told = to.lock().unwrap_or_else(PoisonError::into_inner);
-                told.0 += &format!("{event}\n");
-                told.1 += 1;
+                let mut collected = to.lock().unwrap_or_else(PoisonError::into_inner);
+                collected.0 += &format!("{event}\n");
+                collected.1 += 1;
             }
         };
         let thread = thread::Builder::new().name("events".to_owned());
-        let begun = thread.spawn(hear);
+        let begun = thread.spawn(collect_events);
         begun
-            .map(|_| Self(told))
+            .map(|_| Self(collected))
             .map_err(|e| Failure::Runtime(format!("cannot start a thread: {e}")))
     }
 

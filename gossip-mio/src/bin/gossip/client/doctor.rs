@@ -5,13 +5,13 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::Reach;
+use super::ClientOptions;
 use super::print::{items, part, text};
 use crate::Failure;
 use crate::report::Tone;
 
 /// The request timeout. The agent waits for the members to converge.
-const PATIENCE: Duration = Duration::from_secs(60);
+const DOCTOR_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Check the cluster against production recommendations
 ///
@@ -25,36 +25,36 @@ pub(crate) struct Doctor {
     strict: bool,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 impl Doctor {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let link = self.reach.link()?;
+        let link = self.client.link()?;
         // A request with the normal timeout detects a hung agent early.
         link.get("/v1/status")?;
-        let link = link.with_patience(PATIENCE.max(self.reach.whom.timeout));
+        let link = link.with_timeout(DOCTOR_TIMEOUT.max(self.client.selector.timeout));
         let found = link.post("/v1/doctor", &json!({}))?;
-        let mut report = self.reach.report();
+        let mut report = self.client.report();
         let is_fine = |one: &&Value| part(one, "verdict") == "ok";
         let all = items(&found);
-        let troubles = all.len() - all.iter().filter(is_fine).count();
-        if self.reach.is_json() {
+        let problems = all.len() - all.iter().filter(is_fine).count();
+        if self.client.is_json() {
             report.text(&found.to_string())?;
         } else {
             for one in all {
                 report.text(&line(one))?;
             }
-            report.text(&match troubles {
+            report.text(&match problems {
                 0 => Tone::Good.paint("all checks passed"),
                 _ => Tone::Doubt.paint(format_args!(
-                    "{troubles} of {} checks need attention",
+                    "{problems} of {} checks need attention",
                     all.len()
                 )),
             })?;
         }
-        match troubles {
-            1.. if self.strict => Err(Failure::Told),
+        match problems {
+            1.. if self.strict => Err(Failure::UnmetReported),
             _ => Ok(()),
         }
     }

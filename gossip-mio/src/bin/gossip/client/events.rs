@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 
-use super::Reach;
+use super::ClientOptions;
 use super::link::{encoded, next};
 use super::print::text;
 use crate::report::Tone;
@@ -23,7 +23,7 @@ pub(crate) struct Events {
     span: Span,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// The start and end of an event stream.
@@ -41,13 +41,13 @@ pub(super) struct Span {
 impl Events {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let kinds: Vec<_> = self.kind.iter().map(String::as_str).collect();
-        follow(&self.reach, &kinds, &self.span, |_| true)
+        follow(&self.client, &kinds, &self.span, |_| true)
     }
 }
 
 /// Prints the events that `wants` accepts, restricted to `kinds` unless that is empty.
 pub(super) fn follow(
-    reach: &Reach,
+    client: &ClientOptions,
     kinds: &[&str],
     span: &Span,
     wants: impl Fn(&Value) -> bool,
@@ -56,9 +56,9 @@ pub(super) fn follow(
     if let Some(since) = span.since {
         target += &format!("&since={}ms", since.as_millis());
     }
-    let link = reach.link()?;
+    let link = client.link()?;
     let mut events = link.listen(&target)?;
-    let mut report = reach.report();
+    let mut report = client.report();
     let mut left = span.count.unwrap_or(usize::MAX);
     while left > 0 {
         let event = next(&mut events).map_err(|e| link.broken(&e))?;
@@ -71,7 +71,7 @@ pub(super) fn follow(
             continue;
         }
         left -= 1;
-        match reach.is_json() {
+        match client.is_json() {
             true => report.text(&event.to_string())?,
             false => report.text(&line(&event))?,
         }

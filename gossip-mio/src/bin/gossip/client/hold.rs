@@ -9,13 +9,13 @@ use serde_json::Value;
 
 use super::link::{Link, encoded};
 use super::print::{names, part, text};
-use super::{Reach, agree};
-use crate::control::http::PATIENCE;
+use super::{ClientOptions, agree};
+use crate::control::http::HTTP_TIMEOUT;
 use crate::report::Tone;
 use crate::{Failure, parse};
 
 /// The interval at which conditions are polled.
-pub(super) const AGAIN: Duration = Duration::from_millis(100);
+pub(super) const WAIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Wait until conditions hold
 ///
@@ -45,7 +45,7 @@ pub(crate) struct Wait {
     ready: bool,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// Run a health check: OK, WARN or CRIT
@@ -74,7 +74,7 @@ pub(crate) struct Check {
     unsettled: Option<Duration>,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 fn count(status: &Value, of: &str) -> u64 {
@@ -94,21 +94,21 @@ impl Wait {
                 Ok(None) => return Ok(()),
                 Ok(Some(missed)) => Failure::Unmet(format!(
                     "{missed} after {:?}: raise --timeout, or check gossip status",
-                    self.reach.whom.timeout
+                    self.client.selector.timeout
                 )),
             };
-            if begun.elapsed() >= self.reach.whom.timeout {
+            if begun.elapsed() >= self.client.selector.timeout {
                 return Err(missed);
             }
-            thread::sleep(AGAIN);
+            thread::sleep(WAIT_POLL_INTERVAL);
         }
     }
 
     /// The first condition that is not met, if any.
     fn missed(&self) -> Result<Option<String>, Failure> {
         // Each request gets a full timeout, however little of `--timeout` remains.
-        let patience = self.reach.whom.timeout.max(PATIENCE);
-        let link = self.reach.link()?.with_patience(patience);
+        let timeout = self.client.selector.timeout.max(HTTP_TIMEOUT);
+        let link = self.client.link()?.with_timeout(timeout);
         let status = link.get("/v1/status")?;
         let up = count(&status, "up");
         if let Some(wanted) = self.members.filter(|wanted| up < *wanted) {
@@ -139,8 +139,8 @@ impl Wait {
             }
         }
         for key in &self.agree {
-            if let Some(apart) = agree::apart(&agree::agreement(&link, key)?) {
-                return Ok(Some(apart));
+            if let Some(disagreement) = agree::disagreement(&agree::agreement(&link, key)?) {
+                return Ok(Some(disagreement));
             }
         }
         Ok(None)
@@ -153,13 +153,13 @@ impl Check {
             true => "/livez?verbose".to_owned(),
             false => "/readyz?verbose".to_owned(),
         };
-        if let Some(most) = self.max_down {
-            target += &format!("&max_down={most}");
+        if let Some(max) = self.max_down {
+            target += &format!("&max_down={max}");
         }
-        if let Some(most) = self.unsettled {
-            target += &format!("&unsettled={}ms", most.as_millis());
+        if let Some(max) = self.unsettled {
+            target += &format!("&unsettled={}ms", max.as_millis());
         }
-        let link = self.reach.link()?;
+        let link = self.client.link()?;
         let answer = link.probe(&target)?;
         let verdict = text(&answer, "verdict");
         let tone = match verdict.as_str() {
@@ -167,20 +167,20 @@ impl Check {
             "WARN" => Tone::Doubt,
             _ => Tone::Bad,
         };
-        let mut report = self.reach.report();
-        report.text(&match self.reach.is_json() {
+        let mut report = self.client.report();
+        report.text(&match self.client.is_json() {
             true => answer.to_string(),
             false => {
-                let says = text(&answer, "text");
+                let message = text(&answer, "text");
                 let missing = match self.live {
                     true => String::new(),
                     false => missing(&link)?,
                 };
-                format!("{} {says}{missing}", tone.paint(&verdict))
+                format!("{} {message}{missing}", tone.paint(&verdict))
             }
         })?;
         match tone {
-            Tone::Bad => Err(Failure::Told),
+            Tone::Bad => Err(Failure::UnmetReported),
             _ => Ok(()),
         }
     }

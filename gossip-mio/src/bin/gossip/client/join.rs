@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::Reach;
-use super::hold::AGAIN;
+use super::ClientOptions;
+use super::hold::WAIT_POLL_INTERVAL;
 use super::print::{items, part, text};
 use crate::Failure;
-use crate::control::http::PATIENCE;
+use crate::control::http::HTTP_TIMEOUT;
 use crate::report::Tone;
 
 /// The longest wait for an outcome without `--wait`. The agent's port probe ends sooner.
@@ -32,13 +32,13 @@ pub(crate) struct Join {
     wait: bool,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 impl Join {
     pub(super) fn run(self) -> Result<(), Failure> {
-        let timeout = self.reach.whom.timeout;
-        let link = self.reach.link()?.with_patience(timeout.max(PATIENCE));
+        let timeout = self.client.selector.timeout;
+        let link = self.client.link()?.with_timeout(timeout.max(HTTP_TIMEOUT));
         let begun = Instant::now();
         let mut answer = link.post("/v1/seeds", &json!({ "seeds": self.seeds }))?;
         // Polling with the addresses avoids a DNS lookup for each request.
@@ -48,7 +48,7 @@ impl Join {
             .collect();
         let peers_before = peers(&answer);
         while !self.is_final(&answer, begun.elapsed()) {
-            thread::sleep(AGAIN);
+            thread::sleep(WAIT_POLL_INTERVAL);
             match link.post("/v1/seeds", &json!({ "seeds": addresses })) {
                 Ok(latest) => answer = latest,
                 Err(failure) if self.wait => return Err(failure),
@@ -59,8 +59,8 @@ impl Join {
                 credit_open_ports(&mut answer);
             }
         }
-        let mut report = self.reach.report();
-        if self.reach.is_json() {
+        let mut report = self.client.report();
+        if self.client.is_json() {
             report.text(&answer.to_string())?;
         } else {
             report.text(&format!("seeds: {}", text(&answer, "seeds")))?;
@@ -83,7 +83,7 @@ impl Join {
         let awaits_probe = has(answer, "pending") && elapsed < MAX_WAIT;
         let may_join = has(answer, "pending") || has(answer, "silent");
         let awaits_join = self.wait && may_join && !has(answer, "joined");
-        elapsed >= self.reach.whom.timeout || !(awaits_probe || awaits_join)
+        elapsed >= self.client.selector.timeout || !(awaits_probe || awaits_join)
     }
 }
 

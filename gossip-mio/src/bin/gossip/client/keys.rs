@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::Reach;
+use super::ClientOptions;
 use super::link::Link;
 use super::print::{items, part, print, text};
 use crate::control::timed;
@@ -16,13 +16,13 @@ use crate::table::Cell;
 use crate::{Failure, keys, parse};
 
 /// The base interval at which a rotation polls the other members.
-const AGAIN: Duration = Duration::from_millis(500);
+const ROTATION_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The time added to the polling interval per member.
-const PAUSE: Duration = Duration::from_millis(50);
+const ROTATION_POLL_DELAY_PER_MEMBER: Duration = Duration::from_millis(50);
 
 /// The interval at which a rotation prints the members that it is waiting for.
-const REMIND: Duration = Duration::from_secs(30);
+const ROTATION_REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The key subcommands. They print only fingerprints, never keys.
 #[derive(Debug, Subcommand)]
@@ -42,7 +42,7 @@ pub(crate) enum Keys {
 #[derive(Args, Debug)]
 pub(crate) struct List {
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// Install a key on this agent
@@ -56,7 +56,7 @@ pub(crate) struct Add {
     key_file: PathBuf,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// Encrypt with another installed key, once all members accept it
@@ -71,7 +71,7 @@ pub(crate) struct Use {
     force: bool,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// Remove a key from this agent, once no member uses it
@@ -85,7 +85,7 @@ pub(crate) struct Remove {
     force: bool,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// Rotate to a new key without downtime
@@ -107,7 +107,7 @@ pub(crate) struct Rotate {
     wait: Duration,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 impl Keys {
@@ -124,14 +124,14 @@ impl Keys {
 
 impl List {
     fn run(&self) -> Result<(), Failure> {
-        let found = all(&self.reach.link()?)?;
-        let mut report = self.reach.report();
-        if self.reach.is_json() {
+        let found = all(&self.client.link()?)?;
+        let mut report = self.client.report();
+        if self.client.is_json() {
             report.text(&found.to_string())?;
         } else {
             show(&mut report, &found)?;
         }
-        match found_lacking(&found) {
+        match missing_key_error(&found) {
             Some(sentence) => Err(Failure::Unmet(sentence)),
             None => Ok(()),
         }
@@ -140,15 +140,15 @@ impl List {
 
 impl Add {
     fn run(&self) -> Result<(), Failure> {
-        let (fingerprint, answer) = add(&self.reach.link()?, &self.key_file)?;
-        self.reach
-            .tell(&answer, &format!("{fingerprint} is installed"))
+        let (fingerprint, answer) = add(&self.client.link()?, &self.key_file)?;
+        self.client
+            .print_result(&answer, &format!("{fingerprint} is installed"))
     }
 }
 
 impl Use {
     fn run(&self) -> Result<(), Failure> {
-        let link = self.reach.link()?;
+        let link = self.client.link()?;
         let lacking = lacking(&all(&link)?, &self.fingerprint);
         if !self.force && !lacking.is_empty() {
             return Err(Failure::Unmet(format!(
@@ -157,14 +157,14 @@ impl Use {
             )));
         }
         let answer = change(&link, "use", &self.fingerprint)?;
-        self.reach
-            .tell(&answer, &format!("{} is in use", self.fingerprint))
+        self.client
+            .print_result(&answer, &format!("{} is in use", self.fingerprint))
     }
 }
 
 impl Remove {
     fn run(&self) -> Result<(), Failure> {
-        let link = self.reach.link()?;
+        let link = self.client.link()?;
         let found = all(&link)?;
         let mut using = names(key_of(&found, &self.fingerprint), "used_by");
         using.extend(names(&found, "unknown"));
@@ -175,29 +175,29 @@ impl Remove {
             )));
         }
         let answer = change(&link, "remove", &self.fingerprint)?;
-        self.reach
-            .tell(&answer, &format!("{} is removed", self.fingerprint))
+        self.client
+            .print_result(&answer, &format!("{} is removed", self.fingerprint))
     }
 }
 
 impl Rotate {
     fn run(&self) -> Result<(), Failure> {
-        let link = self.reach.link()?;
-        let mut report = self.reach.report();
-        let mut say = |sentence: String| match self.reach.is_json() {
+        let link = self.client.link()?;
+        let mut report = self.client.report();
+        let mut print_progress = |sentence: String| match self.client.is_json() {
             true => report.text(&timed(json!({ "text": sentence })).to_string()),
             false => report.text(&sentence),
         };
         let (new, _) = add(&link, &self.key_file)?;
-        say(format!("this agent accepts {new}"))?;
+        print_progress(format!("this agent accepts {new}"))?;
         let begun = Instant::now();
         let mut wait_for = |awaited: &dyn Fn(&Value) -> Vec<String>, what: &str| {
-            let mut told: Option<Instant> = None;
+            let mut reminded: Option<Instant> = None;
             loop {
                 let found = match all(&link) {
                     // The agent may be busy with other members' queries.
                     Err(_) if link.is_alive() && begun.elapsed() < self.wait => {
-                        thread::sleep(AGAIN);
+                        thread::sleep(ROTATION_POLL_INTERVAL);
                         continue;
                     }
                     found => found?,
@@ -212,14 +212,16 @@ impl Rotate {
                         "{names} did not {what} {new} in time; no member was disconnected: run this command again, here and there"
                     )));
                 }
-                if told.is_none_or(|told| told.elapsed() > REMIND) {
-                    say(format!(
+                if reminded.is_none_or(|reminded| reminded.elapsed() > ROTATION_REMINDER_INTERVAL) {
+                    print_progress(format!(
                         "waiting for {names} to {what} it: run the same command there"
                     ))?;
-                    told = Some(Instant::now());
+                    reminded = Some(Instant::now());
                 }
                 // Every waiting host queries all members, so poll less often in a large cluster.
-                thread::sleep(AGAIN + size(&found) * PAUSE);
+                thread::sleep(
+                    ROTATION_POLL_INTERVAL + size(&found) * ROTATION_POLL_DELAY_PER_MEMBER,
+                );
             }
         };
         wait_for(&|found| lacking(found, &new), "accept")?;
@@ -231,12 +233,12 @@ impl Rotate {
         }
         let down = names(&all(&link)?, "down");
         let count = items(part(key_of(&all(&link)?, &new), "held_by")).len();
-        say(match count {
+        print_progress(match count {
             0 | 1 => format!("this agent uses only {new}; no other member is up"),
             _ => format!("all {count} members use {new}, and this agent holds no other key"),
         })?;
         if !down.is_empty() {
-            say(format!(
+            print_progress(format!(
                 "down: {}; install the new key there before they restart",
                 down.join(", ")
             ))?;
@@ -245,8 +247,8 @@ impl Rotate {
     }
 }
 
-impl Reach {
-    fn tell(&self, answer: &Value, sentence: &str) -> Result<(), Failure> {
+impl ClientOptions {
+    fn print_result(&self, answer: &Value, sentence: &str) -> Result<(), Failure> {
         Ok(match self.is_json() {
             true => self.report().text(&answer.to_string()),
             false => self.report().text(sentence),
@@ -291,13 +293,13 @@ fn show(report: &mut Report, found: &Value) -> Result<(), Failure> {
     };
     let rows: Vec<_> = keys.iter().map(row).collect();
     print(report, &["FINGERPRINT", "USE", "MEMBERS", "MISSING"], &rows)?;
-    for (field, says) in [
+    for (field, message) in [
         ("unknown", "up, but did not report their keys"),
         ("down", "down, possibly because of a missing key"),
     ] {
         let names = names(found, field);
         if !names.is_empty() {
-            report.text(&Tone::Doubt.paint(format!("{says}: {}", names.join(", "))))?;
+            report.text(&Tone::Doubt.paint(format!("{message}: {}", names.join(", "))))?;
         }
     }
     Ok(())
@@ -314,7 +316,7 @@ fn size(found: &Value) -> u32 {
 
 fn names(object: &Value, field: &str) -> Vec<String> {
     let names = items(part(object, field)).iter();
-    names.map(super::print::said).collect()
+    names.map(super::print::display_value).collect()
 }
 
 /// The entry for a fingerprint, or null if no member holds that key.
@@ -341,7 +343,7 @@ fn using_others(found: &Value, fingerprint: &str) -> Vec<String> {
 }
 
 /// An error message if any member may lack a key, whether or not that key is in use yet.
-fn found_lacking(found: &Value) -> Option<String> {
+fn missing_key_error(found: &Value) -> Option<String> {
     // Keys are sorted by use, so the most widely used key is reported first.
     items(part(found, "keys")).iter().find_map(|key| {
         let fingerprint = text(key, "fingerprint");
@@ -362,19 +364,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_that_lacks_a_key_is_found() {
+    fn reports_members_that_lack_a_key() {
         let key = |name: &str, used_by: &[&str], missing: &[&str]| json!({ "fingerprint": name, "used_by": used_by, "missing": missing });
-        let told = |keys: Value, unknown: &[&str]| {
-            found_lacking(&json!({ "keys": keys, "unknown": unknown }))
+        let error_for = |keys: Value, unknown: &[&str]| {
+            missing_key_error(&json!({ "keys": keys, "unknown": unknown }))
         };
         let old = key("old", &["a", "b"], &[]);
-        assert_eq!(told(json!([]), &["b"]), None, "a cluster without keys");
-        assert_eq!(told(json!([old]), &[]), None);
-        let unused = told(json!([old, key("new", &[], &["b"])]), &[]).unwrap();
+        assert_eq!(error_for(json!([]), &["b"]), None, "a cluster without keys");
+        assert_eq!(error_for(json!([old]), &[]), None);
+        let unused = error_for(json!([old, key("new", &[], &["b"])]), &[]).unwrap();
         assert!(unused.contains("which no member uses"), "{unused}");
-        let lacks = told(json!([old, key("new", &["a"], &["b"])]), &[]).unwrap();
+        let lacks = error_for(json!([old, key("new", &["a"], &["b"])]), &[]).unwrap();
         assert!(lacks.starts_with("b may lack new"), "{lacks}");
-        assert!(told(json!([old]), &["c"]).unwrap().starts_with("c may"));
+        assert!(
+            error_for(json!([old]), &["c"])
+                .unwrap()
+                .starts_with("c may")
+        );
         let found = json!({ "keys": [old, key("new", &["c"], &[])], "unknown": ["d"] });
         assert_eq!(using_others(&found, "new"), ["a", "b", "d"]);
     }

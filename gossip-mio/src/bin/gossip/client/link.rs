@@ -16,22 +16,22 @@ use crate::control::{http, socket};
 #[derive(Clone)]
 pub(crate) struct Link {
     path: PathBuf,
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl Link {
     pub(crate) fn find(
         agent: Option<&str>,
         socket: Option<&Path>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, Failure> {
         let path = socket::find(agent, socket)?;
-        Ok(Self { path, patience })
+        Ok(Self { path, timeout })
     }
 
     /// Replaces the timeout, for slow requests.
-    pub(crate) fn with_patience(self, patience: Duration) -> Self {
-        Self { patience, ..self }
+    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
     /// Whether the agent still accepts connections.
@@ -41,14 +41,14 @@ impl Link {
 
     /// Sends a `GET` request and parses the JSON response.
     pub(crate) fn get(&self, target: &str) -> Result<Value, Failure> {
-        whole(&mut self.ask("GET", target, &[])?).map_err(|e| self.broken(&e))
+        read_json(&mut self.ask("GET", target, &[])?).map_err(|e| self.broken(&e))
     }
 
     /// Fetches a health check. A failing verdict is returned as a response, not as an error.
     pub(crate) fn probe(&self, target: &str) -> Result<Value, Failure> {
         let sent = self.send("GET", target, &[]);
         let (status, mut stream) = sent.map_err(|e| self.broken(&e))?;
-        let answer = whole(&mut stream).map_err(|e| self.broken(&e))?;
+        let answer = read_json(&mut stream).map_err(|e| self.broken(&e))?;
         match answer.get("verdict") {
             Some(_) => Ok(answer),
             None => Err(refused(status, &answer)),
@@ -72,7 +72,7 @@ impl Link {
     pub(crate) fn post(&self, target: &str, body: &Value) -> Result<Value, Failure> {
         let body = body.to_string();
         let mut answer = self.ask("POST", target, body.as_bytes())?;
-        whole(&mut answer).map_err(|e| self.broken(&e))
+        read_json(&mut answer).map_err(|e| self.broken(&e))
     }
 
     /// Submits a command and returns the stream of resulting events.
@@ -96,15 +96,15 @@ impl Link {
         if status == 200 {
             return Ok(stream);
         }
-        let refusal = whole(&mut stream).map_err(|e| self.broken(&e))?;
+        let refusal = read_json(&mut stream).map_err(|e| self.broken(&e))?;
         Err(refused(status, &refusal))
     }
 
     fn send(&self, method: &str, target: &str, body: &[u8]) -> io::Result<(u16, Stream)> {
         let mut stream = UnixStream::connect(&self.path)?;
-        let patience = Some(self.patience.max(Duration::from_millis(1)));
-        stream.set_read_timeout(patience)?;
-        stream.set_write_timeout(patience)?;
+        let timeout = Some(self.timeout.max(Duration::from_millis(1)));
+        stream.set_read_timeout(timeout)?;
+        stream.set_write_timeout(timeout)?;
         http::ask(&mut stream, method, target, body)?;
         let (status, begun) = http::answered(&mut stream)?;
         Ok((status, BufReader::new(Cursor::new(begun).chain(stream))))
@@ -113,10 +113,10 @@ impl Link {
     /// Converts an I/O error on the connection into a failure with a remedy.
     pub(crate) fn broken(&self, error: &io::Error) -> Failure {
         let path = self.path.display();
-        Failure::NoAgent(match http::is_late(error) {
+        Failure::NoAgent(match http::is_timeout(error) {
             true => format!(
                 "the agent at {path} did not respond within {:?}: check whether it is suspended, or raise --timeout",
-                self.patience
+                self.timeout
             ),
             false => format!(
                 "the connection to the agent at {path} failed, {error}: check that it is running"
@@ -142,7 +142,7 @@ fn refused(status: u16, refusal: &Value) -> Failure {
 /// A response body that is being read.
 pub(crate) type Stream = BufReader<io::Chain<Cursor<Vec<u8>>, UnixStream>>;
 
-fn whole(stream: &mut Stream) -> io::Result<Value> {
+fn read_json(stream: &mut Stream) -> io::Result<Value> {
     let mut body = Vec::new();
     stream.read_to_end(&mut body)?;
     serde_json::from_slice(&body).map_err(io::Error::from)

@@ -6,7 +6,7 @@ use clap::Args;
 use gossip_mio::gossip_core::{self, Key, Policy};
 use serde_json::Value;
 
-use super::Reach;
+use super::ClientOptions;
 use super::events::{Span, follow};
 use super::link::encoded;
 use super::print::{age, items, part, print, text};
@@ -23,7 +23,7 @@ pub(crate) struct Get {
     key: Key,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// List map keys with their values and writers
@@ -34,7 +34,7 @@ pub(crate) struct Ls {
     prefix: String,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// Stream changes to the shared map
@@ -51,7 +51,7 @@ pub(crate) struct Watch {
     span: Span,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 // The help text is on the `put` and `keep` subcommands.
@@ -66,7 +66,7 @@ pub(crate) struct Write {
     ttl: Option<Duration>,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// Delete a map key
@@ -79,7 +79,7 @@ pub(crate) struct Delete {
     key: Key,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// Replace all siblings of a map key with one value
@@ -90,15 +90,15 @@ pub(crate) struct Resolve {
     pair: (Key, Bytes),
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 impl Get {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let target = format!("/v1/map/{}", encoded(self.key.as_str()));
-        let values = self.reach.link()?.get(&target)?;
-        let mut report = self.reach.report();
-        if self.reach.is_json() {
+        let values = self.client.link()?.get(&target)?;
+        let mut report = self.client.report();
+        if self.client.is_json() {
             return Ok(report.text(&values.to_string())?);
         }
         for value in items(&values) {
@@ -110,7 +110,7 @@ impl Get {
 
 impl Ls {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let link = self.reach.link()?;
+        let link = self.client.link()?;
         let mut found: Vec<Value> = Vec::new();
         loop {
             let after = found.last().and_then(|last| part(last, "key").as_str());
@@ -124,8 +124,8 @@ impl Ls {
             }
             found.extend(items(&page).iter().cloned());
         }
-        let mut report = self.reach.report();
-        if self.reach.is_json() {
+        let mut report = self.client.report();
+        if self.client.is_json() {
             return Ok(report.text(&Value::from(found).to_string())?);
         }
         let row = |one: &Value| {
@@ -150,7 +150,7 @@ impl Watch {
             let key = part(event, "key").as_str();
             key.is_none_or(|key| key.starts_with(&self.prefix))
         };
-        follow(&self.reach, &kinds, &self.span, wants)
+        follow(&self.client, &kinds, &self.span, wants)
     }
 }
 
@@ -164,13 +164,13 @@ impl Write {
             policy,
             lifetime,
         };
-        self.reach.command(&put)
+        self.client.command(&put)
     }
 }
 
 impl Delete {
     pub(super) fn run(self) -> Result<(), Failure> {
-        self.reach
+        self.client
             .command(&gossip_core::Command::Delete { key: self.key })
     }
 }
@@ -179,7 +179,7 @@ impl Resolve {
     pub(super) fn run(self) -> Result<(), Failure> {
         let (key, value) = self.pair;
         let value = Some(value);
-        self.reach
+        self.client
             .command(&gossip_core::Command::Resolve { key, value })
     }
 }

@@ -5,9 +5,9 @@ use gossip_mio::gossip_core::Key;
 use serde_json::{Value, json};
 use wildmatch::WildMatch;
 
-use super::Reach;
+use super::ClientOptions;
 use super::link::{Link, encoded};
-use super::print::{age, items, lasting, names, part, said, show, text, tone_of};
+use super::print::{age, display_value, items, lasting, names, part, show, text, tone_of};
 use crate::report::Tone;
 use crate::table::{Cell, amount};
 use crate::{Failure, parse};
@@ -52,7 +52,7 @@ pub(crate) struct Members {
     long: bool,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// Show one member's attributes, observers, votes and RTT
@@ -62,7 +62,7 @@ pub(crate) struct Member {
     name: String,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// List the members that this agent monitors, with their phi
@@ -73,22 +73,22 @@ pub(crate) struct Neighbours {
     watch: bool,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 /// The column titles of the member table.
-pub(super) const TITLES: [&str; 9] = [
+pub(super) const MEMBER_TITLES: [&str; 9] = [
     "NAME", "STATUS", "ADDRESS", "DC", "SINCE", "PHI", "VOTES", "FLAPS", "ROLE",
 ];
 
 impl Members {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let link = self.reach.link()?;
-        let mut titles = TITLES.to_vec();
+        let link = self.client.link()?;
+        let mut titles = MEMBER_TITLES.to_vec();
         if self.long {
             titles.extend(["ID", "GENERATION", "VERSION", "STATE", "SILENT"]);
         }
-        show(&self.reach, self.watch, &titles, || {
+        show(&self.client, self.watch, &titles, || {
             let found = link.get("/v1/members")?;
             let mut found: Vec<_> = items(&found)
                 .iter()
@@ -102,14 +102,14 @@ impl Members {
     }
 
     fn wants(&self, member: &Value) -> bool {
-        let attribute = |key: &str| said(part(part(member, "attributes"), key));
+        let attribute = |key: &str| display_value(part(part(member, "attributes"), key));
         let fits = |glob: &Option<String>, text: String| {
             glob.as_ref()
                 .is_none_or(|glob| WildMatch::new(glob).matches(&text))
         };
         let shows = |(key, glob): &(Key, String)| {
             let value = part(part(member, "attributes"), key.as_str());
-            !value.is_null() && WildMatch::new(glob).matches(&said(value))
+            !value.is_null() && WildMatch::new(glob).matches(&display_value(value))
         };
         (self.status.is_empty() || self.status.contains(&text(member, "status")))
             && fits(&self.role, attribute("role"))
@@ -143,8 +143,8 @@ impl Members {
     }
 }
 
-/// A member's cells, in the order of `TITLES`.
-pub(super) fn row(member: &Value) -> [Cell; TITLES.len()] {
+/// A member's cells, in the order of `MEMBER_TITLES`.
+pub(super) fn row(member: &Value) -> [Cell; MEMBER_TITLES.len()] {
     let field = |name| Cell::from(text(member, name));
     let status = text(member, "status");
     let tone = tone_of(&status);
@@ -157,7 +157,7 @@ pub(super) fn row(member: &Value) -> [Cell; TITLES.len()] {
         phi(member),
         some(member, "votes"),
         some(member, "flaps"),
-        said(part(part(member, "attributes"), "role")).into(),
+        display_value(part(part(member, "attributes"), "role")).into(),
     ]
 }
 
@@ -196,16 +196,16 @@ fn phi(member: &Value) -> Cell {
 impl Member {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let target = format!("/v1/members/{}", encoded(&self.name));
-        let link = self.reach.link()?;
+        let link = self.client.link()?;
         let mut members = [link.get(&target)?];
-        time_answers(&link, &mut members);
+        measure_rtts(&link, &mut members);
         let [member] = members;
-        let mut report = self.reach.report();
-        if self.reach.is_json() {
+        let mut report = self.client.report();
+        if self.client.is_json() {
             return Ok(report.text(&member.to_string())?);
         }
-        for (label, says, tone) in summary(&member) {
-            report.text(&format!("{label:<11} {}", tone.paint(says)))?;
+        for (label, message, tone) in summary(&member) {
+            report.text(&format!("{label:<11} {}", tone.paint(message)))?;
         }
         Ok(())
     }
@@ -214,7 +214,7 @@ impl Member {
 /// Has the agent ping the members once, and adds `rtt_ms` to each. The agent skips itself and
 /// members that are joining or have left. If the request fails, because the agent is joining or a
 /// member was just removed, the RTTs are omitted.
-fn time_answers(link: &Link, members: &mut [Value]) {
+fn measure_rtts(link: &Link, members: &mut [Value]) {
     let ids: Vec<_> = members.iter().map(|one| text(one, "id")).collect();
     let Ok(found) = link.post("/v1/reach", &json!({ "count": 1, "members": ids })) else {
         return;
@@ -231,7 +231,7 @@ fn time_answers(link: &Link, members: &mut [Value]) {
 }
 
 /// A member's RTT, if it was pinged.
-fn trip(member: &Value) -> Option<String> {
+fn describe_rtt(member: &Value) -> Option<String> {
     let took = member.get("rtt_ms")?.as_f64();
     Some(took.map_or_else(|| "none".to_owned(), |millis| format!("{millis:.1} ms")))
 }
@@ -239,9 +239,9 @@ fn trip(member: &Value) -> Option<String> {
 /// The labelled lines that describe one member.
 pub(super) fn summary(member: &Value) -> Vec<(&'static str, String, Tone)> {
     let mut lines = Vec::new();
-    let mut line = |label, says: String, tone| {
-        if !says.is_empty() {
-            lines.push((label, says, tone));
+    let mut line = |label, message: String, tone| {
+        if !message.is_empty() {
+            lines.push((label, message, tone));
         }
     };
     let plain = Tone::Plain;
@@ -251,8 +251,8 @@ pub(super) fn summary(member: &Value) -> Vec<(&'static str, String, Tone)> {
     line("status", format!("{status}{}", lasting(member)), tone);
     line("address", text(member, "address"), plain);
     if let Some(source) = part(member, "source_address").as_str() {
-        let says = "differs from the advertised address, as with NAT or several interfaces";
-        line("sends from", format!("{source} ({says})"), plain);
+        let message = "differs from the advertised address, as with NAT or several interfaces";
+        line("sends from", format!("{source} ({message})"), plain);
     }
     for field in ["datacenter", "id", "generation"] {
         line(field, text(member, field), plain);
@@ -267,7 +267,7 @@ pub(super) fn summary(member: &Value) -> Vec<(&'static str, String, Tone)> {
     let heartbeats = part(member, "heartbeats");
     let time = |field| part(heartbeats, field).as_f64().unwrap_or_default();
     if !heartbeats.is_null() {
-        let says = format!(
+        let message = format!(
             "mean {:.2} s, deviation {:.2} s, {} samples; silent for {:.2} s, suspect after {:.2} s, vote down after {:.2} s",
             time("mean_s"),
             time("deviation_s"),
@@ -276,12 +276,12 @@ pub(super) fn summary(member: &Value) -> Vec<(&'static str, String, Tone)> {
             time("suspect_after_s"),
             time("convict_after_s"),
         );
-        line("heartbeats", says, plain);
+        line("heartbeats", message, plain);
     }
     if let Some(size) = part(member, "state_bytes").as_f64() {
         line("state", amount(size), plain);
     }
-    line("rtt", trip(member).unwrap_or_default(), plain);
+    line("rtt", describe_rtt(member).unwrap_or_default(), plain);
     line("observed by", names(part(member, "observers")), plain);
     line("votes from", names(part(member, "voters")), plain);
     if part(member, "flaps").as_u64() > Some(0) {
@@ -290,30 +290,30 @@ pub(super) fn summary(member: &Value) -> Vec<(&'static str, String, Tone)> {
     let attributes = part(member, "attributes").as_object();
     for (key, value) in attributes.into_iter().flatten() {
         let write = part(part(member, "writes"), key);
-        let says = format!("{} = {}", said(&json!(key)), said(value));
-        let says = match text(write, "version") {
-            version if version.is_empty() => says,
+        let message = format!("{} = {}", display_value(&json!(key)), display_value(value));
+        let message = match text(write, "version") {
+            version if version.is_empty() => message,
             version => format!(
-                "{says} (version {version}, {} old)",
+                "{message} (version {version}, {} old)",
                 age(write, "written_ms")
             ),
         };
-        line("attribute", says, plain);
+        line("attribute", message, plain);
     }
     lines
 }
 
 impl Neighbours {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let link = self.reach.link()?;
+        let link = self.client.link()?;
         // EVERY and DEV are the mean and deviation of the heartbeat interval. SILENT is the time
         // since the last heartbeat, and DOWN_IN the time until this agent votes against the member.
         let titles = [
             "NAME", "STATUS", "PHI", "EVERY", "DEV", "SAMPLES", "SILENT", "DOWN_IN", "VOTES", "RTT",
         ];
-        show(&self.reach, self.watch, &titles, || {
+        show(&self.client, self.watch, &titles, || {
             let mut found = items(&link.get("/v1/neighbours")?).to_vec();
-            time_answers(&link, &mut found);
+            measure_rtts(&link, &mut found);
             let row = |one: &Value| {
                 let status = text(one, "status");
                 let tone = tone_of(&status);
@@ -327,7 +327,7 @@ impl Neighbours {
                     seconds(one, "silence_s"),
                     remaining(one),
                     some(one, "votes"),
-                    trip(one).unwrap_or_default().into(),
+                    describe_rtt(one).unwrap_or_default().into(),
                 ]
             };
             let rows = found.iter().map(row).collect();

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::Value;
 
-use super::Reach;
+use super::ClientOptions;
 use super::print::{items, part, print, text};
 use crate::Failure;
 use crate::report::rounded;
@@ -19,18 +19,18 @@ pub(crate) struct Metrics {
     prometheus: bool,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 impl Metrics {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let link = self.reach.link()?;
-        let mut report = self.reach.report();
+        let link = self.client.link()?;
+        let mut report = self.client.report();
         if self.prometheus {
             return Ok(report.text(link.text("/metrics")?.trim_end())?);
         }
         let metrics = link.get("/v1/metrics")?;
-        if self.reach.is_json() {
+        if self.client.is_json() {
             return Ok(report.text(&metrics.to_string())?);
         }
         let rows: Vec<_> = items(&metrics).iter().map(row).collect();

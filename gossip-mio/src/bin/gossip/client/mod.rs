@@ -76,25 +76,25 @@ pub(crate) enum Ask {
     Check(hold::Check),
 }
 
-const CONNECTION: &str = "Connection options";
+const CONNECTION_HEADING: &str = "Connection options";
 
 /// The options that select an agent.
 #[derive(Args, Debug)]
-pub(crate) struct Whom {
+pub(crate) struct AgentSelector {
     /// The agent to contact, if several run on this host
-    #[arg(short, long, value_name = "NAME", help_heading = CONNECTION)]
+    #[arg(short, long, value_name = "NAME", help_heading = CONNECTION_HEADING)]
     agent: Option<String>,
 
     /// The agent's control socket, if it is not in a default location. Defaults to $GOSSIP_SOCKET
-    #[arg(long, value_name = "PATH", conflicts_with = "agent", help_heading = CONNECTION)]
+    #[arg(long, value_name = "PATH", conflicts_with = "agent", help_heading = CONNECTION_HEADING)]
     socket: Option<PathBuf>,
 
     /// The maximum time to wait
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse::duration, help_heading = CONNECTION)]
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse::duration, help_heading = CONNECTION_HEADING)]
     timeout: Duration,
 }
 
-impl Whom {
+impl AgentSelector {
     fn link(&self) -> Result<Link, Failure> {
         Link::find(self.agent.as_deref(), self.socket.as_deref(), self.timeout)
     }
@@ -102,17 +102,17 @@ impl Whom {
 
 /// The options that select an agent and an output format.
 #[derive(Args, Debug)]
-pub(crate) struct Reach {
+pub(crate) struct ClientOptions {
     #[command(flatten)]
-    whom: Whom,
+    selector: AgentSelector,
 
     #[command(flatten)]
     output: Output,
 }
 
-impl Reach {
+impl ClientOptions {
     fn link(&self) -> Result<Link, Failure> {
-        self.whom.link()
+        self.selector.link()
     }
 
     fn is_json(&self) -> bool {

@@ -6,14 +6,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
 
-use super::Reach;
+use super::ClientOptions;
 use crate::Failure;
 use crate::printable::plain;
 use crate::report::{Format, Report, Tone};
 use crate::table::{self, Cell, span};
 
 /// The refresh interval of `--watch`.
-const AGAIN: Duration = Duration::from_secs(1);
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A field of an object, or null if it is absent.
 pub(super) fn part<'a>(object: &'a Value, field: &str) -> &'a Value {
@@ -22,16 +22,20 @@ pub(super) fn part<'a>(object: &'a Value, field: &str) -> &'a Value {
 
 /// A field as display text, or an empty string if it is absent.
 pub(super) fn text(object: &Value, field: &str) -> String {
-    said(part(object, field))
+    display_value(part(object, field))
 }
 
 /// A value as display text. Binary data is shown in hexadecimal.
-pub(super) fn said(value: &Value) -> String {
+pub(super) fn display_value(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => plain(text),
-        Value::Object(binary) => binary.get("hex").map_or_else(String::new, said),
-        Value::Array(items) => items.iter().map(said).collect::<Vec<_>>().join(", "),
+        Value::Object(binary) => binary.get("hex").map_or_else(String::new, display_value),
+        Value::Array(items) => items
+            .iter()
+            .map(display_value)
+            .collect::<Vec<_>>()
+            .join(", "),
         other => other.to_string(),
     }
 }
@@ -43,15 +47,15 @@ pub(super) fn items(value: &Value) -> &[Value] {
 
 /// Lists the first few members by name, or by id if the name is unknown, and counts the rest.
 pub(super) fn names(members: &Value) -> String {
-    const SHOWN: usize = 10;
+    const MAX_PRINTED_NAMES: usize = 10;
     let members = items(members);
     let name = |one: &Value| match text(one, "name") {
         name if name.is_empty() => text(one, "id"),
         name => name,
     };
-    let shown = members.iter().take(SHOWN).map(name);
+    let shown = members.iter().take(MAX_PRINTED_NAMES).map(name);
     let shown = shown.collect::<Vec<_>>().join(", ");
-    match members.len().saturating_sub(SHOWN) {
+    match members.len().saturating_sub(MAX_PRINTED_NAMES) {
         0 => shown,
         others => format!("{shown} and {others} others"),
     }
@@ -113,14 +117,14 @@ pub(super) fn print(
 
 /// Prints a table once, or repeatedly if `watch` is set.
 pub(super) fn show(
-    reach: &Reach,
+    client: &ClientOptions,
     watch: bool,
     titles: &[&str],
-    mut look: impl FnMut() -> Result<(Vec<Value>, Vec<Vec<Cell>>), Failure>,
+    mut fetch: impl FnMut() -> Result<(Vec<Value>, Vec<Vec<Cell>>), Failure>,
 ) -> Result<(), Failure> {
-    let mut report = reach.report();
+    let mut report = client.report();
     loop {
-        let (found, rows) = look()?;
+        let (found, rows) = fetch()?;
         match report.format() {
             Format::Json => report.text(&Value::from(found).to_string())?,
             Format::Text if watch && report.is_live() => {
@@ -131,6 +135,6 @@ pub(super) fn show(
         if !watch {
             return Ok(());
         }
-        thread::sleep(AGAIN);
+        thread::sleep(WATCH_INTERVAL);
     }
 }

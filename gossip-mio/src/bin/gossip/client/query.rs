@@ -6,10 +6,10 @@ use clap::Args;
 use gossip_mio::gossip_core::{self, Key, Name, NodeId, QueryId, Targets};
 use serde_json::Value;
 
-use super::Reach;
+use super::ClientOptions;
 use super::link::next;
 use super::print::{items, part, print, text};
-use crate::control::http::PATIENCE;
+use crate::control::http::HTTP_TIMEOUT;
 use crate::report::{Report, Tone};
 use crate::table::Cell;
 use crate::{Failure, parse};
@@ -47,7 +47,7 @@ pub(crate) struct Query {
     need: Option<parse::Need>,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 impl Query {
@@ -66,17 +66,17 @@ impl Query {
             targets,
             name: self.topic,
             payload,
-            timeout: self.reach.whom.timeout,
+            timeout: self.client.selector.timeout,
         };
         // The final event may not arrive until the query times out.
-        let patience = self.reach.whom.timeout.saturating_add(PATIENCE);
-        let link = self.reach.link()?.with_patience(patience);
+        let reply_timeout = self.client.selector.timeout.saturating_add(HTTP_TIMEOUT);
+        let link = self.client.link()?.with_timeout(reply_timeout);
         let begun = Instant::now();
         let mut stream = link.follow(&query)?;
         let (mut answers, mut last) = (Vec::new(), Value::Null);
         while let Some(event) = next(&mut stream).map_err(|e| link.broken(&e))? {
-            if self.reach.is_json() {
-                self.reach.report().text(&event.to_string())?;
+            if self.client.is_json() {
+                self.client.report().text(&event.to_string())?;
             }
             if part(&event, "event") == "answer" {
                 let took = format!("{} ms", begun.elapsed().as_millis());
@@ -89,8 +89,8 @@ impl Query {
             let sentence = "the agent dropped some answers: retry, or query fewer members";
             return Err(Failure::Runtime(sentence.to_owned()));
         }
-        if !self.reach.is_json() {
-            show(&mut self.reach.report(), &answers, &last)?;
+        if !self.client.is_json() {
+            show(&mut self.client.report(), &answers, &last)?;
         }
         let all = answers.len() + items(part(&last, "missing")).len();
         let need = self.need.map_or(0, |need| need.of(all));
@@ -107,7 +107,7 @@ impl Query {
 fn show(report: &mut Report, answers: &[Vec<Cell>], done: &Value) -> Result<(), Failure> {
     print(report, &["FROM", "TIME", "ANSWER"], answers)?;
     let answered = answers.len();
-    let says = match items(part(done, "missing")).len() {
+    let message = match items(part(done, "missing")).len() {
         0 => Tone::Good.paint(format_args!("{answered} answered, 0 did not")),
         missing => {
             let names = text(done, "missing_names");
@@ -116,5 +116,5 @@ fn show(report: &mut Report, answers: &[Vec<Cell>], done: &Value) -> Result<(), 
             ))
         }
     };
-    Ok(report.text(&says)?)
+    Ok(report.text(&message)?)
 }

@@ -1,4 +1,4 @@
-//! `gossip reach`.
+//! `gossip client`.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -6,14 +6,14 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::Reach;
+use super::ClientOptions;
 use super::print::{items, part, print, text, tone_of};
 use crate::Failure;
 use crate::report::Tone;
 use crate::table::Cell;
 
 /// The request timeout. The test is slow if many members do not answer.
-const PATIENCE: Duration = Duration::from_secs(600);
+const REACH_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Test connectivity between all members
 ///
@@ -27,20 +27,20 @@ pub(crate) struct Connections {
     count: u8,
 
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 impl Connections {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let link = self.reach.link()?;
+        let link = self.client.link()?;
         // A request with the normal timeout detects a hung agent early.
         let status = link.get("/v1/status")?;
-        let link = link.with_patience(PATIENCE.max(self.reach.whom.timeout));
+        let link = link.with_timeout(REACH_TIMEOUT.max(self.client.selector.timeout));
         let found = link.post("/v1/reach", &json!({ "count": self.count }))?;
-        let mut troubles = troubles(&found);
-        troubles.extend(silent(&status));
-        let mut report = self.reach.report();
-        if self.reach.is_json() {
+        let mut problems = problems(&found);
+        problems.extend(silent(&status));
+        let mut report = self.client.report();
+        if self.client.is_json() {
             report.text(&found.to_string())?;
         } else {
             let members = items(part(&found, "members"));
@@ -49,28 +49,28 @@ impl Connections {
             if !rows.is_empty() {
                 print(&mut report, &titles, &rows)?;
             }
-            for trouble in &troubles {
-                report.text(&Tone::Doubt.paint(trouble))?;
+            for problem in &problems {
+                report.text(&Tone::Doubt.paint(problem))?;
             }
             if part(&found, "pairs_tried") == false {
                 report.text(
                     "the cluster is too large to test every pair of members: run this command on several hosts",
                 )?;
             }
-            if troubles.is_empty() {
-                let says = match members.len() {
+            if problems.is_empty() {
+                let message = match members.len() {
                     0 => "there are no other members".to_owned(),
                     others if part(&found, "pairs_tried") == false => {
                         format!("all {others} other members answer")
                     }
                     others => format!("all {} members reach one another", others + 1),
                 };
-                report.text(&Tone::Good.paint(says))?;
+                report.text(&Tone::Good.paint(message))?;
             }
         }
-        match troubles.is_empty() {
+        match problems.is_empty() {
             true => Ok(()),
-            false => Err(Failure::Told),
+            false => Err(Failure::UnmetReported),
         }
     }
 }
@@ -78,7 +78,7 @@ impl Connections {
 /// The reasons why the agent has not found its cluster, if any.
 fn silent(status: &Value) -> Vec<String> {
     let seeds = items(part(status, "silent_seeds")).iter();
-    let says = |one: &Value| {
+    let message = |one: &Value| {
         let seed = text(one, "seed");
         match text(one, "reason") {
             reason if reason.is_empty() => format!(
@@ -96,7 +96,7 @@ fn silent(status: &Value) -> Vec<String> {
         joins.then(|| "this agent is still joining: peers answer it once it is up".to_owned());
     joins
         .into_iter()
-        .chain(seeds.map(says))
+        .chain(seeds.map(message))
         .chain(refused)
         .collect()
 }
@@ -123,7 +123,7 @@ fn row(member: &Value) -> Vec<Cell> {
 }
 
 /// The problems found, each with a remedy.
-fn troubles(found: &Value) -> Vec<String> {
+fn problems(found: &Value) -> Vec<String> {
     let members = items(part(found, "members"));
     let cuts = items(part(found, "cut"));
     let own = text(found, "name");
@@ -133,7 +133,7 @@ fn troubles(found: &Value) -> Vec<String> {
         .map(|one| (text(one, "name"), text(one, "address")))
         .collect();
     let address = |name: &str| addresses.get(name).map_or("", String::as_str);
-    let mut troubles = Vec::new();
+    let mut problems = Vec::new();
     for one in members {
         let name = text(one, "name");
         let count = |field| part(one, field).as_u64().unwrap_or_default();
@@ -144,26 +144,26 @@ fn troubles(found: &Value) -> Vec<String> {
             .any(|ends| ends.contains(&own) && ends.contains(&name));
         match (count("answered"), count("asked")) {
             (0, _) if is_cut_from_here => {}
-            (0, _) if part(one, "status") == "down" => troubles.push(format!(
+            (0, _) if part(one, "status") == "down" => problems.push(format!(
                 "{name} is down: check that its agent is running at {}, or remove it with gossip forget {name}",
                 address(&name)
             )),
-            (0, _) => troubles.push(format!(
+            (0, _) => problems.push(format!(
                 "{name} answers no member: check whether it hangs, and that the firewall allows UDP to {}",
                 address(&name)
             )),
-            (answered, asked) if answered < asked => troubles.push(format!(
+            (answered, asked) if answered < asked => problems.push(format!(
                 "{name} missed some pings: check for packet loss or an overloaded host"
             )),
             _ => {}
         }
     }
     let knows = |one: &Value| part(one, "knows").as_u64();
-    let most = all().filter_map(knows).max().unwrap_or_default();
+    let max_known = all().filter_map(knows).max().unwrap_or_default();
     for one in all() {
-        if let Some(knows) = knows(one).filter(|knows| *knows < most) {
-            troubles.push(format!(
-                "{} knows {knows} of {most} other members: retry in a minute, then compare --admit and --admit-name on all agents",
+        if let Some(knows) = knows(one).filter(|knows| *knows < max_known) {
+            problems.push(format!(
+                "{} knows {knows} of {max_known} other members: retry in a minute, then compare --admit and --admit-name on all agents",
                 text(one, "name"),
             ));
         }
@@ -171,7 +171,7 @@ fn troubles(found: &Value) -> Vec<String> {
     for cut in cuts {
         let (from, to) = (text(cut, "from"), text(cut, "to"));
         let (here, there) = (address(&from), address(&to));
-        troubles.push(match part(cut, "one_way") == true {
+        problems.push(match part(cut, "one_way") == true {
             true => format!(
                 "{from} receives from {to} but cannot reach it: allow UDP from {here} to {there}"
             ),
@@ -181,11 +181,11 @@ fn troubles(found: &Value) -> Vec<String> {
         });
     }
     if let Some(narrow) = part(found, "narrow_paths").as_u64().filter(|n| *n > 0) {
-        troubles.push(format!(
+        problems.push(format!(
             "low path MTU to {narrow} of the members: check for a tunnel or firewall that drops large datagrams"
         ));
     }
-    troubles
+    problems
 }
 
 #[cfg(test)]
@@ -193,11 +193,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_agent_that_finds_nobody_tells_of_its_seeds() {
+    fn isolated_agent_reports_its_seeds() {
         let seeds = json!([{ "seed": "b:1", "reason": null }]);
-        let told = silent(&json!({ "silent_seeds": seeds, "refused": "another cluster" }));
-        assert!(told[0].starts_with("seed b:1 does not answer"), "{told:?}");
-        assert_eq!(told[1], "another cluster");
+        let output = silent(&json!({ "silent_seeds": seeds, "refused": "another cluster" }));
+        assert!(
+            output[0].starts_with("seed b:1 does not answer"),
+            "{output:?}"
+        );
+        assert_eq!(output[1], "another cluster");
         assert_eq!(
             silent(&json!({ "silent_seeds": [], "refused": null })),
             Vec::<String>::new()
@@ -205,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn each_trouble_comes_with_what_to_do() {
+    fn each_problem_has_a_remedy() {
         let member = |name: &str, status: &str, answered: u8, knows: u8| {
             let address = format!("{name}:1");
             json!({
@@ -213,30 +216,33 @@ mod tests {
                 "answered": answered, "asked": 3, "knows": knows,
             })
         };
-        let told = |members: Value, cut: Value| {
-            troubles(&json!({
+        let output = |members: Value, cut: Value| {
+            problems(&json!({
                 "name": "a", "address": "a:1", "knows": 1, "members": members, "cut": cut,
             }))
         };
         let well = json!([member("b", "up", 3, 1), member("c", "up", 3, 1)]);
-        assert_eq!(told(well.clone(), json!([])), Vec::<String>::new());
+        assert_eq!(output(well.clone(), json!([])), Vec::<String>::new());
         for (member, expected) in [
             (member("b", "down", 0, 1), "gossip forget b"),
             (member("b", "up", 0, 1), "allows UDP to b:1"),
             (member("b", "up", 2, 1), "packet loss"),
             (member("b", "up", 3, 0), "knows 0 of 1 other members"),
         ] {
-            let told = told(json!([member]), json!([]));
-            assert!(told.len() == 1 && told[0].contains(expected), "{told:?}");
+            let output = output(json!([member]), json!([]));
+            assert!(
+                output.len() == 1 && output[0].contains(expected),
+                "{output:?}"
+            );
         }
         let one_way = json!([{ "from": "b", "to": "c", "one_way": true }]);
-        assert!(told(well, one_way)[0].ends_with("allow UDP from b:1 to c:1"));
+        assert!(output(well, one_way)[0].ends_with("allow UDP from b:1 to c:1"));
         // The problem is reported only once.
         let here = json!([{ "from": "b", "to": "a", "one_way": false }]);
-        let told = told(json!([member("b", "up", 0, 1)]), here);
+        let output = output(json!([member("b", "up", 0, 1)]), here);
         assert!(
-            told.len() == 1 && told[0].contains("between b:1 and a:1"),
-            "{told:?}"
+            output.len() == 1 && output[0].contains("between b:1 and a:1"),
+            "{output:?}"
         );
     }
 }

@@ -5,8 +5,8 @@ use gossip_mio::gossip_core::Readiness;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::Reach;
-use super::print::{items, lasting, names, part, said, text, tone_of};
+use super::ClientOptions;
+use super::print::{display_value, items, lasting, names, part, text, tone_of};
 use crate::Failure;
 use crate::report::Tone;
 use crate::table::{amount, span};
@@ -15,14 +15,14 @@ use crate::table::{amount, span};
 #[derive(Args, Debug)]
 pub(crate) struct Status {
     #[command(flatten)]
-    reach: Reach,
+    client: ClientOptions,
 }
 
 impl Status {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let status = self.reach.link()?.get("/v1/status")?;
-        let mut report = self.reach.report();
-        if self.reach.is_json() {
+        let status = self.client.link()?.get("/v1/status")?;
+        let mut report = self.client.report();
+        if self.client.is_json() {
             return Ok(report.text(&status.to_string())?);
         }
         for line in lines(&status) {
@@ -35,7 +35,8 @@ impl Status {
 /// Formats a status response as coloured lines.
 pub(crate) fn lines(status: &Value) -> Vec<String> {
     let lines = summary(status).into_iter();
-    let painted = lines.map(|(label, says, tone)| format!("{label:<11} {}", tone.paint(says)));
+    let painted =
+        lines.map(|(label, message, tone)| format!("{label:<11} {}", tone.paint(message)));
     painted.collect()
 }
 
@@ -43,7 +44,7 @@ pub(crate) fn lines(status: &Value) -> Vec<String> {
 fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
     let field = |name: &str| text(status, name);
     let mut lines = Vec::new();
-    let mut line = |label, says: String, tone| lines.push((label, says, tone));
+    let mut line = |label, message: String, tone| lines.push((label, message, tone));
     let uptime = part(status, "uptime_s").as_u64().unwrap_or_default();
     let standing = field("standing");
     line(
@@ -78,8 +79,8 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
         false => line("members", counts.join(", "), Tone::Plain),
     }
     if part(status, "isolated") == true {
-        let says = "all other members are down: this node is probably partitioned";
-        line("isolated", says.to_owned(), Tone::Bad);
+        let message = "all other members are down: this node is probably partitioned";
+        line("isolated", message.to_owned(), Tone::Bad);
     }
     for one in items(part(status, "unreachable")) {
         let state = text(one, "status");
@@ -93,19 +94,19 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
     }
     let missing = names(part(status, "missing"));
     if !missing.is_empty() {
-        let says = format!("{missing}: not seen since this agent started");
-        line("missing", says, Tone::Bad);
+        let message = format!("{missing}: not seen since this agent started");
+        line("missing", message, Tone::Bad);
     }
     let unsettled = part(status, "unsettled_s").as_u64().unwrap_or_default();
     if unsettled > 0 {
-        let says = "the member table has matched no peer's for";
-        let says = format!(
-            "{says} {}: run gossip doctor and gossip reach",
+        let message = "the member table has matched no peer's for";
+        let message = format!(
+            "{message} {}: run gossip doctor and gossip reach",
             span(unsettled)
         );
-        line("unsettled", says, Tone::Doubt);
+        line("unsettled", message, Tone::Doubt);
     }
-    let room = |used, limit| {
+    let usage = |used, limit| {
         let number = |name| part(status, name).as_f64().unwrap_or_default();
         let (used, limit) = (number(used), number(limit));
         let tone = match used > 0.8 * limit {
@@ -114,28 +115,28 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
         };
         (format!("{} of {}", amount(used), amount(limit)), tone)
     };
-    let (state, tone) = room("state_bytes", "state_limit_bytes");
+    let (state, tone) = usage("state_bytes", "state_limit_bytes");
     line("state", state, tone);
-    let (map, tone) = room("map_bytes", "map_limit_bytes");
+    let (map, tone) = usage("map_bytes", "map_limit_bytes");
     line("map", map, tone);
     let encryption = match field("encryption") {
         level if level.is_empty() => "none: anyone who can reach the port can join".to_owned(),
         level => level,
     };
     line("encryption", encryption, Tone::Plain);
-    for (label, says) in join_problems(status) {
-        line(label, says, Tone::Doubt);
+    for (label, message) in join_problems(status) {
+        line(label, message, Tone::Doubt);
     }
     if part(status, "send_errors").as_u64() > Some(0) {
         let count = field("send_errors");
-        let says = "datagrams since startup: check addresses, routes and the firewall";
-        let says = format!("the operating system refused to send {count} {says}");
-        line("sending", says, Tone::Doubt);
+        let message = "datagrams since startup: check addresses, routes and the firewall";
+        let message = format!("the operating system refused to send {count} {message}");
+        line("sending", message, Tone::Doubt);
     }
     let failure = field("store_failure");
     if !failure.is_empty() {
-        let says = format!("{failure}; changes stay in memory until they can be written");
-        line("store", says, Tone::Bad);
+        let message = format!("{failure}; changes stay in memory until they can be written");
+        line("store", message, Tone::Bad);
     }
     let ahead = part(status, "clock_ahead_ms").as_i64().unwrap_or_default();
     // Network delay can inflate the estimate by up to two seconds.
@@ -150,7 +151,7 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
     }
     let refused = field("refused");
     let refused = (!refused.is_empty()).then_some(refused);
-    let warnings = items(part(status, "warnings")).iter().map(said);
+    let warnings = items(part(status, "warnings")).iter().map(display_value);
     for warning in refused.into_iter().chain(warnings) {
         line("warning", warning, Tone::Doubt);
     }
@@ -160,19 +161,19 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
 /// The reasons why the agent cannot join, each followed by its next step.
 fn join_problems(status: &Value) -> Vec<(&'static str, String)> {
     let mut problems = Vec::new();
-    for (field, says) in [
+    for (field, message) in [
         ("unresolved_seeds", "does not resolve"),
         ("silent_seeds", "does not answer"),
     ] {
         for one in items(part(status, field)) {
-            let says = match text(one, "reason") {
+            let message = match text(one, "reason") {
                 // A 0.2.0 agent gives no reason if it cannot be sure.
-                reason if reason.is_empty() => says.to_owned(),
-                reason => format!("{says}: {reason}"),
+                reason if reason.is_empty() => message.to_owned(),
+                reason => format!("{message}: {reason}"),
             };
             problems.push((
                 "seed",
-                format!("{} {says}", text(one, "seed")),
+                format!("{} {message}", text(one, "seed")),
                 text(one, "remedy"),
             ));
         }
@@ -185,8 +186,8 @@ fn join_problems(status: &Value) -> Vec<(&'static str, String)> {
     }
     let mut lines = Vec::new();
     let mut problems = problems.into_iter().peekable();
-    while let Some((label, says, remedy)) = problems.next() {
-        lines.push((label, says));
+    while let Some((label, message, remedy)) = problems.next() {
+        lines.push((label, message));
         if !remedy.is_empty() && problems.peek().is_none_or(|(.., next)| *next != remedy) {
             lines.push(("next step", remedy));
         }

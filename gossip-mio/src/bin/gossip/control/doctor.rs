@@ -14,21 +14,21 @@ use super::router::Refusal;
 use super::{Control, timed};
 use crate::diagnosis::UNRESOLVED_REMEDY;
 use crate::diagnosis::rejected::{self, Rejected};
-use crate::peers::{AT_ONCE, Question, Reply, millis};
+use crate::peers::{PEER_QUERY_TIMEOUT, Question, Reply, millis};
 
 /// How long the members may take to converge.
-const SETTLED: Duration = Duration::from_secs(10);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The interval at which their table hashes are polled.
-const AGAIN: Duration = Duration::from_millis(200);
+const CONVERGENCE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The tolerated clock skew, in milliseconds.
-const SKEW: i64 = 2000;
+const MAX_SKEW_MILLIS: i64 = 2000;
 
 /// The recommended traffic limit in bytes per second: 1% of a 100 Mbit/s link.
-const SMALL: u64 = 125_000;
+const MAX_TRAFFIC_BYTES_PER_SECOND: u64 = 125_000;
 
-const DAY: u64 = 24 * 3600;
+const SECONDS_PER_DAY: u64 = 24 * 3600;
 
 /// The result of one check.
 #[derive(Debug, PartialEq, Eq)]
@@ -81,23 +81,23 @@ impl Control {
             .read(|node| (node.id(), node.seeds().to_vec(), node.metrics()));
         let (replies, settled) = self.settle().map_err(|e| Refusal::new(503, e))?;
         let settings = &self.config.node;
-        let mut findings = configured(settings);
+        let mut findings = check_settings(settings);
         findings.extend([
             alive(&members, settings.expect),
-            answering(&members, own, &replies),
+            check_answers(&members, own, &replies),
             seeding(&members, &addresses),
-            self.handle.read(alike),
+            self.handle.read(check_same_settings),
             versions(&replies),
-            converging(settled),
-            flapping(&metrics),
+            check_convergence(settled),
+            check_flaps(&metrics),
             clocks(&members, &replies),
-            growing(&members, settings.max_state),
+            check_state_size(&members, settings.max_state),
             map_capacity(&metrics, settings.max_map),
-            talking(&metrics, self.started.elapsed()),
-            self.encrypting()?,
+            check_traffic(&metrics, self.started.elapsed()),
+            self.check_encryption()?,
         ]);
         findings.extend(self.handle.read(|node| unreachable_members(node, &replies)));
-        findings.extend(refusing(&self.diagnosis.rejected()));
+        findings.extend(check_refused_datagrams(&self.diagnosis.rejected()));
         findings.extend(self.diagnosis.silent_seeds().iter().map(|silent| {
             let value = format!("{} does not answer: {}", silent.seed, silent.cause.reason());
             Finding::new("seed", false, value).advised("answers", silent.cause.remedy())
@@ -118,24 +118,26 @@ impl Control {
     fn settle(&self) -> Result<(Vec<Reply>, Option<Duration>), String> {
         let begun = Instant::now();
         loop {
-            let replies = self.peers.ask(Question::Health, Targets::All, AT_ONCE)?;
+            let replies = self
+                .peers
+                .ask(Question::Health, Targets::All, PEER_QUERY_TIMEOUT)?;
             let own = self.peers.health();
-            let told = replies.iter().filter_map(|reply| reply.says.get("table"));
+            let tables = replies.iter().filter_map(|reply| reply.body.get("table"));
             let took = begun.elapsed();
-            if told
+            if tables
                 .into_iter()
                 .all(|table| Some(table) == own.get("table"))
             {
                 return Ok((replies, Some(took)));
             }
-            if took > SETTLED {
+            if took > CONVERGENCE_TIMEOUT {
                 return Ok((replies, None));
             }
-            thread::sleep(AGAIN);
+            thread::sleep(CONVERGENCE_POLL_INTERVAL);
         }
     }
 
-    fn encrypting(&self) -> Result<Finding, Refusal> {
+    fn check_encryption(&self) -> Result<Finding, Refusal> {
         let what = "encryption";
         let advised = "required, with one key";
         if !self.encrypts {
@@ -167,8 +169,8 @@ impl Control {
 }
 
 fn names(names: &[&str]) -> String {
-    const SHOWN: usize = 10;
-    match names.split_at_checked(SHOWN) {
+    const MAX_NAMES_PER_FINDING: usize = 10;
+    match names.split_at_checked(MAX_NAMES_PER_FINDING) {
         Some((shown, others)) if !others.is_empty() => {
             format!("{} and {} others", shown.join(", "), others.len())
         }
@@ -177,12 +179,12 @@ fn names(names: &[&str]) -> String {
 }
 
 /// Checks this agent's settings. A separate check compares them with those of the others.
-fn configured(settings: &Config) -> Vec<Finding> {
+fn check_settings(settings: &Config) -> Vec<Finding> {
     let interval = settings.interval;
     // The library defines the recommended ranges, so `gossip config check` gives the same verdict.
     let warnings = settings.warnings();
     let is_recommended = |field| warnings.iter().all(|warning| warning.field != field);
-    let days = settings.gc_grace.as_secs() / DAY;
+    let days = settings.gc_grace.as_secs() / SECONDS_PER_DAY;
     vec![
         Finding::new(
             "interval",
@@ -232,7 +234,7 @@ fn alive(members: &[MemberSnapshot], expected: u16) -> Finding {
 }
 
 /// Checks that every member that is up answered.
-fn answering(members: &[MemberSnapshot], own: NodeId, replies: &[Reply]) -> Finding {
+fn check_answers(members: &[MemberSnapshot], own: NodeId, replies: &[Reply]) -> Finding {
     let has_answered = |id: NodeId| id == own || replies.iter().any(|reply| reply.from == id);
     let up = members.iter().filter(|one| one.status == Status::Up);
     let silent = up.filter(|one| !has_answered(one.id));
@@ -286,7 +288,7 @@ fn seeding(members: &[MemberSnapshot], seeds: &[SocketAddr]) -> Finding {
     )
 }
 
-fn alike(node: &Node) -> Finding {
+fn check_same_settings(node: &Node) -> Finding {
     let live = node.members().filter(|one| one.status() == Status::Up);
     let others = live.filter(|one| one.settings_differ());
     let others: Vec<_> = others.map(|one| one.name()).collect();
@@ -302,20 +304,20 @@ fn alike(node: &Node) -> Finding {
 }
 
 fn versions(replies: &[Reply]) -> Finding {
-    let told = replies
+    let reported = replies
         .iter()
-        .filter_map(|reply| reply.says.get("version")?.as_str());
-    let mut versions: Vec<_> = told.chain([env!("CARGO_PKG_VERSION")]).collect();
+        .filter_map(|reply| reply.body.get("version")?.as_str());
+    let mut versions: Vec<_> = reported.chain([env!("CARGO_PKG_VERSION")]).collect();
     versions.sort_unstable();
     versions.dedup();
     Finding::new("versions", versions.len() == 1, versions.join(", "))
         .advised("one version", "upgrade the older agents")
 }
 
-fn converging(settled: Option<Duration>) -> Finding {
+fn check_convergence(settled: Option<Duration>) -> Finding {
     let value = match settled {
         Some(took) => format!("converged after {:.1} s", took.as_secs_f64()),
-        None => format!("not converged within {SETTLED:?}"),
+        None => format!("not converged within {CONVERGENCE_TIMEOUT:?}"),
     };
     Finding::new("convergence", settled.is_some(), value).advised(
         "within 10 s",
@@ -324,7 +326,7 @@ fn converging(settled: Option<Duration>) -> Finding {
 }
 
 /// Checks for flaps, which indicate premature down verdicts. A few are normal.
-fn flapping(metrics: &Metrics) -> Finding {
+fn check_flaps(metrics: &Metrics) -> Finding {
     let (flaps, verdicts) = (metrics.flaps, metrics.verdicts);
     let is_fine = flaps <= 3 || flaps * 100 <= verdicts;
     let value = format!("{flaps} of {verdicts} down members recovered");
@@ -340,7 +342,7 @@ fn clocks(members: &[MemberSnapshot], replies: &[Reply]) -> Finding {
         // Assume that the remote clock was read halfway through the round trip.
         let here = millis(reply.wall.checked_sub(reply.took / 2)?);
         Some((
-            reply.says.get("wall_ms")?.as_i64()? - here,
+            reply.body.get("wall_ms")?.as_i64()? - here,
             Some(reply.from),
         ))
     };
@@ -353,7 +355,7 @@ fn clocks(members: &[MemberSnapshot], replies: &[Reply]) -> Finding {
     let middle = clocks.get(clocks.len() / 2).map_or(0, |(ahead, _)| *ahead);
     let off = clocks
         .iter()
-        .filter(|(ahead, _)| (ahead - middle).abs() > SKEW);
+        .filter(|(ahead, _)| (ahead - middle).abs() > MAX_SKEW_MILLIS);
     let name = |id: &Option<NodeId>| match id {
         Some(id) => members
             .iter()
@@ -370,7 +372,7 @@ fn clocks(members: &[MemberSnapshot], replies: &[Reply]) -> Finding {
         .advised("within 2 s", "correct the clocks and run NTP")
 }
 
-fn growing(members: &[MemberSnapshot], limit: u32) -> Finding {
+fn check_state_size(members: &[MemberSnapshot], limit: u32) -> Finding {
     let largest = members.iter().map(|one| (one.state_bytes, &one.name)).max();
     let (size, name) = largest.map_or((0, String::new()), |(size, name)| (size, name.to_string()));
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
@@ -400,10 +402,10 @@ fn map_capacity(metrics: &Metrics, limit: u32) -> Finding {
     )
 }
 
-fn talking(metrics: &Metrics, uptime: Duration) -> Finding {
+fn check_traffic(metrics: &Metrics, uptime: Duration) -> Finding {
     let bytes = metrics.bytes_in + metrics.bytes_out;
     let rate = bytes / uptime.as_secs().max(1);
-    Finding::new("traffic", rate <= SMALL, format!("{rate} bytes/s")).advised(
+    Finding::new("traffic", rate <= MAX_TRAFFIC_BYTES_PER_SECOND, format!("{rate} bytes/s")).advised(
         "under 1% of the link: 125000 bytes/s at 100 Mbit/s",
         "if that is too much for the link, write attributes and map keys less often, or raise --interval",
     )
@@ -435,7 +437,7 @@ fn unreachable_members(node: &Node, replies: &[Reply]) -> Option<Finding> {
 }
 
 /// One finding for each reason.
-fn refusing(rejected: &[Rejected]) -> Vec<Finding> {
+fn check_refused_datagrams(rejected: &[Rejected]) -> Vec<Finding> {
     if rejected.is_empty() {
         return vec![Finding::new("refused", true, "nothing").advised("nothing", "")];
     }
@@ -473,7 +475,7 @@ mod tests {
         for (phi_convict, is_fine) in [(5.9, false), (6.0, true), (12.0, true), (12.1, false)] {
             let mut config = Config::lan();
             config.phi_convict = phi_convict;
-            let findings = configured(&config);
+            let findings = check_settings(&config);
             let phi = findings.iter().find(|one| one.what == "phi").unwrap();
             assert_eq!(phi.is_fine, is_fine, "{phi_convict}");
             for warning in config.warnings() {
@@ -519,14 +521,14 @@ mod tests {
         let flaps = |flaps, verdicts| {
             let mut metrics = Metrics::default();
             (metrics.flaps, metrics.verdicts) = (flaps, verdicts);
-            flapping(&metrics).is_fine
+            check_flaps(&metrics).is_fine
         };
         assert!(flaps(0, 0) && flaps(3, 3) && flaps(10, 1000));
         assert!(!flaps(4, 4) && !flaps(11, 1000));
     }
 
     #[test]
-    fn a_clock_is_off_that_differs_from_most() {
+    fn skew_is_measured_against_the_median() {
         let wall = SystemTime::now();
         let found = |ahead: &[i64]| {
             let members: Vec<_> = (1..=3).map(|port| member(port, None)).collect();
@@ -534,7 +536,7 @@ mod tests {
                 from: member.id,
                 took: 2 * SECOND,
                 wall: wall + SECOND,
-                says: json!({ "wall_ms": millis(wall) + ahead }),
+                body: json!({ "wall_ms": millis(wall) + ahead }),
             };
             let replies: Vec<_> = members.iter().zip(ahead).map(reply).collect();
             clocks(&members, &replies).value
@@ -545,10 +547,10 @@ mod tests {
     }
 
     #[test]
-    fn the_settings_that_are_advised_are_those_of_the_preset() {
-        assert!(configured(&Config::lan()).iter().all(|one| one.is_fine));
-        assert!(configured(&Config::wan()).iter().all(|one| one.is_fine));
-        let local = configured(&Config::local());
+    fn preset_passes_the_settings_checks() {
+        assert!(check_settings(&Config::lan()).iter().all(|one| one.is_fine));
+        assert!(check_settings(&Config::wan()).iter().all(|one| one.is_fine));
+        let local = check_settings(&Config::local());
         let wrong: Vec<_> = local.iter().filter(|one| !one.is_fine).collect();
         assert!(wrong.len() == 1 && wrong[0].what == "interval");
     }

@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 use super::http::Request;
 use super::router::{Refusal, object, wrong};
 use super::{Control, timed};
-use crate::peers::{AT_ONCE, Question};
+use crate::peers::{PEER_QUERY_TIMEOUT, Question};
 
 /// How long to wait for a member to leave. It normally announces that within one interval.
-const LEAVES_WITHIN: Duration = Duration::from_secs(10);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The interval at which the member's status is polled.
-const SOON: Duration = Duration::from_millis(50);
+const LEAVE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Control {
     /// Asks a member to leave if it is alive, then removes it.
@@ -33,7 +33,7 @@ impl Control {
         if status().is_some_and(|status| !is_gone(status)) {
             let refused = |e| Refusal::new(503, e);
             let targets = Targets::Members(vec![id]);
-            let replies = self.peers.ask(Question::Leave, targets, AT_ONCE);
+            let replies = self.peers.ask(Question::Leave, targets, PEER_QUERY_TIMEOUT);
             if replies.map_err(refused)?.is_empty() {
                 return Err(Refusal::new(
                     409,
@@ -44,7 +44,7 @@ impl Control {
             }
             let asked = Instant::now();
             while status().is_some_and(|status| !is_gone(status)) {
-                if asked.elapsed() > LEAVES_WITHIN {
+                if asked.elapsed() > LEAVE_TIMEOUT {
                     return Err(Refusal::new(
                         409,
                         format!(
@@ -52,7 +52,7 @@ impl Control {
                         ),
                     ));
                 }
-                thread::sleep(SOON);
+                thread::sleep(LEAVE_POLL_INTERVAL);
             }
             // It announces its departure for one interval, and would refute an earlier removal.
             thread::sleep(self.config.node.interval);
@@ -71,12 +71,17 @@ impl Control {
         }
         let replies = self
             .peers
-            .ask_about(Question::Forget, &json!(id), Targets::All, AT_ONCE)
+            .ask_about(
+                Question::Forget,
+                &json!(id),
+                Targets::All,
+                PEER_QUERY_TIMEOUT,
+            )
             .map_err(|e| Refusal::new(503, e))?;
         let forgotten = |id: NodeId| {
             let mut replies = replies.iter();
             replies.any(|reply| {
-                reply.from == id && reply.says.get("forgotten") == Some(&Value::Bool(true))
+                reply.from == id && reply.body.get("forgotten") == Some(&Value::Bool(true))
             })
         };
         let kept: Vec<String> = self.handle.read(|node| {

@@ -17,10 +17,10 @@ use super::{Control, joined, timed};
 use crate::{map, parse, seeds};
 
 /// The minimum time without progress after which the event loop counts as hung.
-const HANGS: Duration = Duration::from_secs(10);
+const MIN_HANG_TIME: Duration = Duration::from_secs(10);
 
 /// The same limit in intervals. The longer of the two applies.
-const INTERVALS: u32 = 5;
+const MIN_HANG_INTERVALS: u32 = 5;
 
 /// The severity of a check's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,34 +60,39 @@ pub(crate) struct Ready {
 }
 
 /// The result of one check.
-struct Check {
+struct CheckResult {
     name: &'static str,
     verdict: Verdict,
-    says: String,
+    message: String,
 }
 
 /// Whether an event loop is hung, given the time since its last iteration.
 pub(crate) fn hangs(last_turn: Duration, interval: Duration) -> bool {
-    last_turn > HANGS.max(interval * INTERVALS)
+    last_turn > MIN_HANG_TIME.max(interval * MIN_HANG_INTERVALS)
 }
 
 /// The liveness check. `last_turn` is the time since the event loop's last iteration.
-fn turning(name: &str, is_running: bool, last_turn: Duration, interval: Duration) -> Check {
+fn check_event_loop(
+    name: &str,
+    is_running: bool,
+    last_turn: Duration,
+    interval: Duration,
+) -> CheckResult {
     let hangs = hangs(last_turn, interval);
-    let says = match (is_running, hangs) {
+    let message = match (is_running, hangs) {
         (false, _) => format!("{name} has stopped"),
         (true, true) => format!("{name} has hung for {} s", last_turn.as_secs()),
         (true, false) => format!("{name} is running"),
     };
-    Check {
+    CheckResult {
         name: "loop",
         verdict: Verdict::unless(is_running && !hangs, Verdict::Crit),
-        says,
+        message,
     }
 }
 
 /// The inputs of the readiness checks.
-struct Seen {
+struct ReadinessInputs {
     standing: Standing,
     readiness: Readiness,
     is_synced: bool,
@@ -105,15 +110,15 @@ struct Seen {
 
 /// Additional readiness conditions from the request.
 #[derive(Clone, Copy, Debug, Default)]
-struct Wanted {
+struct ProbeConditions {
     /// The maximum number of members that are down or missing.
     max_down: Option<u64>,
     /// The maximum time since the table hash matched a peer's.
     unsettled: Option<Duration>,
 }
 
-impl Seen {
-    fn checks(&self, name: &str, ready: Ready, wanted: Wanted) -> Vec<Check> {
+impl ReadinessInputs {
+    fn checks(&self, name: &str, ready: Ready, wanted: ProbeConditions) -> Vec<CheckResult> {
         let Self {
             standing,
             readiness,
@@ -126,64 +131,64 @@ impl Seen {
             missing,
             unsettled,
         } = *self;
-        let least = u64::from(ready.members);
+        let min_up = u64::from(ready.members);
         let members = match wanted.max_down {
-            Some(most) if down + missing > most => Verdict::Crit,
-            _ if up < least => Verdict::Crit,
+            Some(max) if down + missing > max => Verdict::Crit,
+            _ if up < min_up => Verdict::Crit,
             _ => Verdict::unless(down + suspect + missing == 0, Verdict::Warn),
         };
-        let mut members_say = match up < least {
-            true => format!("{up} of {least} members up, {down} down"),
+        let mut members_message = match up < min_up {
+            true => format!("{up} of {min_up} members up, {down} down"),
             false if up == 1 => format!("1 member up, {down} down"),
             false => format!("{up} members up, {down} down"),
         };
         if missing > 0 {
-            members_say += &format!(", {missing} missing");
+            members_message += &format!(", {missing} missing");
         }
-        let standing_says = json!(standing);
-        let standing_says = standing_says.as_str().unwrap_or_default();
-        let map_says = match is_synced {
+        let standing_message = json!(standing);
+        let standing_message = standing_message.as_str().unwrap_or_default();
+        let map_message = match is_synced {
             true => "the shared map is synced",
             false => "the shared map is not synced yet",
         };
-        let isolated = ready.not_isolated.then(|| Check {
+        let isolated = ready.not_isolated.then(|| CheckResult {
             name: "isolated",
             verdict: Verdict::unless(!is_isolated, Verdict::Crit),
-            says: match is_isolated {
+            message: match is_isolated {
                 true => format!("{name} sees all other members down"),
                 false => format!("{name} is not isolated"),
             },
         });
-        let settled = wanted.unsettled.map(|most| Check {
+        let settled = wanted.unsettled.map(|max| CheckResult {
             name: "settled",
-            verdict: Verdict::unless(unsettled <= most, Verdict::Crit),
-            says: match unsettled.as_secs() {
+            verdict: Verdict::unless(unsettled <= max, Verdict::Crit),
+            message: match unsettled.as_secs() {
                 0 => "the member table matches a peer's".to_owned(),
                 seconds => format!("the member table has matched no peer's for {seconds} s"),
             },
         });
         let always = [
             // A node that lost a name conflict also counts as left.
-            Check {
+            CheckResult {
                 name: "standing",
                 verdict: Verdict::unless(standing == Standing::Up, Verdict::Crit),
-                says: format!("{name} is {standing_says}"),
+                message: format!("{name} is {standing_message}"),
             },
-            Check {
+            CheckResult {
                 name: "members",
                 verdict: members,
-                says: members_say,
+                message: members_message,
             },
-            Check {
+            CheckResult {
                 name: "map",
                 verdict: Verdict::unless(is_synced, Verdict::Crit),
-                says: map_says.to_owned(),
+                message: map_message.to_owned(),
             },
         ];
-        let seeds = |verdict, says: &str| Check {
+        let seeds = |verdict, message: &str| CheckResult {
             name: "seeds",
             verdict,
-            says: format!("{says}, see gossip status"),
+            message: format!("{message}, see gossip status"),
         };
         let alone = match readiness {
             Readiness::SeedsUnresolved => Some(seeds(Verdict::Crit, "no seed name resolves")),
@@ -200,8 +205,8 @@ impl Control {
     pub(super) fn live(&self, request: &Request) -> Answer {
         let (handle, interval) = (&self.handle, self.config.node.interval);
         let last_turn = handle.last_turn();
-        let check = turning(&self.config.name, handle.is_running(), last_turn, interval);
-        judged(&[check], request)
+        let check = check_event_loop(&self.config.name, handle.is_running(), last_turn, interval);
+        probe_response(&[check], request)
     }
 
     /// Serves `/readyz`.
@@ -210,18 +215,18 @@ impl Control {
         let max_down = max_down.map_err(|_| {
             Refusal::new(400, "max_down is not a number: use a whole number, like 0")
         })?;
-        let most = request.parameter("unsettled").map(parse::duration);
-        let most = most.transpose();
-        let wanted = Wanted {
+        let max = request.parameter("unsettled").map(parse::duration);
+        let max = max.transpose();
+        let wanted = ProbeConditions {
             max_down,
-            unsettled: most.map_err(|e| Refusal::new(400, format!("unsettled: {e}")))?,
+            unsettled: max.map_err(|e| Refusal::new(400, format!("unsettled: {e}")))?,
         };
         let missing = u64::try_from(self.missing().len()).unwrap_or(u64::MAX);
         let unsettled = self.unsettled();
         let local = self.handle.local_addr();
         let seen = self.handle.read(|node| {
             let census = Census::of(node);
-            Seen {
+            ReadinessInputs {
                 standing: node.standing(),
                 readiness: node.readiness(),
                 is_synced: map::is_synced(node),
@@ -237,28 +242,28 @@ impl Control {
         let ready = self.reload.as_ref().map(|reload| reload.ready());
         let mut checks = seen.checks(&self.config.name, ready.unwrap_or_default(), wanted);
         if let Some(reason) = self.handle.faults().store {
-            checks.push(Check {
+            checks.push(CheckResult {
                 name: "store",
                 verdict: Verdict::Warn,
-                says: format!("the store cannot be written, {reason}"),
+                message: format!("the store cannot be written, {reason}"),
             });
         }
-        Ok(judged(&checks, request))
+        Ok(probe_response(&checks, request))
     }
 }
 
 /// Builds a response with the worst verdict. With `verbose`, it also lists each check.
-fn judged(checks: &[Check], request: &Request) -> Answer {
+fn probe_response(checks: &[CheckResult], request: &Request) -> Answer {
     let verdicts = checks.iter().map(|check| check.verdict);
     let verdict = verdicts.max().unwrap_or(Verdict::Ok);
-    let says: Vec<_> = checks.iter().map(|check| check.says.as_str()).collect();
-    let told = json!({ "verdict": verdict.name(), "text": says.join(", ") });
-    let form = |check: &Check| json!({ "check": check.name, "verdict": check.verdict.name(), "text": check.says });
+    let message: Vec<_> = checks.iter().map(|check| check.message.as_str()).collect();
+    let summary = json!({ "verdict": verdict.name(), "text": message.join(", ") });
+    let form = |check: &CheckResult| json!({ "check": check.name, "verdict": check.verdict.name(), "text": check.message });
     let more = match request.parameter("verbose") {
         Some(_) => json!({ "checks": checks.iter().map(form).collect::<Value>() }),
         None => Value::Null,
     };
-    let answer = timed(joined(told, more));
+    let answer = timed(joined(summary, more));
     match verdict {
         Verdict::Crit => Answer::Unmet(answer),
         _ => Answer::Value(answer),
@@ -270,7 +275,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_agent_is_judged_by_itself_and_others_count_on_request() {
+    fn readiness_ignores_peers_unless_requested() {
         use Verdict::{Crit, Ok, Warn};
         for (standing, is_synced, down, max_down, expected) in [
             (Standing::Up, true, 0, None, [Ok, Ok, Ok]),
@@ -282,7 +287,7 @@ mod tests {
             (Standing::Leaving, true, 0, None, [Crit, Ok, Ok]),
             (Standing::Left, true, 0, None, [Crit, Ok, Ok]),
         ] {
-            let seen = Seen {
+            let seen = ReadinessInputs {
                 standing,
                 readiness: Readiness::Ready,
                 is_synced,
@@ -294,7 +299,7 @@ mod tests {
                 missing: 0,
                 unsettled: Duration::ZERO,
             };
-            let wanted = Wanted {
+            let wanted = ProbeConditions {
                 max_down,
                 unsettled: None,
             };
@@ -305,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_asks_for_other_members() {
+    fn ready_section_adds_conditions() {
         for (members, not_isolated, is_isolated, expected) in [
             (0, false, true, Verdict::Ok),
             (2, false, false, Verdict::Ok),
@@ -313,7 +318,7 @@ mod tests {
             (0, true, false, Verdict::Ok),
             (0, true, true, Verdict::Crit),
         ] {
-            let seen = Seen {
+            let seen = ReadinessInputs {
                 standing: Standing::Up,
                 readiness: Readiness::Ready,
                 is_synced: true,
@@ -329,16 +334,16 @@ mod tests {
                 members,
                 not_isolated,
             };
-            let checks = seen.checks("a", ready, Wanted::default());
+            let checks = seen.checks("a", ready, ProbeConditions::default());
             let worst = checks.iter().map(|check| check.verdict).max();
             assert_eq!(worst, Some(expected), "{ready:?} {is_isolated}");
         }
     }
 
     #[test]
-    fn who_is_missing_counts_as_down_and_who_knows_something_else_is_found_on_request() {
+    fn missing_members_and_divergence_fail_on_request() {
         let minute = Duration::from_secs(60);
-        let seen = Seen {
+        let seen = ReadinessInputs {
             standing: Standing::Up,
             readiness: Readiness::Ready,
             is_synced: true,
@@ -356,7 +361,7 @@ mod tests {
             (Some(1), None, Verdict::Crit),
             (None, Some(minute / 2), Verdict::Crit),
         ] {
-            let wanted = Wanted {
+            let wanted = ProbeConditions {
                 max_down,
                 unsettled,
             };
@@ -376,8 +381,8 @@ mod tests {
             (true, 51, 10, Verdict::Crit),
             (false, 0, 1, Verdict::Crit),
         ] {
-            let check = turning("a", is_running, seconds(last_turn), seconds(interval));
-            assert_eq!(check.verdict, expected, "{}", check.says);
+            let check = check_event_loop("a", is_running, seconds(last_turn), seconds(interval));
+            assert_eq!(check.verdict, expected, "{}", check.message);
         }
     }
 }

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use percent_encoding::percent_decode_str;
 
 /// The maximum size of the request line and headers, in bytes.
-const MAX_HEAD: usize = 8 * 1024;
+const MAX_HEAD_BYTES: usize = 8 * 1024;
 
 /// The maximum size of a request body, in bytes.
-const MAX_BODY: usize = 64 * 1024;
+const MAX_BODY_BYTES: usize = 64 * 1024;
 
 /// The maximum number of headers in a request or response.
 const MAX_HEADERS: usize = 64;
@@ -117,13 +117,13 @@ pub(crate) fn read(stream: &mut dyn Connection, deadline: Instant) -> Result<Req
             let body = received.get(length..).unwrap_or_default().to_vec();
             let expected = length_of(head.headers)?;
             let (method, target) = (head.method.unwrap_or(""), head.path.unwrap_or(""));
-            let told = |name| header(head.headers, name).unwrap_or_default().to_owned();
+            let header_value = |name| header(head.headers, name).unwrap_or_default().to_owned();
             let mut request = Request {
-                host: told("host"),
-                authorization: told("authorization"),
+                host: header_value("host"),
+                authorization: header_value("authorization"),
                 ..Request::new(method, target, body)
             };
-            if waits(head.headers) && request.body.len() < expected {
+            if expects_continue(head.headers) && request.body.len() < expected {
                 // The next read detects a client that has disconnected.
                 let _ = stream.write_all(b"HTTP/1.1 100 Continue\r\n\r\n");
             }
@@ -136,8 +136,8 @@ pub(crate) fn read(stream: &mut dyn Connection, deadline: Instant) -> Result<Req
         // Parse again only at a blank line, or a client could force one parse per byte.
         let mut may_end = false;
         while !may_end {
-            if received.len() >= MAX_HEAD {
-                return Err(format!("the request headers exceed {MAX_HEAD} bytes"));
+            if received.len() >= MAX_HEAD_BYTES {
+                return Err(format!("the request headers exceed {MAX_HEAD_BYTES} bytes"));
             }
             let seen = received.len().saturating_sub(2);
             receive(stream, deadline, &mut received)?;
@@ -168,13 +168,13 @@ fn receive(stream: &mut dyn Connection, deadline: Instant, to: &mut Vec<u8>) -> 
             Ok(())
         }
         Err(e) if e.kind() == ErrorKind::Interrupted => Ok(()),
-        Err(e) if is_late(&e) => Err(late()),
+        Err(e) if is_timeout(&e) => Err(late()),
         Err(e) => Err(format!("cannot read the request: {e}")),
     }
 }
 
 /// Whether an error is a socket timeout. The error kind depends on the platform.
-pub(crate) fn is_late(error: &io::Error) -> bool {
+pub(crate) fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
@@ -183,11 +183,11 @@ fn header<'a>(headers: &[httparse::Header<'a>], name: &str) -> Option<&'a str> {
     std::str::from_utf8(found.next()?.value).ok()
 }
 
-fn waits(headers: &[httparse::Header<'_>]) -> bool {
+fn expects_continue(headers: &[httparse::Header<'_>]) -> bool {
     header(headers, "expect").is_some_and(|what| what.eq_ignore_ascii_case("100-continue"))
 }
 
-/// The `Content-Length` of a request, checked against `MAX_BODY`.
+/// The `Content-Length` of a request, checked against `MAX_BODY_BYTES`.
 fn length_of(headers: &[httparse::Header<'_>]) -> Result<usize, String> {
     if header(headers, "transfer-encoding").is_some() {
         return Err("chunked bodies are not supported: send Content-Length".to_owned());
@@ -197,8 +197,8 @@ fn length_of(headers: &[httparse::Header<'_>]) -> Result<usize, String> {
     };
     let length = text.trim().parse().ok();
     length
-        .filter(|length| *length <= MAX_BODY)
-        .ok_or_else(|| format!("the body is {text} bytes long: send at most {MAX_BODY}"))
+        .filter(|length| *length <= MAX_BODY_BYTES)
+        .ok_or_else(|| format!("the body is {text} bytes long: send at most {MAX_BODY_BYTES}"))
 }
 
 /// Writes the status line and headers. `kind` is the content type, optionally followed by more
@@ -263,7 +263,7 @@ pub(crate) fn answered(from: &mut impl Read) -> io::Result<(u16, Vec<u8>)> {
 }
 
 /// The timeout for reading a request and for writing a response.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {
@@ -276,7 +276,7 @@ mod tests {
         let (mut from, mut to) = UnixStream::pair().unwrap();
         to.write_all(bytes).unwrap();
         to.shutdown(std::net::Shutdown::Write).unwrap();
-        read(&mut from, Instant::now() + PATIENCE)
+        read(&mut from, Instant::now() + HTTP_TIMEOUT)
     }
 
     #[test]
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_read_that_comes_byte_by_byte() {
+    fn reads_a_request_byte_by_byte() {
         for text in [
             "GET /v1/map HTTP/1.1\r\nHost: x\r\n\r\n",
             "\r\n\r\nGET /v1/map HTTP/1.1\n\n",
@@ -305,15 +305,15 @@ mod tests {
                 }
                 to
             });
-            let request = read(&mut from, Instant::now() + PATIENCE).unwrap();
+            let request = read(&mut from, Instant::now() + HTTP_TIMEOUT).unwrap();
             assert_eq!(request.path, ["v1", "map"]);
             drop(sender.join().unwrap());
         }
     }
 
     #[test]
-    fn what_is_too_long_too_slow_or_no_request_is_refused() {
-        let flood = format!("GET / HTTP/1.1\r\nx: {}", "y".repeat(2 * MAX_HEAD));
+    fn refuses_oversized_slow_and_malformed_requests() {
+        let flood = format!("GET / HTTP/1.1\r\nx: {}", "y".repeat(2 * MAX_HEAD_BYTES));
         let post = |more: &str| format!("POST / HTTP/1.1\r\n{more}\r\n\r\n");
         for (text, expected) in [
             (flood, "exceed 8192 bytes"),

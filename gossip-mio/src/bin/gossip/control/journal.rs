@@ -13,7 +13,7 @@ use super::propagation::Propagation;
 use crate::report::{Line, wall};
 
 /// The number of events kept.
-const KEPT: usize = 1024;
+const MAX_JOURNAL_EVENTS: usize = 1024;
 
 /// An event in JSON form, with its sequence number.
 #[derive(Debug)]
@@ -26,12 +26,12 @@ pub(crate) struct Entry {
 /// The most recent events.
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
-    past: Mutex<Past>,
-    news: Condvar,
+    past: Mutex<JournalState>,
+    updated: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct Past {
+struct JournalState {
     entries: VecDeque<Arc<Entry>>,
     /// The sequence number before that of the first event.
     begin: u64,
@@ -64,10 +64,10 @@ impl Journal {
     }
 
     fn from(begin: u64) -> Self {
-        let past = Past {
+        let past = JournalState {
             begin,
             latest: begin,
-            ..Past::default()
+            ..JournalState::default()
         };
         Self {
             past: Mutex::new(past),
@@ -75,7 +75,7 @@ impl Journal {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Past> {
+    fn lock(&self) -> MutexGuard<'_, JournalState> {
         self.past.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -89,11 +89,11 @@ impl Journal {
         let object = joined(head, line.object());
         let entry = Arc::new(Entry { seq, time, object });
         past.entries.push_back(Arc::clone(&entry));
-        if past.entries.len() > KEPT {
+        if past.entries.len() > MAX_JOURNAL_EVENTS {
             past.entries.pop_front();
         }
         drop(past);
-        self.news.notify_all();
+        self.updated.notify_all();
         entry
     }
 
@@ -107,7 +107,7 @@ impl Journal {
     /// Marks the node as stopped and wakes all readers.
     pub(super) fn end(&self) {
         self.lock().is_over = true;
-        self.news.notify_all();
+        self.updated.notify_all();
     }
 
     /// The propagation latency of other nodes' map and attribute writes.
@@ -136,12 +136,12 @@ impl Journal {
         }
     }
 
-    /// Returns the event after `seq`, and waits at most `patience` for it.
-    pub(crate) fn after(&self, seq: u64, patience: Duration) -> Next {
+    /// Returns the event after `seq`, and waits at most `timeout` for it.
+    pub(crate) fn after(&self, seq: u64, timeout: Duration) -> Next {
         let past = self.lock();
         let seq = seq.max(past.begin);
-        let nothing = |past: &mut Past| past.latest <= seq && !past.is_over;
-        let waited = self.news.wait_timeout_while(past, patience, nothing);
+        let nothing = |past: &mut JournalState| past.latest <= seq && !past.is_over;
+        let waited = self.updated.wait_timeout_while(past, timeout, nothing);
         let past = waited.unwrap_or_else(PoisonError::into_inner).0;
         let nothing = match past.is_over {
             true => Next::Over,
@@ -162,7 +162,7 @@ impl Journal {
 
 /// The filter of an event stream.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Wanted {
+pub(crate) struct EventFilter {
     /// Only events after this sequence number.
     pub(crate) after: u64,
     /// Only events at or after this time.
@@ -173,7 +173,7 @@ pub(crate) struct Wanted {
     pub(crate) query: Option<u64>,
 }
 
-impl Wanted {
+impl EventFilter {
     pub(crate) fn has(&self, entry: &Entry) -> bool {
         let kind = entry.object.get("event").and_then(Value::as_str);
         let is_late = self.since.is_none_or(|since| entry.time >= since);
@@ -208,13 +208,13 @@ mod tests {
     }
 
     #[test]
-    fn events_are_read_in_order_and_who_is_slow_is_told() {
-        let journal = journal(KEPT + 3);
+    fn events_are_ordered_and_slow_readers_lag() {
+        let journal = journal(MAX_JOURNAL_EVENTS + 3);
         let Next::Lagged(first) = journal.after(0, Duration::ZERO) else {
             panic!("the first three are gone");
         };
         assert_eq!(first, 4);
-        let last = u64::try_from(KEPT + 3).unwrap();
+        let last = u64::try_from(MAX_JOURNAL_EVENTS + 3).unwrap();
         for seq in first..=last {
             let Next::Entry(entry) = journal.after(seq - 1, Duration::ZERO) else {
                 panic!("no event {seq}");
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_heard_an_earlier_process_misses_nothing_of_the_next() {
+    fn resuming_across_a_restart_misses_no_event() {
         let journal = Journal::from(1000);
         assert!(matches!(journal.after(0, Duration::ZERO), Next::Nothing));
         journal.note(&Line::new("isolated", "isolated", Tone::Bad));
@@ -234,7 +234,7 @@ mod tests {
             assert_eq!(journal.resumed(heard), expected, "{heard}");
         }
         let Next::Entry(entry) = journal.after(0, Duration::ZERO) else {
-            panic!("there is one");
+            panic!("the journal has no entry");
         };
         assert_eq!(entry.seq, 1001);
         let (earlier, later) = (Journal::new(), Journal::new());
@@ -272,12 +272,12 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_wanted_is_told() {
+    fn filter_selects_matching_events() {
         let journal = journal(1);
         let Next::Entry(entry) = journal.after(0, Duration::ZERO) else {
-            panic!("there is one");
+            panic!("the journal has no entry");
         };
-        let mut wanted = Wanted::default();
+        let mut wanted = EventFilter::default();
         assert!(wanted.has(&entry));
         wanted.kinds = vec!["rejoined".to_owned()];
         assert!(!wanted.has(&entry));

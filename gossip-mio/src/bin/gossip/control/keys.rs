@@ -11,7 +11,7 @@ use super::http::Request;
 use super::router::{Refusal, object, wrong};
 use super::{Control, timed};
 use crate::keys::Change;
-use crate::peers::{AT_ONCE, Question};
+use crate::peers::{PEER_QUERY_TIMEOUT, Question};
 
 /// The members that use or accept a key.
 #[derive(Default)]
@@ -26,17 +26,19 @@ impl Control {
     /// Members are queried on demand. An attribute would avoid the query, but it would have to
     /// track each node's key file, and would go stale when a node loses its keys.
     pub(super) fn keys(&self) -> Result<Value, Refusal> {
-        let replies = self.peers.ask(Question::Keys, Targets::All, AT_ONCE);
+        let replies = self
+            .peers
+            .ask(Question::Keys, Targets::All, PEER_QUERY_TIMEOUT);
         let replies = replies.map_err(|e| Refusal::new(503, e))?;
         let own = self.handle.read(|node| node.id());
-        let told = replies.into_iter().map(|reply| (reply.from, reply.says));
-        let told: HashMap<NodeId, Value> = told.chain([(own, self.peers.keys())]).collect();
+        let bodies = replies.into_iter().map(|reply| (reply.from, reply.body));
+        let bodies: HashMap<NodeId, Value> = bodies.chain([(own, self.peers.keys())]).collect();
 
         let members = self.snapshots(|_| true);
         let mut keys: BTreeMap<String, Holders<'_>> = BTreeMap::new();
-        let (mut telling, mut unknown, mut down) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut reporting, mut unknown, mut down) = (Vec::new(), Vec::new(), Vec::new());
         for member in &members {
-            let held = told.get(&member.id).and_then(|says| says.get("keys"));
+            let held = bodies.get(&member.id).and_then(|body| body.get("keys"));
             let Some(held) = held.and_then(Value::as_array) else {
                 match member.status {
                     Status::Up | Status::Suspect => unknown.push(&member.name),
@@ -45,20 +47,20 @@ impl Control {
                 }
                 continue;
             };
-            for (place, fingerprint) in held.iter().filter_map(Value::as_str).enumerate() {
+            for (position, fingerprint) in held.iter().filter_map(Value::as_str).enumerate() {
                 let key = keys.entry(fingerprint.to_owned()).or_default();
                 key.holding.push(&member.name);
-                if place == 0 {
+                if position == 0 {
                     key.using.push(&member.name);
                 }
             }
-            telling.push(&member.name);
+            reporting.push(&member.name);
         }
         let mut keys: Vec<_> = keys.into_iter().collect();
         keys.sort_by_key(|(_, key)| std::cmp::Reverse((key.using.len(), key.holding.len())));
         let form = |(fingerprint, key): (String, Holders<'_>)| {
             let lacks = |name: &&&Name| !key.holding.contains(name);
-            let missing: Vec<_> = telling.iter().filter(lacks).collect();
+            let missing: Vec<_> = reporting.iter().filter(lacks).collect();
             json!({
                 "fingerprint": fingerprint,
                 "used_by": key.using,

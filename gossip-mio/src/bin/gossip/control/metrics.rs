@@ -88,14 +88,14 @@ impl From<Sample> for Metric {
 
 /// Aggregates over the member table that the node does not maintain itself.
 #[derive(Default)]
-struct Survey {
+struct MemberAggregates {
     unreachable: usize,
     neighbours: usize,
     phi_max: f64,
     state_max: usize,
 }
 
-impl Survey {
+impl MemberAggregates {
     fn of(node: &Node) -> Self {
         let mut survey = Self::default();
         for member in node.members() {
@@ -124,7 +124,7 @@ impl Control {
         let settings = &self.config.node;
         let faults = self.handle.faults();
         let (own, samples) = self.handle.read(|node| {
-            let survey = Survey::of(node);
+            let survey = MemberAggregates::of(node);
             let standing = [
                 (Standing::Joining, "joining"),
                 (Standing::Up, "up"),
@@ -296,7 +296,7 @@ b_total 3
     }
 
     #[test]
-    fn a_hash_loses_nothing_as_a_number() {
+    fn hash_is_exact_as_a_number() {
         let hash = u128::MAX - (1 << 80);
         assert_eq!(first_48_bits(hash), 281_474_976_710_654.0);
         for whole in [79_592_191_037_385.0, 281_474_976_710_654.0] {

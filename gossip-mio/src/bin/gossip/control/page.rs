@@ -8,10 +8,10 @@ use std::io;
 use super::http::{self, Connection};
 
 /// The page's HTML. Scripts and styles need a random nonce, so injected markup cannot run.
-const PAGE: &str = include_str!("page.html");
+const PAGE_HTML: &str = include_str!("page.html");
 
 /// The placeholder for the nonce.
-const PLACE: &str = "NONCE";
+const NONCE_PLACEHOLDER: &str = "NONCE";
 
 pub(super) fn write(to: &mut dyn Connection) -> io::Result<()> {
     let mut random = [0; 16];
@@ -25,7 +25,7 @@ pub(super) fn write(to: &mut dyn Connection) -> io::Result<()> {
          Referrer-Policy: no-referrer\r\n\
          Cache-Control: no-store"
     );
-    let page = PAGE.replace(PLACE, &nonce);
+    let page = PAGE_HTML.replace(NONCE_PLACEHOLDER, &nonce);
     http::answer(to, 200, &headers, Some(page.len()))?;
     to.write_all(page.as_bytes())
 }
@@ -36,7 +36,7 @@ mod tests {
 
     /// These DOM APIs would interpret untrusted text as markup.
     #[test]
-    fn the_page_makes_no_markup_of_text_and_loads_nothing() {
+    fn page_injects_no_html_and_loads_no_resources() {
         for word in [
             "innerHTML",
             "outerHTML",
@@ -45,12 +45,12 @@ mod tests {
             "eval(",
             "src=",
         ] {
-            assert!(!PAGE.contains(word), "{word}");
+            assert!(!PAGE_HTML.contains(word), "{word}");
         }
-        assert_eq!(PAGE.matches(PLACE).count(), 2);
+        assert_eq!(PAGE_HTML.matches(NONCE_PLACEHOLDER).count(), 2);
         assert_eq!(
-            PAGE.matches("http").count(),
-            PAGE.matches("http://www.w3.org/2000/svg").count() + 1
+            PAGE_HTML.matches("http").count(),
+            PAGE_HTML.matches("http://www.w3.org/2000/svg").count() + 1
         );
     }
 }

@@ -76,8 +76,8 @@ mod tests {
         ] {
             propagation.follow(own, &event, None, UnixTime::from_millis(now));
             let times = propagation.map;
-            let told = (times.count(), times.sum().as_millis());
-            assert_eq!(told, expected, "{event:?}");
+            let totals = (times.count(), times.sum().as_millis());
+            assert_eq!(totals, expected, "{event:?}");
         }
         let set = Event::AttributeChanged {
             id: other,

@@ -11,32 +11,32 @@ use serde_json::{Value, json};
 use super::http::Request;
 use super::router::{Refusal, id_of, object, wrong};
 use super::{Control, timed};
-use crate::peers::{AT_ONCE, Peers, Question, Reply, Unreached, takes_part};
+use crate::peers::{PEER_QUERY_TIMEOUT, Peers, Question, Reply, Unreached, takes_part};
 use crate::report::rounded;
 
 /// The number of members pinged at once. A node sends this many queries in one burst and delays the
 /// rest, which would inflate their RTT.
-const BATCH: usize = 40;
+const PING_BATCH_MEMBERS: usize = 40;
 
 /// The number of members that ping all others at once, which bounds the load on each target.
-const AT_A_TIME: usize = 10;
+const REACH_BATCH_MEMBERS: usize = 10;
 
 /// The pause between batches. A node sends no queries for 2 ms after a burst.
-const PAUSE: Duration = Duration::from_millis(3);
+const BATCH_PAUSE: Duration = Duration::from_millis(3);
 
 /// The pause between rounds, so that they sample different moments.
-const BETWEEN: Duration = Duration::from_millis(100);
+const ROUND_PAUSE: Duration = Duration::from_millis(100);
 
 /// The largest cluster in which all pairs are tested, because the cost is quadratic.
-const MAX_PAIRS: usize = 500;
+const MAX_ALL_PAIRS_MEMBERS: usize = 500;
 
 /// Another member and its measured RTTs.
-struct Other {
+struct PingTarget {
     id: NodeId,
     name: Name,
     address: SocketAddr,
     status: Status,
-    trips: Vec<Duration>,
+    rtts: Vec<Duration>,
 }
 
 /// A broken path from one member to another.
@@ -75,12 +75,12 @@ impl Control {
             let others = node.members().filter(|one| one.id() != node.id());
             let others =
                 others.filter(|one| ids.as_ref().is_none_or(|ids| ids.contains(&one.id())));
-            let others = others.filter(takes_part).map(|one| Other {
+            let others = others.filter(takes_part).map(|one| PingTarget {
                 id: one.id(),
                 name: one.name(),
                 address: one.address(),
                 status: one.status(),
-                trips: Vec::new(),
+                rtts: Vec::new(),
             });
             Ok::<_, Refusal>((node.id(), others.collect::<Vec<_>>()))
         })?;
@@ -88,24 +88,36 @@ impl Control {
         let refused = |e| Refusal::new(503, e);
         for round in 0..rounds {
             if round > 0 {
-                thread::sleep(BETWEEN);
+                thread::sleep(ROUND_PAUSE);
             }
             let ids: Vec<_> = others.iter().map(|one| one.id).collect();
-            let replies = ask(&self.peers, Question::Ping, &ids, BATCH, AT_ONCE);
+            let replies = ask(
+                &self.peers,
+                Question::Ping,
+                &ids,
+                PING_BATCH_MEMBERS,
+                PEER_QUERY_TIMEOUT,
+            );
             let replies = replies.map_err(refused)?;
-            let mut trips: HashMap<_, _> = replies.iter().map(|one| (one.from, one.took)).collect();
+            let mut rtts: HashMap<_, _> = replies.iter().map(|one| (one.from, one.took)).collect();
             for other in &mut others {
-                other.trips.extend(trips.remove(&other.id));
+                other.rtts.extend(rtts.remove(&other.id));
             }
         }
-        let tries_pairs = named.is_none() && others.len() <= MAX_PAIRS;
+        let tries_pairs = named.is_none() && others.len() <= MAX_ALL_PAIRS_MEMBERS;
         let mut reports = HashMap::new();
         if tries_pairs {
-            let present = others.iter().filter(|one| !one.trips.is_empty());
+            let present = others.iter().filter(|one| !one.rtts.is_empty());
             let present: Vec<_> = present.map(|one| one.id).collect();
-            let patience = 3 * AT_ONCE;
-            let replies = ask(&self.peers, Question::Reach, &present, AT_A_TIME, patience);
-            let read = |reply: &Reply| Some((reply.from, Unreached::of(&reply.says)?));
+            let timeout = 3 * PEER_QUERY_TIMEOUT;
+            let replies = ask(
+                &self.peers,
+                Question::Reach,
+                &present,
+                REACH_BATCH_MEMBERS,
+                timeout,
+            );
+            let read = |reply: &Reply| Some((reply.from, Unreached::of(&reply.body)?));
             reports.extend(replies.map_err(refused)?.iter().filter_map(read));
             // By now, this agent has received the pings of every member that can reach it.
             reports.insert(own, self.peers.unreached().map_err(refused)?);
@@ -120,15 +132,15 @@ impl Control {
             let (from, to) = (names.get(&cut.from), names.get(&cut.to));
             json!({ "from": from, "to": to, "one_way": cut.is_one_way })
         };
-        let member = |one: &Other| {
+        let member = |one: &PingTarget| {
             json!({
                 "id": one.id,
                 "name": one.name,
                 "address": one.address,
                 "status": one.status,
                 "asked": rounds,
-                "answered": one.trips.len(),
-                "rtt_ms": trip(&one.trips),
+                "answered": one.rtts.len(),
+                "rtt_ms": rtt_stats(&one.rtts),
                 "knows": reports.get(&one.id).map(|report| report.knows),
             })
         };
@@ -159,19 +171,19 @@ fn ask(
     let mut replies = Vec::new();
     for some in members.chunks(at_a_time) {
         replies.extend(peers.ask(question, Targets::Members(some.to_vec()), timeout)?);
-        thread::sleep(PAUSE);
+        thread::sleep(BATCH_PAUSE);
     }
     Ok(replies)
 }
 
 /// The minimum, mean and maximum RTT, in milliseconds.
-fn trip(trips: &[Duration]) -> Value {
-    let millis = |trip: &Duration| rounded(trip.as_secs_f64() * 1000.0);
-    let (Some(min), Some(max)) = (trips.iter().min(), trips.iter().max()) else {
+fn rtt_stats(rtts: &[Duration]) -> Value {
+    let millis = |rtt_stats: &Duration| rounded(rtt_stats.as_secs_f64() * 1000.0);
+    let (Some(min), Some(max)) = (rtts.iter().min(), rtts.iter().max()) else {
         return Value::Null;
     };
-    let count = u32::try_from(trips.len()).unwrap_or(u32::MAX);
-    let mean = trips.iter().sum::<Duration>() / count;
+    let count = u32::try_from(rtts.len()).unwrap_or(u32::MAX);
+    let mean = rtts.iter().sum::<Duration>() / count;
     json!({ "min": millis(min), "avg": millis(&mean), "max": millis(max) })
 }
 
@@ -219,10 +231,10 @@ mod tests {
     }
 
     /// Builds reports from each member's name and its `heard` and `unheard` lists.
-    fn reports(said: &[(&str, &[&str], &[&str])]) -> HashMap<NodeId, Unreached> {
+    fn reports(answers: &[(&str, &[&str], &[&str])]) -> HashMap<NodeId, Unreached> {
         let ids = |names: &[&str]| names.iter().map(|name| id(name)).collect();
         let report = |(from, heard, unheard): &(&str, &[&str], &[&str])| {
-            let knows = said.len();
+            let knows = answers.len();
             let (heard, unheard) = (ids(heard), ids(unheard));
             let report = Unreached {
                 knows,
@@ -231,11 +243,11 @@ mod tests {
             };
             (id(from), report)
         };
-        said.iter().map(report).collect()
+        answers.iter().map(report).collect()
     }
 
     #[test]
-    fn a_pair_is_cut_where_others_reach_both() {
+    fn detects_cuts_between_otherwise_reachable_members() {
         let both = reports(&[("a", &[], &[]), ("b", &[], &["c"]), ("c", &[], &["b"])]);
         let found = cuts(&both);
         assert_eq!((found.len(), found[0].is_one_way), (1, false));
@@ -246,13 +258,13 @@ mod tests {
     }
 
     #[test]
-    fn who_hears_another_one_without_an_answer_does_not_reach_it() {
+    fn detects_one_way_cuts() {
         let one_way = Cut {
             from: id("b"),
             to: id("c"),
             is_one_way: true,
         };
-        for said in [
+        for answers in [
             [
                 ("a", &[][..], &[][..]),
                 ("b", &["c"], &[]),
@@ -261,14 +273,17 @@ mod tests {
             [("a", &[], &[]), ("c", &[], &["b"]), ("b", &["c"], &[])],
             [("a", &[], &[]), ("b", &["c"], &[]), ("c", &[], &[])],
         ] {
-            assert_eq!(cuts(&reports(&said)), [one_way]);
+            assert_eq!(cuts(&reports(&answers)), [one_way]);
         }
     }
 
     #[test]
-    fn times_are_summed_up() {
-        let trips = [1, 2, 6].map(Duration::from_millis);
-        assert_eq!(trip(&trips), json!({ "min": 1.0, "avg": 3.0, "max": 6.0 }));
-        assert_eq!(trip(&[]), Value::Null);
+    fn summarises_rtts() {
+        let rtts = [1, 2, 6].map(Duration::from_millis);
+        assert_eq!(
+            rtt_stats(&rtts),
+            json!({ "min": 1.0, "avg": 3.0, "max": 6.0 })
+        );
+        assert_eq!(rtt_stats(&[]), Value::Null);
     }
 }

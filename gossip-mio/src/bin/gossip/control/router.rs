@@ -12,16 +12,17 @@ use gossip_mio::gossip_core::{Command, CommandError, Key, Name, Node, NodeId, Qu
 use serde_json::{Map, Value, json};
 
 use super::http::Request;
-use super::journal::Wanted;
+use super::journal::EventFilter;
 use super::{Control, joined, metrics, timed};
 use crate::diagnosis::Outcome;
 use crate::map;
 
 /// The commands that are passed to the node as they are.
-pub(super) const COMMANDS: [&str; 6] = ["set", "unset", "set_many", "put", "resolve", "broadcast"];
+pub(super) const ACCEPTED_COMMANDS: [&str; 6] =
+    ["set", "unset", "set_many", "put", "resolve", "broadcast"];
 
 /// How long a response waits for the change to reach the disk.
-const STORED_WITHIN: Duration = Duration::from_secs(3);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The response to a request.
 #[derive(Debug)]
@@ -32,7 +33,7 @@ pub(crate) enum Answer {
     /// Metrics in the Prometheus text format.
     Metrics(String),
     /// An event stream.
-    Events(Wanted),
+    Events(EventFilter),
     /// The HTML status page.
     Page,
     Refused(Refusal),
@@ -138,7 +139,7 @@ impl Control {
                 _ => return Err(wrong("the body does not match the route")),
             },
             ("POST", ["v1", "leave"]) => self.leave(request)?,
-            ("POST", ["v1", name]) if COMMANDS.contains(name) => {
+            ("POST", ["v1", name]) if ACCEPTED_COMMANDS.contains(name) => {
                 self.handle.command(command(name, &request.body)?)?;
                 self.flush()?;
                 timed(json!({}))
@@ -160,7 +161,7 @@ impl Control {
 
     /// Waits until earlier commands are durable, if the agent has a store.
     fn flush(&self) -> Result<(), Refusal> {
-        match self.handle.flush(STORED_WITHIN) {
+        match self.handle.flush(FLUSH_TIMEOUT) {
             Ok(()) | Err(NotStored::NoStore) => Ok(()),
             Err(late) => Err(Refusal::new(
                 503,
@@ -215,7 +216,7 @@ impl Control {
             .ok_or_else(|| wrong("this agent has no settings"))
     }
 
-    fn events(&self, request: &Request) -> Result<Wanted, Refusal> {
+    fn events(&self, request: &Request) -> Result<EventFilter, Refusal> {
         let since = request.parameter("since").map(crate::parse::duration);
         let since = since
             .transpose()
@@ -228,7 +229,7 @@ impl Control {
             (None, Some(_)) => 0,
             (None, None) => self.journal.latest(),
         };
-        Ok(Wanted {
+        Ok(EventFilter {
             after,
             since: since.and_then(|since| SystemTime::now().checked_sub(since)),
             kinds: kinds
@@ -240,7 +241,7 @@ impl Control {
     }
 
     /// Starts a query, and returns the filter for its events.
-    fn query(&self, request: &Request) -> Result<Wanted, Refusal> {
+    fn query(&self, request: &Request) -> Result<EventFilter, Refusal> {
         let number = self.queries.fetch_add(1, Ordering::Relaxed) + 1;
         let mut form = object(&request.body)?;
         form.insert("id".to_owned(), json!(QueryId(number)));
@@ -249,10 +250,10 @@ impl Control {
         form.entry("timeout_s").or_insert_with(|| 2.0.into());
         let after = self.journal.latest();
         self.handle.command(read("query", form)?)?;
-        Ok(Wanted {
+        Ok(EventFilter {
             after,
             query: Some(number),
-            ..Wanted::default()
+            ..EventFilter::default()
         })
     }
 
@@ -377,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_taken_in_their_public_form() {
+    fn accepts_commands_in_their_serde_form() {
         let control = control();
         let post = |target: &str, body: &str| ask(&control, "POST", target, body);
         let get = |target: &str| ask(&control, "GET", target, "");
@@ -409,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn events_begin_where_they_are_asked_for() {
+    fn event_streams_start_at_the_requested_position() {
         let control = control();
         for _ in 0..3 {
             let line = Line::new("isolated", "isolated", Tone::Bad);
@@ -431,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_says_why_and_what_to_do() {
+    fn errors_have_a_reason_and_a_remedy() {
         let control = control();
         let refused = |method: &str, target: &str, body: &str| {
             let (status, refusal) = ask(&control, method, target, body);

@@ -82,7 +82,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::control::router::COMMANDS;
+    use crate::control::router::ACCEPTED_COMMANDS;
 
     /// The routes in the router's match arms, such as `("GET", ["v1", "members", name]) =>`.
     fn routed() -> BTreeSet<String> {
@@ -99,7 +99,7 @@ mod tests {
             ))
         };
         let expand = |route: String| match route.as_str() {
-            "POST /v1/NAME" => COMMANDS
+            "POST /v1/NAME" => ACCEPTED_COMMANDS
                 .iter()
                 .map(|name| route.replace("NAME", name))
                 .collect(),

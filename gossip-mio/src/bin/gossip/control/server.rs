@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::http::{self, Connection, PATIENCE, Request};
-use super::journal::{Next, Wanted};
+use super::http::{self, Connection, HTTP_TIMEOUT, Request};
+use super::journal::{EventFilter, Next};
 use super::router::{Answer, Refusal};
 use super::tcp::{self, Guard};
 use super::{Control, page, timed};
@@ -20,24 +20,24 @@ use crate::printable::escaped;
 const MAX_CONNECTIONS: usize = 32;
 
 /// The limit on event streams, which can last forever. It leaves slots for probes and commands.
-const MAX_FOLLOWERS: usize = 24;
+const MAX_EVENT_STREAMS: usize = 24;
 
 /// The number of excess connections whose request is read before it is refused. A client that is
 /// refused without that usually sees a connection reset instead of the reason.
-const MAX_REFUSED: usize = 8;
+const MAX_REFUSED_CONNECTIONS: usize = 8;
 
 /// How long a TCP connection keeps its slot after a malformed request. This limits the rate at
 /// which a flood of garbage spawns threads.
-const PENANCE: Duration = Duration::from_millis(250);
+const MALFORMED_REQUEST_DELAY: Duration = Duration::from_millis(250);
 
 /// The interval at which an idle event stream checks for a disconnect, and `accept` is retried.
-const LOOK: Duration = Duration::from_secs(1);
+const DISCONNECT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The reference count of an idle listener's slots: the server and the accepting thread.
-const IDLE: usize = 2;
+const IDLE_SLOT_REFERENCES: usize = 2;
 
 /// How long shutdown waits for clients to receive their remaining output.
-const FAREWELL: Duration = Duration::from_millis(500);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A listening socket.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ impl Listener {
             Self::Socket(listener) => Box::new(listener.accept()?.0),
             Self::Http(listener, _) => {
                 let stream = listener.accept()?.0;
-                tcp::look_after(&stream);
+                tcp::enable_keepalive(&stream);
                 Box::new(stream)
             }
         })
@@ -70,29 +70,29 @@ impl Listener {
 
 /// A listener and its connection counts. Each count is the reference count of an `Arc`, of which
 /// every connection holds a clone.
-struct Door {
+struct ListenerSlots {
     listener: Listener,
-    places: Arc<()>,
+    slots: Arc<()>,
     /// Event streams hold one of these as well.
     followers: Arc<()>,
     /// Connections over the limit hold one of these instead.
     refused: Arc<()>,
 }
 
-impl Door {
+impl ListenerSlots {
     /// Reserves an event stream slot until the result is dropped. A query's stream is finite, so it
     /// needs none.
-    fn follow(&self, wanted: &Wanted) -> Result<Option<Arc<()>>, Refusal> {
+    fn follow(&self, wanted: &EventFilter) -> Result<Option<Arc<()>>, Refusal> {
         if wanted.query.is_some() {
             return Ok(None);
         }
-        let place = Arc::clone(&self.followers);
+        let slot = Arc::clone(&self.followers);
         // `self` holds one reference.
-        if Arc::strong_count(&place) > MAX_FOLLOWERS + 1 {
+        if Arc::strong_count(&slot) > MAX_EVENT_STREAMS + 1 {
             let sentence = "too many event streams: close one, or retry later";
             return Err(Refusal::new(503, sentence));
         }
-        Ok(Some(place))
+        Ok(Some(slot))
     }
 }
 
@@ -101,7 +101,7 @@ impl Door {
 pub(crate) struct Server {
     control: Arc<Control>,
     /// The connection count of each listener.
-    places: Vec<Arc<()>>,
+    slots: Vec<Arc<()>>,
 }
 
 impl Server {
@@ -115,9 +115,9 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.control.journal.end();
         let begun = Instant::now();
-        let are_taken = |places: &Arc<()>| Arc::strong_count(places) > IDLE;
-        while self.places.iter().any(are_taken) && begun.elapsed() < FAREWELL {
-            thread::sleep(FAREWELL / 100);
+        let are_taken = |slots: &Arc<()>| Arc::strong_count(slots) > IDLE_SLOT_REFERENCES;
+        while self.slots.iter().any(are_taken) && begun.elapsed() < DRAIN_TIMEOUT {
+            thread::sleep(DRAIN_TIMEOUT / 100);
         }
     }
 }
@@ -133,82 +133,89 @@ impl Control {
         let control = Arc::new(self);
         let mut server = Server {
             control: Arc::clone(&control),
-            places: Vec::new(),
+            slots: Vec::new(),
         };
         for listener in listeners {
-            let places = Arc::new(());
-            server.places.push(Arc::clone(&places));
+            let slots = Arc::new(());
+            server.slots.push(Arc::clone(&slots));
             let control = Arc::clone(&control);
-            let door = Door {
+            let listener_slots = ListenerSlots {
                 listener,
-                places,
+                slots,
                 followers: Arc::new(()),
                 refused: Arc::new(()),
             };
-            let listen = move || control.listen(&Arc::new(door));
+            let listen = move || control.listen(&Arc::new(listener_slots));
             let thread = thread::Builder::new().name("control".to_owned());
             thread.spawn(listen)?;
         }
         Ok(server)
     }
 
-    fn listen(self: &Arc<Self>, door: &Arc<Door>) {
+    fn listen(self: &Arc<Self>, listener_slots: &Arc<ListenerSlots>) {
         loop {
-            let Ok(mut stream) = door.listener.accept() else {
+            let Ok(mut stream) = listener_slots.listener.accept() else {
                 // The process is out of file descriptors. Retry in case some are released.
-                thread::sleep(LOOK);
+                thread::sleep(DISCONNECT_POLL_INTERVAL);
                 continue;
             };
-            let _ = stream.set_write_timeout(Some(PATIENCE));
-            let place = Arc::clone(&door.places);
-            let is_refused = Arc::strong_count(&place) > MAX_CONNECTIONS + IDLE;
-            let place = match is_refused {
-                true => Arc::clone(&door.refused),
-                false => place,
+            let _ = stream.set_write_timeout(Some(HTTP_TIMEOUT));
+            let slot = Arc::clone(&listener_slots.slots);
+            let is_refused = Arc::strong_count(&slot) > MAX_CONNECTIONS + IDLE_SLOT_REFERENCES;
+            let slot = match is_refused {
+                true => Arc::clone(&listener_slots.refused),
+                false => slot,
             };
-            // `door` holds one reference.
-            if is_refused && Arc::strong_count(&place) > MAX_REFUSED + 1 {
-                let _ = Text::of(busy().into()).write(&mut *stream);
+            // `listener_slots` holds one reference.
+            if is_refused && Arc::strong_count(&slot) > MAX_REFUSED_CONNECTIONS + 1 {
+                let _ = EncodedResponse::of(busy().into()).write(&mut *stream);
                 continue;
             }
-            let (control, door) = (Arc::clone(self), Arc::clone(door));
-            let hear = move || {
+            let (control, listener_slots) = (Arc::clone(self), Arc::clone(listener_slots));
+            let handle_connection = move || {
                 // The client may disconnect at any time.
-                let _ = control.hear(&door, &mut *stream, is_refused);
+                let _ = control.handle_connection(&listener_slots, &mut *stream, is_refused);
                 // Free the slot before closing, so that the client can reconnect at once.
-                drop(place);
+                drop(slot);
             };
             // If spawning fails, the client sees the connection close.
-            let _ = thread::Builder::new().name("asked".to_owned()).spawn(hear);
+            let _ = thread::Builder::new()
+                .name("asked".to_owned())
+                .spawn(handle_connection);
         }
     }
 
-    fn hear(&self, door: &Door, stream: &mut dyn Connection, is_refused: bool) -> io::Result<()> {
-        let request = http::read(stream, Instant::now() + PATIENCE);
-        let is_nonsense = request.is_err() && matches!(door.listener, Listener::Http(..));
+    fn handle_connection(
+        &self,
+        listener_slots: &ListenerSlots,
+        stream: &mut dyn Connection,
+        is_refused: bool,
+    ) -> io::Result<()> {
+        let request = http::read(stream, Instant::now() + HTTP_TIMEOUT);
+        let is_nonsense = request.is_err() && matches!(listener_slots.listener, Listener::Http(..));
         let request = request.map_err(|refusal| Refusal::new(400, refusal));
         let request = match is_refused {
             true => request.and(Err(busy())),
             false => request,
         };
-        let admitted = request.and_then(|one| door.listener.admit(&one).map(|()| one));
+        let admitted = request.and_then(|one| listener_slots.listener.admit(&one).map(|()| one));
         let turn = admitted.as_ref().ok().and_then(|one| self.turn(one));
         let text = match admitted.map_or_else(Answer::Refused, |request| self.answer(&request)) {
-            Answer::Events(wanted) => match door.follow(&wanted) {
-                Ok(_place) => {
+            Answer::Events(wanted) => match listener_slots.follow(&wanted) {
+                Ok(_slot) => {
                     drop(turn);
-                    return self.tell(stream, wanted);
+                    return self.stream_events(stream, wanted);
                 }
-                Err(refusal) => Text::of(refusal.into()),
+                Err(refusal) => EncodedResponse::of(refusal.into()),
             },
             Answer::Page => return page::write(stream),
-            whole => Text::of(whole),
+            whole => EncodedResponse::of(whole),
         };
         // Do not hold the lock while writing to a slow client.
         drop(turn);
         let written = text.write(stream);
         if is_nonsense {
-            thread::sleep(PENANCE);
+            thread::sleep(MALFORMED_REQUEST_DELAY);
         }
         written
     }
@@ -222,12 +229,16 @@ impl Control {
     }
 
     /// Streams events until the client disconnects or the stream ends.
-    fn tell(&self, stream: &mut dyn Connection, mut wanted: Wanted) -> io::Result<()> {
+    fn stream_events(
+        &self,
+        stream: &mut dyn Connection,
+        mut wanted: EventFilter,
+    ) -> io::Result<()> {
         http::answer(stream, 200, "application/x-ndjson", None)?;
         // A client such as a pager may stop reading for a long time.
         stream.set_write_timeout(None)?;
         loop {
-            match self.journal.after(wanted.after, LOOK) {
+            match self.journal.after(wanted.after, DISCONNECT_POLL_INTERVAL) {
                 Next::Entry(entry) => {
                     wanted.after = entry.seq;
                     if wanted.has(&entry) {
@@ -251,7 +262,7 @@ impl Control {
                         return Ok(());
                     }
                 }
-                Next::Nothing if has_gone(stream) => return Ok(()),
+                Next::Nothing if is_disconnected(stream) => return Ok(()),
                 Next::Nothing => {}
                 Next::Over => return Ok(()),
             }
@@ -269,7 +280,7 @@ fn line(to: &mut dyn Connection, object: &Value) -> io::Result<()> {
 }
 
 /// Whether the client has closed the connection.
-fn has_gone(stream: &mut dyn Connection) -> bool {
+fn is_disconnected(stream: &mut dyn Connection) -> bool {
     let read = stream
         .set_nonblocking(true)
         .and_then(|()| stream.read(&mut [0]));
@@ -278,13 +289,13 @@ fn has_gone(stream: &mut dyn Connection) -> bool {
 }
 
 /// A serialised response.
-struct Text {
+struct EncodedResponse {
     status: u16,
     kind: &'static str,
     body: String,
 }
 
-impl Text {
+impl EncodedResponse {
     fn of(answer: Answer) -> Self {
         let json = |status, value: &Value| Self {
             status,

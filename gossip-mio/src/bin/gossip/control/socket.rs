@@ -16,33 +16,33 @@ use rustix::process::{geteuid, umask};
 
 use crate::Failure;
 use crate::printable::plain;
-use crate::report::complain;
+use crate::report::print_diagnostic;
 use crate::settings::Control;
 
 /// The environment variable that sets the socket path if no flag does.
-const VARIABLE: &str = "GOSSIP_SOCKET";
+const SOCKET_VARIABLE: &str = "GOSSIP_SOCKET";
 
 /// Characters of a node name that are percent-encoded in a file name.
-const UNFIT: &AsciiSet = &CONTROLS.add(b'/').add(b'%');
+const SOCKET_NAME_ESCAPES: &AsciiSet = &CONTROLS.add(b'/').add(b'%');
 
 /// The default socket directories, in order of preference.
-fn folders() -> Vec<PathBuf> {
-    let runtime = env::var_os("XDG_RUNTIME_DIR").filter(|folder| !folder.is_empty());
-    let runtime = runtime.map(|folder| Path::new(&folder).join("gossip"));
+fn directories() -> Vec<PathBuf> {
+    let runtime = env::var_os("XDG_RUNTIME_DIR").filter(|directory| !directory.is_empty());
+    let runtime = runtime.map(|directory| Path::new(&directory).join("gossip"));
     let shared = Path::new("/tmp").join(format!("gossip-{}", geteuid().as_raw()));
-    let mut folders = vec![PathBuf::from("/run/gossip")];
-    folders.extend(runtime);
-    folders.push(shared);
-    folders
+    let mut directories = vec![PathBuf::from("/run/gossip")];
+    directories.extend(runtime);
+    directories.push(shared);
+    directories
 }
 
 /// The longest encoded name used as a file name. A socket path has at most 103 bytes.
-const LONGEST: usize = 63;
+const MAX_SOCKET_NAME_BYTES: usize = 63;
 
 /// The file name of an agent's socket. The node id replaces a name that is too long.
 fn file_of(name: &str) -> String {
-    let mut file = utf8_percent_encode(name, UNFIT).to_string();
-    if file.len() > LONGEST
+    let mut file = utf8_percent_encode(name, SOCKET_NAME_ESCAPES).to_string();
+    if file.len() > MAX_SOCKET_NAME_BYTES
         && let Ok(name) = Name::new(name)
     {
         file = NodeId::of(&name).to_string();
@@ -58,7 +58,7 @@ fn name_of(file: &OsStr) -> Option<String> {
 
 /// The socket path from the flag or the environment, if any.
 fn chosen(option: Option<&Path>) -> Option<PathBuf> {
-    let variable = env::var_os(VARIABLE).filter(|path| !path.is_empty());
+    let variable = env::var_os(SOCKET_VARIABLE).filter(|path| !path.is_empty());
     option.map(Path::to_owned).or(variable.map(PathBuf::from))
 }
 
@@ -78,18 +78,18 @@ pub(crate) fn open(name: &Name, control: &Control) -> Result<Option<Socket>, Fai
         return Ok(Some(Socket { listener, path }));
     }
     let mut reasons = Vec::new();
-    for folder in folders() {
-        match prepare(&folder, group) {
+    for directory in directories() {
+        match prepare(&directory, group) {
             Ok(()) => {
-                let path = folder.join(file_of(name.as_str()));
+                let path = directory.join(file_of(name.as_str()));
                 let listener = listen(&path, name, group)?;
                 return Ok(Some(Socket { listener, path }));
             }
-            Err(reason) => reasons.push(format!("{}: {reason}", folder.display())),
+            Err(reason) => reasons.push(format!("{}: {reason}", directory.display())),
         }
     }
     let reasons = reasons.join("; ");
-    complain(
+    print_diagnostic(
         "warning",
         &format!(
             "running without a control socket because no directory is usable ({reasons}): set a path with --socket"
@@ -123,21 +123,25 @@ fn share(path: &Path, group: Option<u32>, mode: u32) -> io::Result<()> {
 }
 
 /// Ensures that a directory exists and that only this user can write to it. `group` may read it.
-fn prepare(folder: &Path, group: Option<u32>) -> io::Result<()> {
-    match DirBuilder::new().mode(0o700).create(folder) {
+fn prepare(directory: &Path, group: Option<u32>) -> io::Result<()> {
+    match DirBuilder::new().mode(0o700).create(directory) {
         Err(e) if e.kind() != ErrorKind::AlreadyExists => return Err(e),
         _ => {}
     }
-    if !is_own(folder)? {
+    if !is_own(directory)? {
         return Err(io::Error::other("owned by another user"));
     }
     // An existing directory may have other permissions.
-    share(folder, group, if group.is_some() { 0o750 } else { 0o700 })
+    share(
+        directory,
+        group,
+        if group.is_some() { 0o750 } else { 0o700 },
+    )
 }
 
 /// Whether the path is a directory owned by this user, and not a symlink.
-fn is_own(folder: &Path) -> io::Result<bool> {
-    let found = fs::symlink_metadata(folder)?;
+fn is_own(directory: &Path) -> io::Result<bool> {
+    let found = fs::symlink_metadata(directory)?;
     Ok(found.is_dir() && found.uid() == geteuid().as_raw())
 }
 
@@ -189,11 +193,15 @@ fn is_socket(path: &Path) -> bool {
 pub(crate) fn find(agent: Option<&str>, option: Option<&Path>) -> Result<PathBuf, Failure> {
     // `--agent` overrides the environment variable.
     let chosen = agent.map_or_else(|| chosen(option), |_| None);
-    let folders = folders().into_iter().filter(|folder| is_trusted(folder));
+    let directories = directories()
+        .into_iter()
+        .filter(|directory| is_trusted(directory));
     let paths: Vec<_> = match (chosen, agent) {
         (Some(path), _) => vec![path],
-        (None, Some(name)) => folders.map(|folder| folder.join(file_of(name))).collect(),
-        (None, None) => return find_only(&folders.collect::<Vec<_>>()),
+        (None, Some(name)) => directories
+            .map(|directory| directory.join(file_of(name)))
+            .collect(),
+        (None, None) => return find_only(&directories.collect::<Vec<_>>()),
     };
     let mut denied = None;
     for path in &paths {
@@ -203,12 +211,12 @@ pub(crate) fn find(agent: Option<&str>, option: Option<&Path>) -> Result<PathBuf
             Err(_) => {}
         }
     }
-    Err(nobody(&paths, denied, agent))
+    Err(no_agent_error(&paths, denied, agent))
 }
 
 /// Finds the only running agent in these directories.
-fn find_only(folders: &[PathBuf]) -> Result<PathBuf, Failure> {
-    let mut found = running_in(folders);
+fn find_only(directories: &[PathBuf]) -> Result<PathBuf, Failure> {
+    let mut found = running_in(directories);
     if found.len() > 1 {
         let names: Vec<_> = found.into_iter().map(|(name, _)| plain(&name)).collect();
         return Err(Failure::Usage(format!(
@@ -217,24 +225,27 @@ fn find_only(folders: &[PathBuf]) -> Result<PathBuf, Failure> {
         )));
     }
     found.pop().map(|(_, path)| path).ok_or_else(|| {
-        let denied = folders.iter().find(|folder| {
-            fs::read_dir(folder).is_err_and(|e| e.kind() == ErrorKind::PermissionDenied)
+        let denied = directories.iter().find(|directory| {
+            fs::read_dir(directory).is_err_and(|e| e.kind() == ErrorKind::PermissionDenied)
         });
-        let paths: Vec<_> = folders.iter().map(|folder| folder.join("*.sock")).collect();
-        nobody(&paths, denied.map(PathBuf::as_path), None)
+        let paths: Vec<_> = directories
+            .iter()
+            .map(|directory| directory.join("*.sock"))
+            .collect();
+        no_agent_error(&paths, denied.map(PathBuf::as_path), None)
     })
 }
 
 /// Whether a socket directory is safe to use. Any user could have created one in `/tmp`.
-fn is_trusted(folder: &Path) -> bool {
-    !folder.starts_with("/tmp") || is_own(folder).unwrap_or(true)
+fn is_trusted(directory: &Path) -> bool {
+    !directory.starts_with("/tmp") || is_own(directory).unwrap_or(true)
 }
 
 /// The names and sockets of the running agents in these directories, sorted by name.
-fn running_in(folders: &[PathBuf]) -> Vec<(String, PathBuf)> {
-    let files = folders
+fn running_in(directories: &[PathBuf]) -> Vec<(String, PathBuf)> {
+    let files = directories
         .iter()
-        .filter_map(|folder| fs::read_dir(folder).ok());
+        .filter_map(|directory| fs::read_dir(directory).ok());
     let files = files.flatten().flatten();
     let named = files.filter_map(|file| Some((name_of(&file.file_name())?, file.path())));
     let mut found: Vec<_> = named
@@ -245,7 +256,7 @@ fn running_in(folders: &[PathBuf]) -> Vec<(String, PathBuf)> {
 }
 
 /// The error for when no agent accepts at `paths`. `denied` is a path that was not accessible.
-fn nobody(paths: &[PathBuf], denied: Option<&Path>, agent: Option<&str>) -> Failure {
+fn no_agent_error(paths: &[PathBuf], denied: Option<&Path>, agent: Option<&str>) -> Failure {
     if let Some(path) = denied {
         return Failure::NoAgent(format!(
             "{} belongs to another user: run as that user, or with sudo",
@@ -268,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_name_has_a_file_of_its_own_inside_the_folder() {
+    fn each_name_maps_to_a_distinct_file_in_the_directory() {
         for name in ["a", "..", "../etc/a", "a%2Fb", "a b", "é"] {
             let file = file_of(name);
             assert!(!file.contains('/') && file != "..", "{file}");
@@ -282,34 +293,34 @@ mod tests {
     }
 
     #[test]
-    fn agents_are_found_where_they_answer() {
-        let folder = env::temp_dir().join(format!("gossip-find-{}", std::process::id()));
-        fs::create_dir(&folder).unwrap();
-        let listen = |name: &str| UnixListener::bind(folder.join(file_of(name))).unwrap();
+    fn finds_only_running_agents() {
+        let directory = env::temp_dir().join(format!("gossip-find-{}", std::process::id()));
+        fs::create_dir(&directory).unwrap();
+        let listen = |name: &str| UnixListener::bind(directory.join(file_of(name))).unwrap();
         let _running = [listen("b"), listen("a/1")];
         // A killed agent leaves its socket file behind.
         drop(listen("killed"));
-        let found = running_in(std::slice::from_ref(&folder));
+        let found = running_in(std::slice::from_ref(&directory));
         let names: Vec<_> = found.iter().map(|(name, _)| name.as_str()).collect();
-        fs::remove_dir_all(&folder).unwrap();
+        fs::remove_dir_all(&directory).unwrap();
         assert_eq!(names, ["a/1", "b"]);
     }
 
     #[test]
-    fn a_folder_is_made_for_its_owner_alone_and_no_link_is_followed() {
-        let folder = env::temp_dir().join(format!("gossip-own-{}", std::process::id()));
-        let link = folder.with_extension("link");
-        fs::create_dir(&folder).unwrap();
-        fs::set_permissions(&folder, fs::Permissions::from_mode(0o777)).unwrap();
-        std::os::unix::fs::symlink(&folder, &link).unwrap();
+    fn directory_is_private_and_symlinks_are_refused() {
+        let directory = env::temp_dir().join(format!("gossip-own-{}", std::process::id()));
+        let link = directory.with_extension("link");
+        fs::create_dir(&directory).unwrap();
+        fs::set_permissions(&directory, fs::Permissions::from_mode(0o777)).unwrap();
+        std::os::unix::fs::symlink(&directory, &link).unwrap();
         let linked = prepare(&link, None);
-        let made = prepare(&folder, None);
-        let mode = fs::metadata(&folder).unwrap().mode();
-        let own = fs::metadata(&folder).unwrap().gid();
-        prepare(&folder, Some(own)).unwrap();
-        let shared = fs::metadata(&folder).unwrap().mode();
+        let made = prepare(&directory, None);
+        let mode = fs::metadata(&directory).unwrap().mode();
+        let own = fs::metadata(&directory).unwrap().gid();
+        prepare(&directory, Some(own)).unwrap();
+        let shared = fs::metadata(&directory).unwrap().mode();
         fs::remove_file(&link).unwrap();
-        fs::remove_dir(&folder).unwrap();
+        fs::remove_dir(&directory).unwrap();
         assert!(linked.is_err());
         assert!(made.is_ok());
         assert_eq!((mode & 0o777, shared & 0o777), (0o700, 0o750));

@@ -69,7 +69,7 @@ impl Http {
     }
 
     /// Whether an access option is set.
-    pub(crate) fn says_how(&self) -> bool {
+    pub(crate) fn has_access_options(&self) -> bool {
         self.is_public() || self.token_file.is_some()
     }
 
@@ -124,7 +124,7 @@ fn read_token(path: &Path) -> Result<Zeroizing<String>, Failure> {
 
 /// Enables TCP keepalive, so that a vanished client frees its slot in two minutes instead of the
 /// default two hours. With unacknowledged data, the OS gives up after about 15 minutes.
-pub(super) fn look_after(stream: &TcpStream) {
+pub(super) fn enable_keepalive(stream: &TcpStream) {
     // Keepalive is best effort.
     let _ = sockopt::set_socket_keepalive(stream, true);
     #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_token_only_those_read_who_mean_this_machine() {
+    fn without_a_token_the_host_header_must_be_local() {
         let guard = Guard {
             token: None,
             is_public: false,
@@ -230,7 +230,9 @@ mod tests {
             token: Some(Zeroizing::new("secret".to_owned())),
             is_public: true,
         };
-        let get = |target: &str, says: &str| status(&guard, "GET", target, "node-1", says);
+        let get = |target: &str, authorization: &str| {
+            status(&guard, "GET", target, "node-1", authorization)
+        };
         assert_eq!(get("/v1/map", "Bearer secret"), 200);
         assert_eq!(get("/v1/map", "bearer  secret"), 200);
         for wrong in [

@@ -17,22 +17,22 @@ use crate::map;
 use crate::roster::{Entry, Roster};
 
 /// The number of members copied per acquisition of the node's lock.
-const PAGE: usize = 256;
+const SNAPSHOT_PAGE_MEMBERS: usize = 256;
 
 /// The maximum number of map keys in a response.
-const MAX_KEYS: usize = 1000;
+const MAX_RESPONSE_KEYS: usize = 1000;
 
 /// The maximum number of down or suspect members listed in the status.
-const NAMED: usize = 100;
+const MAX_STATUS_MEMBERS: usize = 100;
 
 /// The number of intervals without a matching table hash that is still normal.
-const USUAL: u32 = 5;
+const UNSETTLED_GRACE_INTERVALS: u32 = 5;
 
 /// Member counts by status.
 #[derive(Default)]
 pub(super) struct Census {
     by_status: Map<String, Value>,
-    /// The down and suspect members, up to `NAMED`.
+    /// The down and suspect members, up to `MAX_STATUS_MEMBERS`.
     named: Vec<(NodeId, Name, Status)>,
 }
 
@@ -54,7 +54,8 @@ impl Census {
             slots
                 .filter(|(one, _)| **one == status)
                 .for_each(|(_, count)| *count += 1);
-            if matches!(status, Status::Down | Status::Suspect) && named.len() < NAMED {
+            if matches!(status, Status::Down | Status::Suspect) && named.len() < MAX_STATUS_MEMBERS
+            {
                 named.push((member.id(), member.name(), status));
             }
         }
@@ -156,10 +157,10 @@ impl Control {
         self.peers.roster().map(Roster::missing).unwrap_or_default()
     }
 
-    /// How long the table hash has matched no peer's, or zero if that is under `USUAL` intervals.
+    /// How long the table hash has matched no peer's, or zero if that is under `UNSETTLED_GRACE_INTERVALS` intervals.
     pub(super) fn unsettled(&self) -> Duration {
         let unsettled = self.handle.unsettled();
-        match unsettled < USUAL * self.config.node.interval {
+        match unsettled < UNSETTLED_GRACE_INTERVALS * self.config.node.interval {
             true => Duration::ZERO,
             false => unsettled,
         }
@@ -214,10 +215,10 @@ impl Control {
         let written = gossip_core::adapter::read_page(
             |view| self.handle.read(view),
             (prefix, after),
-            MAX_KEYS,
-            |node, key, reading| Some(Written::of(node, key, reading)),
+            MAX_RESPONSE_KEYS,
+            |node, key, reading| Some(MapValueCopy::of(node, key, reading)),
         );
-        written.into_iter().map(Written::form).collect()
+        written.into_iter().map(MapValueCopy::form).collect()
     }
 
     /// All siblings of a map key, newest first.
@@ -232,10 +233,10 @@ impl Control {
             }
             let written = readings
                 .iter()
-                .map(|one| Written::of(node, key.as_str(), one));
+                .map(|one| MapValueCopy::of(node, key.as_str(), one));
             Ok(written.collect())
         })?;
-        Ok(written.into_iter().map(Written::form).collect())
+        Ok(written.into_iter().map(MapValueCopy::form).collect())
     }
 
     /// The live members, grouped by their value of an attribute.
@@ -256,7 +257,7 @@ impl Control {
         form
     }
 
-    /// Copies the matching members, `PAGE` at a time.
+    /// Copies the matching members, `SNAPSHOT_PAGE_MEMBERS` at a time.
     pub(super) fn snapshots(
         &self,
         wanted: impl Fn(&MemberSnapshot) -> bool,
@@ -266,7 +267,9 @@ impl Control {
         loop {
             let page: Vec<_> = self.handle.read(|node| {
                 let rest = node.members().filter(|one| Some(one.id()) > last);
-                rest.take(PAGE).map(|one| one.snapshot()).collect()
+                rest.take(SNAPSHOT_PAGE_MEMBERS)
+                    .map(|one| one.snapshot())
+                    .collect()
             });
             let Some(end) = page.last() else {
                 return found;
@@ -295,7 +298,7 @@ impl Control {
 }
 
 /// A copy of a map value and its writer, so that the JSON can be built outside the node's lock.
-struct Written {
+struct MapValueCopy {
     key: String,
     value: Option<gossip_core::Value>,
     stamp: Stamp,
@@ -303,7 +306,7 @@ struct Written {
     name: Option<Name>,
 }
 
-impl Written {
+impl MapValueCopy {
     fn of(node: &Node, key: &str, reading: &Reading<'_>) -> Self {
         let writer = reading.writer.id;
         Self {

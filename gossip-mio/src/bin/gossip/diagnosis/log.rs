@@ -71,7 +71,7 @@ impl Log {
             .with("reason", rejected.sentence())
             .with("cause", json!(rejected.reason))
             .with("senders", json!(senders))
-            .saying(rejected.sentence());
+            .with_details(rejected.sentence());
         self.rejected.insert(rejected.reason, (now, senders));
         Some(line)
     }
@@ -85,7 +85,7 @@ impl Log {
         (self.unreachable_at, self.is_unreachable_logged) = (Some(now), true);
         let (reason, remedy) = (unreachable.reason(), unreachable.remedy());
         let line = Line::new("address_unreachable", "no inbound", Tone::Bad)
-            .saying(format!("{reason}. Next step: {remedy}"))
+            .with_details(format!("{reason}. Next step: {remedy}"))
             .with("address", unreachable.advertised.to_string())
             .with("reason", reason)
             .with("remedy", remedy);
@@ -96,7 +96,7 @@ impl Log {
 fn silent_line(silent: &Silent) -> Line {
     let Silent { seed, cause, .. } = silent;
     let (reason, remedy) = (cause.reason(), cause.remedy());
-    let line = Line::new("seed_silent", "no seed", Tone::Doubt).saying(format!(
+    let line = Line::new("seed_silent", "no seed", Tone::Doubt).with_details(format!(
         "{seed} does not answer: {reason}. Next step: {remedy}"
     ));
     let fields = silent.fields().into_iter();

@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
-const PAYLOAD: &[u8] = b"gossip?";
+const PROBE_PAYLOAD: &[u8] = b"gossip?";
 
 /// The maximum number of seeds that are probed at a time. Each takes a file descriptor.
 const MAX_PROBES: usize = 16;
@@ -16,14 +16,14 @@ const MAX_PROBES: usize = 16;
 /// The delay before the first probe. A healthy seed answers the node sooner and is never probed.
 const FIRST_DELAY: Duration = Duration::from_millis(500);
 
-const PERIOD: Duration = Duration::from_secs(2);
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The time allowed for the ICMP error of the first probe to arrive.
 const MAX_RTT: Duration = Duration::from_millis(500);
 
 /// How long an error stays valid, and an unused probe is kept. Hosts rate-limit ICMP, so one probe
 /// without an error does not show that the port is open.
-const TTL: Duration = Duration::from_secs(5);
+const PROBE_TTL: Duration = Duration::from_secs(5);
 
 /// What the network reports about a UDP port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ impl Probes {
             probe.error = Some((port, now));
         }
         match (probe.error, probe.first_sent) {
-            (Some((port, at)), _) if now < at + TTL => port,
+            (Some((port, at)), _) if now < at + PROBE_TTL => port,
             (_, Some(at)) if now >= at + MAX_RTT => Port::Quiet,
             _ => Port::Pending,
         }
@@ -79,20 +79,20 @@ impl Probes {
 
     /// Closes the sockets of seeds that are no longer polled.
     pub(super) fn expire(&mut self, now: Instant) {
-        self.by_seed.retain(|_, probe| now < probe.used + TTL);
+        self.by_seed.retain(|_, probe| now < probe.used + PROBE_TTL);
     }
 }
 
 impl Probe {
     fn exchange(&mut self, now: Instant, local: SocketAddr, seed: SocketAddr) -> io::Result<()> {
         if now >= self.due {
-            self.due = now + PERIOD;
+            self.due = now + PROBE_INTERVAL;
             self.first_sent.get_or_insert(now);
             let socket = match &self.socket {
                 Some(socket) => socket,
                 None => self.socket.insert(connect(local, seed)?),
             };
-            socket.send(PAYLOAD)?;
+            socket.send(PROBE_PAYLOAD)?;
         }
         match &self.socket {
             Some(socket) => socket.recv(&mut [0]).map(drop),
@@ -148,7 +148,7 @@ mod tests {
         assert_eq!(probes.poll(later, seed, seed), Port::Quiet);
         socket.send_to(b"end", seed).unwrap();
         let received = [(); 2].map(|()| socket.recv(&mut [0; 64]).unwrap());
-        assert_eq!(received, [PAYLOAD.len(), 3]);
+        assert_eq!(received, [PROBE_PAYLOAD.len(), 3]);
     }
 
     #[test]
@@ -158,7 +158,7 @@ mod tests {
             probes.poll(start, *seed, *seed);
         }
         assert_eq!(probes.by_seed.len(), MAX_PROBES);
-        probes.expire(start + TTL);
+        probes.expire(start + PROBE_TTL);
         assert!(probes.by_seed.is_empty());
     }
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 use gossip_mio::gossip_core::{Node, RejectReason, Rejection, Status};
 
 /// A sender is reported for this long after its last rejected datagram.
-const WINDOW: Duration = Duration::from_secs(600);
+const REJECTION_WINDOW: Duration = Duration::from_secs(600);
 
 /// Intervals without a rejection after which a sender that has become a member counts as fixed.
-const FIXED_AFTER: u32 = 3;
+const FIXED_AFTER_INTERVALS: u32 = 3;
 
 /// The recent senders of datagrams that were rejected for one reason.
 #[derive(Debug)]
@@ -20,8 +20,11 @@ pub(crate) struct Rejected {
 
 impl Rejected {
     pub(super) fn of(node: &Node, interval: Duration) -> Vec<Self> {
-        let mut recent: Vec<_> = node.rejections().filter(|one| one.age < WINDOW).collect();
-        let has_stopped = |one: &Rejection| one.age > interval * FIXED_AFTER;
+        let mut recent: Vec<_> = node
+            .rejections()
+            .filter(|one| one.age < REJECTION_WINDOW)
+            .collect();
+        let has_stopped = |one: &Rejection| one.age > interval * FIXED_AFTER_INTERVALS;
         if recent.iter().any(has_stopped) {
             for member in node.members().filter(|one| one.status() == Status::Up) {
                 let address = member.address();

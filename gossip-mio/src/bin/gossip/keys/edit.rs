@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_added_below_used_at_the_top_and_taken_out() {
+    fn add_appends_use_promotes_and_remove_deletes() {
         let (old, new) = (digits("0a"), digits("0b"));
         let begun = format!("# ours\n\n{old} # of May\n# end");
         let edit = |text: &str, change| edited(text, &change).map(|text| text.to_string());

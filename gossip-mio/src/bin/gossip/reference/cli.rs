@@ -4,11 +4,11 @@ use clap::{Arg, Command, CommandFactory};
 
 use super::{check, codes, markdown, table};
 use crate::Cli;
-use crate::help::GROUPS;
-use crate::lines::LINES;
+use crate::help::COMMAND_GROUPS;
+use crate::lines::STDIN_HELP;
 
 /// The options of all commands that contact an agent. The page lists them once.
-const COMMON: [&str; 5] = ["agent", "socket", "timeout", "output", "json"];
+const COMMON_OPTIONS: [&str; 5] = ["agent", "socket", "timeout", "output", "json"];
 
 /// The help of an argument, without the default that some spell out at the end.
 pub(super) fn description(arg: &Arg) -> (String, Option<String>) {
@@ -66,7 +66,7 @@ fn section(parent: &str, command: &Command) -> String {
     let is_client = command.get_arguments().any(|arg| arg.get_id() == "agent");
     let is_own = |arg: &&Arg| {
         let id = arg.get_id().as_str();
-        !(id == "help" || arg.is_global_set() || is_client && COMMON.contains(&id))
+        !(id == "help" || arg.is_global_set() || is_client && COMMON_OPTIONS.contains(&id))
     };
     text += &arguments(command.get_arguments().filter(is_own));
     if let Some(more) = command.get_after_help() {
@@ -84,7 +84,7 @@ fn the_cli_page_is_up_to_date() {
     let mut gossip = Cli::command();
     gossip.build();
     let command = |name: &str| gossip.find_subcommand(name).unwrap();
-    let index = GROUPS.map(|(heading, names)| {
+    let index = COMMAND_GROUPS.map(|(heading, names)| {
         let links = names
             .iter()
             .map(|name| format!("[`{name}`](#gossip-{name})"));
@@ -92,7 +92,7 @@ fn the_cli_page_is_up_to_date() {
     });
     let common = command("status").get_arguments();
     let common = common.filter(|arg| arg.get_id() != "help");
-    let groups = GROUPS.map(|(heading, names)| {
+    let groups = COMMAND_GROUPS.map(|(heading, names)| {
         let sections = names.iter().map(|name| section("gossip", command(name)));
         format!("## {heading}\n\n{}", sections.collect::<String>())
     });
@@ -100,7 +100,7 @@ fn the_cli_page_is_up_to_date() {
         ("index", table(["Group", "Commands"], &index)),
         ("common options", arguments(common)),
         ("commands", groups.concat()),
-        ("stdin", format!("```text\n{LINES}\n```")),
+        ("stdin", format!("```text\n{STDIN_HELP}\n```")),
     ];
     check("cli", &parts);
 }

@@ -13,7 +13,7 @@ use crate::settings::Settings;
 use crate::{Cli, schema};
 
 /// The keys whose flag is not their last segment with dashes for underscores.
-const FLAGS: [(&str, &str); 11] = [
+const FLAGS_BY_KEY: [(&str, &str); 11] = [
     ("seeds", "seed"),
     ("attributes", "set"),
     ("state_dir", "state"),
@@ -29,7 +29,7 @@ const FLAGS: [(&str, &str); 11] = [
 
 /// The descriptions that neither a flag nor a field of `Config` provides.
 #[rustfmt::skip]
-const DESCRIPTIONS: [(&str, &str); 5] = [
+const KEY_DESCRIPTIONS: [(&str, &str); 5] = [
     ("preset", "The defaults for [protocol]: lan, wan or local"),
     ("control.enabled", "Whether to create the control socket. The flag and the variable disable it"),
     ("control.group", "A Unix group whose members may also use the control socket"),
@@ -118,7 +118,7 @@ fn the_configuration_page_is_up_to_date() {
     let mut flags = vec!["config"];
     for (key, default) in &defaults {
         let name = key.rsplit('.').next().unwrap();
-        let renamed = FLAGS.iter().find(|(of, _)| of == key);
+        let renamed = FLAGS_BY_KEY.iter().find(|(of, _)| of == key);
         let long = renamed.map_or_else(|| name.replace('_', "-"), |(_, flag)| (*flag).to_owned());
         let flag = agent
             .get_arguments()
@@ -150,7 +150,7 @@ fn the_configuration_page_is_up_to_date() {
                 summary,
             ]);
         } else {
-            let written = DESCRIPTIONS.iter().find(|(of, _)| of == key);
+            let written = KEY_DESCRIPTIONS.iter().find(|(of, _)| of == key);
             let description = written.map(|(_, text)| markdown(text));
             let description = description.or(flag.map(|flag| cli::description(flag).0));
             let description = description.unwrap_or_else(|| panic!("{key} has no description"));

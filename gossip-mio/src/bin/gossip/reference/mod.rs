@@ -1,7 +1,7 @@
 //! Generates the tables in `docs/reference/` from the code, and fails when they are out of date.
 //!
 //! A page keeps its prose; only the parts between `<!-- generated: NAME -->` and `<!-- end -->` are
-//! generated. To rewrite them, run the command in [`REGENERATE`].
+//! generated. To rewrite them, run the command in [`REGENERATE_COMMAND`].
 
 mod api;
 mod cli;
@@ -10,9 +10,9 @@ mod configuration;
 use std::path::Path;
 use std::{env, fs};
 
-use crate::help::GROUPS;
+use crate::help::COMMAND_GROUPS;
 
-const REGENERATE: &str =
+const REGENERATE_COMMAND: &str =
     "UPDATE_REFERENCE=1 cargo test -p gossip-mio --all-features --bin gossip reference";
 
 /// Reads a file by its path from the root of the repository.
@@ -43,7 +43,7 @@ fn check(page: &str, parts: &[(&str, String)]) {
         let differing = new.lines().zip(old.lines()).find(|(new, old)| new != old);
         assert!(
             new == old,
-            "{path} is out of date at {differing:#?}\nRun: {REGENERATE}"
+            "{path} is out of date at {differing:#?}\nRun: {REGENERATE_COMMAND}"
         );
     }
 }
@@ -79,7 +79,7 @@ fn markdown(text: &str) -> String {
             .to_owned()
     };
     let is_command = |word: &str| {
-        GROUPS
+        COMMAND_GROUPS
             .iter()
             .any(|(_, names)| names.contains(&&*bare(word)))
     };

@@ -8,22 +8,22 @@ use gossip_mio::gossip_core::{
 use serde_json::json;
 
 use super::{Line, Names, Tone, rounded, subject};
-use crate::map::{changing, colliding, dropping};
+use crate::map::{describe_change, describe_conflict, describe_drop};
 use crate::printable::readable;
 
 impl Line {
     /// An event of the node.
     pub(crate) fn of(event: &Event, names: &Names) -> Self {
-        let line = Self::in_words(event, names);
+        let line = Self::text_form(event, names);
         let line = match subject(event) {
             Some(id) => line.about(id, names.of(id)),
             None => line,
         };
-        line.with_form(event, names)
+        line.with_serde_fields(event, names)
     }
 
     /// The text form of an event.
-    fn in_words(event: &Event, names: &Names) -> Self {
+    fn text_form(event: &Event, names: &Names) -> Self {
         let line = Self::new;
         match event {
             Event::Joined { members, cause } => {
@@ -31,14 +31,14 @@ impl Line {
                     1 => "1 other member".to_owned(),
                     more => format!("{more} other members"),
                 };
-                let says = match cause {
+                let details = match cause {
                     JoinCause::Incomplete => format!("{others} so far; still syncing"),
                     JoinCause::NoSeeds => "no seeds; started a new cluster".to_owned(),
                     JoinCause::NoAnswer => "no seed answers; retrying".to_owned(),
                     _ => others,
                 };
                 line("joined", "joined", Tone::Strong)
-                    .saying(says)
+                    .with_details(details)
             }
             Event::MemberUp { address, cause, .. } => {
                 let cause = match cause {
@@ -47,7 +47,7 @@ impl Line {
                     _ => "joined",
                 };
                 line("member_up", "up", Tone::Good)
-                    .saying(format!("{address}  {cause}"))
+                    .with_details(format!("{address}  {cause}"))
             }
             Event::MemberSuspected { phi, reason, .. } => {
                 let why = match reason {
@@ -55,10 +55,10 @@ impl Line {
                     _ => "missed heartbeats",
                 };
                 line("member_suspected", "suspected", Tone::Doubt)
-                    .saying(format!("{why} (phi {phi:.1}), probing"))
+                    .with_details(format!("{why} (phi {phi:.1}), probing"))
             }
             Event::SuspicionCleared { .. } => {
-                line("suspicion_cleared", "cleared", Tone::Good).saying("no longer suspected")
+                line("suspicion_cleared", "cleared", Tone::Good).with_details("no longer suspected")
             }
             Event::MemberDown {
                 phi, votes, reason, ..
@@ -72,81 +72,81 @@ impl Line {
                 let plural = if *votes == 1 { "" } else { "s" };
                 let phi_text = phi.map_or_else(String::new, |phi| format!("phi {phi:.1}, "));
                 line("member_down", "down", Tone::Bad)
-                    .saying(format!("{phi_text}{votes} vote{plural}: {why}"))
+                    .with_details(format!("{phi_text}{votes} vote{plural}: {why}"))
             }
             Event::MemberLeft { .. } => line("member_left", "left", Tone::Plain)
-                .saying("graceful leave"),
+                .with_details("graceful leave"),
             Event::MemberRemoved { .. } => line("member_removed", "removed", Tone::Plain),
             Event::AttributeChanged { key, value, .. } => {
-                let says = match value {
+                let details = match value {
                     Some(value) => format!("{key} = {}", readable(value)),
                     None => format!("{key} deleted"),
                 };
                 line("attribute_changed", "attribute", Tone::Plain)
-                    .saying(says)
+                    .with_details(details)
             }
             Event::Broadcast { name, payload, .. } => line("broadcast", "broadcast", Tone::Strong)
-                .saying(format!("{name}: {}", readable(payload))),
+                .with_details(format!("{name}: {}", readable(payload))),
             Event::Query { name, payload, .. } => line("query", "query", Tone::Plain)
-                .saying(format!("{name}: {}", readable(payload))),
+                .with_details(format!("{name}: {}", readable(payload))),
             Event::Answer { payload, .. } => line("answer", "answer", Tone::Plain)
-                .saying(readable(payload)),
+                .with_details(readable(payload)),
             Event::QueryDone {
                 answered, missing, ..
             } => line("query_done", "answered", Tone::Plain)
-                .saying(format!("{answered} answered, {} did not", missing.len())),
+                .with_details(format!("{answered} answered, {} did not", missing.len())),
             Event::AgreementReached { key, value } => {
-                let says = match value {
+                let details = match value {
                     Some(value) => format!("all members have {key} = {}", readable(value)),
                     None => format!("no member has {key}"),
                 };
                 line("agreement_reached", "agreed", Tone::Good)
-                    .saying(says)
+                    .with_details(details)
             }
             Event::AgreementLost { key } => line("agreement_lost", "disagreed", Tone::Doubt)
-                .saying(format!("members disagree on {key}")),
+                .with_details(format!("members disagree on {key}")),
             Event::MapChanged { key, old, new, .. } => line("map_changed", "map", Tone::Plain)
-                .saying(changing(key, old.as_ref(), new.as_ref())),
+                .with_details(describe_change(key, old.as_ref(), new.as_ref())),
             Event::Conflict {
                 key,
                 standing,
                 lost,
             } => {
                 line("map_conflict", "conflict", Tone::Doubt)
-                    .saying(colliding(key, standing, lost, names))
+                    .with_details(describe_conflict(key, standing, lost, names))
             }
             Event::MapDropped { key, dropped } => {
-                line("map_dropped", "dropped", Tone::Bad).saying(dropping(key, dropped))
+                line("map_dropped", "dropped", Tone::Bad).with_details(describe_drop(key, dropped))
             }
             Event::Isolated => line("isolated", "isolated", Tone::Bad)
-                .saying("all other members are down: this node is probably partitioned"),
+                .with_details("all other members are down: this node is probably partitioned"),
             Event::Rejoined => {
-                line("rejoined", "rejoined", Tone::Good).saying("other members are reachable again")
+                line("rejoined", "rejoined", Tone::Good).with_details("other members are reachable again")
             }
             Event::IdentityConflict { address } => line("identity_conflict", "conflict", Tone::Bad)
-                .saying(format!(
+                .with_details(format!(
                     "an older node at {address} has this node's name: stopping"
                 )),
             Event::NameContested { address } => line("name_contested", "contested", Tone::Doubt)
-                .saying(format!(
+                .with_details(format!(
                     "a newer node at {address} claimed this node's name; keeping the name"
                 )),
             Event::VersionMismatch { address, version } => {
                 line("version_mismatch", "versions differ", Tone::Bad)
-                    .saying(format!(
+                    .with_details(format!(
                         "{address} uses protocol version {version} and is ignored: upgrade all nodes"
                     ))
             }
             Event::EncryptionMismatch { address } => {
                 line("encryption_mismatch", "keys differ", Tone::Doubt)
-                    .saying(format!(
+                    .with_details(format!(
                         "{address} sends plaintext or uses an unknown key: compare the key files and --encryption"
                     ))
             }
             Event::ClockSkew { by, address, .. } => {
                 let at = address.map_or_else(String::new, |address| format!(" at {address}"));
                 let (sense, by) = sense(*by);
-                line("clock_skew", "clock skew", Tone::Doubt).saying(format!(
+                line("clock_skew", "clock skew", Tone::Doubt).with_details(format!(
                     "its clock{at} is or was {:.0} s {sense} this node's: correct the wrong clock",
                     by.as_secs_f64()
                 ))
@@ -154,7 +154,7 @@ impl Line {
             Event::OwnClockDeviates { by } => {
                 let (sense, by) = sense(*by);
                 line("own_clock_deviates", "own clock", Tone::Bad)
-                    .saying(format!(
+                    .with_details(format!(
                         "this host's clock is {:.0} s {sense} its peers: correct it, or nodes will \
                          reject each other beyond max_clock_skew",
                         by.as_secs_f64()
@@ -162,57 +162,57 @@ impl Line {
             }
             Event::SettingsDiffer { .. } => {
                 line("settings_differ", "settings", Tone::Doubt)
-                    .saying(
+                    .with_details(
                         "its settings differ from this node's: compare the flags and config files of \
                          both nodes",
                     )
             }
             Event::OwnClockAgrees => line("own_clock_agrees", "own clock", Tone::Good)
-                .saying("this host's clock agrees with its peers again"),
+                .with_details("this host's clock agrees with its peers again"),
             Event::TableFull { .. } => line("table_full", "table full", Tone::Doubt)
-                .saying("rejected because the member table is full: raise max_members on every node"),
+                .with_details("rejected because the member table is full: raise max_members on every node"),
             Event::Refused { .. } => line("refused", "refused", Tone::Bad)
-                .saying("its member table is full, so it rejects this node: raise max_members on every node"),
+                .with_details("its member table is full, so it rejects this node: raise max_members on every node"),
             Event::PathNarrowed { address, longest } => line(
                 "path_narrowed",
                 "low MTU",
                 Tone::Doubt,
             )
-            .saying(format!(
+            .with_details(format!(
                 "datagrams over {longest} bytes do not reach {address}, so larger attributes cannot \
                  be sent directly: check for a tunnel or firewall that drops them"
             )),
             Event::PathWidened { address } => line("path_widened", "full MTU", Tone::Good)
-                .saying(format!("full-size datagrams reach {address} again")),
+                .with_details(format!("full-size datagrams reach {address} again")),
             Event::LeaveCompleted => line("leave_completed", "left", Tone::Strong)
-                .saying(match names.known.len() {
+                .with_details(match names.known.len() {
                     0 | 1 => "this node has left; it knew no other members",
                     _ => "this node has left and announced its departure",
                 }),
             Event::Lagged => line("lagged", "lagged", Tone::Doubt)
-                .saying("events were dropped because this output was read too slowly"),
+                .with_details("events were dropped because this output was read too slowly"),
             Event::MapSynced => line("map_synced", "synced", Tone::Plain)
-                .saying("this node has a full copy of the shared map"),
+                .with_details("this node has a full copy of the shared map"),
             Event::MapLagged => line("map_lagged", "lagged", Tone::Doubt)
-                .saying("map events were dropped because this output was read too slowly"),
-            Event::MapOverflow { .. } => line("map_overflow", "map overflow", Tone::Bad).saying(
+                .with_details("map events were dropped because this output was read too slowly"),
+            Event::MapOverflow { .. } => line("map_overflow", "map overflow", Tone::Bad).with_details(
                 "has keys that do not fit this node's map: delete keys, or raise max_map on every node",
             ),
             Event::AttributesNotRestored { attributes, .. } => {
                 let keys: Vec<&str> = attributes.keys().map(|key| key.as_str()).collect();
-                line("attributes_not_restored", "not restored", Tone::Bad).saying(format!(
+                line("attributes_not_restored", "not restored", Tone::Bad).with_details(format!(
                     "stored attributes exceed max_state or max_datagram and were dropped: {}; \
                      unset others or raise the limit, then set them again",
                     keys.join(", ")
                 ))
             }
-            other => line("unknown", "unknown", Tone::Plain).saying(format!("{other:?}")),
+            other => line("unknown", "unknown", Tone::Plain).with_details(format!("{other:?}")),
         }
     }
 
     /// Adds the event's serde fields, so that the JSON can be deserialised as an `Event`, and a
     /// name beside each writer's id.
-    fn with_form(mut self, event: &Event, names: &Names) -> Self {
+    fn with_serde_fields(mut self, event: &Event, names: &Names) -> Self {
         if let Ok(serde_json::Value::Object(form)) = serde_json::to_value(event) {
             self.fields.extend(form);
         }

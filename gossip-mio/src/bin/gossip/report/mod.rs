@@ -78,14 +78,14 @@ impl Tone {
 
 /// Prints lines to standard error.
 #[cfg(unix)]
-pub(crate) fn say(lines: &[String]) {
+pub(crate) fn print_stderr(lines: &[String]) {
     let text: String = lines.iter().map(|line| escaped(line) + "\n").collect();
     // There is nowhere to report a failure to write to standard error.
     let _ = anstream::stderr().write_all(text.as_bytes());
 }
 
 /// Prints a labelled message, such as an error or a warning, to standard error.
-pub(crate) fn complain(kind: &str, sentence: &str) {
+pub(crate) fn print_diagnostic(kind: &str, sentence: &str) {
     let tone = match kind {
         "error" => Tone::Bad,
         _ => Tone::Doubt,
@@ -95,14 +95,14 @@ pub(crate) fn complain(kind: &str, sentence: &str) {
 }
 
 /// The minimum number of removed members' names kept, because their writes may still arrive.
-const FORMER: usize = 1024;
+const MIN_REMOVED_NAMES: usize = 1024;
 
 /// A cache of the names of current and recently removed members.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     known: HashMap<NodeId, String>,
     /// The size above which the names of removed members are dropped.
-    room: usize,
+    capacity: usize,
 }
 
 impl Names {
@@ -112,13 +112,17 @@ impl Names {
 
     /// Caches the names of all members. If the cache is over capacity, clears it first.
     pub(crate) fn learn(&mut self, node: &Node) {
-        if self.are_too_many() {
+        if self.is_over_capacity() {
             self.known.clear();
         }
         for member in node.members() {
             self.remember(member.id(), member.name().as_str());
         }
-        self.room = self.known.len().saturating_mul(2).saturating_add(FORMER);
+        self.capacity = self
+            .known
+            .len()
+            .saturating_mul(2)
+            .saturating_add(MIN_REMOVED_NAMES);
     }
 
     /// Caches the names of the members that an event refers to.
@@ -137,8 +141,8 @@ impl Names {
     }
 
     /// Whether the cache is over capacity and must be [rebuilt](Self::learn).
-    pub(crate) fn are_too_many(&self) -> bool {
-        self.known.len() > self.room.max(FORMER)
+    pub(crate) fn is_over_capacity(&self) -> bool {
+        self.known.len() > self.capacity.max(MIN_REMOVED_NAMES)
     }
 
     /// Whether the cache has the name of every member that an event refers to.
@@ -190,7 +194,7 @@ impl Line {
         self
     }
 
-    pub(crate) fn saying(mut self, details: impl Into<String>) -> Self {
+    pub(crate) fn with_details(mut self, details: impl Into<String>) -> Self {
         self.details = details.into();
         self
     }
@@ -214,12 +218,12 @@ impl Line {
         Self::new("started", "started", Tone::Strong)
             .about(id, name.to_owned())
             .with("address", address.to_string())
-            .saying(address.to_string())
+            .with_details(address.to_string())
     }
 
     /// The node has become ready.
     pub(crate) fn ready() -> Self {
-        Self::new("ready", "ready", Tone::Good).saying("this node is ready to serve")
+        Self::new("ready", "ready", Tone::Good).with_details("this node is ready to serve")
     }
 
     /// Rewords `joined` and `map_synced` for a node that has not found its cluster, which emits
@@ -237,7 +241,7 @@ impl Line {
             _ => return self,
         };
         (self.label, self.tone) = (label, Tone::Doubt);
-        self.saying(details)
+        self.with_details(details)
     }
 
     /// A seed's host name cannot be resolved.
@@ -246,14 +250,14 @@ impl Line {
             .with("seed", seed)
             .with("reason", reason)
             .with("remedy", UNRESOLVED_REMEDY)
-            .saying(format!(
+            .with_details(format!(
                 "{seed} does not resolve: {reason}; retrying. Next step: {UNRESOLVED_REMEDY}"
             ))
     }
 
     /// The OS refused to send a datagram.
     pub(crate) fn unsent() -> Self {
-        Self::new("send_failed", "not sent", Tone::Bad).saying(
+        Self::new("send_failed", "not sent", Tone::Bad).with_details(
             "the operating system refuses to send datagrams: check this host's addresses, routes and firewall",
         )
     }
@@ -262,7 +266,7 @@ impl Line {
     pub(crate) fn store_failed(reason: &str) -> Self {
         Self::new("store_failed", "not stored", Tone::Bad)
             .with("reason", reason)
-            .saying(format!(
+            .with_details(format!(
                 "{reason}; retrying, and changes stay in memory while the agent runs"
             ))
     }
@@ -274,10 +278,10 @@ impl Line {
 
     /// The summary of map conflicts that were not logged individually.
     pub(crate) fn conflicts(count: usize) -> Self {
-        let says = format!(
+        let message = format!(
             "{count} more keys: list them with gossip events --kind map_conflict --since 1m"
         );
-        Self::new("map_conflict", "conflict", Tone::Doubt).saying(says)
+        Self::new("map_conflict", "conflict", Tone::Doubt).with_details(message)
     }
 }
 
@@ -364,8 +368,8 @@ impl Report {
         let written = self.write(agent, line);
         let failed_before = mem::replace(&mut self.has_failed, written.is_err());
         if let (Err(e), false) = (written, failed_before) {
-            let told = format!("cannot write to standard output: {e}; the agent keeps running");
-            complain("warning", &told);
+            let warning = format!("cannot write to standard output: {e}; the agent keeps running");
+            print_diagnostic("warning", &warning);
         }
     }
 
@@ -404,7 +408,7 @@ impl Report {
     }
 
     /// Prints a line of the demo's timeline.
-    pub(crate) fn tell(&mut self, tone: Tone, sentence: impl Display) -> io::Result<()> {
+    pub(crate) fn print_message(&mut self, tone: Tone, sentence: impl Display) -> io::Result<()> {
         let time = self.elapsed().as_secs_f64();
         self.text(&format!("[{time:>6.2} s] {}", tone.paint(sentence)))
     }

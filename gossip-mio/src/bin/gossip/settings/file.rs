@@ -15,7 +15,7 @@ impl Settings {
         let text = fs::read_to_string(path)
             .map_err(|e| format!("cannot read the config file {shown}: {e}"))?;
         Self::parse(&text).map_err(|error| {
-            let place = error.span().map(|span| {
+            let position = error.span().map(|span| {
                 let before = text.get(..span.start).unwrap_or_default();
                 format!(
                     "line {} of ",
@@ -24,7 +24,7 @@ impl Settings {
             });
             format!(
                 "{}{shown}: {}",
-                place.unwrap_or_default(),
+                position.unwrap_or_default(),
                 sentence(error.message())
             )
         })
@@ -32,9 +32,9 @@ impl Settings {
 
     pub(crate) fn parse(text: &str) -> Result<Self, toml::de::Error> {
         // Only errors from parsing the text directly have a position.
-        let said: Self = toml::from_str(text)?;
-        let mut all = Self::of(said.preset).table();
-        lay(&mut all, toml::from_str(text)?);
+        let file: Self = toml::from_str(text)?;
+        let mut all = Self::of(file.preset).table();
+        merge_tables(&mut all, toml::from_str(text)?);
         all.try_into()
     }
 }
@@ -47,10 +47,10 @@ impl std::fmt::Display for Settings {
 }
 
 /// Recursively merges `over` into `under`.
-fn lay(under: &mut Table, over: Table) {
+fn merge_tables(under: &mut Table, over: Table) {
     for (key, value) in over {
         match (under.get_mut(&key), value) {
-            (Some(Value::Table(under)), Value::Table(over)) => lay(under, over),
+            (Some(Value::Table(under)), Value::Table(over)) => merge_tables(under, over),
             (_, value) => {
                 under.insert(key, value);
             }
@@ -75,7 +75,7 @@ pub(super) fn differ(section: &str, one: &Table, other: &Table, names: &mut Vec<
 }
 
 /// Keys that are often misplaced at the top level, with their correct sections.
-const ELSEWHERE: [(&str, &str); 7] = [
+const MISPLACED_KEYS: [(&str, &str); 7] = [
     ("key_file", "encryption"),
     ("socket", "control"),
     ("group", "control"),
@@ -90,7 +90,7 @@ fn sentence(message: &str) -> String {
     // Such as: unknown field `a`, expected one of `b`, `c`
     let mut words = quoted(message);
     if let (true, Some(wrong)) = (message.starts_with("unknown "), words.next()) {
-        if let Some((_, section)) = ELSEWHERE.iter().find(|(key, _)| *key == wrong) {
+        if let Some((_, section)) = MISPLACED_KEYS.iter().find(|(key, _)| *key == wrong) {
             return format!("{wrong} is in the wrong section: put it under [{section}]");
         }
         let known: Vec<_> = words.collect();
@@ -100,7 +100,7 @@ fn sentence(message: &str) -> String {
         };
         return format!("unknown key or value {wrong}: {remedy}");
     }
-    for (part, says) in [
+    for (part, hint) in [
         (
             "data did not match",
             "expected a string: put the value in quotes",
@@ -123,7 +123,7 @@ fn sentence(message: &str) -> String {
         ),
     ] {
         if message.contains(part) {
-            return says.to_owned();
+            return hint.to_owned();
         }
     }
     message.replace('\n', ", ")
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_is_answered_with_the_nearest_word() {
+    fn typo_suggests_the_nearest_key() {
         for (text, expected) in [
             (
                 "nmae = 'a'",
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_says_more_than_its_preset() {
+    fn file_overrides_its_preset() {
         let settings = Settings::parse("preset = 'wan'\n[protocol]\nfanout = 5").unwrap();
         let wan = gossip_core::Config::wan();
         assert_eq!(settings.protocol.fanout, 5);
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_are_written_as_they_are_read() {
+    fn settings_round_trip() {
         let text = "name = 'a'\nseeds = ['b:1']\nadvertise = '10.0.0.1:1'
             [attributes]\nrole = 'db'\nraw = { hex = '00ff' }
             [admit]\nranges = ['10.0.0.0/8']\nnames = ['b']

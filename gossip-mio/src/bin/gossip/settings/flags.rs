@@ -164,7 +164,7 @@ impl Flags {
                 None => control.enabled || is_named,
             };
             control.socket = flags.socket.or(control.socket.take());
-            let needs_address = flags.http.says_how();
+            let needs_address = flags.http.has_access_options();
             all.http = flags.http.over(all.http);
             if needs_address && !all.http.is_on() {
                 return Err(missing("--http <IP:PORT>"));

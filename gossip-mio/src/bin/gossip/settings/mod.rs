@@ -158,10 +158,10 @@ impl Default for Log {
 /// Removes file paths and handler commands, which API clients must not see.
 #[cfg(unix)]
 fn hide(value: &mut serde_json::Value) {
-    const HIDDEN: [&str; 5] = ["state_dir", "key_file", "socket", "token_file", "run"];
+    const HIDDEN_KEYS: [&str; 5] = ["state_dir", "key_file", "socket", "token_file", "run"];
     match value {
         serde_json::Value::Object(fields) => {
-            fields.retain(|name, _| !HIDDEN.contains(&name.as_str()));
+            fields.retain(|name, _| !HIDDEN_KEYS.contains(&name.as_str()));
             fields.values_mut().for_each(hide);
         }
         serde_json::Value::Array(items) => items.iter_mut().for_each(hide),
@@ -240,25 +240,25 @@ impl Settings {
 
     /// The path of the store, if a state directory is set.
     pub(crate) fn store_file(&self) -> Result<Option<PathBuf>, Failure> {
-        let folder = self.state_dir.as_deref();
-        folder
-            .map(|folder| Ok(store::file(folder, self.name()?)))
+        let directory = self.state_dir.as_deref();
+        directory
+            .map(|directory| Ok(store::file(directory, self.name()?)))
             .transpose()
     }
 
     /// Opens the store, if a state directory is set.
     pub(crate) fn store(&self) -> Result<Option<Store>, Failure> {
-        let folder = self.state_dir.as_deref();
-        folder
-            .map(|folder| store::open(folder, self.name()?))
+        let directory = self.state_dir.as_deref();
+        directory
+            .map(|directory| store::open(directory, self.name()?))
             .transpose()
     }
 
     /// Opens the roster, if a state directory is set.
     pub(crate) fn roster(&self) -> Result<Option<Roster>, Failure> {
         let name = self.name()?;
-        let folder = self.state_dir.as_deref();
-        let file = folder.map(|folder| store::roster_file(&store::file(folder, name)));
+        let directory = self.state_dir.as_deref();
+        let file = directory.map(|directory| store::roster_file(&store::file(directory, name)));
         Ok(file.map(|file| Roster::open(file, self.protocol.remove_after)))
     }
 
@@ -298,13 +298,13 @@ impl Settings {
         let (config, _) = self.config()?;
         let trial = address::with_placeholders(&config);
         trial.node(trial.bind, [0; 32], SystemTime::now().into())?;
-        if let Some(folder) = &self.state_dir
-            && folder.exists()
-            && !folder.is_dir()
+        if let Some(directory) = &self.state_dir
+            && directory.exists()
+            && !directory.is_dir()
         {
             return Err(Failure::Usage(format!(
                 "state_dir {} is not a directory: use a directory, or a path that does not exist yet",
-                folder.display()
+                directory.display()
             )));
         }
         #[cfg(unix)]

@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     /// The `Config` fields that are set outside `[protocol]`, or cannot be set in the file.
-    const ELSEWHERE: [&str; 11] = [
+    const NON_PROTOCOL_FIELDS: [&str; 11] = [
         "cluster",
         "datacenter",
         "bridge",
@@ -177,7 +177,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_file_can_set_whatever_the_protocol_has() {
+    fn file_covers_every_config_field() {
         let shown = format!("{:#?}", Config::lan());
         let fields = shown.lines().filter_map(|line| {
             let field = line.strip_prefix("    ")?.split_once(':')?.0;
@@ -185,7 +185,7 @@ mod tests {
         });
         let known = toml::Table::try_from(Protocol::default()).unwrap();
         let mut count = 0;
-        for field in fields.filter(|field| !ELSEWHERE.contains(field)) {
+        for field in fields.filter(|field| !NON_PROTOCOL_FIELDS.contains(field)) {
             assert!(known.contains_key(field), "{field} is missing");
             count += 1;
         }
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_set_is_used() {
+    fn settings_are_applied_to_the_config() {
         let mut config = Config::local();
         Protocol::of(&Config::wan()).apply(&mut config);
         assert_eq!(config, Config::wan());

@@ -7,22 +7,22 @@ use std::time::{Duration, Instant};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use serde_json::Value;
 
-use super::super::members::{TITLES, row};
+use super::super::members::{MEMBER_TITLES, row};
 use super::super::print::{age, items, part, text};
 use crate::table::Cell;
 
 /// The number of events kept, which exceeds the height of a screen.
-const EVENTS: usize = 256;
+const MAX_DASHBOARD_EVENTS: usize = 256;
 
 /// The number of rows that a page key moves the cursor.
-const PAGE: isize = 10;
+const PAGE_ROWS: isize = 10;
 
 /// The member statuses, the most urgent first.
-pub(super) const STATUSES: [&str; 6] = ["down", "suspect", "leaving", "joining", "up", "left"];
+pub(super) const STATUS_ORDER: [&str; 6] = ["down", "suspect", "leaving", "joining", "up", "left"];
 
 /// The responses from one poll of the agent.
 #[derive(Debug, Default)]
-pub(super) struct Look {
+pub(super) struct Poll {
     pub(super) status: Value,
     /// All members, if this poll fetched them.
     pub(super) members: Option<Value>,
@@ -75,10 +75,10 @@ impl Order {
 #[derive(Debug)]
 pub(super) struct Row {
     pub(super) member: Value,
-    pub(super) cells: [Cell; TITLES.len()],
+    pub(super) cells: [Cell; MEMBER_TITLES.len()],
     id: String,
     status: String,
-    /// The index of the status in [`STATUSES`].
+    /// The index of the status in [`STATUS_ORDER`].
     rank: Option<usize>,
     /// The searchable text, in lower case.
     words: String,
@@ -92,7 +92,7 @@ impl Row {
         Self {
             words: words.join("\n").to_lowercase(),
             id: text(&member, "id"),
-            rank: STATUSES.iter().position(|one| *one == status),
+            rank: STATUS_ORDER.iter().position(|one| *one == status),
             status,
             member,
             cells,
@@ -100,8 +100,8 @@ impl Row {
     }
 
     /// Refreshes the age of the member's status.
-    fn grow_older(&mut self) {
-        let since = TITLES.iter().position(|title| *title == "SINCE");
+    fn refresh_age(&mut self) {
+        let since = MEMBER_TITLES.iter().position(|title| *title == "SINCE");
         if let Some(cell) = since.and_then(|at| self.cells.get_mut(at)) {
             *cell = age(&self.member, "since_ms").into();
         }
@@ -189,27 +189,27 @@ pub(super) struct Board {
 }
 
 impl Board {
-    pub(super) fn on_look(&mut self, look: Look) -> Act {
+    pub(super) fn on_poll(&mut self, poll: Poll) -> Act {
         self.silent = None;
-        let counters = Counters::of(&look.metrics);
+        let counters = Counters::of(&poll.metrics);
         let before = self.counters.replace(counters);
         self.traffic = before.and_then(|before| counters.since(&before));
-        if let Some(members) = look.members {
+        if let Some(members) = poll.members {
             self.rows = listed(members).map(Row::of).collect();
         }
-        for neighbour in listed(look.neighbours).map(Row::of) {
+        for neighbour in listed(poll.neighbours).map(Row::of) {
             let known = self.rows.iter_mut().find(|row| row.id == neighbour.id);
             if let Some(known) = known {
                 *known = neighbour;
             }
         }
-        self.rows.iter_mut().for_each(Row::grow_older);
-        self.status = look.status;
-        self.member = look.member;
+        self.rows.iter_mut().for_each(Row::refresh_age);
+        self.status = poll.status;
+        self.member = poll.member;
         Act::Draw
     }
 
-    pub(super) fn on_silence(&mut self, now: Instant) -> Act {
+    pub(super) fn on_poll_failed(&mut self, now: Instant) -> Act {
         let begun = self.silent.map_or(now, |(begun, _)| begun);
         self.silent = Some((begun, now));
         Act::Draw
@@ -223,7 +223,7 @@ impl Board {
 
     pub(super) fn on_event(&mut self, event: Value) -> Act {
         self.events.push_back(event);
-        if self.events.len() > EVENTS {
+        if self.events.len() > MAX_DASHBOARD_EVENTS {
             self.events.pop_front();
         }
         Act::Draw
@@ -245,8 +245,8 @@ impl Board {
             KeyCode::Char('f') => self.only = self.next_status(),
             KeyCode::Down | KeyCode::Char('j') => self.step(1),
             KeyCode::Up | KeyCode::Char('k') => self.step(-1),
-            KeyCode::PageDown | KeyCode::Char(' ') => self.step(PAGE),
-            KeyCode::PageUp => self.step(-PAGE),
+            KeyCode::PageDown | KeyCode::Char(' ') => self.step(PAGE_ROWS),
+            KeyCode::PageUp => self.step(-PAGE_ROWS),
             KeyCode::Home | KeyCode::Char('g') => self.chosen = None,
             KeyCode::End | KeyCode::Char('G') => self.step(isize::MAX),
             KeyCode::Enter => self.is_open = !self.is_open,
@@ -272,8 +272,8 @@ impl Board {
 
     /// The next status that any member has, or `None` after the last.
     fn next_status(&self) -> Option<&'static str> {
-        let current = STATUSES.iter().position(|one| Some(*one) == self.only);
-        let mut rest = STATUSES.iter().skip(current.map_or(0, |at| at + 1));
+        let current = STATUS_ORDER.iter().position(|one| Some(*one) == self.only);
+        let mut rest = STATUS_ORDER.iter().skip(current.map_or(0, |at| at + 1));
         let found = rest.find(|status| self.count(status) > 0);
         found.copied()
     }
@@ -360,9 +360,9 @@ mod tests {
         ];
         let members = members.into_iter().map(member).collect();
         let mut board = Board::default();
-        board.on_look(Look {
+        board.on_poll(Poll {
             members: Some(members),
-            ..Look::default()
+            ..Poll::default()
         });
         board
     }
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn members_in_trouble_come_first_and_s_orders_them_otherwise() {
+    fn unhealthy_members_sort_first_and_s_cycles_the_order() {
         let mut board = board();
         for expected in ["c db-1 a b", "a b c db-1", "c b a db-1", "b c db-1 a"] {
             assert_eq!(names(&board), expected, "{:?}", board.order);
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn f_goes_through_the_statuses_that_there_are_and_a_text_finds_names() {
+    fn filters_by_status_and_search_text() {
         let mut board = board();
         for expected in ["c", "db-1", "a b", "c db-1 a b"] {
             press(&mut board, "f");
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cursor_stays_with_its_member_and_the_agent_is_asked_of_it() {
+    fn cursor_follows_its_member_and_requests_details() {
         let mut board = board();
         assert_eq!(
             press(&mut board, "j\njk"),
@@ -431,47 +431,47 @@ mod tests {
     }
 
     #[test]
-    fn traffic_is_what_the_counters_grow_by_in_a_second() {
-        let look = |uptime, received| Look {
+    fn traffic_is_the_rate_of_the_counters() {
+        let poll = |uptime, received| Poll {
             metrics: json!([
                 { "name": "gossip_uptime_seconds", "value": uptime },
                 { "name": "gossip_received_bytes_total", "value": received },
                 { "name": "gossip_sent_bytes_total", "value": 50 },
                 { "name": "gossip_sent_bytes_total", "value": received },
             ]),
-            ..Look::default()
+            ..Poll::default()
         };
         let mut board = board();
-        board.on_look(look(10, 100));
-        board.on_look(look(12, 300));
+        board.on_poll(poll(10, 100));
+        board.on_poll(poll(12, 300));
         let (received, sent) = (100.0, 100.0);
         assert_eq!(board.traffic, Some(Traffic { received, sent }));
         // A restarted agent's counters start from zero.
-        board.on_look(look(1, 10));
+        board.on_poll(poll(1, 10));
         assert_eq!(board.traffic, None);
     }
 
     #[test]
-    fn neighbours_are_known_better_than_the_rest() {
+    fn neighbour_data_overrides_member_rows() {
         let mut board = board();
         let neighbours = json!([{ "id": "id-a", "name": "a", "status": "down", "phi": 7.0 }]);
-        board.on_look(Look {
+        board.on_poll(Poll {
             neighbours,
-            ..Look::default()
+            ..Poll::default()
         });
         assert_eq!(names(&board), "a c db-1 b");
         assert_eq!(board.rows[0].phi(), Some(7.0));
     }
 
     #[test]
-    fn an_agent_is_silent_since_it_was_first_found_so() {
+    fn silence_starts_at_the_first_failed_poll() {
         let (mut board, now) = (board(), Instant::now());
         for seconds in [0, 3] {
             let lasts = Duration::from_secs(seconds);
-            board.on_silence(now + lasts);
+            board.on_poll_failed(now + lasts);
             assert_eq!(board.silence(), Some(lasts));
         }
-        board.on_look(Look::default());
+        board.on_poll(Poll::default());
         assert_eq!(board.silence(), None);
     }
 }

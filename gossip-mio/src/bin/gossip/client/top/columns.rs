@@ -4,21 +4,21 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Modifier, Style};
 
-use super::super::members::TITLES;
+use super::super::members::MEMBER_TITLES;
 use super::super::print::part;
 use super::board::{Board, Row};
-use super::view::{GAP, NARROW, lines, split, style};
+use super::view::{ITEM_GAP_COLUMNS, NARROW_SCREEN_COLUMNS, lines, split, style};
 use crate::report::Tone;
 use crate::table::{fit, shortened};
 
 /// The width of a phi bar.
-const BAR: u16 = 8;
+const PHI_BAR_COLUMNS: u16 = 8;
 
 /// The columns to drop on a narrow screen, in that order.
-const SPARE: [&str; 6] = ["FLAPS", "DC", "ADDRESS", "ROLE", "VOTES", "SINCE"];
+const DROPPABLE_COLUMNS: [&str; 6] = ["FLAPS", "DC", "ADDRESS", "ROLE", "VOTES", "SINCE"];
 
 struct Column {
-    /// The column's index in [`TITLES`].
+    /// The column's index in [`MEMBER_TITLES`].
     at: usize,
     width: u16,
     has_bars: bool,
@@ -27,7 +27,7 @@ struct Column {
 impl Column {
     fn whole_width(&self) -> u16 {
         match self.has_bars {
-            true => self.width + 1 + BAR,
+            true => self.width + 1 + PHI_BAR_COLUMNS,
             false => self.width,
         }
     }
@@ -45,30 +45,34 @@ impl Columns {
             let is_used = at == 0 || widest > Some(0);
             is_used.then(|| (at, widest.unwrap_or(0).max(title.len())))
         };
-        let has_bars = screen >= NARROW && rows.iter().any(|row| row.phi().is_some());
-        let bar = if has_bars { BAR + 1 } else { 0 };
+        let has_bars =
+            screen >= NARROW_SCREEN_COLUMNS && rows.iter().any(|row| row.phi().is_some());
+        let bar = if has_bars { PHI_BAR_COLUMNS + 1 } else { 0 };
         let screen = usize::from(screen.saturating_sub(bar));
-        let mut found: Vec<_> = TITLES.iter().enumerate().filter_map(width).collect();
-        let mut spare = SPARE.iter();
+        let mut found: Vec<_> = MEMBER_TITLES.iter().enumerate().filter_map(width).collect();
+        let mut spare = DROPPABLE_COLUMNS.iter();
         loop {
             let mut widths: Vec<usize> = found.iter().map(|(_, width)| *width).collect();
             let fits = fit(&mut widths, screen);
             if let Some(title) = spare.next().filter(|_| !fits) {
-                found.retain(|(at, _)| TITLES.get(*at) != Some(title));
+                found.retain(|(at, _)| MEMBER_TITLES.get(*at) != Some(title));
                 continue;
             }
             let column = |((at, _), width): (&(usize, usize), usize)| Column {
                 at: *at,
                 width: lines(width),
-                has_bars: has_bars && TITLES.get(*at) == Some(&"PHI"),
+                has_bars: has_bars && MEMBER_TITLES.get(*at) == Some(&"PHI"),
             };
             return Self(found.iter().zip(widths).map(column).collect());
         }
     }
 
     pub(super) fn width(&self) -> u16 {
-        let widths = self.0.iter().map(|column| column.whole_width() + GAP);
-        widths.sum::<u16>().saturating_sub(GAP)
+        let widths = self
+            .0
+            .iter()
+            .map(|column| column.whole_width() + ITEM_GAP_COLUMNS);
+        widths.sum::<u16>().saturating_sub(ITEM_GAP_COLUMNS)
     }
 
     pub(super) fn draw(&self, board: &Board, area: Rect, buffer: &mut Buffer) {
@@ -84,20 +88,20 @@ impl Columns {
         let limit = limit.unwrap_or(f64::MAX);
         let mut x = area.x;
         for column in &self.0 {
-            let title = TITLES.get(column.at).copied().unwrap_or_default();
+            let title = MEMBER_TITLES.get(column.at).copied().unwrap_or_default();
             put(buffer, titles, x, title, Style::new().bold());
             for (row, line) in seen.iter().zip(body.rows()) {
                 column.draw(row, limit, x, line, buffer);
             }
-            x += column.whole_width() + GAP;
+            x += column.whole_width() + ITEM_GAP_COLUMNS;
         }
         match body.rows().nth(cursor - first) {
             Some(line) if !seen.is_empty() => {
                 buffer.set_style(line, Style::new().add_modifier(Modifier::REVERSED));
             }
             Some(line) if !board.rows.is_empty() => {
-                let says = "No member matches. Esc shows all.";
-                put(buffer, line, area.x, says, Style::new());
+                let message = "No member matches. Esc shows all.";
+                put(buffer, line, area.x, message, Style::new());
             }
             _ => {}
         }
@@ -128,25 +132,31 @@ impl Column {
 
 /// Draws text clipped to `area`.
 fn put(buffer: &mut Buffer, area: Rect, x: u16, text: &str, style: Style) {
-    let room = area.right().saturating_sub(x);
-    if room > 0 && !area.is_empty() {
-        buffer.set_stringn(x, area.y, text, room.into(), style);
+    let available = area.right().saturating_sub(x);
+    if available > 0 && !area.is_empty() {
+        buffer.set_stringn(x, area.y, text, available.into(), style);
     }
 }
 
 /// Draws a phi bar, which is full at the suspicion threshold.
 fn draw_bar(share: f64, area: Rect, x: u16, buffer: &mut Buffer) {
-    const PARTS: [&str; 8] = ["", "▏", "▎", "▍", "▌", "▋", "▊", "▉"];
+    const PARTIAL_BLOCKS: [&str; 8] = ["", "▏", "▎", "▍", "▌", "▋", "▊", "▉"];
     let tone = match share {
         ..0.5 => Tone::Good,
         ..1.0 => Tone::Doubt,
         _ => Tone::Bad,
     };
-    let most = BAR * 8;
-    let is_reached = |eighth: &u16| f64::from(*eighth) <= share * f64::from(most);
-    let eighths = (1..=most).take_while(is_reached).count();
-    let part = PARTS.get(eighths % 8).copied().unwrap_or_default();
-    put(buffer, area, x, &"·".repeat(BAR.into()), Style::new().dim());
+    let max_eighths = PHI_BAR_COLUMNS * 8;
+    let is_reached = |eighth: &u16| f64::from(*eighth) <= share * f64::from(max_eighths);
+    let eighths = (1..=max_eighths).take_while(is_reached).count();
+    let part = PARTIAL_BLOCKS.get(eighths % 8).copied().unwrap_or_default();
+    put(
+        buffer,
+        area,
+        x,
+        &"·".repeat(PHI_BAR_COLUMNS.into()),
+        Style::new().dim(),
+    );
     put(
         buffer,
         area,

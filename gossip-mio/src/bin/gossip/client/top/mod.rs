@@ -20,12 +20,12 @@ use ratatui::DefaultTerminal;
 use ratatui::crossterm::style::force_color_output;
 
 use self::board::{Act, Board};
-use self::watch::News;
-use super::Whom;
+use self::watch::Input;
+use super::AgentSelector;
 use crate::{Failure, parse};
 
 /// The minimum interval between redraws.
-const PACE: Duration = Duration::from_millis(50);
+const MIN_REDRAW_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Show a live dashboard of members, phi and events
 ///
@@ -41,7 +41,7 @@ pub(crate) struct Top {
     interval: Duration,
 
     #[command(flatten)]
-    whom: Whom,
+    selector: AgentSelector,
 }
 
 impl Top {
@@ -51,14 +51,14 @@ impl Top {
                 "gossip top needs a terminal: use gossip members --watch instead".to_owned(),
             ));
         }
-        let link = self.whom.link()?;
+        let link = self.selector.link()?;
         // Report a missing agent before switching to the alternate screen.
         link.get("/v1/status")?;
         match ColorChoice::global() {
             ColorChoice::Auto => {}
             choice => force_color_output(choice != ColorChoice::Never),
         }
-        let (sender, news) = mpsc::channel();
+        let (sender, inputs) = mpsc::channel();
         let wanted = watch::start(&link, self.interval, &sender)?;
         let mut screen = Screen::open()?;
         let mut board = Board::default();
@@ -71,17 +71,17 @@ impl Top {
                 (drawn, due) = (Instant::now(), None);
                 continue;
             }
-            let told = match left {
-                Some(left) => news.recv_timeout(left),
-                None => news.recv().map_err(|_| RecvTimeoutError::Disconnected),
+            let input = match left {
+                Some(left) => inputs.recv_timeout(left),
+                None => inputs.recv().map_err(|_| RecvTimeoutError::Disconnected),
             };
-            let act = match told {
-                Ok(News::Look(look)) => board.on_look(*look),
-                Ok(News::Silence) => board.on_silence(Instant::now()),
-                Ok(News::Event(event)) => board.on_event(event),
-                Ok(News::Key(key)) => board.on_key(key),
-                Ok(News::Resized) => Act::Draw,
-                Ok(News::End) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
+            let act = match input {
+                Ok(Input::Poll(poll)) => board.on_poll(*poll),
+                Ok(Input::Silence) => board.on_poll_failed(Instant::now()),
+                Ok(Input::Event(event)) => board.on_event(event),
+                Ok(Input::Key(key)) => board.on_key(key),
+                Ok(Input::Resized) => Act::Draw,
+                Ok(Input::End) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
                 Err(RecvTimeoutError::Timeout) => continue,
             };
             match act {
@@ -90,7 +90,7 @@ impl Top {
                 Act::Ask => drop(wanted.send(board.opened())),
                 Act::Draw => {}
             }
-            due.get_or_insert(drawn + PACE);
+            due.get_or_insert(drawn + MIN_REDRAW_INTERVAL);
         }
     }
 }

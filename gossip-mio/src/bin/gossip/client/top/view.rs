@@ -12,19 +12,19 @@ use ratatui::widgets::Widget;
 use super::super::events;
 use super::super::members::summary;
 use super::super::print::{items, part, text, tone_of};
-use super::board::{Board, STATUSES};
+use super::board::{Board, STATUS_ORDER};
 use super::columns::Columns;
 use crate::report::Tone;
 use crate::table::{amount, span};
 
 /// The minimum screen width at which the pane is beside the member table.
-const WIDE: u16 = 140;
+const WIDE_SCREEN_COLUMNS: u16 = 140;
 
 /// The space between columns or header items.
-pub(super) const GAP: u16 = 2;
+pub(super) const ITEM_GAP_COLUMNS: u16 = 2;
 
 /// Below this width, phi bars are omitted and texts are shortened.
-pub(super) const NARROW: u16 = 70;
+pub(super) const NARROW_SCREEN_COLUMNS: u16 = 70;
 
 pub(super) fn style(tone: Tone) -> Style {
     match tone {
@@ -36,7 +36,7 @@ pub(super) fn style(tone: Tone) -> Style {
     }
 }
 
-fn said(text: impl Into<String>, tone: Tone) -> Span<'static> {
+fn toned(text: impl Into<String>, tone: Tone) -> Span<'static> {
     Span::styled(text.into(), style(tone))
 }
 
@@ -52,15 +52,15 @@ pub(super) fn split(area: Rect, height: u16) -> (Rect, Rect) {
 }
 
 /// Wraps header items into lines of at most `width` columns.
-fn flowed(statements: Vec<Span<'static>>, width: u16) -> Vec<Line<'static>> {
+fn wrap_spans(statements: Vec<Span<'static>>, width: u16) -> Vec<Line<'static>> {
     let mut lines = vec![Line::default()];
     for statement in statements {
         let Some(line) = lines.last_mut() else { break };
-        let needed = line.width() + usize::from(GAP) + statement.width();
+        let needed = line.width() + usize::from(ITEM_GAP_COLUMNS) + statement.width();
         if line.spans.is_empty() {
             line.push_span(statement);
         } else if needed <= usize::from(width) {
-            line.push_span(" ".repeat(GAP.into()));
+            line.push_span(" ".repeat(ITEM_GAP_COLUMNS.into()));
             line.push_span(statement);
         } else {
             lines.push(statement.into());
@@ -81,20 +81,20 @@ pub(super) fn lines(count: usize) -> u16 {
 
 impl Widget for &Board {
     fn render(self, area: Rect, buffer: &mut Buffer) {
-        let header = flowed(self.header(), area.width);
+        let header = wrap_spans(self.header(), area.width);
         let (top, rest) = split(area, lines(header.len()).min(area.height / 3));
         print(&header, top, buffer);
         let (body, keys) = split(rest, rest.height.saturating_sub(1));
         self.draw_keys(keys, buffer);
         // A small screen omits the blank line.
         let (_, body) = split(body, u16::from(area.height >= 20));
-        if area.width >= WIDE {
+        if area.width >= WIDE_SCREEN_COLUMNS {
             let columns = Columns::of(self, body.width * 3 / 5);
             let width = columns.width();
             let table = Rect { width, ..body };
             let pane = Rect {
-                x: body.x + width + GAP,
-                width: body.width - width - GAP,
+                x: body.x + width + ITEM_GAP_COLUMNS,
+                width: body.width - width - ITEM_GAP_COLUMNS,
                 ..body
             };
             columns.draw(self, table, buffer);
@@ -120,59 +120,59 @@ impl Board {
         let field = |name: &str| text(&self.status, name);
         let standing = field("standing");
         let uptime = part(&self.status, "uptime_s").as_u64().unwrap_or_default();
-        let mut says = vec![said(field("name"), Tone::Strong)];
-        let mut say = |text: String, tone| says.push(said(text, tone));
+        let mut spans = vec![toned(field("name"), Tone::Strong)];
+        let mut push = |text: String, tone| spans.push(toned(text, tone));
         match self.silence() {
             Some(lasts) => {
                 let lasts = span(lasts.as_secs());
-                say(format!("no response for {lasts}, retrying"), Tone::Bad);
-                say("Showing stale data.".to_owned(), Tone::Doubt);
+                push(format!("no response for {lasts}, retrying"), Tone::Bad);
+                push("Showing stale data.".to_owned(), Tone::Doubt);
             }
-            None => say(
+            None => push(
                 format!("{standing} for {}", span(uptime)),
                 tone_of(&standing),
             ),
         }
         // The number of members that are up comes first, as the baseline for the others.
-        let (up, others): (Vec<_>, Vec<_>) = STATUSES.iter().partition(|one| **one == "up");
+        let (up, others): (Vec<_>, Vec<_>) = STATUS_ORDER.iter().partition(|one| **one == "up");
         for status in up.into_iter().chain(others) {
             match self.count(status) {
                 0 => {}
-                count => say(format!("{count} {status}"), tone_of(status)),
+                count => push(format!("{count} {status}"), tone_of(status)),
             }
         }
         match items(part(&self.status, "missing")).len() {
             0 => {}
-            count => say(format!("{count} missing"), Tone::Bad),
+            count => push(format!("{count} missing"), Tone::Bad),
         }
         let expected = part(&self.status, "expected").as_u64().unwrap_or_default();
         if u64::try_from(self.rows.len()).unwrap_or_default() < expected {
-            say(format!("{expected} expected"), Tone::Doubt);
+            push(format!("{expected} expected"), Tone::Doubt);
         }
         match self.settled() {
-            Some(time) => say(format!("settled for {time}"), Tone::Plain),
+            Some(time) => push(format!("settled for {time}"), Tone::Plain),
             None if self.rows.is_empty() => {}
-            None => say("not settled".to_owned(), Tone::Doubt),
+            None => push("not settled".to_owned(), Tone::Doubt),
         }
         if part(&self.status, "isolated") == true {
-            say("isolated: probably partitioned".to_owned(), Tone::Bad);
+            push("isolated: probably partitioned".to_owned(), Tone::Bad);
         }
         if let Some(traffic) = self.traffic {
             let (received, sent) = (amount(traffic.received), amount(traffic.sent));
-            say(format!("in {received}/s"), Tone::Plain);
-            say(format!("out {sent}/s"), Tone::Plain);
+            push(format!("in {received}/s"), Tone::Plain);
+            push(format!("out {sent}/s"), Tone::Plain);
         }
         match items(part(&self.status, "seeds")).len() {
             0 => {}
-            1 => say("1 seed".to_owned(), Tone::Plain),
-            count => say(format!("{count} seeds"), Tone::Plain),
+            1 => push("1 seed".to_owned(), Tone::Plain),
+            count => push(format!("{count} seeds"), Tone::Plain),
         }
-        for (name, trouble) in [
+        for (name, problem) in [
             ("unresolved_seeds", "does not resolve"),
             ("silent_seeds", "does not answer"),
         ] {
             for one in items(part(&self.status, name)) {
-                say(format!("seed {} {trouble}", text(one, "seed")), Tone::Doubt);
+                push(format!("seed {} {problem}", text(one, "seed")), Tone::Doubt);
             }
         }
         if self.only.is_some() || !self.find.is_empty() {
@@ -183,9 +183,9 @@ impl Board {
                 true => only.to_owned(),
                 false => format!("{only} \"{find}\"").trim_start().to_owned(),
             };
-            say(format!("{count} of {all} shown: {wanted}"), Tone::Strong);
+            push(format!("{count} of {all} shown: {wanted}"), Tone::Strong);
         }
-        says
+        spans
     }
 
     fn draw_keys(&self, area: Rect, buffer: &mut Buffer) {
@@ -198,7 +198,7 @@ impl Board {
             ]);
             return line.render(area, buffer);
         }
-        let (status, order) = match area.width < NARROW {
+        let (status, order) = match area.width < NARROW_SCREEN_COLUMNS {
             true => ("status".to_owned(), "sort".to_owned()),
             false => (
                 format!("status: {}", self.only.unwrap_or("all")),
@@ -217,7 +217,7 @@ impl Board {
         for (key, does) in keys {
             let spans = [key.bold(), " ".into(), does.to_owned().dim(), "  ".into()];
             let width: usize = spans.iter().map(Span::width).sum();
-            if line.width() + width <= usize::from(area.width + GAP) {
+            if line.width() + width <= usize::from(area.width + ITEM_GAP_COLUMNS) {
                 line.extend(spans);
             }
         }
@@ -228,11 +228,11 @@ impl Board {
     fn draw_pane(&self, area: Rect, buffer: &mut Buffer) {
         let mut rest = area;
         if let Some(member) = self.member() {
-            let says = summary(member);
-            let line = |(label, says, tone): (&'static str, String, Tone)| {
-                Line::from(vec![format!("{label:<11} ").dim(), said(says, tone)])
+            let details = summary(member);
+            let line = |(label, details, tone): (&'static str, String, Tone)| {
+                Line::from(vec![format!("{label:<11} ").dim(), toned(details, tone)])
             };
-            let lines: Vec<_> = says.into_iter().map(line).collect();
+            let lines: Vec<_> = details.into_iter().map(line).collect();
             let (member, below) = split(area, self::lines(lines.len()));
             print(&lines, member, buffer);
             (_, rest) = split(below, 1);
@@ -242,24 +242,24 @@ impl Board {
             return;
         }
         Line::from("EVENTS".bold()).render(title, buffer);
-        let is_narrow = area.width < NARROW;
+        let is_narrow = area.width < NARROW_SCREEN_COLUMNS;
         let latest = self.events.len().saturating_sub(rest.height.into());
         for (event, row) in self.events.iter().skip(latest).zip(rest.rows()) {
             let kind = text(event, "event");
             let tone = style(events::tone_of(&kind));
             let time = text(event, "time");
             let time = time.get(11..19).unwrap_or_default().to_owned();
-            let (name, says) = (text(event, "name"), text(event, "text"));
+            let (name, details) = (text(event, "name"), text(event, "text"));
             let line = match is_narrow {
                 true => vec![
                     format!("{time} ").dim(),
                     Span::styled(kind, tone),
-                    format!(" {name} {says}").into(),
+                    format!(" {name} {details}").into(),
                 ],
                 false => vec![
                     format!("{time}Z  ").dim(),
                     Span::styled(format!("{kind:<17}"), tone),
-                    format!("  {name:<12}  {says}").into(),
+                    format!("  {name:<12}  {details}").into(),
                 ],
             };
             Line::from(line).render(row, buffer);
@@ -276,7 +276,7 @@ mod tests {
     use ratatui::crossterm::event::KeyCode;
     use serde_json::{Value, json};
 
-    use super::super::board::Look;
+    use super::super::board::Poll;
     use super::*;
 
     /// Renders the board on a terminal of this size.
@@ -312,10 +312,10 @@ mod tests {
         let status = json!({
             "name": "node-1", "standing": "up", "uptime_s": 3600, "phi_suspect": 8.0, "seeds": ["10.0.0.1:7946"],
         });
-        board.on_look(Look {
+        board.on_poll(Poll {
             status,
             members: Some(members.into()),
-            ..Look::default()
+            ..Poll::default()
         });
         for number in 1..=3 {
             board.on_event(json!({
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_usual_terminal_has_bars_of_phi_and_events() {
+    fn standard_terminal_shows_phi_bars_and_events() {
         let expected = "\
 node-1  up for 60m  2 up  1 down  settled for 60m  1 seed
 NAME    STATUS  ADDRESS        SINCE  PHI           VOTES  ROLE
@@ -354,10 +354,10 @@ q quit  Enter details  / find  f status: all  s sort: status  ↑↓ move
     }
 
     #[test]
-    fn a_narrow_terminal_leaves_out_what_it_has_no_room_for() {
+    fn narrow_terminal_omits_what_does_not_fit() {
         let mut board = small();
         board.on_key(KeyCode::Enter.into());
-        board.on_silence(Instant::now());
+        board.on_poll_failed(Instant::now());
         let expected = "\
 node-1  no response for 0s, retrying
 Showing stale data.  2 up  1 down

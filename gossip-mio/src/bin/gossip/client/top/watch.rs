@@ -12,25 +12,25 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use super::super::link::{Link, encoded, next};
-use super::board::Look;
+use super::board::Poll;
 use crate::Failure;
 
 /// The minimum polling interval.
-const SHORTEST: Duration = Duration::from_millis(100);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Fetching the full member list takes at most `1 / SHARE` of the time, so in a large cluster it is
+/// Fetching the full member list takes at most `1 / MEMBER_POLL_BACKOFF_FACTOR` of the time, so in a large cluster it is
 /// polled less often than the rest.
-const SHARE: u32 = 60;
+const MEMBER_POLL_BACKOFF_FACTOR: u32 = 60;
 
 /// The delay before reconnecting to the event stream.
-const AGAIN: Duration = Duration::from_secs(1);
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
 /// How far back the first event stream starts.
-const PAST: Duration = Duration::from_secs(3600);
+const INITIAL_EVENT_HISTORY: Duration = Duration::from_secs(3600);
 
 /// An input to the dashboard.
-pub(super) enum News {
-    Look(Box<Look>),
+pub(super) enum Input {
+    Poll(Box<Poll>),
     /// A poll failed.
     Silence,
     Event(Value),
@@ -44,43 +44,48 @@ pub(super) enum News {
 pub(super) fn start(
     link: &Link,
     interval: Duration,
-    news: &Sender<News>,
+    inputs: &Sender<Input>,
 ) -> io::Result<Sender<Option<String>>> {
     let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM])?;
     let (wanted, member) = mpsc::channel();
     let (looker, listener) = (link.clone(), link.clone());
-    spawn(news, move |news| {
-        look(&looker, interval.max(SHORTEST), &member, news);
+    spawn(inputs, move |inputs| {
+        poll(&looker, interval.max(MIN_POLL_INTERVAL), &member, inputs);
     });
-    spawn(news, move |news| listen(&listener, news));
-    spawn(news, read_keys);
-    spawn(news, move |news| {
+    spawn(inputs, move |inputs| listen(&listener, inputs));
+    spawn(inputs, read_keys);
+    spawn(inputs, move |inputs| {
         signals.forever().next();
-        let _ = news.send(News::End);
+        let _ = inputs.send(Input::End);
     });
     Ok(wanted)
 }
 
-fn spawn(news: &Sender<News>, watch: impl FnOnce(&Sender<News>) + Send + 'static) {
-    let news = news.clone();
-    thread::spawn(move || watch(&news));
+fn spawn(inputs: &Sender<Input>, watch: impl FnOnce(&Sender<Input>) + Send + 'static) {
+    let inputs = inputs.clone();
+    thread::spawn(move || watch(&inputs));
 }
 
 /// Polls the agent once per interval, and immediately when the selected member changes.
-fn look(link: &Link, interval: Duration, wanted: &Receiver<Option<String>>, news: &Sender<News>) {
+fn poll(
+    link: &Link,
+    interval: Duration,
+    wanted: &Receiver<Option<String>>,
+    inputs: &Sender<Input>,
+) {
     let mut member: Option<String> = None;
     let mut all_due = Instant::now();
     loop {
         let begun = Instant::now();
-        let told = match ask(link, member.as_deref(), &mut all_due) {
-            Ok(look) => News::Look(Box::new(look)),
+        let input = match ask(link, member.as_deref(), &mut all_due) {
+            Ok(poll) => Input::Poll(Box::new(poll)),
             Err(_) => {
                 // A restarted agent may have different members.
                 all_due = begun;
-                News::Silence
+                Input::Silence
             }
         };
-        if news.send(told).is_err() {
+        if inputs.send(input).is_err() {
             return;
         }
         match wanted.recv_timeout(interval.saturating_sub(begun.elapsed())) {
@@ -91,16 +96,16 @@ fn look(link: &Link, interval: Duration, wanted: &Receiver<Option<String>>, news
     }
 }
 
-fn ask(link: &Link, member: Option<&str>, all_due: &mut Instant) -> Result<Look, Failure> {
+fn ask(link: &Link, member: Option<&str>, all_due: &mut Instant) -> Result<Poll, Failure> {
     let begun = Instant::now();
     let mut members = None;
     if begun >= *all_due {
         members = Some(link.get("/v1/members")?);
-        *all_due = begun + begun.elapsed() * SHARE;
+        *all_due = begun + begun.elapsed() * MEMBER_POLL_BACKOFF_FACTOR;
     }
     // The member may have been removed.
     let one = |id| link.get(&format!("/v1/members/{}", encoded(id))).ok();
-    Ok(Look {
+    Ok(Poll {
         status: link.get("/v1/status")?,
         members,
         neighbours: link.get("/v1/neighbours")?,
@@ -111,34 +116,34 @@ fn ask(link: &Link, member: Option<&str>, all_due: &mut Instant) -> Result<Look,
 
 /// Forwards the agent's events, and reconnects if the stream ends. It resumes by time, because a
 /// restarted agent uses new sequence numbers.
-fn listen(link: &Link, news: &Sender<News>) {
+fn listen(link: &Link, inputs: &Sender<Input>) {
     let mut broken: Option<Instant> = None;
     loop {
-        let missed = broken.map_or(PAST, |broken| broken.elapsed());
+        let missed = broken.map_or(INITIAL_EVENT_HISTORY, |broken| broken.elapsed());
         let target = format!("/v1/events?since={}ms", missed.as_millis());
         if let Ok(mut events) = link.listen(&target) {
             while let Ok(Some(event)) = next(&mut events) {
-                if news.send(News::Event(event)).is_err() {
+                if inputs.send(Input::Event(event)).is_err() {
                     return;
                 }
             }
             broken = Some(Instant::now());
         }
-        thread::sleep(AGAIN);
+        thread::sleep(RECONNECT_DELAY);
     }
 }
 
-fn read_keys(news: &Sender<News>) {
+fn read_keys(inputs: &Sender<Input>) {
     loop {
-        let told = match event::read() {
-            Ok(Event::Key(key)) if key.kind != KeyEventKind::Release => News::Key(key),
-            Ok(Event::Resize(..)) => News::Resized,
+        let input = match event::read() {
+            Ok(Event::Key(key)) if key.kind != KeyEventKind::Release => Input::Key(key),
+            Ok(Event::Resize(..)) => Input::Resized,
             Ok(_) => continue,
             // The terminal is closed.
-            Err(_) => News::End,
+            Err(_) => Input::End,
         };
-        let is_over = matches!(told, News::End);
-        if news.send(told).is_err() || is_over {
+        let is_over = matches!(input, Input::End);
+        if inputs.send(input).is_err() || is_over {
             return;
         }
     }
