@@ -7,7 +7,6 @@ extern crate alloc;
 
 mod console;
 mod links;
-mod vectors;
 
 use alloc::boxed::Box;
 use core::net::{Ipv4Addr, SocketAddr};
@@ -53,18 +52,18 @@ fn main() -> ! {
     legal(nodes[0].handle_command(Instant::ORIGIN, set));
 
     let mut links = Links::losing_one_in(5);
-    let mut most = 0;
+    let mut peak = 0;
     let mut met = None;
     let end = Instant::from_origin(Duration::from_secs(600));
     while links.step(&mut nodes) < end {
-        most = HEAP.used().max(most);
+        peak = HEAP.used().max(peak);
         if met.is_none() && have_converged(&nodes, &key) {
             met = Some(links.now());
         }
     }
     print_line(&[
         Text("heap: "),
-        number(most),
+        number(peak),
         Text(" bytes of "),
         number(HEAP_SIZE),
         Text(" at most in ten minutes"),
@@ -88,8 +87,8 @@ fn main() -> ! {
     }
 }
 
-/// Prints a fixed message and exits with code 1. Use a debugger for details: they would cost 5 KB
-/// of flash for messages and 3 KB for locations.
+/// Prints a fixed message and exits with code 1. Use a debugger for details: panic messages and
+/// the formatting code that they need would use most of the free flash.
 #[panic_handler]
 fn panic(_: &core::panic::PanicInfo<'_>) -> ! {
     print_line(&[Text("panicked")]);
@@ -102,8 +101,11 @@ fn panic(_: &core::panic::PanicInfo<'_>) -> ! {
 /// Whether every node sees all three as live, and has the first node's attribute.
 fn have_converged(nodes: &[Box<Node>], key: &Key) -> bool {
     nodes.iter().all(|node| {
-        let told = |member: &gossip_core::Member<'_>| member.attribute(key) == Some(b"sensor");
-        node.metrics().live == 3 && node.member(nodes[0].id()).is_some_and(|first| told(&first))
+        let has_role = |member: &gossip_core::Member<'_>| member.attribute(key) == Some(b"sensor");
+        node.metrics().live == 3
+            && node
+                .member(nodes[0].id())
+                .is_some_and(|first| has_role(&first))
     })
 }
 

@@ -6,8 +6,6 @@ use std::{env, fs};
 fn main() {
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets it"));
     fs::copy("memory.x", out.join("memory.x")).expect("the layout can be copied");
-    // There are no named interrupt handlers.
-    fs::write(out.join("device.x"), "").expect("an empty file can be written");
     println!("cargo::rustc-link-search={}", out.display());
     println!("cargo::rerun-if-changed=memory.x");
 }
