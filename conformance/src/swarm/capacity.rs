@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use gossip_core::{Command, Config, Key, Policy};
 use rand_chacha::ChaCha8Rng;
 
-use super::plan::{Episode, What, choose, within};
+use super::episode::{Episode, What};
+use super::random::{choose, within};
 use super::timeline::Timeline;
 use super::writes::{Target, Writes};
 use crate::num::position;

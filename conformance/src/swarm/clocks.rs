@@ -1,44 +1,10 @@
 //! Correlated wall-clock errors, such as a faulty time server causes.
 
-use core::fmt;
 use core::time::Duration;
 
-use super::plan::{Episode, What, choose, within};
-use crate::sim::{HostId, Seeds, Stream, Time, WallClock, chance, pick};
-
-/// A clock error that several hosts share.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WrongClocks {
-    /// The affected hosts.
-    pub hosts: Vec<HostId>,
-    /// The initial offset from the true time, in milliseconds.
-    pub ahead_ms: i64,
-    /// The drift, in milliseconds per second.
-    pub gain_ms: i64,
-}
-
-/// How often a clock that gains is read anew.
-const READ: Duration = Duration::from_secs(1);
-
-impl WrongClocks {
-    /// What the clocks show, and from when on, for so long.
-    pub(super) fn shown(&self, lasts: Duration) -> impl Iterator<Item = (Duration, WallClock)> {
-        let seconds = if self.gain_ms == 0 {
-            0
-        } else {
-            lasts.as_secs()
-        };
-        let (ahead_ms, gain_ms) = (self.ahead_ms, self.gain_ms);
-        (0..=seconds).map(move |second| {
-            let gained = gain_ms.saturating_mul(i64::try_from(second).unwrap_or(i64::MAX));
-            let ahead_ms = ahead_ms.saturating_add(gained);
-            (
-                READ.saturating_mul(u32::try_from(second).unwrap_or(u32::MAX)),
-                WallClock { ahead_ms },
-            )
-        })
-    }
-}
+use super::episode::{Episode, What, WrongClocks};
+use super::random::{choose, within};
+use crate::sim::{HostId, Seeds, Stream, Time, chance, pick};
 
 /// In every fifth plan clocks are wrong together: one, fewer than half of them, or more; from the start, or for a while
 /// in between. By two in five of these errors others refuse what a node writes. A clock that gains one in a hundred
@@ -71,19 +37,6 @@ pub(super) fn draw(seed: u64, episodes: &mut Vec<Episode>, hosts: usize, ends: T
         ends: within(rng, begins, ends.since(begins)),
         what: What::Clocks(clocks),
     });
-}
-
-impl fmt::Display for WrongClocks {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hosts: Vec<String> = self.hosts.iter().map(ToString::to_string).collect();
-        write!(
-            f,
-            "the clocks of {} are {} ms ahead and gain {} ms a second",
-            hosts.join(", "),
-            self.ahead_ms,
-            self.gain_ms
-        )
-    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Random disks and whole-cluster crashes.
 
-use super::plan::{Episode, What, within};
+use super::episode::{Episode, What};
+use super::random::within;
 use crate::sim::{Durability, HostId, Seeds, Stream, Time, chance, pick};
 
 /// In four of ten plans all hosts have disks. In most of those, and in a few others, all processes crash at once. From a

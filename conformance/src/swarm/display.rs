@@ -2,7 +2,8 @@
 
 use core::fmt;
 
-use super::plan::{Plan, What};
+use super::episode::What;
+use super::plan::Plan;
 use super::{queries, shared_map};
 use crate::num::count;
 

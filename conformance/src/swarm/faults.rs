@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use rand_chacha::ChaCha8Rng;
 
-use super::plan::choose;
+use super::random::choose;
 use crate::sim::network::{Bursts, Delay, Effect, Fault, Scope, Tail};
 use crate::sim::{HostId, HostSet, Seeds, Stream, between, chance, pick};
 

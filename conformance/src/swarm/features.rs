@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use super::trial::HostSettings;
+use super::hosts::HostSettings;
 use crate::sim::network::{Source, Stack};
 
 /// A property of a host's network that a trial can exercise.

@@ -8,7 +8,8 @@ use core::time::Duration;
 
 use gossip_core::{Config, Dissemination};
 
-use super::plan::{Episode, What, choose};
+use super::episode::{Episode, What};
+use super::random::choose;
 use super::settings::extra_silence;
 use super::sustained::{Sustained, reach};
 use crate::sim::network::Links;

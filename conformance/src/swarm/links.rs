@@ -5,7 +5,7 @@
 
 use gossip_core::{Config, Event, NodeId, UpCause};
 
-use super::plan::choose;
+use super::random::choose;
 use crate::invariant::Violation;
 use crate::sim::network::{Links, PATTERNS};
 use crate::sim::{Finding, Seeds, Step, Stream, World, between};

@@ -4,8 +4,9 @@ use core::time::Duration;
 
 use rand_chacha::ChaCha8Rng;
 
-use super::plan::{Plan, choose, within};
-use super::trial::HostSettings;
+use super::hosts::HostSettings;
+use super::plan::Plan;
+use super::random::{choose, within};
 use crate::sim::network::{Endpoint, Nat, Shape, Stack};
 use crate::sim::{HostId, Seeds, Time, TrialStream, chance};
 

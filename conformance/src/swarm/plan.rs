@@ -2,20 +2,20 @@
 
 use core::time::Duration;
 
-use gossip_core::{Command, Config, Dissemination, Key, Mode, Name, Value};
+use gossip_core::{Config, Dissemination, Key, Mode, Name, Value};
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
-use super::clocks::WrongClocks;
+use super::episode::{Episode, What};
 use super::last_death::{self, LastDeath};
+use super::random::{choose, within};
 use super::sustained::Sustained;
-use super::writes::{self, Writes};
-use super::{capacity, clocks, disks, faults, links, queries, restarts, settings, shared_map};
-use crate::num::narrow;
-use crate::sim::network::{Delay, Effect, Fault, FaultId, Links, Scope};
+use super::{
+    capacity, clocks, disks, faults, links, load, queries, restarts, settings, shared_map,
+};
+use crate::sim::network::{Delay, Effect, Fault, Links, Scope};
 use crate::sim::{
-    Action, Answers, Durability, HostId, Lie, Seeds, Stream, Time, WallClock, between, chance,
-    nanos, pick,
+    Action, Answers, Durability, HostId, Seeds, Stream, Time, WallClock, between, chance, pick,
 };
 
 /// Intervals within which all must be well after the last fault.
@@ -50,65 +50,6 @@ pub struct Plan {
     pub last_death: Option<LastDeath>,
     /// How applications answer queries.
     pub answers: Answers,
-}
-
-/// A fault or command, with its start and end.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Episode {
-    /// Its index in the original plan, which identifies it after shrinking.
-    pub number: usize,
-    /// When it begins.
-    pub begins: Time,
-    /// When it ends. Equal to `begins` for instant or permanent episodes.
-    pub ends: Time,
-    /// What happens.
-    pub what: What,
-}
-
-/// The kind of an episode.
-#[derive(Clone, Debug, PartialEq)]
-pub enum What {
-    /// A network fault.
-    Fault(Fault),
-    /// A process crashes, and restarts at the end.
-    Restart(HostId),
-    /// All processes crash at once and restart one by one, except those that stop permanently.
-    RestartAll(Vec<(Duration, HostId)>),
-    /// A process crashes permanently.
-    Crash(HostId),
-    /// A node leaves, and its process restarts at the end.
-    LeaveAndReturn(HostId),
-    /// A node leaves permanently.
-    Leave(HostId),
-    /// A process pauses, and resumes at the end.
-    Pause(HostId),
-    /// A process handles every input with a delay.
-    Slow(HostId, Duration),
-    /// A wall clock is stepped, and corrected at the end.
-    Clock(HostId, WallClock),
-    /// Several wall clocks share an error, which is corrected at the end.
-    Clocks(WrongClocks),
-    /// A node sets an attribute.
-    Write(HostId, Key, Value),
-    /// A node deletes an attribute.
-    Delete(HostId, Key),
-    /// A node sends this many broadcasts in a row.
-    Broadcast(HostId, u64),
-    /// A forged datagram arrives.
-    Garbage(HostId, Vec<u8>),
-    /// A node receives a forged map message this many times in a row.
-    Lie(HostId, Lie, u64),
-    /// A node is asked to forget another, which succeeds if that one is down or has left.
-    Forget(HostId, HostId),
-    /// A node writes to the shared map: [`Command::Put`], [`Command::Delete`] or
-    /// [`Command::Resolve`].
-    Map(HostId, Command),
-    /// A node queries others: [`Command::Query`].
-    Query(HostId, Command),
-    /// A node makes many writes at once.
-    Burst(HostId, Writes),
-    /// Random nodes write until the end.
-    Stream(Writes),
 }
 
 /// The dimensions that a plan is drawn from. Each level includes the ones before it.
@@ -205,7 +146,7 @@ impl Plan {
             restarts::draw(seed, &config, &mut episodes, (hosts, ends), &mut disks);
             ends = episodes.iter().map(|one| one.ends).fold(ends, Time::max);
         }
-        let sustained = writes::draw(seed, &config, &mut episodes, &places, &delay, ends);
+        let sustained = load::draw(seed, &config, &mut episodes, &places, &delay, ends);
         let answers = queries::draw(seed, &mut episodes, hosts, ends);
         if dimensions >= Dimensions::Base {
             clocks::draw(seed, &mut episodes, hosts, ends);
@@ -296,115 +237,6 @@ impl Plan {
         script.sort_by_key(|(at, _)| *at);
         script
     }
-}
-
-impl Episode {
-    /// Whether long datagrams are dropped.
-    pub(super) fn narrows_paths(&self) -> bool {
-        matches!(&self.what, What::Fault(fault) if matches!(fault.effect, Effect::Longer(_)))
-    }
-
-    fn act(&self, hosts: usize, script: &mut Vec<(Time, Action)>) {
-        let mut begin = |action| script.push((self.begins, action));
-        let mut end = None;
-        match self.what.clone() {
-            What::Fault(fault) => {
-                let id = FaultId::new(narrow(self.number));
-                begin(Action::Set(id, fault));
-                end = Some(Action::Mend(id));
-            }
-            What::Restart(host) => {
-                begin(Action::Crash(host));
-                end = Some(Action::Start(host));
-            }
-            What::RestartAll(hosts) => {
-                script.extend(hosts.iter().flat_map(|(after, host)| {
-                    let start = (self.begins + *after, Action::Start(*host));
-                    [(self.begins, Action::Crash(*host)), start]
-                }));
-            }
-            What::Crash(host) => begin(Action::Crash(host)),
-            What::LeaveAndReturn(host) => {
-                begin(Action::Command(host, Command::Leave));
-                script.push((self.ends, Action::Crash(host)));
-                end = Some(Action::Start(host));
-            }
-            What::Leave(host) => begin(Action::Command(host, Command::Leave)),
-            What::Pause(host) => {
-                begin(Action::Pause(host));
-                end = Some(Action::Resume(host));
-            }
-            What::Slow(host, lag) => {
-                begin(Action::Slow(host, lag));
-                end = Some(Action::Slow(host, Duration::ZERO));
-            }
-            What::Clock(host, wall) => {
-                begin(Action::SetClock(host, wall));
-                end = Some(Action::SetClock(host, WallClock::default()));
-            }
-            What::Clocks(clocks) => {
-                for (after, wall) in clocks.shown(self.ends.since(self.begins)) {
-                    let set = |host: &HostId| (self.begins + after, Action::SetClock(*host, wall));
-                    script.extend(clocks.hosts.iter().map(set));
-                }
-                let right =
-                    |host: &HostId| (self.ends, Action::SetClock(*host, WallClock::default()));
-                script.extend(clocks.hosts.iter().map(right));
-            }
-            What::Write(host, key, value) => {
-                begin(Action::Command(host, Command::Set { key, value }));
-            }
-            What::Delete(host, key) => begin(Action::Command(host, Command::Unset { key })),
-            What::Broadcast(host, times) => {
-                for time in 0..times {
-                    let payload = format!("{} {time}", self.number);
-                    begin(Action::Command(
-                        host,
-                        Command::Broadcast {
-                            name: Key::new("swarm").expect("a legal key"),
-                            payload: Value::new(payload).expect("a legal value"),
-                        },
-                    ));
-                }
-            }
-            What::Garbage(host, bytes) => begin(Action::Forge(host, bytes)),
-            What::Lie(host, lie, times) => {
-                for _ in 0..times {
-                    begin(Action::Lie(host, lie));
-                }
-            }
-            What::Forget(host, other) => {
-                let id = other.node_id();
-                begin(Action::Command(host, Command::Forget { id }));
-            }
-            What::Map(host, command) | What::Query(host, command) => {
-                begin(Action::Command(host, command))
-            }
-            What::Burst(host, writes) => self.write(&writes, &[host], script),
-            What::Stream(writes) => {
-                let hosts: Vec<HostId> = (0..hosts).map(HostId::at).collect();
-                self.write(&writes, &hosts, script);
-            }
-        }
-        script.extend(end.map(|action| (self.ends, action)));
-    }
-
-    fn write(&self, writes: &Writes, writers: &[HostId], script: &mut Vec<(Time, Action)>) {
-        let writes = writes.within(self.ends.since(self.begins), writers);
-        script.extend(writes.into_iter().map(|(after, writer, command)| {
-            (self.begins + after, Action::Command(writer, command))
-        }));
-    }
-}
-
-/// One of several things, each as likely as the others.
-pub(super) fn choose<'a, T>(rng: &mut ChaCha8Rng, things: &'a [T]) -> &'a T {
-    let drawn = pick(rng, things.len());
-    things.get(drawn).expect("a choice has something to choose")
-}
-
-pub(super) fn within(rng: &mut ChaCha8Rng, from: Time, span: Duration) -> Time {
-    from + Duration::from_nanos(between(rng, 0, nanos(span)))
 }
 
 fn draw_config(rng: &mut ChaCha8Rng, hosts: usize) -> Config {

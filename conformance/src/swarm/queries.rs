@@ -5,7 +5,8 @@ use core::time::Duration;
 use gossip_core::{Command, Key, NodeId, QueryId, Targets, Value};
 use rand_chacha::ChaCha8Rng;
 
-use super::plan::{Episode, What, choose, within};
+use super::episode::{Episode, What};
+use super::random::{choose, within};
 use crate::sim::{Answers, HostId, Seeds, Stream, Time, between, chance, pick};
 
 /// In every third plan, queries. From a stream of its own, so that the rest of a plan is what it was before there were

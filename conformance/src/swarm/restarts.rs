@@ -4,8 +4,8 @@ use core::time::Duration;
 
 use gossip_core::{Config, Policy};
 
-use super::clocks::WrongClocks;
-use super::plan::{Episode, What, choose, within};
+use super::episode::{Episode, What, WrongClocks};
+use super::random::{choose, within};
 use super::timeline::Timeline;
 use crate::sim::{Durability, HostId, Seeds, Time, TrialStream, between, chance, pick};
 

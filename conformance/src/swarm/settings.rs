@@ -2,16 +2,15 @@
 
 use core::time::Duration;
 
-use gossip_core::{Config, Key, PhiModel, Value};
+use gossip_core::{Config, PhiModel};
 use rand_chacha::ChaCha8Rng;
 
-use super::plan::{Plan, What, choose};
-use super::trial::{HostSettings, Liveness};
-use crate::num::{narrow, position};
-use crate::sim::{HostId, Seeds, TrialStream, chance, pick};
+use super::random::choose;
+use crate::num::narrow;
+use crate::sim::{HostId, Seeds, TrialStream, chance};
 
-const MILLISECOND: Duration = Duration::from_millis(1);
-const SECOND: Duration = Duration::from_secs(1);
+pub(super) const MILLISECOND: Duration = Duration::from_millis(1);
+pub(super) const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -106,7 +105,7 @@ pub(super) fn vary(seed: u64, config: &mut Config, hosts: usize) {
     v.vary(&mut config.bootstrap, &[true]);
 }
 
-fn name_of(host: usize) -> gossip_core::Name {
+pub(super) fn name_of(host: usize) -> gossip_core::Name {
     gossip_core::Name::new(HostId::at(host).name().as_str()).expect("a valid name")
 }
 
@@ -120,66 +119,6 @@ pub(super) fn vary_keys(seed: u64, config: &mut Config) {
     v.vary(&mut config.keys, &[2, MAX_KEYS].map(keys));
     let levels = [Encryption::Prefer, Encryption::Prefer, Encryption::Accept];
     v.vary(&mut config.encryption, &levels);
-}
-
-/// Draws the settings that differ from host to host.
-pub(super) fn draw_hosts(plan: &Plan) -> Vec<HostSettings> {
-    let rng = &mut Seeds::new(plan.seed).trial_rng(TrialStream::Hosts);
-    let bridges = *choose(rng, &[0.0, 0.0, 0.0, 0.0, 0.3, 1.0]);
-    let configured = *choose(rng, &[0.0, 0.5]);
-    // The rest is for the entries of the protocol, and one entry has to fit the smallest datagram.
-    let max_len = position(plan.config.max_state / 2).min(250);
-    let steps = &mut Seeds::new(plan.seed).trial_rng(TrialStream::MapSteps);
-    let map_step = *choose(steps, &[None, None, None, None, Some(4), Some(32)]);
-    let draw = |_| {
-        // Plans also set and unset this key, which frees its space for stored attributes.
-        let key = Key::new("a").expect("a valid key");
-        let value = Value::new(vec![b'c'; pick(rng, max_len)]).expect("a valid value");
-        let attribute = chance(rng, configured).then_some((key, value));
-        HostSettings {
-            bridge: chance(rng, bridges),
-            attributes: attribute.into_iter().collect(),
-            map_step,
-            ..HostSettings::default()
-        }
-    };
-    (0..plan.hosts).map(draw).collect()
-}
-
-/// The liveness checks that a plan's settings support, given its size and latency.
-pub(super) fn liveness(plan: &Plan) -> Liveness {
-    if !can_form_one_cluster(plan) || !has_stable_verdicts(plan) {
-        return Liveness::None;
-    }
-    // Probe timeouts are fixed times, so the latency bounds hold for the usual intervals only.
-    let interval = plan.config.interval;
-    match (MILLISECOND * 200..=SECOND * 3).contains(&interval) {
-        true => Liveness::Bounded,
-        false => Liveness::Eventual,
-    }
-}
-
-/// Whether every host is admitted, has a seed and a slot in the table, and can finish joining.
-fn can_form_one_cluster(plan: &Plan) -> bool {
-    let config = &plan.config;
-    let stays = |host: &usize| {
-        let ends = |what: &What| matches!(what, What::Crash(gone) | What::Leave(gone) if gone.position() == *host);
-        !plan.episodes.iter().any(|episode| ends(&episode.what))
-    };
-    !config.seeds.is_empty()
-        && (0..plan.hosts).all(|host| config.admit.admits_name(&name_of(host)))
-        && position(config.max_members) >= plan.hosts
-        && usize::from(config.expect) <= (0..plan.hosts).filter(stays).count()
-}
-
-/// Whether the failure detector tolerates the plan's jitter and still finds a crash within the
-/// time that a cluster gets to converge.
-fn has_stable_verdicts(plan: &Plan) -> bool {
-    let config = &plan.config;
-    config.phi_suspect >= 5.0
-        && (1.0..=5.0).contains(&config.acceptable_pause)
-        && (0.05..=0.3).contains(&config.min_deviation)
-        && plan.delay.longest() <= MILLISECOND * 300
 }
 
 /// How much longer than with the defaults a silence may last before it counts (rule F12).
@@ -196,7 +135,7 @@ mod tests {
     use gossip_core::{Identity, Instant, Node, UnixTime};
 
     use super::*;
-    use crate::swarm::Trial;
+    use crate::swarm::{Liveness, Trial};
 
     fn drawn_configs() -> impl Iterator<Item = Config> {
         let trials = (0..1000).map(Trial::draw);

@@ -5,7 +5,8 @@ use core::time::Duration;
 use gossip_core::{Command, Config, Key, Policy, Value};
 use rand_chacha::ChaCha8Rng;
 
-use super::plan::{Episode, What, choose, within};
+use super::episode::{Episode, What};
+use super::random::{choose, within};
 use crate::sim::network::{Effect, Fault, Scope};
 use crate::sim::{HostId, Seeds, Stream, Time, between, chance, pick};
 

@@ -1,16 +1,7 @@
 //! Shrinks failing plans.
 
-use super::{Exploration, Failure, Plan, Trial};
-
-/// Removes episodes as long as the plan still fails in the same way.
-///
-/// Runs at most `budget` plans. Returns the smallest one found, and its outcome.
-#[must_use]
-#[deprecated(note = "use `Trial::from(plan).shrink(failure, budget)`")]
-pub fn shrink(plan: &Plan, failure: &Failure, budget: usize) -> (Plan, Option<Exploration>) {
-    let (smallest, outcome) = Trial::from(plan.clone()).shrink(failure, budget);
-    (smallest.plan, outcome)
-}
+use super::outcome::{Exploration, Failure};
+use super::plan::Plan;
 
 pub(super) fn shrink_with(
     plan: &Plan,

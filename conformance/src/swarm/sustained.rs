@@ -12,7 +12,7 @@ use gossip_core::replica::Origin;
 use gossip_core::{Config, Dissemination, Key, Node, NodeId, Policy, Stamp};
 use rand_chacha::ChaCha8Rng;
 
-use super::plan::choose;
+use super::random::choose;
 use super::writes::{Target, Writes, draw_rate};
 use crate::invariant::{MapViolation, Mark, Violation};
 use crate::num::amount;

@@ -1,6 +1,8 @@
 //! Short descriptions of events for the trace.
 
-use gossip_core::{Event, Value};
+use gossip_core::{Event, NodeId, Value};
+
+use crate::sim::HostId;
 
 /// What happened, as seen by the node that tells it.
 pub(super) fn event(event: &Event) -> String {
@@ -53,4 +55,11 @@ fn start(value: &Option<Value>) -> String {
     let bytes = value.as_bytes();
     let start = bytes.get(..8).unwrap_or(bytes);
     format!("\"{}\"", start.escape_ascii())
+}
+
+/// Replaces the ids of nodes by the names of their hosts.
+pub(super) fn with_names(text: &str, names: impl Iterator<Item = (NodeId, HostId)>) -> String {
+    names.fold(text.to_owned(), |text, (id, host)| {
+        text.replace(&id.to_string(), &host.to_string())
+    })
 }

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use gossip_core::{Command, Key, Policy, Value};
 
-use super::plan::{Episode, What};
+use super::episode::{Episode, What};
 use crate::sim::network::{Effect, Fault, Scope};
 use crate::sim::{HostId, Time};
 

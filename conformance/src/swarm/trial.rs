@@ -1,14 +1,16 @@
 //! [`Trial`]: the extensible description of one swarm run.
 
 use core::fmt;
-use core::net::SocketAddr;
 use std::collections::BTreeSet;
 
-use gossip_core::{Config, Key, Value};
+use gossip_core::Config;
 
+use super::features::NetworkFeature;
+use super::hosts::{HostSettings, Liveness};
+use super::outcome::{Exploration, Failure, Recording};
+use super::plan::Plan;
 use super::shrink::shrink_with;
-use super::{Exploration, Failure, NetworkFeature, Plan, Recording, networks, settings};
-use crate::sim::Time;
+use super::{hosts, networks, player, settings};
 use crate::sim::network::{Shape, Stack};
 
 /// One swarm run: a [`Plan`] of faults and commands, per-host settings, and the checks that apply.
@@ -30,37 +32,6 @@ pub struct Trial {
     pub hosts: Vec<HostSettings>,
     /// The liveness checks. Safety is always checked.
     pub liveness: Liveness,
-}
-
-/// The settings in which one host differs from the others.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct HostSettings {
-    /// [`Config::bridge`].
-    pub bridge: bool,
-    /// [`Config::attributes`].
-    pub attributes: Vec<(Key, Value)>,
-    /// The work budget of one step of the map's long operations. A small one makes a small map
-    /// apply deltas in several steps, as a large one does.
-    pub map_step: Option<usize>,
-    /// How the host is attached to the network.
-    pub shape: Shape,
-    /// The addresses that the plan's seeds resolve to on this host, if they differ.
-    pub seeds: Option<Vec<SocketAddr>>,
-    /// Until when the seeds resolve to dead addresses.
-    pub stale_dns_until: Option<Time>,
-}
-
-/// What a cluster has to achieve once all faults have ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub enum Liveness {
-    /// Nothing: the settings are valid but do not suit the cluster's size or latency.
-    None,
-    /// All views converge to the truth.
-    Eventual,
-    /// Views converge, and writes and crashes are known within their latency bounds.
-    Bounded,
 }
 
 impl From<Plan> for Trial {
@@ -90,8 +61,8 @@ impl Trial {
     pub fn draw_on_plain_network(seed: u64) -> Self {
         let plan = Plan::draw_for_trial(seed);
         Self {
-            hosts: settings::draw_hosts(&plan),
-            liveness: settings::liveness(&plan),
+            hosts: hosts::draw_hosts(&plan),
+            liveness: hosts::liveness(&plan),
             plan,
         }
     }
@@ -165,7 +136,7 @@ impl Trial {
     /// Runs the trial and checks its invariants.
     #[must_use]
     pub fn run(&self, recording: Recording) -> Exploration {
-        super::run(self, recording)
+        player::run(self, recording)
     }
 
     /// Removes episodes as long as the trial still fails in the same way, in at most `budget` runs.

@@ -4,9 +4,9 @@ use core::time::Duration;
 
 use gossip_core::{Command, Event, Key, NodeId, QueryId, Targets, Value};
 
-use super::Player;
 use crate::invariant::QueryViolation;
 use crate::sim::{Action, Answers, Finding, HostId};
+use crate::swarm::player::Player;
 
 /// No episode uses this id.
 const QUERY: QueryId = QueryId(u64::MAX);
