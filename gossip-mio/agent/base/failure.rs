@@ -1,0 +1,73 @@
+//! The errors that end the program.
+
+use std::fmt::{self, Display, Formatter};
+use std::io;
+
+use gossip_mio::SpawnError;
+use gossip_mio::gossip_core::CommandError;
+use gossip_mio::gossip_core::adapter::AdvertiseError;
+
+/// Why the program exits unsuccessfully. Each message says how to fix the problem.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    /// A usage or configuration error: exit code 2.
+    Usage(String),
+    /// A runtime error: exit code 1.
+    Runtime(String),
+    /// No agent is reachable: exit code 3.
+    #[cfg(unix)]
+    NoAgent(String),
+    /// The requested condition is not met: exit code 4.
+    #[cfg(unix)]
+    Unmet(String),
+    /// Like `Unmet`, but the result has already been printed.
+    #[cfg(unix)]
+    UnmetReported,
+    /// Standard output was closed, for example by `head`. No error is printed.
+    StdoutClosed,
+}
+
+impl Display for Failure {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Usage(sentence) | Self::Runtime(sentence) => f.write_str(sentence),
+            #[cfg(unix)]
+            Self::NoAgent(sentence) | Self::Unmet(sentence) => f.write_str(sentence),
+            #[cfg(unix)]
+            Self::UnmetReported => Ok(()),
+            Self::StdoutClosed => Ok(()),
+        }
+    }
+}
+
+impl From<SpawnError> for Failure {
+    fn from(error: SpawnError) -> Self {
+        match error {
+            SpawnError::Config(_) | SpawnError::Identity(_) | SpawnError::Seed(_) => {
+                Self::Usage(error.to_string())
+            }
+            // A lookup or a system call may succeed at the next attempt.
+            SpawnError::Advertise(
+                AdvertiseError::Unresolved(..) | AdvertiseError::Interfaces(_),
+            ) => Self::Runtime(error.to_string()),
+            SpawnError::Advertise(_) => Self::Usage(error.to_string()),
+            _ => Self::Runtime(error.to_string()),
+        }
+    }
+}
+
+impl From<CommandError> for Failure {
+    fn from(error: CommandError) -> Self {
+        Self::Usage(error.to_string())
+    }
+}
+
+impl From<io::Error> for Failure {
+    /// A bare I/O error always comes from writing to standard output.
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::BrokenPipe => Self::StdoutClosed,
+            _ => Self::Runtime(format!("cannot write to standard output: {error}")),
+        }
+    }
+}

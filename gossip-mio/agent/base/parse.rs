@@ -1,0 +1,394 @@
+//! Parsers for command-line values. Each error is one sentence that says what is expected.
+
+use std::error::Error;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anstream::ColorChoice;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+#[cfg(unix)]
+use gossip_mio::gossip_core::Event;
+use gossip_mio::gossip_core::{AddressRange, AddressRangeError, Encryption, Key, Value};
+
+use crate::base::variables;
+
+/// `IP:PORT`.
+pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
+    gossip_net::parse_address(text)
+        .ok_or_else(|| "expected IP:PORT, like 127.0.0.1:7946 or [::1]:7946".to_owned())
+}
+
+/// A CIDR range. The error suggests `--admit-name`, because a node name is a likely mistake.
+pub(crate) fn range(text: &str) -> Result<AddressRange, String> {
+    text.parse().map_err(|error| match error {
+        AddressRangeError::NoRange(_) => {
+            "expected an address range, like 10.0.0.0/8, 2001:db8::/32 or 10.0.0.1; for a node name, use --admit-name"
+                .to_owned()
+        }
+        _ => error.to_string(),
+    })
+}
+
+/// A duration with a unit.
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+    humantime::parse_duration(text)
+        .map_err(|_| "expected a duration with a unit, like 500ms, 1s or 2m".to_owned())
+}
+
+/// A small count, such as the fanout.
+pub(crate) fn count(text: &str) -> Result<u8, String> {
+    text.parse()
+        .map_err(|_| "expected a whole number from 1 to 16".to_owned())
+}
+
+/// A number of members.
+pub(crate) fn members(text: &str) -> Result<u16, String> {
+    text.parse()
+        .map_err(|_| "expected a whole number from 0 to 65535".to_owned())
+}
+
+/// Wraps a parser for list elements, to allow a space after each comma in a variable.
+pub(crate) fn item<T, E>(
+    read: impl Fn(&str) -> Result<T, E> + Clone,
+) -> impl Fn(&str) -> Result<T, E> + Clone {
+    move |text| read(text.trim_start())
+}
+
+/// A colour mode.
+pub(crate) fn colour(text: &str) -> Result<ColorChoice, String> {
+    match text {
+        "auto" => Ok(ColorChoice::Auto),
+        "always" => Ok(ColorChoice::Always),
+        "never" => Ok(ColorChoice::Never),
+        _ => Err("expected auto, always or never".to_owned()),
+    }
+}
+
+/// A boolean, in any of the spellings common in environment variables.
+pub(crate) fn truth(text: &str) -> Result<bool, String> {
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" | "1" => Ok(true),
+        "false" | "no" | "off" | "0" => Ok(false),
+        _ => Err("expected true or false".to_owned()),
+    }
+}
+
+/// An encryption level.
+pub(crate) fn encryption(text: &str) -> Result<Encryption, String> {
+    match text {
+        "accept" => Ok(Encryption::Accept),
+        "prefer" => Ok(Encryption::Prefer),
+        "require" => Ok(Encryption::Require),
+        _ => Err("expected accept, prefer or require".to_owned()),
+    }
+}
+
+/// Decodes hexadecimal digits, two per byte.
+pub(crate) fn hex(digits: &[u8]) -> Option<Vec<u8>> {
+    let (pairs, rest) = digits.as_chunks::<2>();
+    let byte = |pair: &[u8; 2]| {
+        let digit = |digit: u8| char::from(digit).to_digit(16);
+        let [high, low] = *pair;
+        u8::try_from(digit(high)? << 4 | digit(low)?).ok()
+    };
+    rest.is_empty().then(|| pairs.iter().map(byte).collect())?
+}
+
+/// `key=value`.
+pub(crate) fn attribute(text: &str) -> Result<(Key, Value), Box<dyn Error + Send + Sync>> {
+    let (key, value) = text
+        .split_once('=')
+        .ok_or("missing '=': use key=value, like role=db")?;
+    Ok((Key::new(key)?, Value::new(value)?))
+}
+
+/// A value of the attribute `role`.
+#[cfg(unix)]
+pub(crate) fn role(text: &str) -> Result<(Key, Value), Box<dyn Error + Send + Sync>> {
+    Ok((Key::new("role")?, Value::new(text)?))
+}
+
+/// `key=glob`.
+#[cfg(unix)]
+pub(crate) fn attribute_glob(text: &str) -> Result<(Key, String), Box<dyn Error + Send + Sync>> {
+    let (key, glob) = text
+        .split_once('=')
+        .ok_or("missing '=': use key=glob, like role=db*")?;
+    Ok((Key::new(key)?, glob.to_owned()))
+}
+
+/// An event name, as it appears in JSON.
+#[cfg(unix)]
+pub(crate) fn event(text: &str) -> Result<String, String> {
+    // The events that the agent emits in addition to the node's.
+    const AGENT_EVENTS: [&str; 9] = [
+        "started",
+        "ready",
+        "seed_unresolved",
+        "seed_silent",
+        "datagrams_refused",
+        "address_unreachable",
+        "send_failed",
+        "store_failed",
+        "store_recovered",
+    ];
+    let read = serde_json::from_value::<Event>(serde_json::json!({ "event": text }));
+    let error = read.map_or_else(|error| error.to_string(), |_| String::new());
+    // For a known event, serde complains about missing fields instead.
+    if AGENT_EVENTS.contains(&text) || !error.starts_with("unknown variant") {
+        return Ok(text.to_owned());
+    }
+    let known: Vec<_> = quoted(&error).skip(1).chain(AGENT_EVENTS).collect();
+    // Users may type a label from the text output, such as `down`.
+    let longer = known.iter().find(|known| known.ends_with(text));
+    let remedy = match longer.copied().or(nearest(text, known.iter().copied())) {
+        Some(nearest) => format!("did you mean {nearest}?"),
+        None => format!("use one of {}", known.join(", ")),
+    };
+    Err(format!("unknown event {text}: {remedy}"))
+}
+
+/// The words between backticks in a serde error message.
+pub(crate) fn quoted(message: &str) -> impl Iterator<Item = &str> {
+    message.split('`').skip(1).step_by(2)
+}
+
+/// The known word that `wrong` is probably a typo of, if any.
+pub(crate) fn nearest<'a>(wrong: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    /// The similarity that a suggestion must exceed, from 0 to 1.
+    const MIN_SIMILARITY: f64 = 0.5;
+    let likeness = |word: &str| strsim::normalized_damerau_levenshtein(wrong, word);
+    let nearest = known.max_by(|a, b| likeness(a).total_cmp(&likeness(b)));
+    nearest.filter(|word| likeness(word) > MIN_SIMILARITY)
+}
+
+/// The number of answers that a query requires.
+#[cfg(unix)]
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Need {
+    All,
+    Majority,
+    Number(usize),
+}
+
+#[cfg(unix)]
+impl Need {
+    /// The required number, given that `all` members were queried.
+    pub(crate) fn of(self, all: usize) -> usize {
+        match self {
+            Self::All => all,
+            Self::Majority => all / 2 + 1,
+            Self::Number(number) => number,
+        }
+    }
+}
+
+/// `all`, `majority` or a number.
+#[cfg(unix)]
+pub(crate) fn need(text: &str) -> Result<Need, String> {
+    match text {
+        "all" => Ok(Need::All),
+        "majority" => Ok(Need::Majority),
+        number => number
+            .parse()
+            .map(Need::Number)
+            .map_err(|_| "expected all, majority or a number".to_owned()),
+    }
+}
+
+/// Formats a clap error as one sentence.
+pub(crate) fn sentence(error: &clap::Error) -> String {
+    let context = |kind| error.get(kind).map(ToString::to_string);
+    let argument = context(ContextKind::InvalidArg).unwrap_or_default();
+    let option = match argument.starts_with('-') {
+        // Such as --bind <IP:PORT> or --bridge[=<BOOL>]
+        true => argument.split([' ', '[', '=']).next().unwrap_or_default(),
+        // Such as <KEY=VALUE>... or [PREFIX]
+        false => argument.trim_matches(['<', '>', '[', ']', '.']),
+    };
+    let option = variables::source(option);
+    match error.kind() {
+        ErrorKind::ValueValidation => {
+            let value = context(ContextKind::InvalidValue).unwrap_or_default();
+            let reason = error.source().map(ToString::to_string).unwrap_or_default();
+            format!("{option} {}: {reason}", shorten(&value))
+        }
+        ErrorKind::UnknownArgument => {
+            let remedy = match context(ContextKind::SuggestedArg) {
+                Some(similar) => format!("did you mean {similar}?"),
+                None => "see --help".to_owned(),
+            };
+            format!("unknown option {argument}: {remedy}")
+        }
+        ErrorKind::InvalidSubcommand => {
+            let task = context(ContextKind::InvalidSubcommand).unwrap_or_default();
+            // The most similar one comes last.
+            let similar = match error.get(ContextKind::SuggestedSubcommand) {
+                Some(ContextValue::Strings(similar)) => similar.last(),
+                _ => None,
+            };
+            let remedy = match similar {
+                Some(similar) => format!("did you mean {similar}?"),
+                None => "see --help".to_owned(),
+            };
+            format!("unknown command {task}: {remedy}")
+        }
+        // A required group, such as <--up <NAME>|--synced>
+        ErrorKind::MissingRequiredArgument if argument.starts_with("<--") => {
+            let choices = argument
+                .split('|')
+                .filter_map(|choice| choice.split(' ').next());
+            let choices: Vec<_> = choices
+                .map(|choice| choice.trim_matches(['<', '>']))
+                .collect();
+            format!(
+                "a required option is missing: add one of {}",
+                choices.join(", ")
+            )
+        }
+        ErrorKind::MissingRequiredArgument => {
+            format!("{argument} is missing: add it, or see --help")
+        }
+        ErrorKind::InvalidValue => {
+            let value = context(ContextKind::InvalidValue).unwrap_or_default();
+            match error.get(ContextKind::ValidValue) {
+                Some(ContextValue::Strings(known)) if !value.is_empty() => {
+                    format!(
+                        "{option} {}: expected one of {}",
+                        shorten(&value),
+                        known.join(", ")
+                    )
+                }
+                _ => format!("{option} needs a value: use {argument}"),
+            }
+        }
+        ErrorKind::ArgumentConflict => {
+            match context(ContextKind::PriorArg).filter(|prior| *prior != argument) {
+                Some(prior) => format!("{option} cannot be used with {prior}: remove one of them"),
+                None => format!("{option} is given more than once: give it once"),
+            }
+        }
+        _ => {
+            let text = error.to_string();
+            let first = text.lines().next().unwrap_or_default();
+            let first = first.strip_prefix("error: ").unwrap_or(first);
+            format!("{first}: see --help")
+        }
+    }
+}
+
+/// Quotes a value for an error message, truncated if it is long.
+pub(crate) fn shorten(value: &str) -> String {
+    const MAX_QUOTED_CHARS: usize = 40;
+    match value.char_indices().nth(MAX_QUOTED_CHARS) {
+        Some((end, _)) => format!("{:?}…", value.get(..end).unwrap_or_default()),
+        None => format!("{value:?}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::Cli;
+
+    fn complaint(line: &str) -> String {
+        let error = Cli::try_parse_from(line.split(' ')).unwrap_err();
+        sentence(&error)
+    }
+
+    #[test]
+    fn an_attribute_is_split_at_the_first_equals_sign() {
+        let (key, value) = attribute("a=b=c").unwrap();
+        assert_eq!((key.as_str(), value.as_bytes()), ("a", &b"b=c"[..]));
+        assert_eq!(attribute("a=").unwrap().1.as_bytes(), b"");
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn events_are_known_by_name() {
+        for known in ["member_down", "isolated", "started", "map_conflict"] {
+            assert_eq!(event(known).unwrap(), known);
+        }
+        assert!(event("member_dwon").is_err());
+    }
+
+    #[test]
+    fn invalid_arguments_get_a_remedy() {
+        let long_key = format!("gossip agent --name a --set {}=v", "k".repeat(65));
+        let long_value = format!("gossip agent --name a --set k={}", "v".repeat(1025));
+        for (line, expected) in [
+            (
+                "gossip agent",
+                "--name <NAME> is missing: add it, or see --help",
+            ),
+            (
+                "gossip agent --name",
+                "--name needs a value: use --name <NAME>",
+            ),
+            (
+                "gossip agent --name a --name b",
+                "--name is given more than once: give it once",
+            ),
+            (
+                "gossip agent --name a --bind 127.0.0.1",
+                "--bind \"127.0.0.1\": expected IP:PORT, like 127.0.0.1:7946 or [::1]:7946",
+            ),
+            (
+                "gossip agent --name a --set schema",
+                "--set \"schema\": missing '=': use key=value, like role=db",
+            ),
+            (
+                "gossip agent --name a --interval 5",
+                "--interval \"5\": expected a duration with a unit, like 500ms, 1s or 2m",
+            ),
+            (
+                "gossip agent --name a --fanout many",
+                "--fanout \"many\": expected a whole number from 1 to 16",
+            ),
+            (
+                "gossip agent --name a --admit b",
+                "--admit \"b\": expected an address range, like 10.0.0.0/8, 2001:db8::/32 or 10.0.0.1; for a node name, use --admit-name",
+            ),
+            (
+                "gossip agent --name a --admit 10.1.0.0/8",
+                "--admit \"10.1.0.0/8\": the address has host bits set: use 10.0.0.0/8, or a longer prefix",
+            ),
+            (
+                "gossip agent --fanuot 3",
+                "unknown option --fanuot: did you mean --fanout?",
+            ),
+            (
+                "gossip demo --frobnicate",
+                "unknown option --frobnicate: see --help",
+            ),
+            #[cfg(unix)]
+            (
+                "gossip put a",
+                "KEY=VALUE \"a\": missing '=': use key=value, like role=db",
+            ),
+            #[cfg(unix)]
+            (
+                "gossip wait",
+                "a required option is missing: add one of --members, --up, --agree, --synced, --ready",
+            ),
+            #[cfg(unix)]
+            (
+                "gossip check --live --ready",
+                "--live cannot be used with --ready: remove one of them",
+            ),
+            ("gossip agnet", "unknown command agnet: did you mean agent?"),
+            (
+                &long_key,
+                "--set \"kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk\"…: the key is 65 bytes long: shorten it to at most 64",
+            ),
+            (
+                &long_value,
+                "--set \"k=vvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvv\"…: the value is 1025 bytes long: shorten it to at most 1024, or store a reference to the data",
+            ),
+        ] {
+            assert_eq!(complaint(line), expected, "for: {line}");
+        }
+    }
+}

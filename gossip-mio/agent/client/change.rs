@@ -1,0 +1,170 @@
+//! `gossip set`, `unset`, `broadcast`, `reload`, `forget` and `leave`.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use gossip_mio::gossip_core::{self, Key, Name, NodeId};
+use serde_json::json;
+
+use super::print::{display_value, items, part, text};
+use crate::base::failure::Failure;
+use crate::base::parse;
+use crate::client::options::ClientOptions;
+
+type Bytes = gossip_core::Value;
+
+/// The polling interval while waiting for the agent to exit.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Set attributes of the agent atomically
+#[derive(Args, Debug)]
+pub(crate) struct Set {
+    /// The attributes to set
+    #[arg(required = true, value_name = "KEY=VALUE", value_parser = parse::attribute)]
+    attributes: Vec<(Key, Bytes)>,
+
+    #[command(flatten)]
+    client: ClientOptions,
+}
+
+/// Delete attributes of the agent
+#[derive(Args, Debug)]
+pub(crate) struct Unset {
+    /// The attributes to delete
+    #[arg(required = true, value_name = "KEY", value_parser = Key::new)]
+    keys: Vec<Key>,
+
+    #[command(flatten)]
+    client: ClientOptions,
+}
+
+/// Send a message to all members
+#[derive(Args, Debug)]
+pub(crate) struct Broadcast {
+    /// The topic and the payload
+    #[arg(value_name = "TOPIC=TEXT", value_parser = parse::attribute)]
+    pair: (Key, Bytes),
+
+    #[command(flatten)]
+    client: ClientOptions,
+}
+
+/// Reload the agent's config file
+///
+/// Seeds, attributes, keys, event handlers and readiness conditions are reloaded. If any other
+/// setting has changed, the whole reload is rejected and the agent needs a restart. Attributes
+/// changed with gossip set are kept unless their entry in the file has changed.
+#[derive(Args, Debug)]
+pub(crate) struct Reload {
+    #[command(flatten)]
+    client: ClientOptions,
+}
+
+/// Leave the cluster gracefully and stop the agent
+#[derive(Args, Debug)]
+pub(crate) struct Leave {
+    /// Also delete the agent's persisted state. Data that only this agent holds is lost
+    #[arg(long)]
+    forget: bool,
+
+    #[command(flatten)]
+    client: ClientOptions,
+}
+
+/// Remove a down or departed member from all agents now
+///
+/// Without this command, the member is removed after remove_after.
+#[derive(Args, Debug)]
+pub(crate) struct Forget {
+    /// The member's name
+    #[arg(value_parser = Name::new)]
+    name: Name,
+
+    /// If the member is alive, make its agent leave first
+    #[arg(long)]
+    expel: bool,
+
+    #[command(flatten)]
+    client: ClientOptions,
+}
+
+impl Set {
+    pub(super) fn run(self) -> Result<(), Failure> {
+        let changes = self.attributes.into_iter();
+        let changes = changes.map(|(key, value)| (key, Some(value))).collect();
+        self.client
+            .command(&gossip_core::Command::SetMany { changes })
+    }
+}
+
+impl Unset {
+    pub(super) fn run(self) -> Result<(), Failure> {
+        let changes = self.keys.into_iter().map(|key| (key, None)).collect();
+        self.client
+            .command(&gossip_core::Command::SetMany { changes })
+    }
+}
+
+impl Broadcast {
+    pub(super) fn run(self) -> Result<(), Failure> {
+        let (name, payload) = self.pair;
+        self.client
+            .command(&gossip_core::Command::Broadcast { name, payload })
+    }
+}
+
+impl Reload {
+    pub(super) fn run(self) -> Result<(), Failure> {
+        let answer = self.client.link()?.post("/v1/reload", &json!({}))?;
+        let mut report = self.client.report();
+        Ok(match (self.client.is_json(), text(&answer, "changed")) {
+            (true, _) => report.text(&answer.to_string()),
+            (false, changed) if changed.is_empty() => report.text("no changes"),
+            (false, changed) => report.text(&format!("reloaded {changed}")),
+        }?)
+    }
+}
+
+impl Leave {
+    pub(super) fn run(self) -> Result<(), Failure> {
+        let link = self.client.link()?;
+        let begun = Instant::now();
+        link.post("/v1/leave", &json!({ "forget": self.forget }))?;
+        while link.is_alive() {
+            if begun.elapsed() > self.client.selector.timeout {
+                let sentence = "the agent is still leaving: raise --timeout to wait longer";
+                return Err(Failure::Unmet(sentence.to_owned()));
+            }
+            thread::sleep(EXIT_POLL_INTERVAL);
+        }
+        Ok(())
+    }
+}
+
+impl Forget {
+    pub(super) fn run(self) -> Result<(), Failure> {
+        let link = self.client.link()?;
+        let answer = if self.expel {
+            link.post("/v1/expel", &json!({ "name": self.name.as_str() }))?
+        } else {
+            link.post("/v1/forget", &json!({ "id": NodeId::of(&self.name) }))?
+        };
+        let kept: Vec<String> = items(part(&answer, "kept_by"))
+            .iter()
+            .map(display_value)
+            .collect();
+        if !kept.is_empty() {
+            return Err(Failure::Unmet(format!(
+                "{} may still list {} and gossip it back: run this command again, here or there",
+                kept.join(", "),
+                self.name
+            )));
+        }
+        let mut report = self.client.report();
+        Ok(match self.client.is_json() {
+            true => report.text(&answer.to_string()),
+            false => report.text(&format!("{} was removed from all agents", self.name)),
+        }?)
+    }
+}

@@ -1,0 +1,199 @@
+//! `gossip wait` and `gossip check`, for scripts and probes.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use gossip_mio::gossip_core::{Key, Name, Readiness};
+use serde_json::Value;
+
+use super::agree;
+use super::link::{Link, encoded};
+use super::print::{names, part, text};
+use crate::base::failure::Failure;
+use crate::base::parse;
+use crate::client::options::ClientOptions;
+use crate::control::http::HTTP_TIMEOUT;
+use crate::output::report::Tone;
+
+/// The interval at which conditions are polled.
+pub(super) const WAIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Wait until conditions hold
+///
+/// Exits with 4 if the conditions do not all hold within --timeout. The agent need not be running
+/// yet, so a script can start it in the background and wait immediately.
+#[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("what").required(true).multiple(true))]
+pub(crate) struct Wait {
+    /// At least this many members are up, including this agent
+    #[arg(long, value_name = "N", group = "what")]
+    members: Option<u64>,
+
+    /// This member is up; repeatable
+    #[arg(long, value_name = "NAME", value_parser = Name::new, group = "what")]
+    up: Vec<Name>,
+
+    /// All live members agree on this attribute; repeatable
+    #[arg(long, value_name = "KEY", value_parser = Key::new, group = "what")]
+    agree: Vec<Key>,
+
+    /// The agent has joined or started a cluster and has synced the shared map
+    #[arg(long, group = "what")]
+    synced: bool,
+
+    /// The agent passes gossip check: --synced, and the ready section of its config file
+    #[arg(long, group = "what")]
+    ready: bool,
+
+    #[command(flatten)]
+    client: ClientOptions,
+}
+
+/// Run a health check: OK, WARN or CRIT
+///
+/// Exits with 4 on CRIT. By default the agent is healthy once it has joined and synced the shared
+/// map. An agent whose seeds do not answer has not joined, unless it is the first listed seed or has
+/// --bootstrap. After that, other members count only with --max-down, --unsettled or the ready
+/// section of the config file, so that an agent stays in service when a peer is down. /livez and
+/// /readyz serve the same checks over HTTP.
+#[derive(Args, Debug)]
+pub(crate) struct Check {
+    /// Check readiness (the default)
+    #[arg(long, conflicts_with = "live")]
+    ready: bool,
+
+    /// Check only liveness: the agent's event loop is running
+    #[arg(long, conflicts_with_all = ["max_down", "unsettled"])]
+    live: bool,
+
+    /// Also CRIT if more than this many members are down, or missing since a cluster restart
+    #[arg(long, value_name = "N")]
+    max_down: Option<u64>,
+
+    /// Also CRIT if the member table has matched no peer's for longer than this, such as 30s
+    #[arg(long, value_name = "TIME", value_parser = parse::duration)]
+    unsettled: Option<Duration>,
+
+    #[command(flatten)]
+    client: ClientOptions,
+}
+
+fn count(status: &Value, of: &str) -> u64 {
+    part(part(status, "members"), of)
+        .as_u64()
+        .unwrap_or_default()
+}
+
+impl Wait {
+    pub(super) fn run(self) -> Result<(), Failure> {
+        let begun = Instant::now();
+        loop {
+            let missed = match self.missed() {
+                // The agent may still be starting.
+                Err(failure @ Failure::NoAgent(_)) => failure,
+                Err(failure) => return Err(failure),
+                Ok(None) => return Ok(()),
+                Ok(Some(missed)) => Failure::Unmet(format!(
+                    "{missed} after {:?}: raise --timeout, or check gossip status",
+                    self.client.selector.timeout
+                )),
+            };
+            if begun.elapsed() >= self.client.selector.timeout {
+                return Err(missed);
+            }
+            thread::sleep(WAIT_POLL_INTERVAL);
+        }
+    }
+
+    /// The first condition that is not met, if any.
+    fn missed(&self) -> Result<Option<String>, Failure> {
+        // Each request gets a full timeout, however little of `--timeout` remains.
+        let timeout = self.client.selector.timeout.max(HTTP_TIMEOUT);
+        let link = self.client.link()?.with_timeout(timeout);
+        let status = link.get("/v1/status")?;
+        let up = count(&status, "up");
+        if let Some(wanted) = self.members.filter(|wanted| up < *wanted) {
+            return Ok(Some(format!("{up} of {wanted} members are up")));
+        }
+        if self.synced && part(&status, "map_synced") != true {
+            let reason = serde_json::from_value::<Readiness>(part(&status, "readiness").clone());
+            return Ok(Some(match reason {
+                Ok(Readiness::Syncing) | Err(_) => "the shared map is not synced yet".to_owned(),
+                Ok(reason) => format!("the shared map is not synced yet ({reason})"),
+            }));
+        }
+        if self.ready {
+            let answer = link.probe("/readyz")?;
+            if text(&answer, "verdict") == "CRIT" {
+                let reason = text(&answer, "text");
+                return Ok(Some(format!("the agent is not ready ({reason})")));
+            }
+        }
+        for name in &self.up {
+            let member = link.get(&format!("/v1/members/{}", encoded(name.as_str())));
+            match member.as_ref().map(|member| text(member, "status")) {
+                Ok(status) if status == "up" => {}
+                Ok(status) => return Ok(Some(format!("{name} is {status}"))),
+                // The agent does not know the member.
+                Err(Failure::Runtime(_)) => return Ok(Some(format!("{name} is unknown"))),
+                Err(_) => return member.map(|_| None),
+            }
+        }
+        for key in &self.agree {
+            if let Some(disagreement) = agree::disagreement(&agree::agreement(&link, key)?) {
+                return Ok(Some(disagreement));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Check {
+    pub(super) fn run(self) -> Result<(), Failure> {
+        let mut target = match self.live {
+            true => "/livez?verbose".to_owned(),
+            false => "/readyz?verbose".to_owned(),
+        };
+        if let Some(max) = self.max_down {
+            target += &format!("&max_down={max}");
+        }
+        if let Some(max) = self.unsettled {
+            target += &format!("&unsettled={}ms", max.as_millis());
+        }
+        let link = self.client.link()?;
+        let answer = link.probe(&target)?;
+        let verdict = text(&answer, "verdict");
+        let tone = match verdict.as_str() {
+            "OK" => Tone::Good,
+            "WARN" => Tone::Doubt,
+            _ => Tone::Bad,
+        };
+        let mut report = self.client.report();
+        report.text(&match self.client.is_json() {
+            true => answer.to_string(),
+            false => {
+                let message = text(&answer, "text");
+                let missing = match self.live {
+                    true => String::new(),
+                    false => missing(&link)?,
+                };
+                format!("{} {message}{missing}", tone.paint(&verdict))
+            }
+        })?;
+        match tone {
+            Tone::Bad => Err(Failure::UnmetReported),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Lists the members that have not returned. Probe responses omit the names, because they need no
+/// authentication.
+fn missing(link: &Link) -> Result<String, Failure> {
+    let status = link.get("/v1/status")?;
+    Ok(match names(part(&status, "missing")) {
+        names if names.is_empty() => names,
+        names => format!("; missing: {names}"),
+    })
+}

@@ -1,0 +1,171 @@
+//! The HTTP client for an agent's control socket. It opens one connection per request.
+
+use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use gossip_mio::gossip_core::Command;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value, json};
+
+use crate::base::failure::Failure;
+use crate::control::{http, socket};
+
+/// The control socket of a running agent, and the request timeout.
+#[derive(Clone)]
+pub(crate) struct Link {
+    path: PathBuf,
+    timeout: Duration,
+}
+
+impl Link {
+    pub(crate) fn find(
+        agent: Option<&str>,
+        socket: Option<&Path>,
+        timeout: Duration,
+    ) -> Result<Self, Failure> {
+        let path = socket::find(agent, socket)?;
+        Ok(Self { path, timeout })
+    }
+
+    /// Replaces the timeout, for slow requests.
+    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Whether the agent still accepts connections.
+    pub(crate) fn is_alive(&self) -> bool {
+        UnixStream::connect(&self.path).is_ok()
+    }
+
+    /// Sends a `GET` request and parses the JSON response.
+    pub(crate) fn get(&self, target: &str) -> Result<Value, Failure> {
+        read_json(&mut self.ask("GET", target, &[])?).map_err(|e| self.broken(&e))
+    }
+
+    /// Fetches a health check. A failing verdict is returned as a response, not as an error.
+    pub(crate) fn probe(&self, target: &str) -> Result<Value, Failure> {
+        let sent = self.send("GET", target, &[]);
+        let (status, mut stream) = sent.map_err(|e| self.broken(&e))?;
+        let answer = read_json(&mut stream).map_err(|e| self.broken(&e))?;
+        match answer.get("verdict") {
+            Some(_) => Ok(answer),
+            None => Err(refused(status, &answer)),
+        }
+    }
+
+    /// Sends a `GET` request and returns the response as text.
+    pub(crate) fn text(&self, target: &str) -> Result<String, Failure> {
+        let mut text = String::new();
+        let read = self.ask("GET", target, &[])?.read_to_string(&mut text);
+        read.map_err(|e| self.broken(&e))?;
+        Ok(text)
+    }
+
+    /// Submits a command to the node.
+    pub(crate) fn command(&self, command: &Command) -> Result<Value, Failure> {
+        let (target, body) = form(command);
+        self.post(&target, &body)
+    }
+
+    pub(crate) fn post(&self, target: &str, body: &Value) -> Result<Value, Failure> {
+        let body = body.to_string();
+        let mut answer = self.ask("POST", target, body.as_bytes())?;
+        read_json(&mut answer).map_err(|e| self.broken(&e))
+    }
+
+    /// Submits a command and returns the stream of resulting events.
+    pub(crate) fn follow(&self, command: &Command) -> Result<Stream, Failure> {
+        let (target, body) = form(command);
+        self.ask("POST", &target, body.to_string().as_bytes())
+    }
+
+    /// Opens an event stream that has no read timeout.
+    pub(crate) fn listen(&self, target: &str) -> Result<Stream, Failure> {
+        let stream = self.ask("GET", target, &[])?;
+        let socket = &stream.get_ref().get_ref().1;
+        socket.set_read_timeout(None).map_err(|e| self.broken(&e))?;
+        Ok(stream)
+    }
+
+    fn ask(&self, method: &str, target: &str, body: &[u8]) -> Result<Stream, Failure> {
+        let (status, mut stream) = self
+            .send(method, target, body)
+            .map_err(|e| self.broken(&e))?;
+        if status == 200 {
+            return Ok(stream);
+        }
+        let refusal = read_json(&mut stream).map_err(|e| self.broken(&e))?;
+        Err(refused(status, &refusal))
+    }
+
+    fn send(&self, method: &str, target: &str, body: &[u8]) -> io::Result<(u16, Stream)> {
+        let mut stream = UnixStream::connect(&self.path)?;
+        let timeout = Some(self.timeout.max(Duration::from_millis(1)));
+        stream.set_read_timeout(timeout)?;
+        stream.set_write_timeout(timeout)?;
+        http::ask(&mut stream, method, target, body)?;
+        let (status, begun) = http::answered(&mut stream)?;
+        Ok((status, BufReader::new(Cursor::new(begun).chain(stream))))
+    }
+
+    /// Converts an I/O error on the connection into a failure with a remedy.
+    pub(crate) fn broken(&self, error: &io::Error) -> Failure {
+        let path = self.path.display();
+        Failure::NoAgent(match http::is_timeout(error) {
+            true => format!(
+                "the agent at {path} did not respond within {:?}: check whether it is suspended, or raise --timeout",
+                self.timeout
+            ),
+            false => format!(
+                "the connection to the agent at {path} failed, {error}: check that it is running"
+            ),
+        })
+    }
+}
+
+/// Converts an error response into a failure.
+fn refused(status: u16, refusal: &Value) -> Failure {
+    let part = |name: &str| refusal.get(name).and_then(Value::as_str);
+    let error = part("error").unwrap_or("the agent rejected the request");
+    let sentence = match part("remedy") {
+        Some(remedy) => format!("{error}: {remedy}"),
+        None => error.to_owned(),
+    };
+    match status {
+        400 => Failure::Usage(sentence),
+        _ => Failure::Runtime(sentence),
+    }
+}
+
+/// A response body that is being read.
+pub(crate) type Stream = BufReader<io::Chain<Cursor<Vec<u8>>, UnixStream>>;
+
+fn read_json(stream: &mut Stream) -> io::Result<Value> {
+    let mut body = Vec::new();
+    stream.read_to_end(&mut body)?;
+    serde_json::from_slice(&body).map_err(io::Error::from)
+}
+
+/// Reads the next JSON line, or returns `None` at the end of the stream.
+pub(crate) fn next(stream: &mut Stream) -> io::Result<Option<Value>> {
+    let mut line = String::new();
+    match stream.read_line(&mut line)? {
+        0 => Ok(None),
+        _ => Ok(Some(serde_json::from_str(&line)?)),
+    }
+}
+
+/// The request path and body for a command. The command's name is part of the path.
+fn form(command: &Command) -> (String, Value) {
+    let mut form = json!(command);
+    let name = form.as_object_mut().and_then(|form| form.remove("command"));
+    let name = name.as_ref().and_then(Value::as_str).unwrap_or_default();
+    (format!("/v1/{name}"), form)
+}
+
+/// Percent-encodes a path segment or a query parameter.
+pub(crate) fn encoded(text: &str) -> String {
+    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
+}

@@ -1,0 +1,118 @@
+//! The subcommands that call a running agent.
+//!
+//! [`link`] sends the requests and [`mod@print`] formats the responses. Every other module
+//! implements one subcommand or a related group.
+
+mod agree;
+mod change;
+mod debug;
+mod doctor;
+mod events;
+mod hold;
+mod join;
+mod keys;
+mod link;
+mod map;
+mod members;
+mod metrics;
+mod options;
+mod print;
+mod query;
+mod reach;
+pub(crate) mod status;
+mod top;
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Subcommand;
+use gossip_mio::gossip_core::Policy;
+
+use self::link::Link;
+use crate::base::failure::Failure;
+
+/// The subcommands that contact an agent on this host.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Ask {
+    Status(status::Status),
+    Top(top::Top),
+    Members(members::Members),
+    Member(members::Member),
+    Neighbours(members::Neighbours),
+    Metrics(metrics::Metrics),
+    Events(events::Events),
+    Set(change::Set),
+    Unset(change::Unset),
+    Get(map::Get),
+    Ls(map::Ls),
+    Watch(map::Watch),
+    /// Write a map key; the last write wins
+    ///
+    /// Of two concurrent writes, the one with the later timestamp wins on every node. The map is
+    /// eventually consistent, so there is no compare-and-set.
+    Put(map::Write),
+    /// Write a map key; concurrent writes are kept as siblings
+    ///
+    /// gossip get prints all siblings, and gossip resolve replaces them.
+    Keep(map::Write),
+    Delete(map::Delete),
+    Resolve(map::Resolve),
+    Agree(agree::Agree),
+    Reach(reach::Connections),
+    Doctor(doctor::Doctor),
+    Debug(debug::Debug),
+    /// List and change encryption keys
+    #[command(subcommand)]
+    Keys(keys::Keys),
+    Broadcast(change::Broadcast),
+    Query(query::Query),
+    Join(join::Join),
+    Reload(change::Reload),
+    Leave(change::Leave),
+    Forget(change::Forget),
+    Wait(hold::Wait),
+    Check(hold::Check),
+}
+
+/// Fetches an agent's member names, keyed by id.
+pub(crate) fn names(agent: Option<&str>) -> Result<BTreeMap<String, String>, Failure> {
+    let members = Link::find(agent, None, Duration::from_secs(5))?.get("/v1/members")?;
+    let named = |member| (print::text(member, "id"), print::text(member, "name"));
+    Ok(print::items(&members).iter().map(named).collect())
+}
+
+pub(crate) fn run(ask: Ask) -> Result<ExitCode, Failure> {
+    match ask {
+        Ask::Status(options) => options.run(),
+        Ask::Top(options) => options.run(),
+        Ask::Members(options) => options.run(),
+        Ask::Member(options) => options.run(),
+        Ask::Neighbours(options) => options.run(),
+        Ask::Metrics(options) => options.run(),
+        Ask::Events(options) => options.run(),
+        Ask::Set(options) => options.run(),
+        Ask::Unset(options) => options.run(),
+        Ask::Get(options) => options.run(),
+        Ask::Ls(options) => options.run(),
+        Ask::Watch(options) => options.run(),
+        Ask::Put(options) => options.run(Policy::LastWriteWins),
+        Ask::Keep(options) => options.run(Policy::KeepSiblings),
+        Ask::Delete(options) => options.run(),
+        Ask::Resolve(options) => options.run(),
+        Ask::Agree(options) => options.run(),
+        Ask::Reach(options) => options.run(),
+        Ask::Doctor(options) => options.run(),
+        Ask::Debug(options) => options.run(),
+        Ask::Keys(options) => options.run(),
+        Ask::Broadcast(options) => options.run(),
+        Ask::Query(options) => options.run(),
+        Ask::Join(options) => options.run(),
+        Ask::Reload(options) => options.run(),
+        Ask::Leave(options) => options.run(),
+        Ask::Forget(options) => options.run(),
+        Ask::Wait(options) => options.run(),
+        Ask::Check(options) => options.run(),
+    }?;
+    Ok(ExitCode::SUCCESS)
+}

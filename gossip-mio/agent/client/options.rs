@@ -1,0 +1,69 @@
+//! The options that all client subcommands share.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use gossip_mio::gossip_core::Command;
+
+use crate::base::failure::Failure;
+use crate::base::parse;
+use crate::client::link::Link;
+use crate::output::report::{Format, Output, Report};
+
+const CONNECTION_HEADING: &str = "Connection options";
+
+/// The options that select an agent.
+#[derive(Args, Debug)]
+pub(crate) struct AgentSelector {
+    /// The agent to contact, if several run on this host
+    #[arg(short, long, value_name = "NAME", help_heading = CONNECTION_HEADING)]
+    pub(super) agent: Option<String>,
+
+    /// The agent's control socket, if it is not in a default location. Defaults to $GOSSIP_SOCKET
+    #[arg(long, value_name = "PATH", conflicts_with = "agent", help_heading = CONNECTION_HEADING)]
+    pub(super) socket: Option<PathBuf>,
+
+    /// The maximum time to wait
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse::duration, help_heading = CONNECTION_HEADING)]
+    pub(super) timeout: Duration,
+}
+
+impl AgentSelector {
+    pub(super) fn link(&self) -> Result<Link, Failure> {
+        Link::find(self.agent.as_deref(), self.socket.as_deref(), self.timeout)
+    }
+}
+
+/// The options that select an agent and an output format.
+#[derive(Args, Debug)]
+pub(crate) struct ClientOptions {
+    #[command(flatten)]
+    pub(super) selector: AgentSelector,
+
+    #[command(flatten)]
+    pub(super) output: Output,
+}
+
+impl ClientOptions {
+    pub(super) fn link(&self) -> Result<Link, Failure> {
+        self.selector.link()
+    }
+
+    pub(super) fn is_json(&self) -> bool {
+        self.output.format() == Format::Json
+    }
+
+    pub(super) fn report(&self) -> Report {
+        Report::new(self.output.format())
+    }
+
+    /// Submits a command. Prints nothing on success, except the response with `--json`.
+    pub(super) fn command(&self, command: &Command) -> Result<(), Failure> {
+        let answer = self.link()?.command(command)?;
+        if self.is_json() {
+            self.report().text(&answer.to_string())?;
+        }
+        Ok(())
+    }
+}

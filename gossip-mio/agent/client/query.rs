@@ -1,0 +1,121 @@
+//! `gossip query`.
+
+use std::time::Instant;
+
+use clap::Args;
+use gossip_mio::gossip_core::{self, Key, Name, NodeId, QueryId, Targets};
+use serde_json::Value;
+
+use super::link::next;
+use super::print::{items, part, print, text};
+use crate::base::failure::Failure;
+use crate::base::parse;
+use crate::client::options::ClientOptions;
+use crate::control::http::HTTP_TIMEOUT;
+use crate::output::report::{Report, Tone};
+use crate::output::table::Cell;
+
+type Bytes = gossip_core::Value;
+
+/// Send a query to other members and print their answers
+///
+/// An agent answers with its attribute of that name, or with an empty answer if it has none. The
+/// query ends when every member that is up has answered, or after --timeout.
+#[derive(Args, Debug)]
+pub(crate) struct Query {
+    /// The topic, such as role
+    #[arg(value_name = "NAME", value_parser = Key::new)]
+    topic: Key,
+
+    /// The request payload
+    #[arg(default_value = "")]
+    text: String,
+
+    /// Query only members with this attribute value
+    #[arg(long = "where", value_name = "KEY=VALUE", value_parser = parse::attribute)]
+    showing: Option<(Key, Bytes)>,
+
+    /// Same as --where role=ROLE
+    #[arg(long, value_parser = parse::role, conflicts_with = "showing")]
+    role: Option<(Key, Bytes)>,
+
+    /// Query only this member; repeatable
+    #[arg(long = "name", value_name = "NAME", value_parser = Name::new, conflicts_with_all = ["showing", "role"])]
+    names: Vec<Name>,
+
+    /// Exit with 4 unless this many answer: all, majority or a number
+    #[arg(long, value_name = "N", value_parser = parse::need)]
+    need: Option<parse::Need>,
+
+    #[command(flatten)]
+    client: ClientOptions,
+}
+
+impl Query {
+    pub(super) fn run(self) -> Result<(), Failure> {
+        let targets = match (self.showing.or(self.role), self.names) {
+            (Some((key, value)), _) => Targets::Showing { key, value },
+            (None, names) if !names.is_empty() => {
+                Targets::Members(names.iter().map(NodeId::of).collect())
+            }
+            _ => Targets::All,
+        };
+        let payload = Bytes::new(self.text).map_err(|e| Failure::Usage(e.to_string()))?;
+        let query = gossip_core::Command::Query {
+            // The agent assigns the id.
+            id: QueryId(0),
+            targets,
+            name: self.topic,
+            payload,
+            timeout: self.client.selector.timeout,
+        };
+        // The final event may not arrive until the query times out.
+        let reply_timeout = self.client.selector.timeout.saturating_add(HTTP_TIMEOUT);
+        let link = self.client.link()?.with_timeout(reply_timeout);
+        let begun = Instant::now();
+        let mut stream = link.follow(&query)?;
+        let (mut answers, mut last) = (Vec::new(), Value::Null);
+        while let Some(event) = next(&mut stream).map_err(|e| link.broken(&e))? {
+            if self.client.is_json() {
+                self.client.report().text(&event.to_string())?;
+            }
+            if part(&event, "event") == "answer" {
+                let took = format!("{} ms", begun.elapsed().as_millis());
+                let answer = [text(&event, "name"), took, text(&event, "payload")];
+                answers.push(answer.map(Cell::from).to_vec());
+            }
+            last = event;
+        }
+        if part(&last, "event") != "query_done" {
+            let sentence = "the agent dropped some answers: retry, or query fewer members";
+            return Err(Failure::Runtime(sentence.to_owned()));
+        }
+        if !self.client.is_json() {
+            show(&mut self.client.report(), &answers, &last)?;
+        }
+        let all = answers.len() + items(part(&last, "missing")).len();
+        let need = self.need.map_or(0, |need| need.of(all));
+        match answers.len() {
+            answered if answered < need => Err(Failure::Unmet(format!(
+                "{answered} of {all} answered, but {need} are needed"
+            ))),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Prints the answers, and the members that did not answer.
+fn show(report: &mut Report, answers: &[Vec<Cell>], done: &Value) -> Result<(), Failure> {
+    print(report, &["FROM", "TIME", "ANSWER"], answers)?;
+    let answered = answers.len();
+    let message = match items(part(done, "missing")).len() {
+        0 => Tone::Good.paint(format_args!("{answered} answered, 0 did not")),
+        missing => {
+            let names = text(done, "missing_names");
+            Tone::Doubt.paint(format_args!(
+                "{answered} answered, {missing} did not: {names}"
+            ))
+        }
+    };
+    Ok(report.text(&message)?)
+}

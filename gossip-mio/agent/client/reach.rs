@@ -1,0 +1,248 @@
+//! `gossip client`.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::print::{items, part, print, text, tone_of};
+use crate::base::failure::Failure;
+use crate::client::options::ClientOptions;
+use crate::output::report::Tone;
+use crate::output::table::Cell;
+
+/// The request timeout. The test is slow if many members do not answer.
+const REACH_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Test connectivity between all members
+///
+/// The agent pings every member and reports round-trip times. Each member then pings all others,
+/// which also finds firewalls between other members. Exits with 4 and prints a hint for each
+/// problem found.
+#[derive(Args, Debug)]
+pub(crate) struct Connections {
+    /// The number of pings per member
+    #[arg(short, long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u8).range(1..=100))]
+    count: u8,
+
+    #[command(flatten)]
+    client: ClientOptions,
+}
+
+impl Connections {
+    pub(super) fn run(&self) -> Result<(), Failure> {
+        let link = self.client.link()?;
+        // A request with the normal timeout detects a hung agent early.
+        let status = link.get("/v1/status")?;
+        let link = link.with_timeout(REACH_TIMEOUT.max(self.client.selector.timeout));
+        let found = link.post("/v1/reach", &json!({ "count": self.count }))?;
+        let mut problems = problems(&found);
+        problems.extend(silent(&status));
+        let mut report = self.client.report();
+        if self.client.is_json() {
+            report.text(&found.to_string())?;
+        } else {
+            let members = items(part(&found, "members"));
+            let rows: Vec<_> = members.iter().map(row).collect();
+            let titles = ["NAME", "STATUS", "ANSWERED", "MIN", "AVG", "MAX"];
+            if !rows.is_empty() {
+                print(&mut report, &titles, &rows)?;
+            }
+            for problem in &problems {
+                report.text(&Tone::Doubt.paint(problem))?;
+            }
+            if part(&found, "pairs_tried") == false {
+                report.text(
+                    "the cluster is too large to test every pair of members: run this command on several hosts",
+                )?;
+            }
+            if problems.is_empty() {
+                let message = match members.len() {
+                    0 => "there are no other members".to_owned(),
+                    others if part(&found, "pairs_tried") == false => {
+                        format!("all {others} other members answer")
+                    }
+                    others => format!("all {} members reach one another", others + 1),
+                };
+                report.text(&Tone::Good.paint(message))?;
+            }
+        }
+        match problems.is_empty() {
+            true => Ok(()),
+            false => Err(Failure::UnmetReported),
+        }
+    }
+}
+
+/// The reasons why the agent has not found its cluster, if any.
+fn silent(status: &Value) -> Vec<String> {
+    let seeds = items(part(status, "silent_seeds")).iter();
+    let message = |one: &Value| {
+        let seed = text(one, "seed");
+        match text(one, "reason") {
+            reason if reason.is_empty() => format!(
+                "seed {seed} does not answer: check that its agent is running with the same --cluster and keys, and that UDP is allowed both ways"
+            ),
+            reason => match text(one, "remedy") {
+                remedy if remedy.is_empty() => format!("seed {seed} does not answer: {reason}"),
+                remedy => format!("seed {seed} does not answer: {reason}. Next step: {remedy}"),
+            },
+        }
+    };
+    let refused = Some(text(status, "refused")).filter(|refused| !refused.is_empty());
+    let joins = part(status, "standing") == "joining";
+    let joins =
+        joins.then(|| "this agent is still joining: peers answer it once it is up".to_owned());
+    joins
+        .into_iter()
+        .chain(seeds.map(message))
+        .chain(refused)
+        .collect()
+}
+
+fn row(member: &Value) -> Vec<Cell> {
+    let (answered, asked) = (text(member, "answered"), text(member, "asked"));
+    let tone = match answered == asked {
+        true => Tone::Plain,
+        false => Tone::Bad,
+    };
+    let status = text(member, "status");
+    let time = |field| {
+        let millis = part(part(member, "rtt_ms"), field).as_f64();
+        Cell::from(millis.map_or_else(String::new, |millis| format!("{millis:.1} ms")))
+    };
+    vec![
+        text(member, "name").into(),
+        Cell::in_tone(&status, tone_of(&status)),
+        Cell::in_tone(format!("{answered}/{asked}"), tone),
+        time("min"),
+        time("avg"),
+        time("max"),
+    ]
+}
+
+/// The problems found, each with a remedy.
+fn problems(found: &Value) -> Vec<String> {
+    let members = items(part(found, "members"));
+    let cuts = items(part(found, "cut"));
+    let own = text(found, "name");
+    // The top-level object has this agent's name and address, like a member entry.
+    let all = || members.iter().chain([found]);
+    let addresses: HashMap<_, _> = all()
+        .map(|one| (text(one, "name"), text(one, "address")))
+        .collect();
+    let address = |name: &str| addresses.get(name).map_or("", String::as_str);
+    let mut problems = Vec::new();
+    for one in members {
+        let name = text(one, "name");
+        let count = |field| part(one, field).as_u64().unwrap_or_default();
+        let ends = |cut: &Value| [text(cut, "from"), text(cut, "to")];
+        let is_cut_from_here = cuts
+            .iter()
+            .map(ends)
+            .any(|ends| ends.contains(&own) && ends.contains(&name));
+        match (count("answered"), count("asked")) {
+            (0, _) if is_cut_from_here => {}
+            (0, _) if part(one, "status") == "down" => problems.push(format!(
+                "{name} is down: check that its agent is running at {}, or remove it with gossip forget {name}",
+                address(&name)
+            )),
+            (0, _) => problems.push(format!(
+                "{name} answers no member: check whether it hangs, and that the firewall allows UDP to {}",
+                address(&name)
+            )),
+            (answered, asked) if answered < asked => problems.push(format!(
+                "{name} missed some pings: check for packet loss or an overloaded host"
+            )),
+            _ => {}
+        }
+    }
+    let knows = |one: &Value| part(one, "knows").as_u64();
+    let max_known = all().filter_map(knows).max().unwrap_or_default();
+    for one in all() {
+        if let Some(knows) = knows(one).filter(|knows| *knows < max_known) {
+            problems.push(format!(
+                "{} knows {knows} of {max_known} other members: retry in a minute, then compare --admit and --admit-name on all agents",
+                text(one, "name"),
+            ));
+        }
+    }
+    for cut in cuts {
+        let (from, to) = (text(cut, "from"), text(cut, "to"));
+        let (here, there) = (address(&from), address(&to));
+        problems.push(match part(cut, "one_way") == true {
+            true => format!(
+                "{from} receives from {to} but cannot reach it: allow UDP from {here} to {there}"
+            ),
+            false => format!(
+                "{from} and {to} cannot reach each other: allow UDP both ways between {here} and {there}"
+            ),
+        });
+    }
+    if let Some(narrow) = part(found, "narrow_paths").as_u64().filter(|n| *n > 0) {
+        problems.push(format!(
+            "low path MTU to {narrow} of the members: check for a tunnel or firewall that drops large datagrams"
+        ));
+    }
+    problems
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn isolated_agent_reports_its_seeds() {
+        let seeds = json!([{ "seed": "b:1", "reason": null }]);
+        let output = silent(&json!({ "silent_seeds": seeds, "refused": "another cluster" }));
+        assert!(
+            output[0].starts_with("seed b:1 does not answer"),
+            "{output:?}"
+        );
+        assert_eq!(output[1], "another cluster");
+        assert_eq!(
+            silent(&json!({ "silent_seeds": [], "refused": null })),
+            Vec::<String>::new()
+        );
+    }
+
+    #[test]
+    fn each_problem_has_a_remedy() {
+        let member = |name: &str, status: &str, answered: u8, knows: u8| {
+            let address = format!("{name}:1");
+            json!({
+                "name": name, "address": address, "status": status,
+                "answered": answered, "asked": 3, "knows": knows,
+            })
+        };
+        let output = |members: Value, cut: Value| {
+            problems(&json!({
+                "name": "a", "address": "a:1", "knows": 1, "members": members, "cut": cut,
+            }))
+        };
+        let well = json!([member("b", "up", 3, 1), member("c", "up", 3, 1)]);
+        assert_eq!(output(well.clone(), json!([])), Vec::<String>::new());
+        for (member, expected) in [
+            (member("b", "down", 0, 1), "gossip forget b"),
+            (member("b", "up", 0, 1), "allows UDP to b:1"),
+            (member("b", "up", 2, 1), "packet loss"),
+            (member("b", "up", 3, 0), "knows 0 of 1 other members"),
+        ] {
+            let output = output(json!([member]), json!([]));
+            assert!(
+                output.len() == 1 && output[0].contains(expected),
+                "{output:?}"
+            );
+        }
+        let one_way = json!([{ "from": "b", "to": "c", "one_way": true }]);
+        assert!(output(well, one_way)[0].ends_with("allow UDP from b:1 to c:1"));
+        // The problem is reported only once.
+        let here = json!([{ "from": "b", "to": "a", "one_way": false }]);
+        let output = output(json!([member("b", "up", 0, 1)]), here);
+        assert!(
+            output.len() == 1 && output[0].contains("between b:1 and a:1"),
+            "{output:?}"
+        );
+    }
+}

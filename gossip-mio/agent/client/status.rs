@@ -1,0 +1,196 @@
+//! `gossip status`.
+
+use clap::Args;
+use gossip_mio::gossip_core::Readiness;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::print::{display_value, items, lasting, names, part, text, tone_of};
+use crate::base::failure::Failure;
+use crate::client::options::ClientOptions;
+use crate::output::report::Tone;
+use crate::output::table::{amount, span};
+
+/// Show a summary of the agent and its cluster
+#[derive(Args, Debug)]
+pub(crate) struct Status {
+    #[command(flatten)]
+    client: ClientOptions,
+}
+
+impl Status {
+    pub(super) fn run(&self) -> Result<(), Failure> {
+        let status = self.client.link()?.get("/v1/status")?;
+        let mut report = self.client.report();
+        if self.client.is_json() {
+            return Ok(report.text(&status.to_string())?);
+        }
+        for line in lines(&status) {
+            report.text(&line)?;
+        }
+        Ok(())
+    }
+}
+
+/// Formats a status response as coloured lines.
+pub(crate) fn lines(status: &Value) -> Vec<String> {
+    let lines = summary(status).into_iter();
+    let painted =
+        lines.map(|(label, message, tone)| format!("{label:<11} {}", tone.paint(message)));
+    painted.collect()
+}
+
+/// The labelled lines that describe a status response.
+fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
+    let field = |name: &str| text(status, name);
+    let mut lines = Vec::new();
+    let mut line = |label, message: String, tone| lines.push((label, message, tone));
+    let uptime = part(status, "uptime_s").as_u64().unwrap_or_default();
+    let standing = field("standing");
+    line(
+        "agent",
+        format!("{}, {standing}, uptime {}", field("name"), span(uptime)),
+        tone_of(&standing),
+    );
+    let readiness = Readiness::deserialize(part(status, "readiness")).ok();
+    if let Some(readiness) = readiness.filter(|one| !one.is_ready()) {
+        line("not ready", readiness.to_string(), Tone::Bad);
+    }
+    line("address", field("address"), Tone::Plain);
+    for name in ["http", "cluster", "datacenter"] {
+        if !field(name).is_empty() {
+            line(name, field(name), Tone::Plain);
+        }
+    }
+    let counts = part(status, "members").as_object().into_iter().flatten();
+    let counts = counts.filter(|(_, count)| count.as_u64() > Some(0));
+    let counts: Vec<_> = counts
+        .map(|(status, count)| format!("{count} {status}"))
+        .collect();
+    let known = part(status, "members").as_object().into_iter().flatten();
+    let known: u64 = known.filter_map(|(_, count)| count.as_u64()).sum();
+    let expected = part(status, "expected").as_u64().unwrap_or_default();
+    match known < expected {
+        true => line(
+            "members",
+            format!("{}; {expected} expected", counts.join(", ")),
+            Tone::Doubt,
+        ),
+        false => line("members", counts.join(", "), Tone::Plain),
+    }
+    if part(status, "isolated") == true {
+        let message = "all other members are down: this node is probably partitioned";
+        line("isolated", message.to_owned(), Tone::Bad);
+    }
+    for one in items(part(status, "unreachable")) {
+        let state = text(one, "status");
+        let tone = tone_of(&state);
+        let label = if state == "down" { "down" } else { "suspected" };
+        line(
+            label,
+            format!("{}{}", text(one, "name"), lasting(one)),
+            tone,
+        );
+    }
+    let missing = names(part(status, "missing"));
+    if !missing.is_empty() {
+        let message = format!("{missing}: not seen since this agent started");
+        line("missing", message, Tone::Bad);
+    }
+    let unsettled = part(status, "unsettled_s").as_u64().unwrap_or_default();
+    if unsettled > 0 {
+        let message = "the member table has matched no peer's for";
+        let message = format!(
+            "{message} {}: run gossip doctor and gossip reach",
+            span(unsettled)
+        );
+        line("unsettled", message, Tone::Doubt);
+    }
+    let usage = |used, limit| {
+        let number = |name| part(status, name).as_f64().unwrap_or_default();
+        let (used, limit) = (number(used), number(limit));
+        let tone = match used > 0.8 * limit {
+            true => Tone::Doubt,
+            false => Tone::Plain,
+        };
+        (format!("{} of {}", amount(used), amount(limit)), tone)
+    };
+    let (state, tone) = usage("state_bytes", "state_limit_bytes");
+    line("state", state, tone);
+    let (map, tone) = usage("map_bytes", "map_limit_bytes");
+    line("map", map, tone);
+    let encryption = match field("encryption") {
+        level if level.is_empty() => "none: anyone who can reach the port can join".to_owned(),
+        level => level,
+    };
+    line("encryption", encryption, Tone::Plain);
+    for (label, message) in join_problems(status) {
+        line(label, message, Tone::Doubt);
+    }
+    if part(status, "send_errors").as_u64() > Some(0) {
+        let count = field("send_errors");
+        let message = "datagrams since startup: check addresses, routes and the firewall";
+        let message = format!("the operating system refused to send {count} {message}");
+        line("sending", message, Tone::Doubt);
+    }
+    let failure = field("store_failure");
+    if !failure.is_empty() {
+        let message = format!("{failure}; changes stay in memory until they can be written");
+        line("store", message, Tone::Bad);
+    }
+    let ahead = part(status, "clock_ahead_ms").as_i64().unwrap_or_default();
+    // Network delay can inflate the estimate by up to two seconds.
+    if ahead.unsigned_abs() > 2000 {
+        let sense = if ahead < 0 { "behind" } else { "ahead of" };
+        let by = ahead.unsigned_abs() / 1000;
+        line(
+            "clock",
+            format!("{by} s {sense} its peers: correct the clock"),
+            Tone::Doubt,
+        );
+    }
+    let refused = field("refused");
+    let refused = (!refused.is_empty()).then_some(refused);
+    let warnings = items(part(status, "warnings")).iter().map(display_value);
+    for warning in refused.into_iter().chain(warnings) {
+        line("warning", warning, Tone::Doubt);
+    }
+    lines
+}
+
+/// The reasons why the agent cannot join, each followed by its next step.
+fn join_problems(status: &Value) -> Vec<(&'static str, String)> {
+    let mut problems = Vec::new();
+    for (field, message) in [
+        ("unresolved_seeds", "does not resolve"),
+        ("silent_seeds", "does not answer"),
+    ] {
+        for one in items(part(status, field)) {
+            let message = match text(one, "reason") {
+                // A 0.2.0 agent gives no reason if it cannot be sure.
+                reason if reason.is_empty() => message.to_owned(),
+                reason => format!("{message}: {reason}"),
+            };
+            problems.push((
+                "seed",
+                format!("{} {message}", text(one, "seed")),
+                text(one, "remedy"),
+            ));
+        }
+    }
+    if let Some(one) = status
+        .get("address_unreachable")
+        .filter(|one| !one.is_null())
+    {
+        problems.push(("no inbound", text(one, "reason"), text(one, "remedy")));
+    }
+    let mut lines = Vec::new();
+    let mut problems = problems.into_iter().peekable();
+    while let Some((label, message, remedy)) = problems.next() {
+        lines.push((label, message));
+        if !remedy.is_empty() && problems.peek().is_none_or(|(.., next)| *next != remedy) {
+            lines.push(("next step", remedy));
+        }
+    }
+    lines
+}

@@ -1,0 +1,559 @@
+//! The checks of `gossip doctor`, which compare a cluster with production recommendations.
+
+use std::collections::{BTreeMap, HashSet};
+use std::net::SocketAddr;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use gossip_mio::gossip_core::{
+    Config, Encryption, MemberSnapshot, Metrics, Node, NodeId, Status, Targets,
+};
+use serde_json::{Value, json};
+
+use super::Control;
+use super::router::Refusal;
+use crate::output::json::timed;
+use crate::output::report::UNRESOLVED_REMEDY;
+use crate::services::diagnosis::rejected;
+use crate::services::diagnosis::rejected::Rejected;
+use crate::services::peers::{PEER_QUERY_TIMEOUT, Question, Reply, millis};
+
+/// How long the members may take to converge.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The interval at which their table hashes are polled.
+const CONVERGENCE_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The tolerated clock skew, in milliseconds.
+const MAX_SKEW_MILLIS: i64 = 2000;
+
+/// The recommended traffic limit in bytes per second: 1% of a 100 Mbit/s link.
+const MAX_TRAFFIC_BYTES_PER_SECOND: u64 = 125_000;
+
+const SECONDS_PER_DAY: u64 = 24 * 3600;
+
+/// The result of one check.
+#[derive(Debug, PartialEq, Eq)]
+struct Finding {
+    what: &'static str,
+    is_fine: bool,
+    value: String,
+    advised: &'static str,
+    /// What to do if the check fails.
+    remedy: String,
+}
+
+impl Finding {
+    fn new(what: &'static str, is_fine: bool, value: impl Into<String>) -> Self {
+        Self {
+            what,
+            is_fine,
+            value: value.into(),
+            advised: "",
+            remedy: String::new(),
+        }
+    }
+
+    fn advised(self, advised: &'static str, remedy: impl Into<String>) -> Self {
+        let remedy = remedy.into();
+        Self {
+            advised,
+            remedy,
+            ..self
+        }
+    }
+
+    fn form(&self) -> Value {
+        timed(json!({
+            "check": self.what,
+            "verdict": if self.is_fine { "ok" } else { "warn" },
+            "value": self.value,
+            "advised": self.advised,
+            "remedy": (!self.is_fine).then_some(&self.remedy),
+        }))
+    }
+}
+
+impl Control {
+    /// Runs all checks, using this agent's view and the answers of the others.
+    pub(super) fn doctor(&self) -> Result<Value, Refusal> {
+        let members = self.snapshots(|_| true);
+        let (own, addresses, metrics) = self
+            .handle
+            .read(|node| (node.id(), node.seeds().to_vec(), node.metrics()));
+        let (replies, settled) = self.settle().map_err(|e| Refusal::new(503, e))?;
+        let settings = &self.config.node;
+        let mut findings = check_settings(settings);
+        findings.extend([
+            alive(&members, settings.expect),
+            check_answers(&members, own, &replies),
+            seeding(&members, &addresses),
+            self.handle.read(check_same_settings),
+            versions(&replies),
+            check_convergence(settled),
+            check_flaps(&metrics),
+            clocks(&members, &replies),
+            check_state_size(&members, settings.max_state),
+            map_capacity(&metrics, settings.max_map),
+            check_traffic(&metrics, self.started.elapsed()),
+            self.check_encryption()?,
+        ]);
+        findings.extend(self.handle.read(|node| unreachable_members(node, &replies)));
+        findings.extend(check_refused_datagrams(&self.diagnosis.rejected()));
+        findings.extend(self.diagnosis.silent_seeds().iter().map(|silent| {
+            let value = format!("{} does not answer: {}", silent.seed, silent.cause.reason());
+            Finding::new("seed", false, value).advised("answers", silent.cause.remedy())
+        }));
+        findings.extend(self.diagnosis.unreachable().map(|one| {
+            Finding::new("address", false, one.reason()).advised("reachable", one.remedy())
+        }));
+        let unresolved = self.handle.faults().unresolved;
+        findings.extend(unresolved.iter().map(|(seed, reason)| {
+            Finding::new("seed", false, format!("{seed} does not resolve, {reason}"))
+                .advised("resolves", UNRESOLVED_REMEDY)
+        }));
+        Ok(findings.iter().map(Finding::form).collect())
+    }
+
+    /// Waits until all members have the same table hash. Returns their last replies and the time
+    /// taken, which is `None` on a timeout.
+    fn settle(&self) -> Result<(Vec<Reply>, Option<Duration>), String> {
+        let begun = Instant::now();
+        loop {
+            let replies = self
+                .peers
+                .ask(Question::Health, Targets::All, PEER_QUERY_TIMEOUT)?;
+            let own = self.peers.health();
+            let tables = replies.iter().filter_map(|reply| reply.body.get("table"));
+            let took = begun.elapsed();
+            if tables
+                .into_iter()
+                .all(|table| Some(table) == own.get("table"))
+            {
+                return Ok((replies, Some(took)));
+            }
+            if took > CONVERGENCE_TIMEOUT {
+                return Ok((replies, None));
+            }
+            thread::sleep(CONVERGENCE_POLL_INTERVAL);
+        }
+    }
+
+    fn check_encryption(&self) -> Result<Finding, Refusal> {
+        let what = "encryption";
+        let advised = "required, with one key";
+        if !self.encrypts {
+            return Ok(Finding::new(what, false, "none").advised(
+                advised,
+                "anyone who can reach the port can join. Do three rolling restarts with the same --key-file: with --encryption accept, then prefer, then require",
+            ));
+        }
+        let level = self.config.node.encryption;
+        if level != Encryption::Require {
+            let next = match level {
+                Encryption::Accept => {
+                    "once all agents have keys, do a rolling restart with --encryption prefer"
+                }
+                _ => "once no agent is at accept, do a rolling restart with --encryption require",
+            };
+            return Ok(Finding::new(what, false, "plaintext is accepted").advised(advised, next));
+        }
+        let keys = self.keys()?;
+        let keys = keys.get("keys").and_then(Value::as_array);
+        let count = keys.map_or(0, Vec::len);
+        Ok(
+            Finding::new(what, count == 1, format!("required, keys: {count}")).advised(
+                advised,
+                "a key rotation is incomplete: check gossip keys list",
+            ),
+        )
+    }
+}
+
+fn names(names: &[&str]) -> String {
+    const MAX_NAMES_PER_FINDING: usize = 10;
+    match names.split_at_checked(MAX_NAMES_PER_FINDING) {
+        Some((shown, others)) if !others.is_empty() => {
+            format!("{} and {} others", shown.join(", "), others.len())
+        }
+        _ => names.join(", "),
+    }
+}
+
+/// Checks this agent's settings. A separate check compares them with those of the others.
+fn check_settings(settings: &Config) -> Vec<Finding> {
+    let interval = settings.interval;
+    // The library defines the recommended ranges, so `gossip config check` gives the same verdict.
+    let warnings = settings.warnings();
+    let is_recommended = |field| warnings.iter().all(|warning| warning.field != field);
+    let days = settings.gc_grace.as_secs() / SECONDS_PER_DAY;
+    vec![
+        Finding::new(
+            "interval",
+            is_recommended("interval"),
+            format!("{interval:?}"),
+        )
+        .advised(
+            "1s to 3s",
+            "restart all agents with an --interval in that range",
+        ),
+        Finding::new(
+            "fan-out",
+            is_recommended("fanout"),
+            settings.fanout.to_string(),
+        )
+        .advised("3 to 5", "restart the agents with a --fanout in that range"),
+        Finding::new(
+            "phi",
+            is_recommended("phi_convict"),
+            settings.phi_convict.to_string(),
+        )
+        .advised("6 to 12", "set phi_convict to a value in that range"),
+        Finding::new("gc grace", days >= 10, format!("{days} days")).advised(
+            "10 days or more",
+            "raise gc_grace above the longest expected outage of a member",
+        ),
+    ]
+}
+
+fn alive(members: &[MemberSnapshot], expected: u16) -> Finding {
+    let with = |status: Status| {
+        let those = members.iter().filter(move |one| one.status == status);
+        those.map(|one| one.name.as_str()).collect::<Vec<_>>()
+    };
+    let (up, mut away) = (with(Status::Up).len(), with(Status::Down));
+    away.extend(with(Status::Suspect));
+    let expected = usize::from(expected);
+    let value = match away.is_empty() {
+        true => format!("{up} up"),
+        false => format!("{up} up, unreachable: {}", names(&away)),
+    };
+    let remedy = match away.is_empty() {
+        true => format!("{expected} members are expected: start the others"),
+        false => "check that they are running, or remove them with gossip forget".to_owned(),
+    };
+    Finding::new("members", away.is_empty() && up >= expected, value).advised("all up", remedy)
+}
+
+/// Checks that every member that is up answered.
+fn check_answers(members: &[MemberSnapshot], own: NodeId, replies: &[Reply]) -> Finding {
+    let has_answered = |id: NodeId| id == own || replies.iter().any(|reply| reply.from == id);
+    let up = members.iter().filter(|one| one.status == Status::Up);
+    let silent = up.filter(|one| !has_answered(one.id));
+    let silent: Vec<_> = silent.map(|one| one.name.as_str()).collect();
+    let value = match silent.is_empty() {
+        true => format!("{} of {0}", replies.len()),
+        false => format!(
+            "{} of {}, no answer from {}",
+            replies.len(),
+            replies.len() + silent.len(),
+            names(&silent)
+        ),
+    };
+    Finding::new("answers", silent.is_empty(), value).advised(
+        "all",
+        "run gossip reach to see whether they hang or are partitioned",
+    )
+}
+
+/// Checks that each datacenter has three to five seeds, or only seeds if it is smaller.
+fn seeding(members: &[MemberSnapshot], seeds: &[SocketAddr]) -> Finding {
+    let mut datacenters: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
+    for member in members.iter().filter(|one| one.status == Status::Up) {
+        let datacenter = member.datacenter.as_deref().unwrap_or_default();
+        let (all, seeding) = datacenters.entry(datacenter).or_default();
+        *all += 1;
+        *seeding += usize::from(seeds.contains(&member.address));
+    }
+    let is_member = |seed: &&SocketAddr| {
+        let mut up = members.iter().filter(|one| one.status == Status::Up);
+        up.any(|one| one.address == **seed)
+    };
+    let gone = seeds.iter().filter(|seed| !is_member(seed));
+    let gone: Vec<_> = gone.map(ToString::to_string).collect();
+    let is_enough = |(all, seeding): &(usize, usize)| (3.min(*all)..=5).contains(seeding);
+    let counts = datacenters
+        .iter()
+        .map(|(name, (_, seeding))| match name.is_empty() {
+            true => seeding.to_string(),
+            false => format!("{seeding} in {name}"),
+        });
+    let counts = counts.collect::<Vec<_>>().join(", ");
+    let value = match gone.is_empty() {
+        true => counts,
+        false => format!("{counts}; no member is at {}", gone.join(", ")),
+    };
+    let is_fine = gone.is_empty() && datacenters.values().all(is_enough);
+    Finding::new("seeds", is_fine, value).advised(
+        "3 to 5 per datacenter, all up",
+        "give all agents the same three to five --seed addresses, including the seeds themselves; without seeds or --state, an agent cannot rejoin after a restart",
+    )
+}
+
+fn check_same_settings(node: &Node) -> Finding {
+    let live = node.members().filter(|one| one.status() == Status::Up);
+    let others = live.filter(|one| one.settings_differ());
+    let others: Vec<_> = others.map(|one| one.name()).collect();
+    let others: Vec<_> = others.iter().map(|name| name.as_str()).collect();
+    let value = match others.is_empty() {
+        true => "no differences".to_owned(),
+        false => format!("different on {}", names(&others)),
+    };
+    Finding::new("settings", others.is_empty(), value).advised(
+        "the same on all members",
+        "use the same --interval, --admit and [protocol] settings on all agents, and in the Config of embedded nodes",
+    )
+}
+
+fn versions(replies: &[Reply]) -> Finding {
+    let reported = replies
+        .iter()
+        .filter_map(|reply| reply.body.get("version")?.as_str());
+    let mut versions: Vec<_> = reported.chain([env!("CARGO_PKG_VERSION")]).collect();
+    versions.sort_unstable();
+    versions.dedup();
+    Finding::new("versions", versions.len() == 1, versions.join(", "))
+        .advised("one version", "upgrade the older agents")
+}
+
+fn check_convergence(settled: Option<Duration>) -> Finding {
+    let value = match settled {
+        Some(took) => format!("converged after {:.1} s", took.as_secs_f64()),
+        None => format!("not converged within {CONVERGENCE_TIMEOUT:?}"),
+    };
+    Finding::new("convergence", settled.is_some(), value).advised(
+        "within 10 s",
+        "retry; if it persists, look for blocked links with gossip reach and for constant changes with gossip events",
+    )
+}
+
+/// Checks for flaps, which indicate premature down verdicts. A few are normal.
+fn check_flaps(metrics: &Metrics) -> Finding {
+    let (flaps, verdicts) = (metrics.flaps, metrics.verdicts);
+    let is_fine = flaps <= 3 || flaps * 100 <= verdicts;
+    let value = format!("{flaps} of {verdicts} down members recovered");
+    Finding::new("flaps", is_fine, value).advised(
+        "less than 1 in 100, or up to 3",
+        "check for overloaded hosts and lossy links, or raise phi_convict and acceptable_pause",
+    )
+}
+
+/// Compares every member's clock with the median.
+fn clocks(members: &[MemberSnapshot], replies: &[Reply]) -> Finding {
+    let ahead = |reply: &Reply| {
+        // Assume that the remote clock was read halfway through the round trip.
+        let here = millis(reply.wall.checked_sub(reply.took / 2)?);
+        Some((
+            reply.body.get("wall_ms")?.as_i64()? - here,
+            Some(reply.from),
+        ))
+    };
+    let mut clocks: Vec<_> = replies
+        .iter()
+        .filter_map(ahead)
+        .chain([(0, None)])
+        .collect();
+    clocks.sort_unstable();
+    let middle = clocks.get(clocks.len() / 2).map_or(0, |(ahead, _)| *ahead);
+    let off = clocks
+        .iter()
+        .filter(|(ahead, _)| (ahead - middle).abs() > MAX_SKEW_MILLIS);
+    let name = |id: &Option<NodeId>| match id {
+        Some(id) => members
+            .iter()
+            .find(|one| one.id == *id)
+            .map_or("?", |one| one.name.as_str()),
+        None => "this agent",
+    };
+    let off: Vec<_> = off.map(|(_, id)| name(id)).collect();
+    let value = match off.is_empty() {
+        true => "all agree".to_owned(),
+        false => format!("skewed: {}", names(&off)),
+    };
+    Finding::new("clocks", off.is_empty(), value)
+        .advised("within 2 s", "correct the clocks and run NTP")
+}
+
+fn check_state_size(members: &[MemberSnapshot], limit: u32) -> Finding {
+    let largest = members.iter().map(|one| (one.state_bytes, &one.name)).max();
+    let (size, name) = largest.map_or((0, String::new()), |(size, name)| (size, name.to_string()));
+    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+    let is_fine = size <= 10_000.min(limit / 5 * 4);
+    Finding::new(
+        "state",
+        is_fine,
+        format!("largest is {size} bytes, on {name}"),
+    )
+    .advised(
+        "under 10 KB per member",
+        "store large values elsewhere and keep only references in attributes",
+    )
+}
+
+/// Also warns about a map beyond `max_map`, because only the nodes next to the missing keys refuse
+/// them.
+fn map_capacity(metrics: &Metrics, limit: u32) -> Finding {
+    let (bytes, overflows) = (metrics.map_bytes, metrics.map_overflow_peers > 0);
+    let value = match overflows {
+        true => format!("{bytes} of {limit} bytes, and keys of other members do not fit"),
+        false => format!("{bytes} of {limit} bytes"),
+    };
+    Finding::new("map", !overflows && bytes <= limit.into(), value).advised(
+        "within max_map",
+        "delete keys, or raise max_map on every node; the nodes then converge by themselves",
+    )
+}
+
+fn check_traffic(metrics: &Metrics, uptime: Duration) -> Finding {
+    let bytes = metrics.bytes_in + metrics.bytes_out;
+    let rate = bytes / uptime.as_secs().max(1);
+    Finding::new("traffic", rate <= MAX_TRAFFIC_BYTES_PER_SECOND, format!("{rate} bytes/s")).advised(
+        "under 1% of the link: 125000 bytes/s at 100 Mbit/s",
+        "if that is too much for the link, write attributes and map keys less often, or raise --interval",
+    )
+}
+
+/// Members that send from one address and do not answer at the one that they advertise.
+fn unreachable_members(node: &Node, replies: &[Reply]) -> Option<Finding> {
+    let answered: HashSet<_> = replies.iter().map(|reply| reply.from).collect();
+    let live = node
+        .members()
+        .filter(|one| matches!(one.status(), Status::Up | Status::Suspect));
+    let silent = live.filter(|one| !answered.contains(&one.id()));
+    let described = silent.filter_map(|one| {
+        let (name, advertised, source) =
+            (one.name(), one.address(), node.source_address(one.id())?);
+        Some(format!(
+            "{name} sends from {source} but does not answer at its advertised {advertised}"
+        ))
+    });
+    let described: Vec<_> = described.collect();
+    let described: Vec<_> = described.iter().map(String::as_str).collect();
+    let value = format!("{}; source addresses are unverified", names(&described));
+    (!described.is_empty()).then(|| {
+        Finding::new("address", false, value).advised(
+            "reachable",
+            "correct --advertise on that node, or forward UDP from its advertised address",
+        )
+    })
+}
+
+/// One finding for each reason.
+fn check_refused_datagrams(rejected: &[Rejected]) -> Vec<Finding> {
+    if rejected.is_empty() {
+        return vec![Finding::new("refused", true, "nothing").advised("nothing", "")];
+    }
+    let finding = |one: &Rejected| {
+        let latest = one.senders.iter().map(|sender| sender.age).min();
+        let count: u64 = one.senders.iter().map(|sender| sender.datagrams).sum();
+        let age = latest.unwrap_or_default().as_secs();
+        let value = format!("{}; {count} rejected, the last {age} s ago", one.summary());
+        Finding::new("refused", false, value).advised("nothing", rejected::remedy(one.reason))
+    };
+    rejected.iter().map(finding).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use gossip_mio::gossip_core::{Identity, Instant as Time, Node, UnixTime};
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn the_map_check_fails_beyond_the_limit_and_while_keys_are_refused() {
+        for (bytes, peers, is_fine) in [(100, 0, true), (101, 0, false), (10, 1, false)] {
+            let mut metrics = Metrics::default();
+            (metrics.map_bytes, metrics.map_overflow_peers) = (bytes, peers);
+            assert_eq!(map_capacity(&metrics, 100).is_fine, is_fine);
+        }
+    }
+
+    #[test]
+    fn the_doctor_recommends_the_same_phi_convict_as_the_library() {
+        for (phi_convict, is_fine) in [(5.9, false), (6.0, true), (12.0, true), (12.1, false)] {
+            let mut config = Config::lan();
+            config.phi_convict = phi_convict;
+            let findings = check_settings(&config);
+            let phi = findings.iter().find(|one| one.what == "phi").unwrap();
+            assert_eq!(phi.is_fine, is_fine, "{phi_convict}");
+            for warning in config.warnings() {
+                assert_eq!(warning.recommended, phi.advised);
+            }
+        }
+    }
+
+    /// A member with this port and datacenter.
+    fn member(port: u16, datacenter: Option<&str>) -> MemberSnapshot {
+        let name = format!("m{port}");
+        let identity = Identity::new(&name, SocketAddr::from(([10, 0, 0, 1], port))).unwrap();
+        let wall = UnixTime::from_millis(1_800_000_000_000);
+        let node = Node::new(Config::lan(), identity, [1; 32], Time::ORIGIN, wall).unwrap();
+        let mut snapshot = node.member(node.id()).unwrap().snapshot();
+        snapshot.status = Status::Up;
+        snapshot.datacenter = datacenter.map(Into::into);
+        snapshot
+    }
+
+    #[test]
+    fn each_datacenter_needs_seeds_that_are_members() {
+        let seeds = |ports: &[u16]| {
+            let seed = |port: &u16| SocketAddr::from(([10, 0, 0, 1], *port));
+            ports.iter().map(seed).collect::<Vec<_>>()
+        };
+        let all: Vec<_> = (1..=8).map(|port| member(port, None)).collect();
+        let is_fine = |members: &[MemberSnapshot], ports: &[u16]| {
+            let found = seeding(members, &seeds(ports));
+            found.is_fine
+        };
+        assert!(is_fine(&all, &[1, 2, 3]) && is_fine(&all, &[1, 2, 3, 4, 5]));
+        assert!(!is_fine(&all, &[1, 2]) && !is_fine(&all, &[1, 2, 3, 4, 5, 6]));
+        assert!(!is_fine(&all, &[1, 2, 3, 9]), "nobody is there");
+        assert!(is_fine(&all[..2], &[1, 2]), "there are no more");
+        let two = [member(1, Some("x")), member(2, Some("y"))];
+        assert!(!is_fine(&two, &[1]) && is_fine(&two, &[1, 2]));
+        assert_eq!(seeding(&two, &seeds(&[1])).value, "1 in x, 0 in y");
+    }
+
+    #[test]
+    fn a_few_flaps_are_normal() {
+        let flaps = |flaps, verdicts| {
+            let mut metrics = Metrics::default();
+            (metrics.flaps, metrics.verdicts) = (flaps, verdicts);
+            check_flaps(&metrics).is_fine
+        };
+        assert!(flaps(0, 0) && flaps(3, 3) && flaps(10, 1000));
+        assert!(!flaps(4, 4) && !flaps(11, 1000));
+    }
+
+    #[test]
+    fn skew_is_measured_against_the_median() {
+        let wall = SystemTime::now();
+        let found = |ahead: &[i64]| {
+            let members: Vec<_> = (1..=3).map(|port| member(port, None)).collect();
+            let reply = |(member, ahead): (&MemberSnapshot, &i64)| Reply {
+                from: member.id,
+                took: 2 * SECOND,
+                wall: wall + SECOND,
+                body: json!({ "wall_ms": millis(wall) + ahead }),
+            };
+            let replies: Vec<_> = members.iter().zip(ahead).map(reply).collect();
+            clocks(&members, &replies).value
+        };
+        assert_eq!(found(&[0, 1900, -1900]), "all agree");
+        assert_eq!(found(&[0, -2100]), "skewed: m2");
+        assert_eq!(found(&[9000, 9000, 9000]), "skewed: this agent");
+    }
+
+    #[test]
+    fn preset_passes_the_settings_checks() {
+        assert!(check_settings(&Config::lan()).iter().all(|one| one.is_fine));
+        assert!(check_settings(&Config::wan()).iter().all(|one| one.is_fine));
+        let local = check_settings(&Config::local());
+        let wrong: Vec<_> = local.iter().filter(|one| !one.is_fine).collect();
+        assert!(wrong.len() == 1 && wrong[0].what == "interval");
+    }
+}

@@ -1,0 +1,99 @@
+//! Removes members from the cluster. A live member is asked to leave first.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use gossip_mio::gossip_core::{Command, CommandError, Name, NodeId, Status, Targets};
+use serde_json::{Value, json};
+
+use super::Control;
+use super::http::Request;
+use super::router::{Refusal, object, wrong};
+use crate::output::json::timed;
+use crate::services::peers::{PEER_QUERY_TIMEOUT, Question};
+
+/// How long to wait for a member to leave. It normally announces that within one interval.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The interval at which the member's status is polled.
+const LEAVE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+impl Control {
+    /// Asks a member to leave if it is alive, then removes it.
+    pub(super) fn expel(&self, request: &Request) -> Result<Value, Refusal> {
+        let form = object(&request.body)?;
+        let name = form.get("name").and_then(Value::as_str).unwrap_or_default();
+        let id = NodeId::of(&Name::new(name).map_err(|e| wrong(format!("name: {e}")))?);
+        let status = || self.handle.read(|node| Some(node.member(id)?.status()));
+        if id == self.handle.read(|node| node.id()) {
+            return Err(Refusal::new(
+                409,
+                "an agent cannot expel itself: use gossip leave",
+            ));
+        }
+        if status().is_some_and(|status| !is_gone(status)) {
+            let refused = |e| Refusal::new(503, e);
+            let targets = Targets::Members(vec![id]);
+            let replies = self.peers.ask(Question::Leave, targets, PEER_QUERY_TIMEOUT);
+            if replies.map_err(refused)?.is_empty() {
+                return Err(Refusal::new(
+                    409,
+                    format!(
+                        "{name} does not answer: stop its process, and forget it once it is down"
+                    ),
+                ));
+            }
+            let asked = Instant::now();
+            while status().is_some_and(|status| !is_gone(status)) {
+                if asked.elapsed() > LEAVE_TIMEOUT {
+                    return Err(Refusal::new(
+                        409,
+                        format!(
+                            "{name} did not leave when asked: if it is an embedded node, stop its application"
+                        ),
+                    ));
+                }
+                thread::sleep(LEAVE_POLL_INTERVAL);
+            }
+            // It announces its departure for one interval, and would refute an earlier removal.
+            thread::sleep(self.config.node.interval);
+        }
+        self.forget(id)
+    }
+
+    /// Removes a member that is down or has left, on all agents. Any agent that kept it would
+    /// spread it again.
+    pub(super) fn forget(&self, id: NodeId) -> Result<Value, Refusal> {
+        let name = self.handle.read(|node| Some(node.member(id)?.name()));
+        let was_missing = self.peers.roster().is_some_and(|one| one.forget(id));
+        match self.handle.command(Command::Forget { id }) {
+            Err(CommandError::UnknownMember(_)) if was_missing => {}
+            forgotten => forgotten?,
+        }
+        let replies = self
+            .peers
+            .ask_about(
+                Question::Forget,
+                &json!(id),
+                Targets::All,
+                PEER_QUERY_TIMEOUT,
+            )
+            .map_err(|e| Refusal::new(503, e))?;
+        let forgotten = |id: NodeId| {
+            let mut replies = replies.iter();
+            replies.any(|reply| {
+                reply.from == id && reply.body.get("forgotten") == Some(&Value::Bool(true))
+            })
+        };
+        let kept: Vec<String> = self.handle.read(|node| {
+            let others = node.members().filter(|one| one.id() != node.id());
+            let live = others.filter(|one| !is_gone(one.status()) && !forgotten(one.id()));
+            live.map(|one| one.name().to_string()).collect()
+        });
+        Ok(timed(json!({ "name": name, "kept_by": kept })))
+    }
+}
+
+const fn is_gone(status: Status) -> bool {
+    matches!(status, Status::Down | Status::Left)
+}

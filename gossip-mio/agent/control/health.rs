@@ -1,0 +1,380 @@
+//! Liveness and readiness checks, for probes and `gossip check`.
+//!
+//! A failed liveness probe restarts the agent, so it never depends on other members. Readiness
+//! follows `Node::readiness`: once the agent is ready, other members count only if the request or
+//! the config file asks for that. Otherwise one failure could take every agent out of service.
+
+use std::time::Duration;
+
+use gossip_mio::gossip_core::{Readiness, Standing, Status};
+use serde_json::{Value, json};
+
+use super::Control;
+use super::http::Request;
+use super::router::{Answer, Refusal};
+use super::views::Census;
+use crate::base::parse;
+use crate::output::json::{joined, timed};
+use crate::output::map;
+use crate::services::seeds;
+use crate::settings::ready::Ready;
+
+/// The minimum time without progress after which the event loop counts as hung.
+const MIN_HANG_TIME: Duration = Duration::from_secs(10);
+
+/// The same limit in intervals. The longer of the two applies.
+const MIN_HANG_INTERVALS: u32 = 5;
+
+/// The severity of a check's result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Verdict {
+    Ok,
+    Warn,
+    Crit,
+}
+
+impl Verdict {
+    /// `Ok` if the condition holds, and `bad` otherwise.
+    const fn unless(holds: bool, bad: Self) -> Self {
+        match holds {
+            true => Self::Ok,
+            false => bad,
+        }
+    }
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Ok => "OK",
+            Self::Warn => "WARN",
+            Self::Crit => "CRIT",
+        }
+    }
+}
+
+/// The result of one check.
+struct CheckResult {
+    name: &'static str,
+    verdict: Verdict,
+    message: String,
+}
+
+/// Whether an event loop is hung, given the time since its last iteration.
+pub(crate) fn hangs(last_turn: Duration, interval: Duration) -> bool {
+    last_turn > MIN_HANG_TIME.max(interval * MIN_HANG_INTERVALS)
+}
+
+/// The liveness check. `last_turn` is the time since the event loop's last iteration.
+fn check_event_loop(
+    name: &str,
+    is_running: bool,
+    last_turn: Duration,
+    interval: Duration,
+) -> CheckResult {
+    let hangs = hangs(last_turn, interval);
+    let message = match (is_running, hangs) {
+        (false, _) => format!("{name} has stopped"),
+        (true, true) => format!("{name} has hung for {} s", last_turn.as_secs()),
+        (true, false) => format!("{name} is running"),
+    };
+    CheckResult {
+        name: "loop",
+        verdict: Verdict::unless(is_running && !hangs, Verdict::Crit),
+        message,
+    }
+}
+
+/// The inputs of the readiness checks.
+struct ReadinessInputs {
+    standing: Standing,
+    readiness: Readiness,
+    is_synced: bool,
+    is_isolated: bool,
+    /// Whether it has seeds, but none answers and it knows no other member.
+    is_alone: bool,
+    up: u64,
+    down: u64,
+    suspect: u64,
+    /// Members that have not returned after a restart of the whole cluster.
+    missing: u64,
+    /// How long its table hash has matched no peer's.
+    unsettled: Duration,
+}
+
+/// Additional readiness conditions from the request.
+#[derive(Clone, Copy, Debug, Default)]
+struct ProbeConditions {
+    /// The maximum number of members that are down or missing.
+    max_down: Option<u64>,
+    /// The maximum time since the table hash matched a peer's.
+    unsettled: Option<Duration>,
+}
+
+impl ReadinessInputs {
+    fn checks(&self, name: &str, ready: Ready, wanted: ProbeConditions) -> Vec<CheckResult> {
+        let Self {
+            standing,
+            readiness,
+            is_synced,
+            is_isolated,
+            is_alone,
+            up,
+            down,
+            suspect,
+            missing,
+            unsettled,
+        } = *self;
+        let min_up = u64::from(ready.members);
+        let members = match wanted.max_down {
+            Some(max) if down + missing > max => Verdict::Crit,
+            _ if up < min_up => Verdict::Crit,
+            _ => Verdict::unless(down + suspect + missing == 0, Verdict::Warn),
+        };
+        let mut members_message = match up < min_up {
+            true => format!("{up} of {min_up} members up, {down} down"),
+            false if up == 1 => format!("1 member up, {down} down"),
+            false => format!("{up} members up, {down} down"),
+        };
+        if missing > 0 {
+            members_message += &format!(", {missing} missing");
+        }
+        let standing_message = json!(standing);
+        let standing_message = standing_message.as_str().unwrap_or_default();
+        let map_message = match is_synced {
+            true => "the shared map is synced",
+            false => "the shared map is not synced yet",
+        };
+        let isolated = ready.not_isolated.then(|| CheckResult {
+            name: "isolated",
+            verdict: Verdict::unless(!is_isolated, Verdict::Crit),
+            message: match is_isolated {
+                true => format!("{name} sees all other members down"),
+                false => format!("{name} is not isolated"),
+            },
+        });
+        let settled = wanted.unsettled.map(|max| CheckResult {
+            name: "settled",
+            verdict: Verdict::unless(unsettled <= max, Verdict::Crit),
+            message: match unsettled.as_secs() {
+                0 => "the member table matches a peer's".to_owned(),
+                seconds => format!("the member table has matched no peer's for {seconds} s"),
+            },
+        });
+        let always = [
+            // A node that lost a name conflict also counts as left.
+            CheckResult {
+                name: "standing",
+                verdict: Verdict::unless(standing == Standing::Up, Verdict::Crit),
+                message: format!("{name} is {standing_message}"),
+            },
+            CheckResult {
+                name: "members",
+                verdict: members,
+                message: members_message,
+            },
+            CheckResult {
+                name: "map",
+                verdict: Verdict::unless(is_synced, Verdict::Crit),
+                message: map_message.to_owned(),
+            },
+        ];
+        let seeds = |verdict, message: &str| CheckResult {
+            name: "seeds",
+            verdict,
+            message: format!("{message}, see gossip status"),
+        };
+        let alone = match readiness {
+            Readiness::SeedsUnresolved => Some(seeds(Verdict::Crit, "no seed name resolves")),
+            Readiness::NoSeedAnswered => Some(seeds(Verdict::Crit, "no seed answers")),
+            _ => is_alone.then(|| seeds(Verdict::Warn, "no seed answers")),
+        };
+        let more = [isolated, settled, alone].into_iter().flatten();
+        always.into_iter().chain(more).collect()
+    }
+}
+
+impl Control {
+    /// Serves `/livez`. If the event loop hangs while it holds the node's lock, so does this.
+    pub(super) fn live(&self, request: &Request) -> Answer {
+        let (handle, interval) = (&self.handle, self.config.node.interval);
+        let last_turn = handle.last_turn();
+        let check = check_event_loop(&self.config.name, handle.is_running(), last_turn, interval);
+        probe_response(&[check], request)
+    }
+
+    /// Serves `/readyz`.
+    pub(super) fn ready(&self, request: &Request) -> Result<Answer, Refusal> {
+        let max_down = request.parameter("max_down").map(str::parse).transpose();
+        let max_down = max_down.map_err(|_| {
+            Refusal::new(400, "max_down is not a number: use a whole number, like 0")
+        })?;
+        let max = request.parameter("unsettled").map(parse::duration);
+        let max = max.transpose();
+        let wanted = ProbeConditions {
+            max_down,
+            unsettled: max.map_err(|e| Refusal::new(400, format!("unsettled: {e}")))?,
+        };
+        let missing = u64::try_from(self.missing().len()).unwrap_or(u64::MAX);
+        let unsettled = self.unsettled();
+        let local = self.handle.local_addr();
+        let seen = self.handle.read(|node| {
+            let census = Census::of(node);
+            ReadinessInputs {
+                standing: node.standing(),
+                readiness: node.readiness(),
+                is_synced: map::is_synced(node),
+                is_isolated: node.is_isolated(),
+                is_alone: seeds::are_silent(node, local),
+                up: census.count(Status::Up),
+                down: census.count(Status::Down),
+                suspect: census.count(Status::Suspect),
+                missing,
+                unsettled,
+            }
+        });
+        let ready = self.reload.as_ref().map(|reload| reload.ready());
+        let mut checks = seen.checks(&self.config.name, ready.unwrap_or_default(), wanted);
+        if let Some(reason) = self.handle.faults().store {
+            checks.push(CheckResult {
+                name: "store",
+                verdict: Verdict::Warn,
+                message: format!("the store cannot be written, {reason}"),
+            });
+        }
+        Ok(probe_response(&checks, request))
+    }
+}
+
+/// Builds a response with the worst verdict. With `verbose`, it also lists each check.
+fn probe_response(checks: &[CheckResult], request: &Request) -> Answer {
+    let verdicts = checks.iter().map(|check| check.verdict);
+    let verdict = verdicts.max().unwrap_or(Verdict::Ok);
+    let message: Vec<_> = checks.iter().map(|check| check.message.as_str()).collect();
+    let summary = json!({ "verdict": verdict.name(), "text": message.join(", ") });
+    let form = |check: &CheckResult| json!({ "check": check.name, "verdict": check.verdict.name(), "text": check.message });
+    let more = match request.parameter("verbose") {
+        Some(_) => json!({ "checks": checks.iter().map(form).collect::<Value>() }),
+        None => Value::Null,
+    };
+    let answer = timed(joined(summary, more));
+    match verdict {
+        Verdict::Crit => Answer::Unmet(answer),
+        _ => Answer::Value(answer),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn readiness_ignores_peers_unless_requested() {
+        use Verdict::{Crit, Ok, Warn};
+        for (standing, is_synced, down, max_down, expected) in [
+            (Standing::Up, true, 0, None, [Ok, Ok, Ok]),
+            (Standing::Up, true, 1, None, [Ok, Warn, Ok]),
+            (Standing::Up, true, 1, Some(0), [Ok, Crit, Ok]),
+            (Standing::Up, true, 1, Some(1), [Ok, Warn, Ok]),
+            (Standing::Up, false, 0, None, [Ok, Ok, Crit]),
+            (Standing::Joining, false, 0, None, [Crit, Ok, Crit]),
+            (Standing::Leaving, true, 0, None, [Crit, Ok, Ok]),
+            (Standing::Left, true, 0, None, [Crit, Ok, Ok]),
+        ] {
+            let seen = ReadinessInputs {
+                standing,
+                readiness: Readiness::Ready,
+                is_synced,
+                is_isolated: false,
+                is_alone: false,
+                up: 1,
+                down,
+                suspect: 0,
+                missing: 0,
+                unsettled: Duration::ZERO,
+            };
+            let wanted = ProbeConditions {
+                max_down,
+                unsettled: None,
+            };
+            let checks = seen.checks("a", Ready::default(), wanted);
+            let verdicts: Vec<_> = checks.iter().map(|check| check.verdict).collect();
+            assert_eq!(verdicts, expected, "{standing:?} {is_synced} {down}");
+        }
+    }
+
+    #[test]
+    fn ready_section_adds_conditions() {
+        for (members, not_isolated, is_isolated, expected) in [
+            (0, false, true, Verdict::Ok),
+            (2, false, false, Verdict::Ok),
+            (3, false, false, Verdict::Crit),
+            (0, true, false, Verdict::Ok),
+            (0, true, true, Verdict::Crit),
+        ] {
+            let seen = ReadinessInputs {
+                standing: Standing::Up,
+                readiness: Readiness::Ready,
+                is_synced: true,
+                is_isolated,
+                is_alone: false,
+                up: 2,
+                down: 0,
+                suspect: 0,
+                missing: 0,
+                unsettled: Duration::ZERO,
+            };
+            let ready = Ready {
+                members,
+                not_isolated,
+            };
+            let checks = seen.checks("a", ready, ProbeConditions::default());
+            let worst = checks.iter().map(|check| check.verdict).max();
+            assert_eq!(worst, Some(expected), "{ready:?} {is_isolated}");
+        }
+    }
+
+    #[test]
+    fn missing_members_and_divergence_fail_on_request() {
+        let minute = Duration::from_secs(60);
+        let seen = ReadinessInputs {
+            standing: Standing::Up,
+            readiness: Readiness::Ready,
+            is_synced: true,
+            is_isolated: false,
+            is_alone: false,
+            up: 1,
+            down: 0,
+            suspect: 0,
+            missing: 2,
+            unsettled: minute,
+        };
+        for (max_down, unsettled, expected) in [
+            (None, None, Verdict::Warn),
+            (Some(2), Some(minute), Verdict::Warn),
+            (Some(1), None, Verdict::Crit),
+            (None, Some(minute / 2), Verdict::Crit),
+        ] {
+            let wanted = ProbeConditions {
+                max_down,
+                unsettled,
+            };
+            let checks = seen.checks("a", Ready::default(), wanted);
+            let worst = checks.iter().map(|check| check.verdict).max();
+            assert_eq!(worst, Some(expected), "{wanted:?}");
+        }
+    }
+
+    #[test]
+    fn a_loop_hangs_after_ten_seconds_and_five_intervals() {
+        let seconds = Duration::from_secs;
+        for (is_running, last_turn, interval, expected) in [
+            (true, 10, 1, Verdict::Ok),
+            (true, 11, 1, Verdict::Crit),
+            (true, 50, 10, Verdict::Ok),
+            (true, 51, 10, Verdict::Crit),
+            (false, 0, 1, Verdict::Crit),
+        ] {
+            let check = check_event_loop("a", is_running, seconds(last_turn), seconds(interval));
+            assert_eq!(check.verdict, expected, "{}", check.message);
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The agent's HTTP/1.1 and JSON API, served on the control socket and read-only over TCP.
+//!
+//! [`socket`] locates the control socket, and [`tcp`] authorises TCP clients. [`server`] accepts
+//! connections, and [`http`] parses requests. [`router`] maps a request to a response without any
+//! I/O, using [`views`], [`metrics`] and [`health`]. [`page`] serves the status page. All of
+//! them access the node through its [`Handle`], so the node never waits for a client.
+
+mod doctor;
+mod expel;
+pub(crate) mod health;
+pub(crate) mod http;
+mod keys;
+mod metrics;
+mod page;
+mod reach;
+pub(crate) mod router;
+pub(crate) mod routes;
+pub(crate) mod server;
+pub(crate) mod socket;
+pub(crate) mod tcp;
+mod views;
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use gossip_mio::{Config, Handle};
+
+use crate::services::diagnosis::Diagnosis;
+use crate::services::journal::Journal;
+use crate::services::peers::Peers;
+use crate::services::reload::Reload;
+
+/// The state shared by all requests: the node's handle and its configuration at startup.
+#[derive(Debug)]
+pub(crate) struct Control {
+    handle: Handle,
+    peers: Arc<Peers>,
+    journal: Arc<Journal>,
+    diagnosis: Arc<Diagnosis>,
+    config: Config,
+    encrypts: bool,
+    started: Instant,
+    /// The id of the latest query.
+    queries: AtomicU64,
+    /// Held while a response is computed.
+    turn: Mutex<()>,
+    /// The address of the TCP listener.
+    http: Option<SocketAddr>,
+    /// Reloads the configuration file.
+    reload: Option<Arc<Reload>>,
+    /// Whether the agent removes its store after leaving.
+    forgets: AtomicBool,
+}
+
+impl Control {
+    pub(crate) fn new(
+        handle: Handle,
+        peers: Arc<Peers>,
+        journal: Arc<Journal>,
+        diagnosis: Arc<Diagnosis>,
+        mut config: Config,
+    ) -> Self {
+        let encrypts = !config.node.keys.is_empty();
+        // Drop the keys, so that no response can leak them.
+        config.node.keys.clear();
+        Self {
+            handle,
+            peers,
+            journal,
+            diagnosis,
+            config,
+            encrypts,
+            started: Instant::now(),
+            queries: AtomicU64::new(0),
+            turn: Mutex::new(()),
+            http: None,
+            reload: None,
+            forgets: AtomicBool::new(false),
+        }
+    }
+
+    /// Whether the agent removes its store after leaving.
+    pub(crate) fn forgets(&self) -> bool {
+        self.forgets.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn reloading(self, reload: Arc<Reload>) -> Self {
+        Self {
+            reload: Some(reload),
+            ..self
+        }
+    }
+}

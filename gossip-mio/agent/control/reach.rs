@@ -1,0 +1,290 @@
+//! The connectivity test between all members.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::net::SocketAddr;
+use std::thread;
+use std::time::Duration;
+
+use gossip_mio::gossip_core::{Name, NodeId, Status, Targets};
+use serde_json::{Value, json};
+
+use super::Control;
+use super::http::Request;
+use super::router::{Refusal, id_of, object, wrong};
+use crate::output::json::timed;
+use crate::output::report::rounded;
+use crate::services::peers::{PEER_QUERY_TIMEOUT, Peers, Question, Reply, Unreached, takes_part};
+
+/// The number of members pinged at once. A node sends this many queries in one burst and delays the
+/// rest, which would inflate their RTT.
+const PING_BATCH_MEMBERS: usize = 40;
+
+/// The number of members that ping all others at once, which bounds the load on each target.
+const REACH_BATCH_MEMBERS: usize = 10;
+
+/// The pause between batches. A node sends no queries for 2 ms after a burst.
+const BATCH_PAUSE: Duration = Duration::from_millis(3);
+
+/// The pause between rounds, so that they sample different moments.
+const ROUND_PAUSE: Duration = Duration::from_millis(100);
+
+/// The largest cluster in which all pairs are tested, because the cost is quadratic.
+const MAX_ALL_PAIRS_MEMBERS: usize = 500;
+
+/// Another member and its measured RTTs.
+struct PingTarget {
+    id: NodeId,
+    name: Name,
+    address: SocketAddr,
+    status: Status,
+    rtts: Vec<Duration>,
+}
+
+/// A broken path from one member to another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Cut {
+    from: NodeId,
+    to: NodeId,
+    /// Whether the reverse path works.
+    is_one_way: bool,
+}
+
+impl Control {
+    /// Pings all other members `count` times, then asks each which members it cannot reach. If the
+    /// request names members, only their RTTs are measured.
+    pub(super) fn reach(&self, request: &Request) -> Result<Value, Refusal> {
+        let form = object(&request.body)?;
+        let rounds = form.get("count").map_or(Some(3), Value::as_u64);
+        let rounds = rounds.filter(|count| (1..=100).contains(count));
+        let rounds =
+            rounds.ok_or_else(|| wrong("count is out of range: send a number from 1 to 100"))?;
+        let named = form.get("members").map(|names| {
+            let names = names.as_array()?.iter().map(Value::as_str);
+            names.collect::<Option<Vec<_>>>()
+        });
+        let named = match named {
+            Some(None) => {
+                return Err(wrong(
+                    "members is not a list of names: send a list, or omit it to test all members",
+                ));
+            }
+            named => named.flatten(),
+        };
+        let (own, mut others) = self.handle.read(|node| {
+            let ids = |names: Vec<_>| names.into_iter().map(|name| id_of(node, name)).collect();
+            let ids: Option<HashSet<_>> = named.clone().map(ids).transpose()?;
+            let others = node.members().filter(|one| one.id() != node.id());
+            let others =
+                others.filter(|one| ids.as_ref().is_none_or(|ids| ids.contains(&one.id())));
+            let others = others.filter(takes_part).map(|one| PingTarget {
+                id: one.id(),
+                name: one.name(),
+                address: one.address(),
+                status: one.status(),
+                rtts: Vec::new(),
+            });
+            Ok::<_, Refusal>((node.id(), others.collect::<Vec<_>>()))
+        })?;
+        others.sort_by(|a, b| a.name.cmp(&b.name));
+        let refused = |e| Refusal::new(503, e);
+        for round in 0..rounds {
+            if round > 0 {
+                thread::sleep(ROUND_PAUSE);
+            }
+            let ids: Vec<_> = others.iter().map(|one| one.id).collect();
+            let replies = ask(
+                &self.peers,
+                Question::Ping,
+                &ids,
+                PING_BATCH_MEMBERS,
+                PEER_QUERY_TIMEOUT,
+            );
+            let replies = replies.map_err(refused)?;
+            let mut rtts: HashMap<_, _> = replies.iter().map(|one| (one.from, one.took)).collect();
+            for other in &mut others {
+                other.rtts.extend(rtts.remove(&other.id));
+            }
+        }
+        let tries_pairs = named.is_none() && others.len() <= MAX_ALL_PAIRS_MEMBERS;
+        let mut reports = HashMap::new();
+        if tries_pairs {
+            let present = others.iter().filter(|one| !one.rtts.is_empty());
+            let present: Vec<_> = present.map(|one| one.id).collect();
+            let timeout = 3 * PEER_QUERY_TIMEOUT;
+            let replies = ask(
+                &self.peers,
+                Question::Reach,
+                &present,
+                REACH_BATCH_MEMBERS,
+                timeout,
+            );
+            let read = |reply: &Reply| Some((reply.from, Unreached::of(&reply.body)?));
+            reports.extend(replies.map_err(refused)?.iter().filter_map(read));
+            // By now, this agent has received the pings of every member that can reach it.
+            reports.insert(own, self.peers.unreached().map_err(refused)?);
+        }
+        let cuts = cuts(&reports);
+        let names = self.handle.read(|node| {
+            let ids = cuts.iter().flat_map(|cut| [cut.from, cut.to]);
+            let name = |id| Some((id, node.member(id)?.name()));
+            ids.filter_map(name).collect::<HashMap<_, _>>()
+        });
+        let cut = |cut: &Cut| {
+            let (from, to) = (names.get(&cut.from), names.get(&cut.to));
+            json!({ "from": from, "to": to, "one_way": cut.is_one_way })
+        };
+        let member = |one: &PingTarget| {
+            json!({
+                "id": one.id,
+                "name": one.name,
+                "address": one.address,
+                "status": one.status,
+                "asked": rounds,
+                "answered": one.rtts.len(),
+                "rtt_ms": rtt_stats(&one.rtts),
+                "knows": reports.get(&one.id).map(|report| report.knows),
+            })
+        };
+        let (address, narrow) = self.handle.read(|node| {
+            let own = node.member(own).map(|own| own.address());
+            (own, node.metrics().narrow_paths)
+        });
+        Ok(timed(json!({
+            "name": self.config.name,
+            "address": address,
+            "knows": others.len(),
+            "members": others.iter().map(member).collect::<Vec<_>>(),
+            "pairs_tried": tries_pairs,
+            "cut": cuts.iter().map(cut).collect::<Vec<_>>(),
+            "narrow_paths": narrow,
+        })))
+    }
+}
+
+/// Queries members in batches of `at_a_time`.
+fn ask(
+    peers: &Peers,
+    question: Question,
+    members: &[NodeId],
+    at_a_time: usize,
+    timeout: Duration,
+) -> Result<Vec<Reply>, String> {
+    let mut replies = Vec::new();
+    for some in members.chunks(at_a_time) {
+        replies.extend(peers.ask(question, Targets::Members(some.to_vec()), timeout)?);
+        thread::sleep(BATCH_PAUSE);
+    }
+    Ok(replies)
+}
+
+/// The minimum, mean and maximum RTT, in milliseconds.
+fn rtt_stats(rtts: &[Duration]) -> Value {
+    let millis = |rtt_stats: &Duration| rounded(rtt_stats.as_secs_f64() * 1000.0);
+    let (Some(min), Some(max)) = (rtts.iter().min(), rtts.iter().max()) else {
+        return Value::Null;
+    };
+    let count = u32::try_from(rtts.len()).unwrap_or(u32::MAX);
+    let mean = rtts.iter().sum::<Duration>() / count;
+    json!({ "min": millis(min), "avg": millis(&mean), "max": millis(max) })
+}
+
+/// Derives the broken paths from the members' reports. A member that nobody reaches is hung or
+/// gone, so its paths are not listed.
+fn cuts(reports: &HashMap<NodeId, Unreached>) -> Vec<Cut> {
+    let is_reached = |id: NodeId| {
+        let mut others = reports.iter().filter(|(from, _)| **from != id);
+        others.any(|(_, report)| !report.has(id) && !report.is_partial())
+    };
+    // For each pair: whether the first receives from the second, and the reverse.
+    let mut pairs: BTreeMap<(NodeId, NodeId), (bool, bool)> = BTreeMap::new();
+    for (from, report) in reports {
+        let heard = report.heard.iter().map(|to| (*to, true));
+        let all = heard.chain(report.unheard.iter().map(|to| (*to, false)));
+        for (to, hears) in all.filter(|(to, _)| is_reached(*to)) {
+            let pair = pairs.entry((to.min(*from), to.max(*from))).or_default();
+            match *from < to {
+                true => pair.0 |= hears,
+                false => pair.1 |= hears,
+            }
+        }
+    }
+    let cut = |((a, b), hears)| {
+        let (from, to, is_one_way) = match hears {
+            (true, false) => (a, b, true),
+            (false, true) => (b, a, true),
+            _ => (a, b, false),
+        };
+        Cut {
+            from,
+            to,
+            is_one_way,
+        }
+    };
+    pairs.into_iter().map(cut).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(name: &str) -> NodeId {
+        NodeId::of(&Name::new(name).unwrap())
+    }
+
+    /// Builds reports from each member's name and its `heard` and `unheard` lists.
+    fn reports(answers: &[(&str, &[&str], &[&str])]) -> HashMap<NodeId, Unreached> {
+        let ids = |names: &[&str]| names.iter().map(|name| id(name)).collect();
+        let report = |(from, heard, unheard): &(&str, &[&str], &[&str])| {
+            let knows = answers.len();
+            let (heard, unheard) = (ids(heard), ids(unheard));
+            let report = Unreached {
+                knows,
+                heard,
+                unheard,
+            };
+            (id(from), report)
+        };
+        answers.iter().map(report).collect()
+    }
+
+    #[test]
+    fn detects_cuts_between_otherwise_reachable_members() {
+        let both = reports(&[("a", &[], &[]), ("b", &[], &["c"]), ("c", &[], &["b"])]);
+        let found = cuts(&both);
+        assert_eq!((found.len(), found[0].is_one_way), (1, false));
+
+        // No member reaches c, so it is gone rather than cut off.
+        let gone = reports(&[("a", &[], &["c"]), ("b", &["c"], &[])]);
+        assert_eq!(cuts(&gone), []);
+    }
+
+    #[test]
+    fn detects_one_way_cuts() {
+        let one_way = Cut {
+            from: id("b"),
+            to: id("c"),
+            is_one_way: true,
+        };
+        for answers in [
+            [
+                ("a", &[][..], &[][..]),
+                ("b", &["c"], &[]),
+                ("c", &[], &["b"]),
+            ],
+            [("a", &[], &[]), ("c", &[], &["b"]), ("b", &["c"], &[])],
+            [("a", &[], &[]), ("b", &["c"], &[]), ("c", &[], &[])],
+        ] {
+            assert_eq!(cuts(&reports(&answers)), [one_way]);
+        }
+    }
+
+    #[test]
+    fn summarises_rtts() {
+        let rtts = [1, 2, 6].map(Duration::from_millis);
+        assert_eq!(
+            rtt_stats(&rtts),
+            json!({ "min": 1.0, "avg": 3.0, "max": 6.0 })
+        );
+        assert_eq!(rtt_stats(&[]), Value::Null);
+    }
+}

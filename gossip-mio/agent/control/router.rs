@@ -1,0 +1,456 @@
+//! Maps requests to responses.
+//!
+//! `GET` requests only read. A change is a `POST` whose body is a [`Command`] in its serde form,
+//! except that the command's name is in the path.
+
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, SystemTime};
+
+use gossip_mio::NotStored;
+use gossip_mio::gossip_core::{Command, CommandError, Key, Name, Node, NodeId, QueryId};
+use serde_json::{Map, Value, json};
+
+use super::http::Request;
+use super::{Control, metrics};
+use crate::output::json::{joined, timed};
+use crate::output::map;
+use crate::services::diagnosis::Outcome;
+use crate::services::journal::EventFilter;
+
+/// The commands that are passed to the node as they are.
+pub(super) const ACCEPTED_COMMANDS: [&str; 6] =
+    ["set", "unset", "set_many", "put", "resolve", "broadcast"];
+
+/// How long a response waits for the change to reach the disk.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The response to a request.
+#[derive(Debug)]
+pub(crate) enum Answer {
+    Value(Value),
+    /// A JSON body with status 503, for probes that check only the status code.
+    Unmet(Value),
+    /// Metrics in the Prometheus text format.
+    Metrics(String),
+    /// An event stream.
+    Events(EventFilter),
+    /// The HTML status page.
+    Page,
+    Refused(Refusal),
+}
+
+/// An error response.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    pub(crate) status: u16,
+    /// The problem, followed by the remedy after the first colon.
+    sentence: String,
+}
+
+impl Refusal {
+    pub(crate) fn new(status: u16, sentence: impl Into<String>) -> Self {
+        let sentence = sentence.into();
+        Self { status, sentence }
+    }
+
+    pub(crate) fn value(&self) -> Value {
+        let (error, remedy) = match self.sentence.split_once(": ") {
+            Some((error, remedy)) => (error, Some(remedy)),
+            None => (self.sentence.as_str(), None),
+        };
+        timed(json!({ "error": error, "remedy": remedy }))
+    }
+}
+
+impl From<Refusal> for Answer {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<CommandError> for Refusal {
+    fn from(error: CommandError) -> Self {
+        let status = match error {
+            CommandError::Left | CommandError::Stopped => 503,
+            CommandError::UnknownMember(_) => 404,
+            _ => 409,
+        };
+        // The library's messages for these errors refer to its API, so use CLI terms.
+        let sentence = match error {
+            CommandError::UnknownMember(_) => {
+                "unknown member: list the members with gossip members".to_owned()
+            }
+            CommandError::MemberAlive(_) => {
+                "this member is not down: if it has stopped, wait until gossip members shows it as down; if it is running, use gossip forget --expel".to_owned()
+            }
+            CommandError::Unresolved { siblings } => format!(
+                "this key has {siblings} concurrent values: print them with gossip get, replace them with gossip resolve"
+            ),
+            _ => error.to_string(),
+        };
+        Self::new(status, sentence)
+    }
+}
+
+/// A 400 Bad Request error.
+pub(super) fn wrong(sentence: impl ToString) -> Refusal {
+    Refusal::new(400, sentence.to_string())
+}
+
+impl Control {
+    pub(crate) fn answer(&self, request: &Request) -> Answer {
+        self.route(request).unwrap_or_else(Answer::Refused)
+    }
+
+    fn route(&self, request: &Request) -> Result<Answer, Refusal> {
+        let path: Vec<_> = request.path.iter().map(String::as_str).collect();
+        let answer = match (request.method.as_str(), path.as_slice()) {
+            ("GET", [""]) => return Ok(Answer::Page),
+            ("GET", ["v1", "status"]) => self.status(),
+            ("GET", ["v1", "members"]) => self.members(),
+            ("GET", ["v1", "members", name]) => self.member(name)?,
+            ("GET", ["v1", "neighbours"]) => self.neighbours(),
+            ("GET", ["v1", "map"]) => self.map(request),
+            // A key may contain slashes.
+            ("GET", ["v1", "map", key @ ..]) => self.values(&key_of(&key.join("/"))?)?,
+            ("GET", ["v1", "agreement", key @ ..]) => self.agreement(&key_of(&key.join("/"))?),
+            ("GET", ["v1", "config"]) => self.settings()?,
+            ("GET", ["v1", "metrics"]) => metrics::list(&self.metrics()),
+            ("GET", ["metrics"]) => {
+                return Ok(Answer::Metrics(metrics::exposition(&self.metrics())));
+            }
+            ("GET", ["livez"]) => return Ok(self.live(request)),
+            ("GET", ["readyz"]) => return self.ready(request),
+            ("GET", ["v1", "events"]) => return self.events(request).map(Answer::Events),
+            ("POST", ["v1", "keys"]) => self.keys()?,
+            ("POST", ["v1", "keys", change]) => self.change_keys(change, request)?,
+            ("POST", ["v1", "reach"]) => self.reach(request)?,
+            ("POST", ["v1", "doctor"]) => self.doctor()?,
+            ("POST", ["v1", "expel"]) => self.expel(request)?,
+            ("POST", ["v1", "forget"]) => match command("forget", &request.body)? {
+                Command::Forget { id } => self.forget(id)?,
+                _ => return Err(wrong("the body does not match the route")),
+            },
+            ("POST", ["v1", "query"]) => return self.query(request).map(Answer::Events),
+            ("POST", ["v1", "seeds"]) => self.add_seeds(request)?,
+            ("POST", ["v1", "reload"]) => self.reload()?,
+            ("POST", ["v1", "delete"]) => match command("delete", &request.body)? {
+                Command::Delete { key } => self.delete(key)?,
+                _ => return Err(wrong("the body does not match the route")),
+            },
+            ("POST", ["v1", "leave"]) => self.leave(request)?,
+            ("POST", ["v1", name]) if ACCEPTED_COMMANDS.contains(name) => {
+                self.handle.command(command(name, &request.body)?)?;
+                self.flush()?;
+                timed(json!({}))
+            }
+            ("GET" | "POST", _) => {
+                let path = path.join("/");
+                return Err(Refusal::new(
+                    404,
+                    format!(
+                        "no route for {} /{path}: gossip agent --help lists the routes",
+                        request.method
+                    ),
+                ));
+            }
+            _ => return Err(wrong("unsupported method: use GET or POST")),
+        };
+        Ok(Answer::Value(answer))
+    }
+
+    /// Waits until earlier commands are durable, if the agent has a store.
+    fn flush(&self) -> Result<(), Refusal> {
+        match self.handle.flush(FLUSH_TIMEOUT) {
+            Ok(()) | Err(NotStored::NoStore) => Ok(()),
+            Err(late) => Err(Refusal::new(
+                503,
+                format!("the change was applied in memory, but is {late}"),
+            )),
+        }
+    }
+
+    /// Deletes a map key. A key that the node does not know is an error, because other members may
+    /// still have it and success would be misleading.
+    fn delete(&self, key: Key) -> Result<Value, Refusal> {
+        if !self.handle.delete(key)? {
+            let sentence = self.handle.read(map::unknown_key);
+            return Err(Refusal::new(404, sentence));
+        }
+        self.flush()?;
+        Ok(timed(json!({})))
+    }
+
+    /// Makes the agent leave. With `forget`, it also removes its store.
+    fn leave(&self, request: &Request) -> Result<Value, Refusal> {
+        let forgets = match object(&request.body)?.get("forget") {
+            Some(forgets) => forgets
+                .as_bool()
+                .ok_or_else(|| wrong("forget must be true or false"))?,
+            None => false,
+        };
+        self.forgets.fetch_or(forgets, Ordering::Relaxed);
+        self.handle.leave()?;
+        if !forgets {
+            self.flush()?;
+        }
+        Ok(timed(json!({})))
+    }
+
+    /// Reloads the config file.
+    fn reload(&self) -> Result<Value, Refusal> {
+        let reload = self.reload.as_ref();
+        let reload = reload.ok_or_else(|| wrong("this agent has no config file"))?;
+        match reload.reload() {
+            Ok(changed) => Ok(timed(json!({ "changed": changed }))),
+            Err(failure) => Err(Refusal::new(409, failure.to_string())),
+        }
+    }
+
+    /// The settings, without paths and handler commands.
+    fn settings(&self) -> Result<Value, Refusal> {
+        let reload = self.reload.as_ref();
+        let shown = reload.map(|reload| reload.shown());
+        shown
+            .map(timed)
+            .ok_or_else(|| wrong("this agent has no settings"))
+    }
+
+    fn events(&self, request: &Request) -> Result<EventFilter, Refusal> {
+        let since = request.parameter("since").map(crate::base::parse::duration);
+        let since = since
+            .transpose()
+            .map_err(|e| wrong(format!("since: {e}")))?;
+        let after = request.parameter("after").map(str::parse).transpose();
+        let after = after.map_err(|_| wrong("after is not a number: use the seq of an event"))?;
+        let kinds = request.parameter("kind").unwrap_or_default().split(',');
+        let after = match (after, since) {
+            (Some(after), _) => self.journal.resumed(after),
+            (None, Some(_)) => 0,
+            (None, None) => self.journal.latest(),
+        };
+        Ok(EventFilter {
+            after,
+            since: since.and_then(|since| SystemTime::now().checked_sub(since)),
+            kinds: kinds
+                .filter(|kind| !kind.is_empty())
+                .map(str::to_owned)
+                .collect(),
+            query: None,
+        })
+    }
+
+    /// Starts a query, and returns the filter for its events.
+    fn query(&self, request: &Request) -> Result<EventFilter, Refusal> {
+        let number = self.queries.fetch_add(1, Ordering::Relaxed) + 1;
+        let mut form = object(&request.body)?;
+        form.insert("id".to_owned(), json!(QueryId(number)));
+        form.entry("targets").or_insert_with(|| "all".into());
+        form.entry("payload").or_insert_with(|| "".into());
+        form.entry("timeout_s").or_insert_with(|| 2.0.into());
+        let after = self.journal.latest();
+        self.handle.command(read("query", form)?)?;
+        Ok(EventFilter {
+            after,
+            query: Some(number),
+            ..EventFilter::default()
+        })
+    }
+
+    /// Adds seeds to the node. If any configured seed is a host name, the next DNS refresh drops
+    /// the added ones, which have had their chance to answer by then.
+    fn add_seeds(&self, request: &Request) -> Result<Value, Refusal> {
+        let form = object(&request.body)?;
+        let named = form.get("seeds").and_then(Value::as_array);
+        let named =
+            named.ok_or_else(|| wrong("seeds is missing: send {\"seeds\": [\"HOST:PORT\"]}"))?;
+        let mut added: Vec<SocketAddr> = Vec::new();
+        for seed in named {
+            let seed = seed.as_str().unwrap_or_default();
+            let found = gossip_net::resolve(seed);
+            let found =
+                found.map_err(|e| wrong(format!("cannot resolve {seed}, {e}: use HOST:PORT")))?;
+            extend_distinct(&mut added, found);
+        }
+        let mut seeds = self.handle.read(|node| node.seeds().to_vec());
+        let peers = self
+            .handle
+            .read(|node| node.metrics().live.saturating_sub(1));
+        extend_distinct(&mut seeds, added.iter().copied());
+        self.handle.command(Command::SetSeeds {
+            seeds: seeds.clone(),
+        })?;
+        let outcomes: Vec<_> = added.into_iter().map(|seed| self.outcome(seed)).collect();
+        Ok(timed(
+            json!({ "seeds": seeds, "peers": peers, "outcomes": outcomes }),
+        ))
+    }
+
+    fn outcome(&self, seed: SocketAddr) -> Value {
+        match self.diagnosis.outcome(seed) {
+            Outcome::Own => json!({ "seed": seed, "outcome": "own" }),
+            Outcome::Joined(name) => json!({ "seed": seed, "outcome": "joined", "member": name }),
+            Outcome::Silent(silent) => {
+                let outcome = if silent.is_pending {
+                    "pending"
+                } else {
+                    "silent"
+                };
+                joined(silent.fields().into(), json!({ "outcome": outcome }))
+            }
+        }
+    }
+}
+
+fn extend_distinct(seeds: &mut Vec<SocketAddr>, more: impl IntoIterator<Item = SocketAddr>) {
+    for seed in more {
+        if !seeds.contains(&seed) {
+            seeds.push(seed);
+        }
+    }
+}
+
+/// Finds a member by name or by hexadecimal id.
+pub(super) fn id_of(node: &Node, name: &str) -> Result<NodeId, Refusal> {
+    let named = Name::new(name).ok().map(|name| NodeId::of(&name));
+    let numbered = serde_json::from_value(name.into()).ok();
+    let mut ids = named.into_iter().chain(numbered);
+    ids.find(|id| node.member(*id).is_some()).ok_or_else(|| {
+        Refusal::new(
+            404,
+            format!("unknown member {name}: list the members with gossip members"),
+        )
+    })
+}
+
+fn key_of(text: &str) -> Result<Key, Refusal> {
+    Key::new(text).map_err(wrong)
+}
+
+pub(super) fn object(body: &[u8]) -> Result<Map<String, Value>, Refusal> {
+    if body.is_empty() {
+        return Ok(Map::new());
+    }
+    serde_json::from_slice(body).map_err(|e| wrong(format!("the body is not a JSON object, {e}")))
+}
+
+fn command(name: &str, body: &[u8]) -> Result<Command, Refusal> {
+    read(name, object(body)?)
+}
+
+fn read(name: &str, mut form: Map<String, Value>) -> Result<Command, Refusal> {
+    form.insert("command".to_owned(), name.into());
+    serde_json::from_value(Value::Object(form)).map_err(|e| {
+        // The first colon separates the error from the remedy.
+        let problem = e.to_string().replace(": ", ", ");
+        wrong(format!(
+            "{problem}: gossip agent --help lists the fields of each route"
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use gossip_mio::{Config, spawn};
+
+    use super::*;
+    use crate::output::report::{Line, Tone};
+    use crate::services::diagnosis::Diagnosis;
+    use crate::services::peers::Peers;
+
+    fn control() -> Control {
+        let config = Config::new("a", "127.0.0.1:0".parse().unwrap());
+        let (handle, _) = spawn(config.clone()).unwrap();
+        let peers = Peers::new(handle.clone(), None, None);
+        let diagnosis = Arc::new(Diagnosis::new(handle.clone(), &config));
+        Control::new(handle, Arc::new(peers), Arc::default(), diagnosis, config)
+    }
+
+    /// The status and body of the response.
+    fn ask(control: &Control, method: &str, target: &str, body: &str) -> (u16, Value) {
+        match control.answer(&Request::new(method, target, body.into())) {
+            Answer::Value(value) => (200, value),
+            Answer::Refused(refusal) => (refusal.status, refusal.value()),
+            other => panic!("no JSON: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn accepts_commands_in_their_serde_form() {
+        let control = control();
+        let post = |target: &str, body: &str| ask(&control, "POST", target, body);
+        let get = |target: &str| ask(&control, "GET", target, "");
+        let form = r#"{"key": "a/b", "value": {"hex": "00ff"}}"#;
+        assert_eq!(post("/v1/put", form).0, 200);
+        let (status, values) = get("/v1/map/a/b");
+        assert_eq!((status, &values[0]["value"]["hex"]), (200, &"00ff".into()));
+        assert_eq!(values[0]["name"], "a");
+        assert_eq!(get("/v1/map?prefix=a/").1.as_array().unwrap().len(), 1);
+        assert_eq!(get("/v1/map?prefix=a/&after=a/b").1, json!([]));
+        assert_eq!(post("/v1/delete", r#"{"key": "a/b"}"#).0, 200);
+        assert_eq!(get("/v1/map/a/b").0, 410);
+        assert_eq!(get("/v1/map/a/c").0, 404);
+        assert_eq!(post("/v1/set", r#"{"key": "role", "value": "db"}"#).0, 200);
+        assert_eq!(get("/v1/members/a").1["attributes"]["role"], "db");
+        let (_, agreement) = get("/v1/agreement/role");
+        assert_eq!(agreement["shown"][0]["value"], "db");
+    }
+
+    #[test]
+    fn a_field_of_the_wrong_type_is_reported_whole_with_a_remedy() {
+        let (status, body) = ask(&control(), "POST", "/v1/put", r#"{"key": 1}"#);
+        assert_eq!(status, 400);
+        assert_eq!(
+            body["error"],
+            "invalid type, integer `1`, expected a string"
+        );
+        assert!(body["remedy"].as_str().unwrap().contains("--help"));
+    }
+
+    #[test]
+    fn event_streams_start_at_the_requested_position() {
+        let control = control();
+        for _ in 0..3 {
+            let line = Line::new("isolated", "isolated", Tone::Bad);
+            control.journal.note(&line);
+        }
+        for (parameters, expected) in [
+            ("", 3),
+            ("since=1h", 0),
+            ("after=2", 2),
+            ("after=18446744073709551615", 0),
+        ] {
+            let target = format!("/v1/events?{parameters}");
+            let answer = control.answer(&Request::new("GET", &target, Vec::new()));
+            let Answer::Events(wanted) = answer else {
+                panic!("no stream: {answer:?}");
+            };
+            assert_eq!(wanted.after, expected, "{parameters}");
+        }
+    }
+
+    #[test]
+    fn errors_have_a_reason_and_a_remedy() {
+        let control = control();
+        let refused = |method: &str, target: &str, body: &str| {
+            let (status, refusal) = ask(&control, method, target, body);
+            assert!(refusal["error"].is_string(), "{refusal}");
+            status
+        };
+        assert_eq!(refused("GET", "/v1", ""), 404);
+        assert_eq!(refused("GET", "/v1/members/b", ""), 404);
+        assert_eq!(refused("GET", "/v1/events?since=soon", ""), 400);
+        assert_eq!(refused("POST", "/v1/put", "{"), 400);
+        assert_eq!(refused("POST", "/v1/seeds", r#"{"seeds": ["x y"]}"#), 400);
+        // A `GET` never changes anything.
+        assert_eq!(refused("GET", "/v1/leave", ""), 404);
+        let own = json!({ "id": control.handle.read(Node::id) }).to_string();
+        assert_eq!(refused("POST", "/v1/forget", &own), 409);
+        control.handle.shutdown();
+        control.handle.join().unwrap();
+        assert_eq!(refused("POST", "/v1/leave", ""), 503);
+    }
+}

@@ -1,0 +1,312 @@
+//! Creates the agent's control socket, and finds it for client commands.
+
+use std::env;
+use std::ffi::OsStr;
+use std::fs::{self, DirBuilder};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, PermissionsExt, chown};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+
+use gossip_mio::gossip_core::{Name, NodeId};
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use rustix::fs::Mode;
+use rustix::process::{geteuid, umask};
+
+use crate::base::failure::Failure;
+use crate::output::printable::plain;
+use crate::output::report::print_diagnostic;
+use crate::settings::{Control, group};
+
+/// The environment variable that sets the socket path if no flag does.
+const SOCKET_VARIABLE: &str = "GOSSIP_SOCKET";
+
+/// Characters of a node name that are percent-encoded in a file name.
+const SOCKET_NAME_ESCAPES: &AsciiSet = &CONTROLS.add(b'/').add(b'%');
+
+/// The default socket directories, in order of preference.
+fn directories() -> Vec<PathBuf> {
+    let runtime = env::var_os("XDG_RUNTIME_DIR").filter(|directory| !directory.is_empty());
+    let runtime = runtime.map(|directory| Path::new(&directory).join("gossip"));
+    let shared = Path::new("/tmp").join(format!("gossip-{}", geteuid().as_raw()));
+    let mut directories = vec![PathBuf::from("/run/gossip")];
+    directories.extend(runtime);
+    directories.push(shared);
+    directories
+}
+
+/// The longest encoded name used as a file name. A socket path has at most 103 bytes.
+const MAX_SOCKET_NAME_BYTES: usize = 63;
+
+/// The file name of an agent's socket. The node id replaces a name that is too long.
+fn file_of(name: &str) -> String {
+    let mut file = utf8_percent_encode(name, SOCKET_NAME_ESCAPES).to_string();
+    if file.len() > MAX_SOCKET_NAME_BYTES
+        && let Ok(name) = Name::new(name)
+    {
+        file = NodeId::of(&name).to_string();
+    }
+    file + ".sock"
+}
+
+fn name_of(file: &OsStr) -> Option<String> {
+    let encoded = file.to_str()?.strip_suffix(".sock")?;
+    let name = percent_decode_str(encoded).decode_utf8().ok()?;
+    Some(name.into_owned())
+}
+
+/// The socket path from the flag or the environment, if any.
+fn chosen(option: Option<&Path>) -> Option<PathBuf> {
+    let variable = env::var_os(SOCKET_VARIABLE).filter(|path| !path.is_empty());
+    option.map(Path::to_owned).or(variable.map(PathBuf::from))
+}
+
+/// An agent's control socket. Dropping it does not remove the file.
+#[derive(Debug)]
+pub(crate) struct Socket {
+    pub(crate) listener: UnixListener,
+    pub(crate) path: PathBuf,
+}
+
+/// Creates the control socket. Call it before spawning threads, because it changes the umask. Warns
+/// and returns `None` if no default directory is usable.
+pub(crate) fn open(name: &Name, control: &Control) -> Result<Option<Socket>, Failure> {
+    let group = group::resolve(control.group.as_deref())?;
+    if let Some(path) = chosen(control.socket.as_deref()) {
+        let listener = listen(&path, name, group)?;
+        return Ok(Some(Socket { listener, path }));
+    }
+    let mut reasons = Vec::new();
+    for directory in directories() {
+        match prepare(&directory, group) {
+            Ok(()) => {
+                let path = directory.join(file_of(name.as_str()));
+                let listener = listen(&path, name, group)?;
+                return Ok(Some(Socket { listener, path }));
+            }
+            Err(reason) => reasons.push(format!("{}: {reason}", directory.display())),
+        }
+    }
+    let reasons = reasons.join("; ");
+    print_diagnostic(
+        "warning",
+        &format!(
+            "running without a control socket because no directory is usable ({reasons}): set a path with --socket"
+        ),
+    );
+    Ok(None)
+}
+
+/// Sets a file's group, if one is given, and its mode.
+fn share(path: &Path, group: Option<u32>, mode: u32) -> io::Result<()> {
+    if group.is_some() {
+        // Change the group first, so that the old group never gains access.
+        chown(path, None, group)?;
+    }
+    fs::set_permissions(path, fs::Permissions::from_mode(mode))
+}
+
+/// Ensures that a directory exists and that only this user can write to it. `group` may read it.
+fn prepare(directory: &Path, group: Option<u32>) -> io::Result<()> {
+    match DirBuilder::new().mode(0o700).create(directory) {
+        Err(e) if e.kind() != ErrorKind::AlreadyExists => return Err(e),
+        _ => {}
+    }
+    if !is_own(directory)? {
+        return Err(io::Error::other("owned by another user"));
+    }
+    // An existing directory may have other permissions.
+    share(
+        directory,
+        group,
+        if group.is_some() { 0o750 } else { 0o700 },
+    )
+}
+
+/// Whether the path is a directory owned by this user, and not a symlink.
+fn is_own(directory: &Path) -> io::Result<bool> {
+    let found = fs::symlink_metadata(directory)?;
+    Ok(found.is_dir() && found.uid() == geteuid().as_raw())
+}
+
+fn listen(path: &Path, name: &Name, group: Option<u32>) -> Result<UnixListener, Failure> {
+    let shown = path.display();
+    match UnixStream::connect(path) {
+        Ok(_) => {
+            return Err(Failure::Runtime(format!(
+                "agent {name} is already running at {shown}: stop it, or choose another --name or --socket"
+            )));
+        }
+        // A stale socket of a killed agent.
+        Err(e) if e.kind() == ErrorKind::ConnectionRefused && is_socket(path) => {
+            // If this fails, `bind` reports the problem.
+            let _ = fs::remove_file(path);
+        }
+        Err(_) => {}
+    }
+    // The umask makes the socket private from the moment it exists.
+    let before = umask(Mode::from_raw_mode(0o177));
+    let listener = UnixListener::bind(path);
+    umask(before);
+    let shared = listener.and_then(|listener| {
+        if group.is_some() {
+            share(path, group, 0o660).inspect_err(|_| drop(fs::remove_file(path)))?;
+        }
+        Ok(listener)
+    });
+    shared.map_err(|e| {
+        let remedy = match e.kind() {
+            ErrorKind::AddrInUse => "the path exists: remove the file, or choose another --socket",
+            ErrorKind::NotFound => "create its directory, or choose another --socket",
+            ErrorKind::PermissionDenied if group.is_some() => {
+                "choose another --socket, or a group to which the agent's user belongs"
+            }
+            _ => "choose another --socket, or disable it with --no-control",
+        };
+        Failure::Runtime(format!(
+            "cannot create the control socket {shown}: {e}; {remedy}"
+        ))
+    })
+}
+
+fn is_socket(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket())
+}
+
+/// Finds the control socket that a client command should use.
+pub(crate) fn find(agent: Option<&str>, option: Option<&Path>) -> Result<PathBuf, Failure> {
+    // `--agent` overrides the environment variable.
+    let chosen = agent.map_or_else(|| chosen(option), |_| None);
+    let directories = directories()
+        .into_iter()
+        .filter(|directory| is_trusted(directory));
+    let paths: Vec<_> = match (chosen, agent) {
+        (Some(path), _) => vec![path],
+        (None, Some(name)) => directories
+            .map(|directory| directory.join(file_of(name)))
+            .collect(),
+        (None, None) => return find_only(&directories.collect::<Vec<_>>()),
+    };
+    let mut denied = None;
+    for path in &paths {
+        match UnixStream::connect(path) {
+            Ok(_) => return Ok(path.clone()),
+            Err(e) if e.kind() == ErrorKind::PermissionDenied => denied = Some(path.as_path()),
+            Err(_) => {}
+        }
+    }
+    Err(no_agent_error(&paths, denied, agent))
+}
+
+/// Finds the only running agent in these directories.
+fn find_only(directories: &[PathBuf]) -> Result<PathBuf, Failure> {
+    let mut found = running_in(directories);
+    if found.len() > 1 {
+        let names: Vec<_> = found.into_iter().map(|(name, _)| plain(&name)).collect();
+        return Err(Failure::Usage(format!(
+            "several agents are running: choose one of {} with --agent",
+            names.join(", ")
+        )));
+    }
+    found.pop().map(|(_, path)| path).ok_or_else(|| {
+        let denied = directories.iter().find(|directory| {
+            fs::read_dir(directory).is_err_and(|e| e.kind() == ErrorKind::PermissionDenied)
+        });
+        let paths: Vec<_> = directories
+            .iter()
+            .map(|directory| directory.join("*.sock"))
+            .collect();
+        no_agent_error(&paths, denied.map(PathBuf::as_path), None)
+    })
+}
+
+/// Whether a socket directory is safe to use. Any user could have created one in `/tmp`.
+fn is_trusted(directory: &Path) -> bool {
+    !directory.starts_with("/tmp") || is_own(directory).unwrap_or(true)
+}
+
+/// The names and sockets of the running agents in these directories, sorted by name.
+fn running_in(directories: &[PathBuf]) -> Vec<(String, PathBuf)> {
+    let files = directories
+        .iter()
+        .filter_map(|directory| fs::read_dir(directory).ok());
+    let files = files.flatten().flatten();
+    let named = files.filter_map(|file| Some((name_of(&file.file_name())?, file.path())));
+    let mut found: Vec<_> = named
+        .filter(|(_, path)| UnixStream::connect(path).is_ok())
+        .collect();
+    found.sort();
+    found
+}
+
+/// The error for when no agent accepts at `paths`. `denied` is a path that was not accessible.
+fn no_agent_error(paths: &[PathBuf], denied: Option<&Path>, agent: Option<&str>) -> Failure {
+    if let Some(path) = denied {
+        return Failure::NoAgent(format!(
+            "{} belongs to another user: run as that user, or with sudo",
+            path.display()
+        ));
+    }
+    let paths: Vec<_> = paths
+        .iter()
+        .map(|path| path.display().to_string())
+        .collect();
+    let paths = paths.join(", ");
+    let name = agent.unwrap_or("NAME");
+    Failure::NoAgent(format!(
+        "no agent is listening at {paths}: start one with gossip agent --name {name}, or pass its --socket"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_name_maps_to_a_distinct_file_in_the_directory() {
+        for name in ["a", "..", "../etc/a", "a%2Fb", "a b", "é"] {
+            let file = file_of(name);
+            assert!(!file.contains('/') && file != "..", "{file}");
+            assert_eq!(name_of(OsStr::new(&file)).as_deref(), Some(name));
+        }
+        assert_eq!(name_of(OsStr::new("a.txt")), None);
+        let long = ["a", "b"].map(|end| file_of(&format!("{}{end}", "x".repeat(254))));
+        assert_ne!(long[0], long[1]);
+        let id = name_of(OsStr::new(&long[0])).unwrap();
+        assert_eq!(file_of(&id), long[0], "its id finds it, too");
+    }
+
+    #[test]
+    fn finds_only_running_agents() {
+        let directory = env::temp_dir().join(format!("gossip-find-{}", std::process::id()));
+        fs::create_dir(&directory).unwrap();
+        let listen = |name: &str| UnixListener::bind(directory.join(file_of(name))).unwrap();
+        let _running = [listen("b"), listen("a/1")];
+        // A killed agent leaves its socket file behind.
+        drop(listen("killed"));
+        let found = running_in(std::slice::from_ref(&directory));
+        let names: Vec<_> = found.iter().map(|(name, _)| name.as_str()).collect();
+        fs::remove_dir_all(&directory).unwrap();
+        assert_eq!(names, ["a/1", "b"]);
+    }
+
+    #[test]
+    fn directory_is_private_and_symlinks_are_refused() {
+        let directory = env::temp_dir().join(format!("gossip-own-{}", std::process::id()));
+        let link = directory.with_extension("link");
+        fs::create_dir(&directory).unwrap();
+        fs::set_permissions(&directory, fs::Permissions::from_mode(0o777)).unwrap();
+        std::os::unix::fs::symlink(&directory, &link).unwrap();
+        let linked = prepare(&link, None);
+        let made = prepare(&directory, None);
+        let mode = fs::metadata(&directory).unwrap().mode();
+        let own = fs::metadata(&directory).unwrap().gid();
+        prepare(&directory, Some(own)).unwrap();
+        let shared = fs::metadata(&directory).unwrap().mode();
+        fs::remove_file(&link).unwrap();
+        fs::remove_dir(&directory).unwrap();
+        assert!(linked.is_err());
+        assert!(made.is_ok());
+        assert_eq!((mode & 0o777, shared & 0o777), (0o700, 0o750));
+    }
+}

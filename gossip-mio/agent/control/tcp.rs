@@ -1,0 +1,140 @@
+//! The read-only TCP listener for monitoring, probes and browsers.
+//!
+//! Unlike a Unix socket, TCP has no file permissions. The listener is therefore restricted to
+//! loopback by default, and can require a bearer token.
+
+use std::net::{SocketAddr, TcpStream};
+#[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
+use std::time::Duration;
+
+use rustix::net::sockopt;
+use subtle::ConstantTimeEq;
+
+use super::http::Request;
+use super::router::Refusal;
+use crate::settings::http::Guard;
+
+/// Enables TCP keepalive, so that a vanished client frees its slot in two minutes instead of the
+/// default two hours. With unacknowledged data, the OS gives up after about 15 minutes.
+pub(super) fn enable_keepalive(stream: &TcpStream) {
+    // Keepalive is best effort.
+    let _ = sockopt::set_socket_keepalive(stream, true);
+    #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
+    {
+        let _ = sockopt::set_tcp_keepidle(stream, Duration::from_secs(60));
+        let _ = sockopt::set_tcp_keepintvl(stream, Duration::from_secs(15));
+        let _ = sockopt::set_tcp_keepcnt(stream, 4);
+    }
+}
+
+impl Guard {
+    pub(super) fn admit(&self, request: &Request) -> Result<(), Refusal> {
+        let refuse = |status, sentence: &str| Err(Refusal::new(status, sentence));
+        if request.method != "GET" {
+            return refuse(
+                405,
+                "this address is read-only: send changes to the control socket",
+            );
+        }
+        // Orchestrators and load balancers have no token, and the page contains no data.
+        if matches!(request.path.as_slice(), [one] if ["livez", "readyz", ""].contains(&one.as_str()))
+        {
+            return Ok(());
+        }
+        match &self.token {
+            Some(token) if request.token().ct_eq(token.as_bytes()).into() => Ok(()),
+            Some(_) => refuse(
+                401,
+                "the token is missing or wrong: send the header Authorization: Bearer TOKEN",
+            ),
+            None if self.is_public || is_local(&request.host) => Ok(()),
+            None => refuse(
+                403,
+                "the Host header is not local: use 127.0.0.1 or localhost, or start the agent with --http-token-file",
+            ),
+        }
+    }
+}
+
+/// Whether a `Host` header is absent, `localhost` or an IP address. This prevents DNS rebinding, in
+/// which a foreign web page resolves its own name to 127.0.0.1 to read the API.
+fn is_local(host: &str) -> bool {
+    let is_address = |text: &str| text.parse::<SocketAddr>().is_ok();
+    let name = host.split(':').next().unwrap_or_default();
+    name.is_empty()
+        || name.eq_ignore_ascii_case("localhost")
+        || is_address(host)
+        || is_address(&format!("{host}:80"))
+}
+
+#[cfg(test)]
+mod tests {
+    use zeroize::Zeroizing;
+
+    use super::*;
+
+    /// The status of the refusal, or 200 if the request is admitted.
+    fn status(guard: &Guard, method: &str, target: &str, host: &str, authorization: &str) -> u16 {
+        let request = Request {
+            host: host.to_owned(),
+            authorization: authorization.to_owned(),
+            ..Request::new(method, target, Vec::new())
+        };
+        guard.admit(&request).map_or_else(|e| e.status, |()| 200)
+    }
+
+    #[test]
+    fn without_a_token_the_host_header_must_be_local() {
+        let guard = Guard {
+            token: None,
+            is_public: false,
+        };
+        for host in [
+            "",
+            "localhost",
+            "127.0.0.1:7980",
+            "127.0.0.1",
+            "[::1]:80",
+            "[::1]",
+        ] {
+            assert_eq!(status(&guard, "GET", "/v1/map", host, ""), 200, "{host}");
+        }
+        for host in [
+            "evil.example",
+            "evil.example:7980",
+            "127.0.0.1.evil.example",
+        ] {
+            assert_eq!(status(&guard, "GET", "/v1/map", host, ""), 403, "{host}");
+        }
+        for method in ["POST", "PUT", "HEAD", "get"] {
+            assert_eq!(status(&guard, method, "/v1/leave", "", ""), 405, "{method}");
+        }
+    }
+
+    #[test]
+    fn with_a_token_all_but_the_probes_need_it() {
+        let guard = Guard {
+            token: Some(Zeroizing::new("secret".to_owned())),
+            is_public: true,
+        };
+        let get = |target: &str, authorization: &str| {
+            status(&guard, "GET", target, "node-1", authorization)
+        };
+        assert_eq!(get("/v1/map", "Bearer secret"), 200);
+        assert_eq!(get("/v1/map", "bearer  secret"), 200);
+        for wrong in [
+            "",
+            "secret",
+            "Bearer",
+            "Bearer secre",
+            "Bearer secrets",
+            "Basic secret",
+        ] {
+            assert_eq!(get("/v1/map", wrong), 401, "{wrong}");
+        }
+        assert_eq!((get("/livez", ""), get("/readyz?verbose", "")), (200, 200));
+        // The page prompts for the token.
+        assert_eq!(get("/", ""), 200);
+        assert_eq!(get("/livez/../v1/map", ""), 401);
+    }
+}

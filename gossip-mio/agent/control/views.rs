@@ -1,0 +1,339 @@
+//! The responses of the read-only routes. Members, values and agreements use the serde form of
+//! `gossip-core`.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use gossip_mio::gossip_core::map::Reading;
+use gossip_mio::gossip_core::{
+    self, Key, MemberSnapshot, Name, Node, NodeId, Shown, Stamp, Status,
+};
+use serde_json::{Map, Value, json};
+
+use super::Control;
+use super::http::Request;
+use super::router::{Refusal, id_of};
+use crate::output::json::{joined, timed};
+use crate::output::map;
+use crate::output::report::UNRESOLVED_REMEDY;
+use crate::services::diagnosis::Silent;
+use crate::storage::roster::{Entry, Roster};
+
+/// The number of members copied per acquisition of the node's lock.
+const SNAPSHOT_PAGE_MEMBERS: usize = 256;
+
+/// The maximum number of map keys in a response.
+const MAX_RESPONSE_KEYS: usize = 1000;
+
+/// The maximum number of down or suspect members listed in the status.
+const MAX_STATUS_MEMBERS: usize = 100;
+
+/// The number of intervals without a matching table hash that is still normal.
+const UNSETTLED_GRACE_INTERVALS: u32 = 5;
+
+/// Member counts by status.
+#[derive(Default)]
+pub(super) struct Census {
+    by_status: Map<String, Value>,
+    /// The down and suspect members, up to `MAX_STATUS_MEMBERS`.
+    named: Vec<(NodeId, Name, Status)>,
+}
+
+impl Census {
+    pub(super) fn of(node: &Node) -> Self {
+        let mut counts = [0_u32; 6];
+        let mut named = Vec::new();
+        let all = [
+            Status::Up,
+            Status::Suspect,
+            Status::Down,
+            Status::Joining,
+            Status::Leaving,
+            Status::Left,
+        ];
+        for member in node.members() {
+            let status = member.status();
+            let slots = all.iter().zip(&mut counts);
+            slots
+                .filter(|(one, _)| **one == status)
+                .for_each(|(_, count)| *count += 1);
+            if matches!(status, Status::Down | Status::Suspect) && named.len() < MAX_STATUS_MEMBERS
+            {
+                named.push((member.id(), member.name(), status));
+            }
+        }
+        let by_status = all.iter().zip(counts);
+        Self {
+            by_status: by_status
+                .map(|(status, count)| (status.to_string(), count.into()))
+                .collect(),
+            named,
+        }
+    }
+
+    pub(super) fn count(&self, status: Status) -> u64 {
+        let count = self.by_status.get(&status.to_string());
+        count.and_then(Value::as_u64).unwrap_or_default()
+    }
+}
+
+impl Control {
+    /// A summary of this node and its cluster.
+    pub(crate) fn status(&self) -> Value {
+        let settings = &self.config.node;
+        let (own, census) = self.handle.read(|node| {
+            let metrics = node.metrics();
+            let own = json!({
+                "name": self.config.name,
+                "id": node.id(),
+                "standing": node.standing(),
+                "address": node.member(node.id()).map(|own| own.address()),
+                "generation": node.generation(),
+                "isolated": node.is_isolated(),
+                "readiness": node.readiness(),
+                "ready": node.readiness().is_ready(),
+                "map_synced": map::is_synced(node),
+                "state_bytes": node.member(node.id()).map(|own| own.state_bytes()),
+                "map_bytes": metrics.map_bytes,
+                "seeds": node.seeds(),
+                "clock_ahead_ms": metrics.clock_ahead_ms,
+            });
+            (own, Census::of(node))
+        });
+        let troubled = census.named.iter().map(|(id, name, status)| {
+            json!({ "id": id, "name": name, "status": status, "since_ms": self.changed(*id) })
+        });
+        let faults = self.handle.faults();
+        let unresolved = faults.unresolved.iter().map(
+            |(seed, reason)| json!({ "seed": seed, "reason": reason, "remedy": UNRESOLVED_REMEDY }),
+        );
+        let mut config = self.config.clone();
+        if let Some(reload) = &self.reload {
+            config.seeds = reload.seeds();
+        }
+        let warnings = config.warnings();
+        let missing = |one: &Entry| json!({ "name": one.name, "address": one.address });
+        let rest = json!({
+            "http": self.http,
+            "uptime_s": self.started.elapsed().as_secs(),
+            "cluster": settings.cluster,
+            "datacenter": settings.datacenter,
+            "encryption": self.encrypts.then_some(settings.encryption),
+            "members": census.by_status,
+            "expected": settings.expect,
+            "phi_suspect": settings.phi_suspect,
+            "state_limit_bytes": settings.max_state,
+            "map_limit_bytes": settings.max_map,
+            "unreachable": troubled.collect::<Vec<_>>(),
+            "missing": self.missing().iter().map(missing).collect::<Vec<_>>(),
+            "unsettled_s": self.unsettled().as_secs(),
+            "unresolved_seeds": unresolved.collect::<Vec<_>>(),
+            "send_errors": faults.send,
+            "store_failure": faults.store,
+            "warnings": warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        });
+        timed(joined(joined(own, self.join_problems()), rest))
+    }
+
+    /// The fields of the status that explain a failed join.
+    fn join_problems(&self) -> Value {
+        let silent = self.diagnosis.silent_seeds();
+        // Rejected datagrams cannot explain a failed join once the node has peers.
+        let rejected = self.diagnosis.is_alone().then(|| self.diagnosis.rejected());
+        let refused: Vec<_> = rejected
+            .iter()
+            .flatten()
+            .map(|one| one.sentence())
+            .collect();
+        let unreachable = self.diagnosis.unreachable();
+        let unreachable =
+            unreachable.map(|one| json!({ "reason": one.reason(), "remedy": one.remedy() }));
+        json!({
+            "silent_seeds": silent.iter().map(Silent::fields).collect::<Vec<_>>(),
+            "refused": (!refused.is_empty()).then(|| refused.join("; ")),
+            "address_unreachable": unreachable,
+        })
+    }
+
+    /// The members of the previous run that have not been seen since this agent started.
+    pub(super) fn missing(&self) -> Vec<Entry> {
+        self.peers.roster().map(Roster::missing).unwrap_or_default()
+    }
+
+    /// How long the table hash has matched no peer's, or zero if that is under `UNSETTLED_GRACE_INTERVALS` intervals.
+    pub(super) fn unsettled(&self) -> Duration {
+        let unsettled = self.handle.unsettled();
+        match unsettled < UNSETTLED_GRACE_INTERVALS * self.config.node.interval {
+            true => Duration::ZERO,
+            false => unsettled,
+        }
+    }
+
+    /// All members, including this node, sorted by name.
+    pub(super) fn members(&self) -> Value {
+        let mut members = self.snapshots(|_| true);
+        members.sort_by(|a, b| a.name.cmp(&b.name));
+        members.into_iter().map(|one| self.form(one)).collect()
+    }
+
+    /// The members that this node monitors, highest phi first.
+    pub(super) fn neighbours(&self) -> Value {
+        let mut members = self.snapshots(|member| member.phi.is_some());
+        members.sort_by(|a, b| b.phi.unwrap_or(0.0).total_cmp(&a.phi.unwrap_or(0.0)));
+        members.into_iter().map(|one| self.form(one)).collect()
+    }
+
+    /// One member, with its observers, the votes against it and its attributes' write times.
+    pub(super) fn member(&self, name: &str) -> Result<Value, Refusal> {
+        let (snapshot, more) = self.handle.read(|node| {
+            let id = id_of(node, name)?;
+            let member = node.member(id);
+            let snapshot = member.map(|one| one.snapshot());
+            let keys = snapshot.iter().flat_map(|one| one.attributes.keys());
+            let write = |key: &Key| {
+                let member = member?;
+                let write =
+                    json!({ "version": member.version(key), "written_ms": member.written(key) });
+                Some((key.to_string(), write))
+            };
+            let voters = node.votes(id).map(|vote| named(node, vote.observer));
+            let observers = node.observers(id).into_iter().map(|id| named(node, id));
+            let more = json!({
+                "source_address": node.source_address(id),
+                "observers": observers.collect::<Vec<_>>(),
+                "voters": voters.collect::<Vec<_>>(),
+                "writes": keys.filter_map(write).collect::<Map<_, _>>(),
+                "phi_suspect": self.config.node.phi_suspect,
+            });
+            Ok::<_, Refusal>((snapshot, more))
+        })?;
+        let form = snapshot.map_or(Value::Null, |one| self.form(one));
+        Ok(joined(form, more))
+    }
+
+    /// A page of the shared map.
+    pub(super) fn map(&self, request: &Request) -> Value {
+        let prefix = request.parameter("prefix").unwrap_or_default();
+        let after = request.parameter("after").unwrap_or_default();
+        let written = gossip_core::adapter::read_page(
+            |view| self.handle.read(view),
+            (prefix, after),
+            MAX_RESPONSE_KEYS,
+            |node, key, reading| Some(MapValueCopy::of(node, key, reading)),
+        );
+        written.into_iter().map(MapValueCopy::form).collect()
+    }
+
+    /// All siblings of a map key, newest first.
+    pub(super) fn values(&self, key: &Key) -> Result<Value, Refusal> {
+        let written: Vec<_> = self.handle.read(|node| {
+            let readings = node.siblings(key);
+            if readings.is_empty() {
+                let status = if node.is_deleted(key) { 410 } else { 404 };
+                let nothing = map::nothing_under(node, key);
+                let sentence = format!("{nothing}: list the keys with gossip ls");
+                return Err(Refusal::new(status, sentence));
+            }
+            let written = readings
+                .iter()
+                .map(|one| MapValueCopy::of(node, key.as_str(), one));
+            Ok(written.collect())
+        })?;
+        Ok(written.into_iter().map(MapValueCopy::form).collect())
+    }
+
+    /// The live members, grouped by their value of an attribute.
+    pub(super) fn agreement(&self, key: &Key) -> Value {
+        let (agreement, names) = self.handle.read(|node| {
+            let agreement = node.agreement(key);
+            let name = |id: &NodeId| node.member(*id).map(|member| member.name());
+            let names = |shown: &Shown| shown.members.iter().map(name).collect::<Vec<_>>();
+            let names: Vec<_> = agreement.shown.iter().map(names).collect();
+            (agreement, names)
+        });
+        let found = json!({ "key": key, "agreed": agreement.is_reached() });
+        let mut form = timed(joined(found, json!(agreement)));
+        let shown = form.get_mut("shown").and_then(Value::as_array_mut);
+        for (shown, names) in shown.into_iter().flatten().zip(names) {
+            *shown = joined(shown.take(), json!({ "names": names }));
+        }
+        form
+    }
+
+    /// Copies the matching members, `SNAPSHOT_PAGE_MEMBERS` at a time.
+    pub(super) fn snapshots(
+        &self,
+        wanted: impl Fn(&MemberSnapshot) -> bool,
+    ) -> Vec<MemberSnapshot> {
+        let mut found: Vec<MemberSnapshot> = Vec::new();
+        let mut last = None;
+        loop {
+            let page: Vec<_> = self.handle.read(|node| {
+                let rest = node.members().filter(|one| Some(one.id()) > last);
+                rest.take(SNAPSHOT_PAGE_MEMBERS)
+                    .map(|one| one.snapshot())
+                    .collect()
+            });
+            let Some(end) = page.last() else {
+                return found;
+            };
+            last = Some(end.id);
+            found.extend(page.into_iter().filter(|one| wanted(one)));
+        }
+    }
+
+    /// A member as JSON, with the time of its last status change.
+    fn form(&self, member: MemberSnapshot) -> Value {
+        let up_since = match member.status {
+            // `up_since` does not say when it went down or left.
+            Status::Down | Status::Left => None,
+            _ => member.up_since.map(|time| time.as_millis()),
+        };
+        let since = self.changed(member.id).or(up_since);
+        timed(joined(json!(member), json!({ "since_ms": since })))
+    }
+
+    /// When a member's status last changed, in Unix milliseconds.
+    fn changed(&self, id: NodeId) -> Option<u64> {
+        let since = self.peers.changed(id)?.duration_since(UNIX_EPOCH);
+        u64::try_from(since.ok()?.as_millis()).ok()
+    }
+}
+
+/// A copy of a map value and its writer, so that the JSON can be built outside the node's lock.
+struct MapValueCopy {
+    key: String,
+    value: Option<gossip_core::Value>,
+    stamp: Stamp,
+    writer: NodeId,
+    name: Option<Name>,
+}
+
+impl MapValueCopy {
+    fn of(node: &Node, key: &str, reading: &Reading<'_>) -> Self {
+        let writer = reading.writer.id;
+        Self {
+            key: key.to_owned(),
+            value: gossip_core::Value::new(reading.value).ok(),
+            stamp: reading.stamp,
+            writer,
+            name: node.member(writer).map(|member| member.name()),
+        }
+    }
+
+    fn form(self) -> Value {
+        timed(json!({
+            "key": self.key,
+            "value": self.value,
+            "stamp": self.stamp,
+            "written_ms": self.stamp.time(),
+            "writer": self.writer,
+            "name": self.name,
+        }))
+    }
+}
+
+/// A member's id, and its name if known.
+fn named(node: &Node, id: NodeId) -> Value {
+    let name = node.member(id).map(|member| member.name());
+    json!({ "id": id, "name": name })
+}

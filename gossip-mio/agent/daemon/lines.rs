@@ -1,0 +1,255 @@
+//! The commands that `gossip agent --stdin` reads.
+
+use std::error::Error;
+use std::io::{self, BufRead, Read};
+use std::sync::{Mutex, PoisonError};
+
+use gossip_mio::Handle;
+use gossip_mio::gossip_core::{Command, CommandError, Key, Policy, Value};
+
+use crate::base::parse;
+use crate::output::map;
+use crate::output::report::{Line, Report, print_diagnostic};
+
+/// The help text that lists the commands.
+pub(crate) const STDIN_HELP: &str = "\
+Commands for --stdin, one per line:
+  set KEY=VALUE         Set an attribute of this node
+  unset KEY             Delete an attribute of this node
+  put KEY=VALUE         Write a map key; the last write wins
+  keep KEY=VALUE        Write a map key; concurrent writes are kept as siblings
+  get KEY               Print the values of a map key
+  resolve KEY=VALUE     Replace all siblings of a map key
+  delete KEY            Delete a map key
+  watch PREFIX...       Log map changes only for these prefixes, or for all
+  broadcast TOPIC=TEXT  Send a message to all members
+  leave                 Leave the cluster and exit";
+
+/// A parsed input line.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum LineCommand {
+    Command(Command),
+    Get(Key),
+}
+
+type LineError = Box<dyn Error + Send + Sync>;
+
+impl LineCommand {
+    /// Parses a line.
+    pub(crate) fn by(line: &str) -> Result<Self, LineError> {
+        let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
+        let pair = |usage: &str| pair(rest, usage);
+        let key = |usage: &str| named(rest, usage);
+        let put = |(key, value), policy| Command::Put {
+            key,
+            value,
+            policy,
+            lifetime: None,
+        };
+        Ok(Self::Command(match word {
+            "get" => return Ok(Self::Get(key("get KEY")?)),
+            "set" => {
+                let (key, value) = pair("set KEY=VALUE")?;
+                Command::Set { key, value }
+            }
+            "unset" => Command::Unset {
+                key: key("unset KEY")?,
+            },
+            "put" => put(pair("put KEY=VALUE")?, Policy::LastWriteWins),
+            "keep" => put(pair("keep KEY=VALUE")?, Policy::KeepSiblings),
+            "resolve" => {
+                let (key, value) = pair("resolve KEY=VALUE")?;
+                let value = Some(value);
+                Command::Resolve { key, value }
+            }
+            "delete" => Command::Delete {
+                key: key("delete KEY")?,
+            },
+            "watch" => Command::WatchMap {
+                prefixes: rest
+                    .split_whitespace()
+                    .map(Key::new)
+                    .collect::<Result<_, _>>()?,
+            },
+            "broadcast" => {
+                let (name, payload) = pair("broadcast TOPIC=TEXT")?;
+                Command::Broadcast { name, payload }
+            }
+            "leave" => Command::Leave,
+            _ => {
+                return Err(
+                    "unknown command: use set, unset, put, keep, get, resolve, delete, watch, \
+                     leave or broadcast TOPIC=TEXT"
+                        .into(),
+                );
+            }
+        }))
+    }
+
+    /// Executes the command, and prints the result of a `get`.
+    fn act(self, handle: &Handle, agent: &str, report: &Mutex<Report>) -> Result<(), LineError> {
+        let key = match self {
+            Self::Command(Command::Delete { key }) => {
+                return match handle.delete(key)? {
+                    true => Ok(()),
+                    false => Err(handle.read(map::unknown_key).into()),
+                };
+            }
+            Self::Command(command) => return Ok(handle.command(command)?),
+            Self::Get(key) => key,
+        };
+        let mut report = report.lock().unwrap_or_else(PoisonError::into_inner);
+        for line in handle.read(|node| Line::values(node, &key)) {
+            report.line(agent, &line);
+        }
+        Ok(())
+    }
+}
+
+fn pair(text: &str, usage: &str) -> Result<(Key, Value), LineError> {
+    if !text.contains('=') {
+        return Err(format!("missing '=': use {usage}").into());
+    }
+    parse::attribute(text)
+}
+
+fn named(text: &str, usage: &str) -> Result<Key, LineError> {
+    if text.is_empty() {
+        return Err(format!("missing key: use {usage}").into());
+    }
+    Ok(Key::new(text)?)
+}
+
+/// The maximum line length in bytes, which exceeds the largest key plus the largest value.
+const MAX_LINE_BYTES: usize = 128 * 1024;
+
+/// Reads a line without its terminator, or returns `None` at the end of the input. A line that
+/// exceeds [`MAX_LINE_BYTES`] is skipped and yields an error.
+fn next_line(input: &mut impl BufRead) -> io::Result<Option<Result<String, &'static str>>> {
+    let max = u64::try_from(MAX_LINE_BYTES).unwrap_or(u64::MAX);
+    let mut line = Vec::new();
+    input.by_ref().take(max).read_until(b'\n', &mut line)?;
+    if line.is_empty() {
+        return Ok(None);
+    }
+    if line.last() != Some(&b'\n') && line.len() >= MAX_LINE_BYTES {
+        input.skip_until(b'\n')?;
+        return Ok(Some(Err("the line is longer than 128 KiB")));
+    }
+    let text = line.strip_suffix(b"\n").unwrap_or(&line);
+    let text = text.strip_suffix(b"\r").unwrap_or(text);
+    let text = std::str::from_utf8(text).map(str::to_owned);
+    Ok(Some(text.map_err(|_| "the line is not valid UTF-8")))
+}
+
+/// Executes the commands on standard input until it is closed.
+pub(crate) fn run_stdin_commands(handle: &Handle, agent: &str, report: &Mutex<Report>) {
+    let mut input = io::stdin().lock();
+    loop {
+        let line = match next_line(&mut input) {
+            Ok(Some(Ok(line))) => line,
+            Ok(Some(Err(reason))) => {
+                print_diagnostic("warning", &format!("ignored: {reason}"));
+                continue;
+            }
+            Ok(None) => return,
+            Err(e) => {
+                return print_diagnostic("warning", &format!("cannot read standard input: {e}"));
+            }
+        };
+        let done = LineCommand::by(&line).and_then(|asked| asked.act(handle, agent, report));
+        if let Err(error) = done {
+            let unresolved = error.downcast_ref::<CommandError>();
+            let remedy = match unresolved {
+                Some(CommandError::Unresolved { siblings }) => format!(
+                    "this key has {siblings} concurrent values: print them with get KEY, replace them with resolve KEY=VALUE"
+                ),
+                _ => error.to_string(),
+            };
+            print_diagnostic(
+                "warning",
+                &format!("ignored: {}: {remedy}", parse::shorten(&line)),
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(text: &str) -> Key {
+        Key::new(text).unwrap()
+    }
+
+    #[test]
+    fn overlong_line_is_skipped_in_bounded_memory() {
+        let long = "x".repeat(MAX_LINE_BYTES + 1);
+        let text = format!("a b \r\n{long}\n\nlast");
+        let mut input = text.as_bytes();
+        let mut lines = Vec::new();
+        while let Some(line) = next_line(&mut input).unwrap() {
+            lines.push(line.map_err(|_| ()));
+        }
+        let expected = ["a b ", "", "last"].map(|text| Ok(text.to_owned()));
+        let [first, empty, last] = expected;
+        assert_eq!(lines, [first, Err(()), empty, last]);
+    }
+
+    #[test]
+    fn parses_each_command() {
+        let value = Value::new("b=c").unwrap();
+        let put = Command::put(key("a"), value.clone());
+        assert_eq!(
+            LineCommand::by("put a=b=c").unwrap(),
+            LineCommand::Command(put)
+        );
+        assert_eq!(
+            LineCommand::by("get a b").unwrap(),
+            LineCommand::Get(key("a b"))
+        );
+        let prefixes = vec![key("a"), key("b")];
+        let watch = Command::WatchMap { prefixes };
+        assert_eq!(
+            LineCommand::by("watch a b").unwrap(),
+            LineCommand::Command(watch)
+        );
+        let (name, payload) = (key("put"), value.clone());
+        let broadcast = Command::Broadcast { name, payload };
+        let asked = LineCommand::by("broadcast put=b=c").unwrap();
+        assert_eq!(asked, LineCommand::Command(broadcast));
+        let set = Command::Set {
+            key: key("a"),
+            value,
+        };
+        assert_eq!(
+            LineCommand::by("set a=b=c").unwrap(),
+            LineCommand::Command(set)
+        );
+    }
+
+    #[test]
+    fn invalid_line_gets_a_usage_message() {
+        for (line, expected) in [
+            ("put a", "missing '=': use put KEY=VALUE"),
+            ("resolve", "missing '=': use resolve KEY=VALUE"),
+            ("get", "missing key: use get KEY"),
+            ("delete ", "missing key: use delete KEY"),
+            ("unset", "missing key: use unset KEY"),
+        ] {
+            assert_eq!(
+                LineCommand::by(line).unwrap_err().to_string(),
+                expected,
+                "{line}"
+            );
+        }
+        // A typo must not be sent to the cluster.
+        for line in ["hello", "", "role=db", "sett a=b"] {
+            let refused = LineCommand::by(line).unwrap_err().to_string();
+            assert!(
+                refused.contains("unknown command: use set, unset"),
+                "{line}: {refused}"
+            );
+        }
+    }
+}

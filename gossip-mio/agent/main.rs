@@ -1,0 +1,103 @@
+//! The `gossip` binary: the agent, and the commands that inspect and manage a cluster.
+
+mod base;
+#[cfg(unix)]
+mod client;
+#[cfg(unix)]
+mod control;
+mod daemon;
+mod help;
+mod output;
+#[cfg(test)]
+#[cfg(unix)]
+mod reference;
+mod services;
+mod settings;
+mod storage;
+mod tools;
+
+use std::process::ExitCode;
+
+use anstream::ColorChoice;
+use clap::error::ErrorKind;
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+
+use crate::base::failure::Failure;
+use crate::base::{parse, variables};
+use crate::daemon::agent;
+use crate::output::report;
+use crate::storage::store;
+use crate::tools::{config, demo, dissect, generate};
+
+/// Leaderless cluster membership, failure detection and shared state over UDP
+///
+/// Each node gossips with a few random peers per interval. There is no leader and no server.
+#[derive(Debug, Parser)]
+#[command(name = "gossip", version, arg_required_else_help = true, max_term_width = 100, after_help = help::overview())]
+struct Cli {
+    /// When to use colours: auto, always or never. auto respects NO_COLOR
+    #[arg(long, global = true, display_order = 900, value_name = "WHEN", default_value = "auto", value_parser = parse::colour)]
+    color: ColorChoice,
+
+    #[command(subcommand)]
+    task: Task,
+}
+
+#[derive(Debug, Subcommand)]
+enum Task {
+    Agent(Box<agent::Options>),
+    Config(config::Options),
+    Demo(demo::Options),
+    Dissect(dissect::Options),
+    Completions(generate::Completions),
+    Man(generate::Man),
+    Store(store::Options),
+    #[cfg(unix)]
+    #[command(flatten)]
+    Ask(Box<client::Ask>),
+}
+
+fn main() -> ExitCode {
+    let command = help::with_groups(Cli::command())
+        .mut_subcommand("agent", |agent| agent.mut_args(variables::read));
+    let cli = command.try_get_matches();
+    let cli = match cli.and_then(|matches| Cli::from_arg_matches(&matches)) {
+        Ok(cli) => cli,
+        // clap reports `--help` and `--version` as errors.
+        Err(e) if !e.use_stderr() => e.exit(),
+        Err(e) if e.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => e.exit(),
+        Err(e) => return fail(&Failure::Usage(parse::sentence(&e))),
+    };
+    cli.color.write_global();
+    let result = match cli.task {
+        Task::Agent(options) => agent::run(*options),
+        Task::Config(options) => config::run(options),
+        Task::Demo(options) => demo::run(&options),
+        Task::Dissect(options) => dissect::run(&options),
+        Task::Completions(options) => options.run(Cli::command()),
+        Task::Man(options) => options.run(Cli::command()),
+        Task::Store(options) => store::run(&options),
+        #[cfg(unix)]
+        Task::Ask(ask) => client::run(*ask),
+    };
+    match result {
+        Ok(code) => code,
+        Err(failure) => fail(&failure),
+    }
+}
+
+fn fail(failure: &Failure) -> ExitCode {
+    let (code, sentence) = match failure {
+        Failure::Usage(sentence) => (2, sentence),
+        Failure::Runtime(sentence) => (1, sentence),
+        #[cfg(unix)]
+        Failure::NoAgent(sentence) => (3, sentence),
+        #[cfg(unix)]
+        Failure::Unmet(sentence) => (4, sentence),
+        #[cfg(unix)]
+        Failure::UnmetReported => return ExitCode::from(4),
+        Failure::StdoutClosed => return ExitCode::SUCCESS,
+    };
+    report::print_diagnostic("error", sentence);
+    ExitCode::from(code)
+}

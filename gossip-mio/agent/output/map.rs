@@ -1,0 +1,112 @@
+//! Text for shared map events and reads.
+
+use gossip_mio::gossip_core::map::{Reading, Version};
+use gossip_mio::gossip_core::{Key, Node, NodeId, Readiness, Value};
+use serde_json::json;
+
+use crate::output::printable::readable;
+use crate::output::report::{Line, Names, Tone};
+
+/// Describes a change to a key's value.
+pub(crate) fn describe_change(key: &Key, old: Option<&Value>, new: Option<&Value>) -> String {
+    let details = match new {
+        Some(new) => format!("{key} = {}", readable(new)),
+        None => format!("{key} deleted"),
+    };
+    match old {
+        Some(old) => format!("{details} (was {})", readable(old)),
+        None => details,
+    }
+}
+
+/// Describes a conflict between concurrent writes.
+pub(crate) fn describe_conflict(
+    key: &Key,
+    standing: &[Version],
+    lost: &[Version],
+    names: &Names,
+) -> String {
+    let words = |versions: &[Version]| {
+        let words = versions.iter().map(|v| {
+            format!(
+                "{} by {}",
+                display_value(v.value.as_ref()),
+                names.of(v.writer)
+            )
+        });
+        words.collect::<Vec<_>>().join(", ")
+    };
+    let fate = match lost {
+        [] => "all are kept until resolved".to_owned(),
+        lost => format!("lost: {}", words(lost)),
+    };
+    format!("{key}: {}; {fate}", words(standing))
+}
+
+/// Describes a value that was dropped without having been replaced.
+pub(crate) fn describe_drop(key: &Key, dropped: &Version) -> String {
+    let value = display_value(dropped.value.as_ref());
+    format!("{key} = {value} was dropped: peers have pruned its writer")
+}
+
+/// Whether the node has its cluster's map. `Node::is_map_synced` is also true for a node that has
+/// not found its cluster.
+pub(crate) fn is_synced(node: &Node) -> bool {
+    match node.readiness() {
+        Readiness::Leaving | Readiness::Left => node.is_map_synced(),
+        readiness => readiness.is_ready(),
+    }
+}
+
+/// The error for deleting a key that the node does not know, with its remedy.
+pub(crate) fn unknown_key(node: &Node) -> &'static str {
+    if is_synced(node) {
+        "this agent has no such key, so nothing was deleted: list the keys with gossip ls"
+    } else {
+        "this agent has no such key and has not synced the map yet, so nothing was deleted: retry after gossip wait --synced"
+    }
+}
+
+/// Explains why a key has no value.
+pub(crate) fn nothing_under(node: &Node, key: &Key) -> String {
+    match node.is_deleted(key) {
+        true => format!("{key} was deleted or has expired"),
+        false => format!("key {key} not found"),
+    }
+}
+
+impl Line {
+    /// The output of `get`: one line per sibling, each with its writer.
+    pub(crate) fn values(node: &Node, key: &Key) -> Vec<Self> {
+        let readings = node.siblings(key);
+        let line = || Self::new("value", "value", Tone::Plain);
+        if readings.is_empty() {
+            let line = line().with("key", key.as_str()).with("value", json!(null));
+            let line = line.with("siblings", 0);
+            let line = line.with("deleted", node.is_deleted(key));
+            return vec![line.with_details(nothing_under(node, key))];
+        }
+        let siblings = readings.len();
+        let line = |reading: &Reading<'_>| {
+            let writer = reading.writer.id;
+            let value = Value::new(reading.value).ok();
+            line()
+                .about(writer, name_of(node, writer))
+                .with("key", key.as_str())
+                .with("value", json!(value))
+                .with("stamp", reading.stamp.to_string())
+                .with("siblings", siblings)
+                .with_details(format!("{key} = {}", display_value(value.as_ref())))
+        };
+        readings.iter().map(line).collect()
+    }
+}
+
+fn display_value(value: Option<&Value>) -> String {
+    value.map_or_else(|| "a delete".to_owned(), readable)
+}
+
+fn name_of(node: &Node, id: NodeId) -> String {
+    node.member(id)
+        .map_or_else(|| id.to_string(), |member| member.name().to_string())
+}

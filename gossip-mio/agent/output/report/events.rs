@@ -1,0 +1,244 @@
+//! The log line for each event of the node.
+
+use std::time::Duration;
+
+use gossip_mio::gossip_core::{
+    ClockDeviation, DownReason, Event, JoinCause, SuspicionReason, UpCause,
+};
+use serde_json::json;
+
+use super::{Line, Names, Tone, rounded, subject};
+use crate::output::map::{describe_change, describe_conflict, describe_drop};
+use crate::output::printable::readable;
+
+impl Line {
+    /// An event of the node.
+    pub(crate) fn of(event: &Event, names: &Names) -> Self {
+        let line = Self::text_form(event, names);
+        let line = match subject(event) {
+            Some(id) => line.about(id, names.of(id)),
+            None => line,
+        };
+        line.with_serde_fields(event, names)
+    }
+
+    /// The text form of an event.
+    fn text_form(event: &Event, names: &Names) -> Self {
+        let line = Self::new;
+        match event {
+            Event::Joined { members, cause } => {
+                let others = match members {
+                    1 => "1 other member".to_owned(),
+                    more => format!("{more} other members"),
+                };
+                let details = match cause {
+                    JoinCause::Incomplete => format!("{others} so far; still syncing"),
+                    JoinCause::NoSeeds => "no seeds; started a new cluster".to_owned(),
+                    JoinCause::NoAnswer => "no seed answers; retrying".to_owned(),
+                    _ => others,
+                };
+                line("joined", "joined", Tone::Strong)
+                    .with_details(details)
+            }
+            Event::MemberUp { address, cause, .. } => {
+                let cause = match cause {
+                    UpCause::Recovered => "recovered",
+                    UpCause::Restarted => "restarted",
+                    _ => "joined",
+                };
+                line("member_up", "up", Tone::Good)
+                    .with_details(format!("{address}  {cause}"))
+            }
+            Event::MemberSuspected { phi, reason, .. } => {
+                let why = match reason {
+                    SuspicionReason::LongestSilence => "silence limit reached",
+                    _ => "missed heartbeats",
+                };
+                line("member_suspected", "suspected", Tone::Doubt)
+                    .with_details(format!("{why} (phi {phi:.1}), probing"))
+            }
+            Event::SuspicionCleared { .. } => {
+                line("suspicion_cleared", "cleared", Tone::Good).with_details("no longer suspected")
+            }
+            Event::MemberDown {
+                phi, votes, reason, ..
+            } => {
+                let why = match reason {
+                    DownReason::Silence => {
+                        "unreachable, and no observer can vouch for it"
+                    }
+                    _ => "voted down by its observers",
+                };
+                let plural = if *votes == 1 { "" } else { "s" };
+                let phi_text = phi.map_or_else(String::new, |phi| format!("phi {phi:.1}, "));
+                line("member_down", "down", Tone::Bad)
+                    .with_details(format!("{phi_text}{votes} vote{plural}: {why}"))
+            }
+            Event::MemberLeft { .. } => line("member_left", "left", Tone::Plain)
+                .with_details("graceful leave"),
+            Event::MemberRemoved { .. } => line("member_removed", "removed", Tone::Plain),
+            Event::AttributeChanged { key, value, .. } => {
+                let details = match value {
+                    Some(value) => format!("{key} = {}", readable(value)),
+                    None => format!("{key} deleted"),
+                };
+                line("attribute_changed", "attribute", Tone::Plain)
+                    .with_details(details)
+            }
+            Event::Broadcast { name, payload, .. } => line("broadcast", "broadcast", Tone::Strong)
+                .with_details(format!("{name}: {}", readable(payload))),
+            Event::Query { name, payload, .. } => line("query", "query", Tone::Plain)
+                .with_details(format!("{name}: {}", readable(payload))),
+            Event::Answer { payload, .. } => line("answer", "answer", Tone::Plain)
+                .with_details(readable(payload)),
+            Event::QueryDone {
+                answered, missing, ..
+            } => line("query_done", "answered", Tone::Plain)
+                .with_details(format!("{answered} answered, {} did not", missing.len())),
+            Event::AgreementReached { key, value } => {
+                let details = match value {
+                    Some(value) => format!("all members have {key} = {}", readable(value)),
+                    None => format!("no member has {key}"),
+                };
+                line("agreement_reached", "agreed", Tone::Good)
+                    .with_details(details)
+            }
+            Event::AgreementLost { key } => line("agreement_lost", "disagreed", Tone::Doubt)
+                .with_details(format!("members disagree on {key}")),
+            Event::MapChanged { key, old, new, .. } => line("map_changed", "map", Tone::Plain)
+                .with_details(describe_change(key, old.as_ref(), new.as_ref())),
+            Event::Conflict {
+                key,
+                standing,
+                lost,
+            } => {
+                line("map_conflict", "conflict", Tone::Doubt)
+                    .with_details(describe_conflict(key, standing, lost, names))
+            }
+            Event::MapDropped { key, dropped } => {
+                line("map_dropped", "dropped", Tone::Bad).with_details(describe_drop(key, dropped))
+            }
+            Event::Isolated => line("isolated", "isolated", Tone::Bad)
+                .with_details("all other members are down: this node is probably partitioned"),
+            Event::Rejoined => {
+                line("rejoined", "rejoined", Tone::Good).with_details("other members are reachable again")
+            }
+            Event::IdentityConflict { address } => line("identity_conflict", "conflict", Tone::Bad)
+                .with_details(format!(
+                    "an older node at {address} has this node's name: stopping"
+                )),
+            Event::NameContested { address } => line("name_contested", "contested", Tone::Doubt)
+                .with_details(format!(
+                    "a newer node at {address} claimed this node's name; keeping the name"
+                )),
+            Event::VersionMismatch { address, version } => {
+                line("version_mismatch", "versions differ", Tone::Bad)
+                    .with_details(format!(
+                        "{address} uses protocol version {version} and is ignored: upgrade all nodes"
+                    ))
+            }
+            Event::EncryptionMismatch { address } => {
+                line("encryption_mismatch", "keys differ", Tone::Doubt)
+                    .with_details(format!(
+                        "{address} sends plaintext or uses an unknown key: compare the key files and --encryption"
+                    ))
+            }
+            Event::ClockSkew { by, address, .. } => {
+                let at = address.map_or_else(String::new, |address| format!(" at {address}"));
+                let (sense, by) = sense(*by);
+                line("clock_skew", "clock skew", Tone::Doubt).with_details(format!(
+                    "its clock{at} is or was {:.0} s {sense} this node's: correct the wrong clock",
+                    by.as_secs_f64()
+                ))
+            }
+            Event::OwnClockDeviates { by } => {
+                let (sense, by) = sense(*by);
+                line("own_clock_deviates", "own clock", Tone::Bad)
+                    .with_details(format!(
+                        "this host's clock is {:.0} s {sense} its peers: correct it, or nodes will \
+                         reject each other beyond max_clock_skew",
+                        by.as_secs_f64()
+                    ))
+            }
+            Event::SettingsDiffer { .. } => {
+                line("settings_differ", "settings", Tone::Doubt)
+                    .with_details(
+                        "its settings differ from this node's: compare the flags and config files of \
+                         both nodes",
+                    )
+            }
+            Event::OwnClockAgrees => line("own_clock_agrees", "own clock", Tone::Good)
+                .with_details("this host's clock agrees with its peers again"),
+            Event::TableFull { .. } => line("table_full", "table full", Tone::Doubt)
+                .with_details("rejected because the member table is full: raise max_members on every node"),
+            Event::Refused { .. } => line("refused", "refused", Tone::Bad)
+                .with_details("its member table is full, so it rejects this node: raise max_members on every node"),
+            Event::PathNarrowed { address, longest } => line(
+                "path_narrowed",
+                "low MTU",
+                Tone::Doubt,
+            )
+            .with_details(format!(
+                "datagrams over {longest} bytes do not reach {address}, so larger attributes cannot \
+                 be sent directly: check for a tunnel or firewall that drops them"
+            )),
+            Event::PathWidened { address } => line("path_widened", "full MTU", Tone::Good)
+                .with_details(format!("full-size datagrams reach {address} again")),
+            Event::LeaveCompleted => line("leave_completed", "left", Tone::Strong)
+                .with_details(match names.known.len() {
+                    0 | 1 => "this node has left; it knew no other members",
+                    _ => "this node has left and announced its departure",
+                }),
+            Event::Lagged => line("lagged", "lagged", Tone::Doubt)
+                .with_details("events were dropped because this output was read too slowly"),
+            Event::MapSynced => line("map_synced", "synced", Tone::Plain)
+                .with_details("this node has a full copy of the shared map"),
+            Event::MapLagged => line("map_lagged", "lagged", Tone::Doubt)
+                .with_details("map events were dropped because this output was read too slowly"),
+            Event::MapOverflow { .. } => line("map_overflow", "map overflow", Tone::Bad).with_details(
+                "has keys that do not fit this node's map: delete keys, or raise max_map on every node",
+            ),
+            Event::AttributesNotRestored { attributes, .. } => {
+                let keys: Vec<&str> = attributes.keys().map(|key| key.as_str()).collect();
+                line("attributes_not_restored", "not restored", Tone::Bad).with_details(format!(
+                    "stored attributes exceed max_state or max_datagram and were dropped: {}; \
+                     unset others or raise the limit, then set them again",
+                    keys.join(", ")
+                ))
+            }
+            other => line("unknown", "unknown", Tone::Plain).with_details(format!("{other:?}")),
+        }
+    }
+
+    /// Adds the event's serde fields, so that the JSON can be deserialised as an `Event`, and a
+    /// name beside each writer's id.
+    fn with_serde_fields(mut self, event: &Event, names: &Names) -> Self {
+        if let Ok(serde_json::Value::Object(form)) = serde_json::to_value(event) {
+            self.fields.extend(form);
+        }
+        if let Event::Conflict { standing, lost, .. } = event {
+            for (field, versions) in [("standing", standing), ("lost", lost)] {
+                let listed = self.fields.get_mut(field).and_then(|v| v.as_array_mut());
+                for (version, form) in versions.iter().zip(listed.into_iter().flatten()) {
+                    form["name"] = json!(names.of(version.writer));
+                }
+            }
+        }
+        if let Event::QueryDone { missing, .. } = event {
+            let missing: Vec<_> = missing.iter().map(|id| names.of(*id)).collect();
+            self.fields.insert("missing_names".into(), json!(missing));
+        }
+        for number in self.fields.values_mut().filter(|value| value.is_f64()) {
+            *number = json!(number.as_f64().map(rounded));
+        }
+        self
+    }
+}
+
+/// The direction and size of a clock deviation.
+fn sense(by: ClockDeviation) -> (&'static str, Duration) {
+    match by {
+        ClockDeviation::Ahead(by) => ("ahead of", by),
+        ClockDeviation::Behind(by) => ("behind", by),
+    }
+}

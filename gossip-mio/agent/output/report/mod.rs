@@ -1,0 +1,455 @@
+//! The agent's output: aligned, coloured text, or one JSON object per line.
+
+mod events;
+
+use std::collections::HashMap;
+use std::fmt::Display;
+use std::io::{self, IsTerminal, Write};
+use std::mem;
+use std::time::{Duration, Instant, SystemTime};
+
+use anstream::{AutoStream, ColorChoice};
+use anstyle::{AnsiColor, Style};
+use clap::Args;
+use gossip_mio::gossip_core::{Event, Node, NodeId, Readiness};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, json};
+
+use crate::output::printable::escaped;
+
+/// The output format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Format {
+    Text,
+    Json,
+}
+
+/// Parses an output format.
+pub(crate) fn parse_format(text: &str) -> Result<Format, String> {
+    match text {
+        "text" => Ok(Format::Text),
+        "json" => Ok(Format::Json),
+        _ => Err("expected text or json".to_owned()),
+    }
+}
+
+/// The options that select the output format.
+#[derive(Args, Clone, Copy, Debug)]
+pub(crate) struct Output {
+    /// The output format: text or json [default: text]
+    #[arg(short, long, value_name = "FORMAT", value_parser = parse_format)]
+    output: Option<Format>,
+
+    /// Same as --output json
+    #[arg(long, conflicts_with = "output")]
+    json: bool,
+}
+
+impl Output {
+    pub(crate) fn format(self) -> Format {
+        match (self.output, self.json) {
+            (_, true) => Format::Json,
+            (output, false) => output.unwrap_or(Format::Text),
+        }
+    }
+}
+
+/// The emphasis or severity of a piece of text, which determines its colour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tone {
+    Plain,
+    Strong,
+    Good,
+    Doubt,
+    Bad,
+}
+
+impl Tone {
+    pub(crate) fn style(self) -> Style {
+        let colour = |colour: AnsiColor| Style::new().fg_color(Some(colour.into()));
+        match self {
+            Self::Plain => Style::new(),
+            Self::Strong => Style::new().bold(),
+            Self::Good => colour(AnsiColor::Green),
+            Self::Doubt => colour(AnsiColor::Yellow),
+            Self::Bad => colour(AnsiColor::Red),
+        }
+    }
+
+    pub(crate) fn paint(self, text: impl Display) -> String {
+        let style = self.style();
+        format!("{style}{text}{style:#}")
+    }
+}
+
+/// Prints lines to standard error.
+#[cfg(unix)]
+pub(crate) fn print_stderr(lines: &[String]) {
+    let text: String = lines.iter().map(|line| escaped(line) + "\n").collect();
+    // There is nowhere to report a failure to write to standard error.
+    let _ = anstream::stderr().write_all(text.as_bytes());
+}
+
+/// Prints a labelled message, such as an error or a warning, to standard error.
+pub(crate) fn print_diagnostic(kind: &str, sentence: &str) {
+    let tone = match kind {
+        "error" => Tone::Bad,
+        _ => Tone::Doubt,
+    };
+    // There is nowhere to report a failure to write to standard error.
+    let _ = writeln!(anstream::stderr(), "{}: {sentence}", tone.paint(kind));
+}
+
+/// The minimum number of removed members' names kept, because their writes may still arrive.
+const MIN_REMOVED_NAMES: usize = 1024;
+
+/// A cache of the names of current and recently removed members.
+#[derive(Debug, Default)]
+pub(crate) struct Names {
+    known: HashMap<NodeId, String>,
+    /// The size above which the names of removed members are dropped.
+    capacity: usize,
+}
+
+impl Names {
+    pub(crate) fn remember(&mut self, id: NodeId, name: &str) {
+        self.known.insert(id, name.to_owned());
+    }
+
+    /// Caches the names of all members. If the cache is over capacity, clears it first.
+    pub(crate) fn learn(&mut self, node: &Node) {
+        if self.is_over_capacity() {
+            self.known.clear();
+        }
+        for member in node.members() {
+            self.remember(member.id(), member.name().as_str());
+        }
+        self.capacity = self
+            .known
+            .len()
+            .saturating_mul(2)
+            .saturating_add(MIN_REMOVED_NAMES);
+    }
+
+    /// Caches the names of the members that an event refers to.
+    pub(crate) fn learn_of(&mut self, node: &Node, event: &Event) {
+        let writers = match event {
+            Event::Conflict { standing, lost, .. } => {
+                standing.iter().chain(lost).map(|v| v.writer).collect()
+            }
+            _ => Vec::from_iter(subject(event)),
+        };
+        for id in writers {
+            if let Some(member) = node.member(id) {
+                self.remember(id, member.name().as_str());
+            }
+        }
+    }
+
+    /// Whether the cache is over capacity and must be [rebuilt](Self::learn).
+    pub(crate) fn is_over_capacity(&self) -> bool {
+        self.known.len() > self.capacity.max(MIN_REMOVED_NAMES)
+    }
+
+    /// Whether the cache has the name of every member that an event refers to.
+    pub(crate) fn know(&self, event: &Event) -> bool {
+        let known = |id: NodeId| self.known.contains_key(&id);
+        if let Event::Conflict { standing, lost, .. } = event {
+            return standing.iter().chain(lost).all(|v| known(v.writer));
+        }
+        subject(event).is_none_or(known)
+    }
+
+    /// A member's name, or its id if the name is unknown.
+    pub(crate) fn of(&self, id: NodeId) -> String {
+        self.known
+            .get(&id)
+            .cloned()
+            .unwrap_or_else(|| id.to_string())
+    }
+}
+
+/// One log entry, in both its text and its JSON form.
+#[derive(Debug)]
+pub(crate) struct Line {
+    /// The event name in JSON, which is stable.
+    pub(crate) event: &'static str,
+    /// The label in text output.
+    label: &'static str,
+    tone: Tone,
+    subject: Option<String>,
+    details: String,
+    fields: Map<String, serde_json::Value>,
+}
+
+impl Line {
+    pub(crate) fn new(event: &'static str, label: &'static str, tone: Tone) -> Self {
+        Self {
+            event,
+            label,
+            tone,
+            subject: None,
+            details: String::new(),
+            fields: Map::new(),
+        }
+    }
+
+    pub(crate) fn about(mut self, id: NodeId, name: String) -> Self {
+        self = self.with("id", id.to_string()).with("name", name.as_str());
+        self.subject = Some(name);
+        self
+    }
+
+    pub(crate) fn with_details(mut self, details: impl Into<String>) -> Self {
+        self.details = details.into();
+        self
+    }
+
+    pub(crate) fn with(mut self, key: &str, value: impl Into<serde_json::Value>) -> Self {
+        self.fields.insert(key.to_owned(), value.into());
+        self
+    }
+
+    /// The JSON form, with the description under `text`.
+    #[cfg(unix)]
+    pub(crate) fn object(&self) -> serde_json::Value {
+        let mut object = Map::from_iter([("event".to_owned(), json!(self.event))]);
+        object.extend(self.fields.clone());
+        object.insert("text".to_owned(), json!(self.details));
+        object.into()
+    }
+
+    /// The node has started.
+    pub(crate) fn started(id: NodeId, name: &str, address: impl Display) -> Self {
+        Self::new("started", "started", Tone::Strong)
+            .about(id, name.to_owned())
+            .with("address", address.to_string())
+            .with_details(address.to_string())
+    }
+
+    /// The node has become ready.
+    pub(crate) fn ready() -> Self {
+        Self::new("ready", "ready", Tone::Good).with_details("this node is ready to serve")
+    }
+
+    /// Rewords `joined` and `map_synced` for a node that has not found its cluster, which emits
+    /// them too.
+    pub(crate) fn qualified_by(mut self, readiness: Readiness) -> Self {
+        use Readiness::{NoSeedAnswered, SeedsUnresolved, Syncing};
+        let (label, details) = match (self.event, readiness) {
+            ("joined", NoSeedAnswered | SeedsUnresolved) => (
+                "not ready",
+                format!("{readiness}; retrying. If this is the first node, use --bootstrap"),
+            ),
+            ("map_synced", NoSeedAnswered | SeedsUnresolved | Syncing) => {
+                ("not ready", "waiting for the cluster's shared map".into())
+            }
+            _ => return self,
+        };
+        (self.label, self.tone) = (label, Tone::Doubt);
+        self.with_details(details)
+    }
+
+    /// A seed's host name cannot be resolved.
+    pub(crate) fn unresolved(seed: &str, reason: &str) -> Self {
+        Self::new("seed_unresolved", "no seed", Tone::Doubt)
+            .with("seed", seed)
+            .with("reason", reason)
+            .with("remedy", UNRESOLVED_REMEDY)
+            .with_details(format!(
+                "{seed} does not resolve: {reason}; retrying. Next step: {UNRESOLVED_REMEDY}"
+            ))
+    }
+
+    /// The OS refused to send a datagram.
+    pub(crate) fn unsent() -> Self {
+        Self::new("send_failed", "not sent", Tone::Bad).with_details(
+            "the operating system refuses to send datagrams: check this host's addresses, routes and firewall",
+        )
+    }
+
+    /// The store cannot be written.
+    pub(crate) fn store_failed(reason: &str) -> Self {
+        Self::new("store_failed", "not stored", Tone::Bad)
+            .with("reason", reason)
+            .with_details(format!(
+                "{reason}; retrying, and changes stay in memory while the agent runs"
+            ))
+    }
+
+    /// The store is writable again.
+    pub(crate) fn store_recovered() -> Self {
+        Self::new("store_recovered", "stored", Tone::Good)
+    }
+
+    /// The summary of map conflicts that were not logged individually.
+    pub(crate) fn conflicts(count: usize) -> Self {
+        let message = format!(
+            "{count} more keys: list them with gossip events --kind map_conflict --since 1m"
+        );
+        Self::new("map_conflict", "conflict", Tone::Doubt).with_details(message)
+    }
+}
+
+/// The member that an event is about.
+fn subject(event: &Event) -> Option<NodeId> {
+    match event {
+        Event::MemberUp { id, .. }
+        | Event::MemberSuspected { id, .. }
+        | Event::SuspicionCleared { id, .. }
+        | Event::MemberDown { id, .. }
+        | Event::MemberLeft { id, .. }
+        | Event::MemberRemoved { id, .. }
+        | Event::AttributeChanged { id, .. }
+        | Event::Broadcast { from: id, .. }
+        | Event::Query { from: id, .. }
+        | Event::Answer { from: id, .. }
+        | Event::MapChanged { writer: id, .. }
+        | Event::SettingsDiffer { id, .. }
+        | Event::ClockSkew { id, .. }
+        | Event::TableFull { id, .. }
+        | Event::MapOverflow { id, .. }
+        | Event::Refused { id, .. } => Some(*id),
+        Event::MapDropped { dropped, .. } => Some(dropped.writer),
+        _ => None,
+    }
+}
+
+/// Formats a time as RFC 3339, in UTC.
+pub(crate) fn wall(time: SystemTime) -> String {
+    humantime::format_rfc3339_millis(time).to_string()
+}
+
+/// Rounds to three decimals. An integer, such as a hash, is returned exactly.
+pub(crate) fn rounded(number: f64) -> f64 {
+    match number.fract() == 0.0 {
+        true => number,
+        false => (number * 1000.0).round() / 1000.0,
+    }
+}
+
+/// Standard output, with timestamps relative to its creation.
+pub(crate) struct Report {
+    out: AutoStream<io::Stdout>,
+    format: Format,
+    start: Instant,
+    /// The height of the table on the screen, which the next output erases.
+    drawn: usize,
+    /// Whether writing the last log line failed.
+    has_failed: bool,
+}
+
+impl Report {
+    pub(crate) fn new(format: Format) -> Self {
+        Self {
+            out: anstream::stdout(),
+            format,
+            start: Instant::now(),
+            drawn: 0,
+            has_failed: false,
+        }
+    }
+
+    pub(crate) fn format(&self) -> Format {
+        self.format
+    }
+
+    pub(crate) fn elapsed(&self) -> Duration {
+        self.start.elapsed()
+    }
+
+    /// Whether a table may be redrawn in place.
+    pub(crate) fn is_live(&self) -> bool {
+        let stdout = io::stdout();
+        self.format == Format::Text
+            && stdout.is_terminal()
+            && AutoStream::choice(&stdout) != ColorChoice::Never
+    }
+
+    /// Logs a line. `agent` is the subject of lines that have none.
+    ///
+    /// The agent must keep running if the reader has gone or the disk is full. A write error is
+    /// therefore reported once, and later lines are still attempted.
+    pub(crate) fn line(&mut self, agent: &str, line: &Line) {
+        let written = self.write(agent, line);
+        let failed_before = mem::replace(&mut self.has_failed, written.is_err());
+        if let (Err(e), false) = (written, failed_before) {
+            let warning = format!("cannot write to standard output: {e}; the agent keeps running");
+            print_diagnostic("warning", &warning);
+        }
+    }
+
+    fn write(&mut self, agent: &str, line: &Line) -> io::Result<()> {
+        match self.format {
+            Format::Json => self.json(line.event, line.fields.clone()),
+            Format::Text => {
+                let time = self.elapsed().as_secs_f64();
+                let label = line.tone.paint(format_args!("{:<10}", line.label));
+                let subject = line.subject.as_deref().unwrap_or(agent);
+                let text = format!("{time:>10.3} s  {label}  {subject:<16}  {}", line.details);
+                self.text(text.trim_end())
+            }
+        }
+    }
+
+    /// Prints a JSON line: the elapsed time, the wall-clock time, the event name and its fields.
+    pub(crate) fn json(
+        &mut self,
+        event: &str,
+        fields: Map<String, serde_json::Value>,
+    ) -> io::Result<()> {
+        let mut object = Map::new();
+        object.insert("t".into(), json!(rounded(self.elapsed().as_secs_f64())));
+        object.insert("time".into(), json!(wall(SystemTime::now())));
+        object.insert("event".into(), json!(event));
+        object.extend(fields);
+        let json = serde_json::Value::Object(object).to_string();
+        writeln!(self.out, "{}", escaped(&json))
+    }
+
+    /// Prints an event as JSON, with the name of the node that emitted it.
+    pub(crate) fn observed(&mut self, observer: &str, line: Line) -> io::Result<()> {
+        let line = line.with("observer", observer);
+        self.json(line.event, line.fields)
+    }
+
+    /// Prints a line of the demo's timeline.
+    pub(crate) fn print_message(&mut self, tone: Tone, sentence: impl Display) -> io::Result<()> {
+        let time = self.elapsed().as_secs_f64();
+        self.text(&format!("[{time:>6.2} s] {}", tone.paint(sentence)))
+    }
+
+    /// Prints a line of text, erasing the table if there is one.
+    pub(crate) fn text(&mut self, line: &str) -> io::Result<()> {
+        self.erase()?;
+        writeln!(self.out, "{}", escaped(line))
+    }
+
+    /// Draws a table in place of the previous one.
+    pub(crate) fn draw(&mut self, rows: &[String]) -> io::Result<()> {
+        self.erase()?;
+        for row in rows {
+            writeln!(self.out, "{row}")?;
+        }
+        self.drawn = rows.len();
+        self.out.flush()
+    }
+
+    /// Keeps the current table on the screen.
+    pub(crate) fn settle(&mut self) {
+        self.drawn = 0;
+    }
+
+    fn erase(&mut self) -> io::Result<()> {
+        if self.drawn > 0 {
+            // Move up to the table's first line, then clear to the end of the screen.
+            write!(self.out, "\x1b[{}A\x1b[J", self.drawn)?;
+            self.drawn = 0;
+        }
+        Ok(())
+    }
+}
+
+/// The next step for a seed name that does not resolve.
+pub(crate) const UNRESOLVED_REMEDY: &str = "check the seed's spelling and its DNS record";

@@ -1,0 +1,235 @@
+//! Why a node cannot join, for the log, `status`, `doctor` and `join`.
+//!
+//! A seed never answers a datagram that it rejects. So the joining node reports what the network
+//! and its own settings reveal ([`cause`], [`probe`], [`inbound`]), and the seed reports the exact
+//! mismatch ([`rejected`]).
+
+mod cause;
+mod inbound;
+pub(crate) mod log;
+mod probe;
+pub(crate) mod rejected;
+
+use std::net::{SocketAddr, UdpSocket};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use gossip_mio::gossip_core::{Admission, Encryption, Member, Name, Node, Readiness, Status};
+use gossip_mio::{Config, Handle};
+use serde_json::{Map, Value};
+
+use cause::{Cause, Hints};
+use inbound::{Inbound, Unreachable};
+use probe::{Port, Probes};
+use rejected::Rejected;
+
+/// A rejection explains a seed's silence for this many intervals. It may have been fixed since.
+const REJECTION_INTERVALS: u32 = 10;
+
+/// The result of contacting a seed.
+#[derive(Debug)]
+#[cfg_attr(
+    not(unix),
+    expect(dead_code, reason = "only gossip join names the member")
+)]
+pub(crate) enum Outcome {
+    /// The address is this node's.
+    Own,
+    /// A live member has the address.
+    Joined(Name),
+    Silent(Silent),
+}
+
+/// A seed that does not answer.
+#[derive(Debug)]
+pub(crate) struct Silent {
+    pub(crate) seed: SocketAddr,
+    pub(crate) cause: Cause,
+    /// Whether a port probe may still give a better cause.
+    pub(crate) is_pending: bool,
+}
+
+impl Silent {
+    pub(crate) fn fields(&self) -> Map<String, Value> {
+        let fields = [
+            ("seed", self.seed.to_string()),
+            ("cause", self.cause.code().to_owned()),
+            ("reason", self.cause.reason()),
+            ("remedy", self.cause.remedy().to_owned()),
+        ];
+        Map::from_iter(fields.map(|(name, value)| (name.to_owned(), value.into())))
+    }
+}
+
+/// What the node's state says about a seed.
+enum Evidence {
+    Settled(Outcome),
+    /// The cause to report unless a port probe finds a better one.
+    Inconclusive(Option<Cause>),
+}
+
+#[derive(Debug)]
+pub(crate) struct Diagnosis {
+    handle: Handle,
+    interval: Duration,
+    admit: Admission,
+    cluster: String,
+    encrypts: bool,
+    probes: Mutex<Probes>,
+    inbound: Mutex<Inbound>,
+}
+
+impl Diagnosis {
+    pub(crate) fn new(handle: Handle, config: &Config) -> Self {
+        let node = &config.node;
+        Self {
+            handle,
+            interval: node.interval,
+            admit: node.admit.clone(),
+            cluster: node.cluster.clone(),
+            encrypts: !node.keys.is_empty() && node.encryption != Encryption::Accept,
+            probes: Mutex::default(),
+            inbound: Mutex::default(),
+        }
+    }
+
+    /// Samples the node. The agent calls this about once a second.
+    pub(crate) fn tick(&self) {
+        let now = Instant::now();
+        let sample = self
+            .handle
+            .read(|node| inbound::sample(node, self.interval));
+        lock(&self.inbound).update(now, sample);
+        lock(&self.probes).expire(now);
+    }
+
+    /// Whether the node is looking for its cluster: it runs, and no other member is alive.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.handle.read(|node| {
+            !matches!(node.readiness(), Readiness::Leaving | Readiness::Left)
+                && node.metrics().live <= 1
+        })
+    }
+
+    /// The seeds that do not answer. Empty unless the node is alone.
+    pub(crate) fn silent_seeds(&self) -> Vec<Silent> {
+        if !self.is_alone() {
+            return Vec::new();
+        }
+        let seeds = self.handle.read(|node| node.seeds().to_vec());
+        let silent = |seed| match self.outcome(seed) {
+            Outcome::Silent(silent) => Some(silent),
+            Outcome::Own | Outcome::Joined(_) => None,
+        };
+        seeds.into_iter().filter_map(silent).collect()
+    }
+
+    /// The current outcome for a seed. Probes its port if nothing else explains a silence.
+    pub(crate) fn outcome(&self, seed: SocketAddr) -> Outcome {
+        let local = self.handle.local_addr();
+        if receives_at(local, seed) {
+            return Outcome::Own;
+        }
+        let fallback = match self.handle.read(|node| self.evidence(node, local, seed)) {
+            Evidence::Settled(outcome) => return outcome,
+            Evidence::Inconclusive(fallback) => fallback,
+        };
+        let port = lock(&self.probes).poll(Instant::now(), local, seed);
+        let cause = Cause::of_port(port).or(fallback).unwrap_or_else(|| {
+            Cause::Unknown(Hints {
+                cluster: self.cluster.clone(),
+                encrypts: self.encrypts,
+                has_peers: !self.is_alone(),
+                is_open: port == Port::Quiet && seed.ip().is_loopback(),
+            })
+        });
+        Outcome::Silent(Silent {
+            seed,
+            cause,
+            is_pending: port == Port::Pending,
+        })
+    }
+
+    fn evidence(&self, node: &Node, local: SocketAddr, seed: SocketAddr) -> Evidence {
+        let mut fallback = None;
+        // The node's addresses have no IPv6 scope id.
+        let unscoped = SocketAddr::new(seed.ip(), seed.port());
+        let is_at_seed = |one: &Member<'_>| {
+            one.address() == unscoped || node.source_address(one.id()) == Some(unscoped)
+        };
+        for member in node.members().filter(is_at_seed) {
+            match member.status() {
+                _ if member.id() == node.id() => return Evidence::Settled(Outcome::Own),
+                Status::Down => fallback = Some(Cause::MemberDown(member.name())),
+                Status::Left => {}
+                _ => return Evidence::Settled(Outcome::Joined(member.name())),
+            }
+        }
+        let rejected = node.rejections().filter(|one| one.address == unscoped);
+        let rejected = rejected.filter(|one| one.age < self.interval * REJECTION_INTERVALS);
+        let rejected = rejected.min_by_key(|one| one.age);
+        let cause = Cause::of_addresses(local, seed)
+            .or((!self.admit.admits_address(seed)).then_some(Cause::Excluded))
+            .or(rejected.map(|one| Cause::Rejected(one.reason)));
+        let Some(cause) = cause else {
+            let metrics = node.metrics();
+            let is_skewed = metrics.members <= 1 && metrics.refused_skew > 0;
+            return Evidence::Inconclusive(fallback.or(is_skewed.then_some(Cause::ClockSkew)));
+        };
+        Evidence::Settled(Outcome::Silent(Silent {
+            seed,
+            cause,
+            is_pending: false,
+        }))
+    }
+
+    /// The recent senders of rejected datagrams, by reason.
+    pub(crate) fn rejected(&self) -> Vec<Rejected> {
+        self.handle.read(|node| Rejected::of(node, self.interval))
+    }
+
+    /// This node's advertised address, if peers do not seem to reach it.
+    pub(crate) fn unreachable(&self) -> Option<Unreachable> {
+        if !lock(&self.inbound).is_blocked(self.interval) {
+            return None;
+        }
+        let advertised = self
+            .handle
+            .read(|node| Some(node.member(node.id())?.address()))?;
+        let local = self.handle.local_addr();
+        Some(Unreachable { advertised, local })
+    }
+}
+
+/// Whether a socket bound to `local` receives what is sent to `address`.
+fn receives_at(local: SocketAddr, mut address: SocketAddr) -> bool {
+    if !local.ip().is_unspecified() || local.port() != address.port() {
+        return local == address;
+    }
+    // Only an address of this host can be bound.
+    address.set_port(0);
+    (local.is_ipv6() || address.is_ipv4()) && UdpSocket::bind(address).is_ok()
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wildcard_socket_receives_at_the_local_addresses_with_its_port() {
+        for (local, address, expected) in [
+            ("127.0.0.1:7946", "127.0.0.1:7946", true),
+            ("127.0.0.1:7946", "127.0.0.2:7946", false),
+            ("0.0.0.0:7946", "127.0.0.1:7946", true),
+            ("0.0.0.0:7946", "127.0.0.1:7947", false),
+            ("0.0.0.0:7946", "[::1]:7946", false),
+        ] {
+            let receives = receives_at(local.parse().unwrap(), address.parse().unwrap());
+            assert_eq!(receives, expected, "{local} at {address}");
+        }
+    }
+}

@@ -1,0 +1,289 @@
+//! A bounded log of recent events for the event streams. Slow readers never block the writer.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use gossip_mio::Durations;
+use gossip_mio::gossip_core::{Event, NodeId, UnixTime};
+use serde_json::{Value, json};
+
+use super::propagation::Propagation;
+use crate::output::json::joined;
+use crate::output::report::{Line, wall};
+
+/// The number of events kept.
+const MAX_JOURNAL_EVENTS: usize = 1024;
+
+/// An event in JSON form, with its sequence number.
+#[derive(Debug)]
+pub(crate) struct Entry {
+    pub(crate) seq: u64,
+    pub(crate) time: SystemTime,
+    pub(crate) object: Value,
+}
+
+/// The most recent events.
+#[derive(Debug, Default)]
+pub(crate) struct Journal {
+    past: Mutex<JournalState>,
+    updated: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct JournalState {
+    entries: VecDeque<Arc<Entry>>,
+    /// The sequence number before that of the first event.
+    begin: u64,
+    /// The sequence number of the latest event.
+    latest: u64,
+    propagation: Propagation,
+    /// Whether the node has stopped, so that no more events will follow.
+    is_over: bool,
+}
+
+/// The result of waiting for the next event.
+#[derive(Debug)]
+pub(crate) enum Next {
+    Entry(Arc<Entry>),
+    /// Events were evicted. Holds the oldest sequence number still available.
+    Lagged(u64),
+    Nothing,
+    /// The journal has ended.
+    Over,
+}
+
+impl Journal {
+    /// Creates a journal whose sequence numbers start at the Unix time in microseconds. They thus
+    /// keep increasing across restarts, and a client that resumes from an earlier process's number
+    /// receives every event since the restart.
+    pub(crate) fn new() -> Self {
+        let since = SystemTime::now().duration_since(UNIX_EPOCH);
+        let micros = since.unwrap_or_default().as_micros();
+        Self::from(u64::try_from(micros).unwrap_or_default())
+    }
+
+    fn from(begin: u64) -> Self {
+        let past = JournalState {
+            begin,
+            latest: begin,
+            ..JournalState::default()
+        };
+        Self {
+            past: Mutex::new(past),
+            ..Self::default()
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, JournalState> {
+        self.past.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Appends an event and wakes the readers.
+    pub(crate) fn note(&self, line: &Line) -> Arc<Entry> {
+        let time = SystemTime::now();
+        let mut past = self.lock();
+        past.latest += 1;
+        let seq = past.latest;
+        let head = json!({ "seq": seq, "time": wall(time) });
+        let object = joined(head, line.object());
+        let entry = Arc::new(Entry { seq, time, object });
+        past.entries.push_back(Arc::clone(&entry));
+        if past.entries.len() > MAX_JOURNAL_EVENTS {
+            past.entries.pop_front();
+        }
+        drop(past);
+        self.updated.notify_all();
+        entry
+    }
+
+    /// Updates the propagation latency from an event of node `own`. For an attribute, `written`
+    /// supplies the write time, which the event lacks.
+    pub(crate) fn follow(&self, own: NodeId, event: &Event, written: Option<UnixTime>) {
+        let now = SystemTime::now().into();
+        self.lock().propagation.follow(own, event, written, now);
+    }
+
+    /// Marks the node as stopped and wakes all readers.
+    pub(crate) fn end(&self) {
+        self.lock().is_over = true;
+        self.updated.notify_all();
+    }
+
+    /// The propagation latency of other nodes' map and attribute writes.
+    pub(crate) fn propagation(&self) -> [(&'static str, Durations); 2] {
+        let propagation = &self.lock().propagation;
+        [
+            ("map", propagation.map),
+            ("attributes", propagation.attributes),
+        ]
+    }
+
+    /// The sequence number of the latest event.
+    pub(crate) fn latest(&self) -> u64 {
+        self.lock().latest
+    }
+
+    /// The sequence number after which to resume a client whose last event was `heard`.
+    pub(crate) fn resumed(&self, heard: u64) -> u64 {
+        let past = self.lock();
+        match heard {
+            // Zero requests all events that are still available.
+            0 => 0,
+            // The clock has been set back since an earlier process issued that number.
+            heard if heard > past.latest => past.begin,
+            heard => heard.max(past.begin),
+        }
+    }
+
+    /// Returns the event after `seq`, and waits at most `timeout` for it.
+    pub(crate) fn after(&self, seq: u64, timeout: Duration) -> Next {
+        let past = self.lock();
+        let seq = seq.max(past.begin);
+        let nothing = |past: &mut JournalState| past.latest <= seq && !past.is_over;
+        let waited = self.updated.wait_timeout_while(past, timeout, nothing);
+        let past = waited.unwrap_or_else(PoisonError::into_inner).0;
+        let nothing = match past.is_over {
+            true => Next::Over,
+            false => Next::Nothing,
+        };
+        let Some(first) = past.entries.front() else {
+            return nothing;
+        };
+        if first.seq > seq + 1 {
+            return Next::Lagged(first.seq);
+        }
+        let at = usize::try_from(seq + 1 - first.seq).unwrap_or(usize::MAX);
+        past.entries
+            .get(at)
+            .map_or(nothing, |entry| Next::Entry(Arc::clone(entry)))
+    }
+}
+
+/// The filter of an event stream.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct EventFilter {
+    /// Only events after this sequence number.
+    pub(crate) after: u64,
+    /// Only events at or after this time.
+    pub(crate) since: Option<SystemTime>,
+    /// Only events of these kinds, unless the list is empty.
+    pub(crate) kinds: Vec<String>,
+    /// Only events of this query. The stream ends with the query.
+    pub(crate) query: Option<u64>,
+}
+
+impl EventFilter {
+    pub(crate) fn has(&self, entry: &Entry) -> bool {
+        let kind = entry.object.get("event").and_then(Value::as_str);
+        let is_late = self.since.is_none_or(|since| entry.time >= since);
+        let is_kind = |kinds: &Vec<String>| kinds.iter().any(|one| Some(one.as_str()) == kind);
+        let of_query = entry.object.get("query").and_then(Value::as_u64);
+        is_late
+            && (self.kinds.is_empty() || is_kind(&self.kinds))
+            && (self.query.is_none() || self.query == of_query)
+    }
+
+    /// Whether this entry ends the stream.
+    pub(crate) fn ends_with(&self, entry: &Entry) -> bool {
+        let kind = entry.object.get("event").and_then(Value::as_str);
+        self.query.is_some() && kind == Some("query_done")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    use super::*;
+    use crate::output::report::{Names, Tone};
+
+    fn journal(events: usize) -> Journal {
+        let journal = Journal::default();
+        for _ in 0..events {
+            journal.note(&Line::new("isolated", "isolated", Tone::Bad));
+        }
+        journal
+    }
+
+    #[test]
+    fn events_are_ordered_and_slow_readers_lag() {
+        let journal = journal(MAX_JOURNAL_EVENTS + 3);
+        let Next::Lagged(first) = journal.after(0, Duration::ZERO) else {
+            panic!("the first three are gone");
+        };
+        assert_eq!(first, 4);
+        let last = u64::try_from(MAX_JOURNAL_EVENTS + 3).unwrap();
+        for seq in first..=last {
+            let Next::Entry(entry) = journal.after(seq - 1, Duration::ZERO) else {
+                panic!("no event {seq}");
+            };
+            assert_eq!(entry.object["seq"], seq);
+        }
+        assert!(matches!(journal.after(last, Duration::ZERO), Next::Nothing));
+        assert_eq!(journal.latest(), last);
+    }
+
+    #[test]
+    fn resuming_across_a_restart_misses_no_event() {
+        let journal = Journal::from(1000);
+        assert!(matches!(journal.after(0, Duration::ZERO), Next::Nothing));
+        journal.note(&Line::new("isolated", "isolated", Tone::Bad));
+        for (heard, expected) in [(0, 0), (7, 1000), (1000, 1000), (1001, 1001), (2000, 1000)] {
+            assert_eq!(journal.resumed(heard), expected, "{heard}");
+        }
+        let Next::Entry(entry) = journal.after(0, Duration::ZERO) else {
+            panic!("the journal has no entry");
+        };
+        assert_eq!(entry.seq, 1001);
+        let (earlier, later) = (Journal::new(), Journal::new());
+        assert!(earlier.latest() <= later.latest() && earlier.latest() > 1 << 50);
+    }
+
+    /// The listing in `gossip-core` has one event of each kind.
+    #[test]
+    fn the_schema_knows_every_event() {
+        let listing = "../gossip-core/src/serde_repr/listing.jsonl";
+        let listing = Path::new(env!("CARGO_MANIFEST_DIR")).join(listing);
+        let listing = fs::read_to_string(listing).unwrap();
+        let schema = include_str!("../../ops/schema.json");
+        let mut schema: Value = serde_json::from_str(schema).unwrap();
+        schema["$ref"] = "#/$defs/event".into();
+        let schema = jsonschema::validator_for(&schema).unwrap();
+        let events = listing.lines().filter_map(|l| serde_json::from_str(l).ok());
+        let events = events.map(|event: Event| Line::of(&event, &Names::default()));
+        let own = [
+            Line::unresolved("db:7946", "no such host"),
+            Line::ready(),
+            Line::unsent(),
+            Line::store_failed("the disk is full"),
+            Line::store_recovered(),
+        ];
+        let journal = Journal::new();
+        let mut count = 0;
+        for line in events.chain(own) {
+            let entry = journal.note(&line);
+            let checked = schema.validate(&entry.object);
+            assert!(checked.is_ok(), "{checked:?}");
+            count += 1;
+        }
+        assert!(count > 30, "{count}");
+    }
+
+    #[test]
+    fn filter_selects_matching_events() {
+        let journal = journal(1);
+        let Next::Entry(entry) = journal.after(0, Duration::ZERO) else {
+            panic!("the journal has no entry");
+        };
+        let mut wanted = EventFilter::default();
+        assert!(wanted.has(&entry));
+        wanted.kinds = vec!["rejoined".to_owned()];
+        assert!(!wanted.has(&entry));
+        wanted.kinds.push("isolated".to_owned());
+        assert!(wanted.has(&entry));
+        wanted.since = Some(entry.time + Duration::from_secs(1));
+        assert!(!wanted.has(&entry));
+    }
+}

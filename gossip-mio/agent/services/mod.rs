@@ -1,0 +1,15 @@
+//! The components that run beside the node, shared by the main loop and the API.
+
+pub(crate) mod diagnosis;
+#[cfg(unix)]
+pub(crate) mod handlers;
+#[cfg(unix)]
+pub(crate) mod journal;
+pub(crate) mod peers;
+#[cfg(unix)]
+mod propagation;
+#[cfg(unix)]
+pub(crate) mod reload;
+#[cfg(unix)]
+pub(crate) mod seeds;
+pub(crate) mod since;

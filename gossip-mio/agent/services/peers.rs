@@ -1,0 +1,555 @@
+//! Queries between agents, which they answer automatically.
+//!
+//! Their topics start with `gossip/`. Neither the queries nor the answers are printed or added to
+//! the journal, because one query to a thousand members would drown out all other events.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use gossip_mio::Handle;
+use gossip_mio::gossip_core::{
+    self, AnswerToken, Command, CommandError, Event, Key, Member, Node, NodeId, QueryId, Status,
+    Targets,
+};
+use serde_json::{Value, json};
+
+use crate::output::report::print_diagnostic;
+use crate::services::since::Since;
+use crate::storage::keys::KeyFile;
+use crate::storage::roster::Roster;
+
+/// The timeout for queries that are answered immediately.
+pub(crate) const PEER_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a received query counts as proof that the path from its sender works. During a
+/// connectivity test, members query each other at about the same time.
+const RECENT_QUERY_WINDOW: Duration = Duration::from_secs(6);
+
+/// How long to wait for `QueryDone` beyond the query's timeout.
+const QUERY_DONE_GRACE: Duration = Duration::from_secs(2);
+
+/// The maximum number of member ids in a payload, which is limited to 1024 bytes.
+const MAX_IDS_PER_PAYLOAD: usize = 40;
+
+/// The number of longest-running members that are asked about changes before this agent joined.
+const HISTORY_QUERY_MEMBERS: usize = 3;
+
+/// The first id for these queries. Those from the control socket are numbered from 1.
+const FIRST_PEER_QUERY_ID: u64 = 1 << 63;
+
+/// A query from one agent to others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Question {
+    /// Tests reachability. The answer is empty.
+    Ping,
+    /// Asks which members the receiver cannot reach. It pings all others to find out.
+    Reach,
+    /// Asks for the fingerprints of the receiver's keys.
+    Keys,
+    /// Asks for the receiver's table hash, wall-clock time and version.
+    Health,
+    /// Asks the receiver to leave. It sends an empty answer first.
+    Leave,
+    /// Asks the receiver to forget a member.
+    Forget,
+    /// Asks how long ago the given members changed status.
+    Since,
+}
+
+impl Question {
+    const ALL: [Self; 7] = [
+        Self::Ping,
+        Self::Reach,
+        Self::Keys,
+        Self::Health,
+        Self::Leave,
+        Self::Forget,
+        Self::Since,
+    ];
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Ping => "gossip/ping",
+            Self::Reach => "gossip/reach",
+            Self::Keys => "gossip/keys",
+            Self::Health => "gossip/health",
+            Self::Leave => "gossip/leave",
+            Self::Forget => "gossip/forget",
+            Self::Since => "gossip/since",
+        }
+    }
+
+    fn of(name: &Key) -> Option<Self> {
+        let mut all = Self::ALL.into_iter();
+        all.find(|question| question.name() == name.as_str())
+    }
+}
+
+/// Another agent's answer.
+#[derive(Debug)]
+#[cfg_attr(
+    not(unix),
+    expect(dead_code, reason = "only the control socket looks at all of it")
+)]
+pub(crate) struct Reply {
+    pub(crate) from: NodeId,
+    /// The round-trip time.
+    pub(crate) took: Duration,
+    /// The local wall-clock time of arrival.
+    pub(crate) wall: SystemTime,
+    /// The payload, or null if it is not JSON, as from a member that is not an agent.
+    pub(crate) body: Value,
+}
+
+/// The members that one member cannot reach.
+#[derive(Debug, Default)]
+pub(crate) struct Unreached {
+    /// The number of other members that it knows.
+    pub(crate) knows: usize,
+    /// Unreachable members whose own queries do arrive, so only the path to them is broken.
+    pub(crate) heard: Vec<NodeId>,
+    pub(crate) unheard: Vec<NodeId>,
+}
+
+impl Unreached {
+    fn form(&self) -> Value {
+        json!({ "knows": self.knows, "heard": self.heard, "unheard": self.unheard })
+    }
+
+    /// Parses an answer, or returns `None` if it is malformed.
+    #[cfg(unix)]
+    pub(crate) fn of(body: &Value) -> Option<Self> {
+        let ids = |field: &str| serde_json::from_value(body.get(field)?.clone()).ok();
+        Some(Self {
+            knows: usize::try_from(body.get("knows")?.as_u64()?).ok()?,
+            heard: ids("heard")?,
+            unheard: ids("unheard")?,
+        })
+    }
+
+    #[cfg(unix)]
+    pub(crate) fn has(&self, id: NodeId) -> bool {
+        self.heard.contains(&id) || self.unheard.contains(&id)
+    }
+
+    /// Whether the lists may have been truncated at `MAX_IDS_PER_PAYLOAD`.
+    #[cfg(unix)]
+    pub(crate) fn is_partial(&self) -> bool {
+        self.heard.len() + self.unheard.len() >= MAX_IDS_PER_PAYLOAD
+    }
+}
+
+/// A query in progress.
+#[derive(Debug)]
+struct PendingQuery {
+    begun: Instant,
+    replies: Vec<Reply>,
+    is_over: bool,
+}
+
+#[derive(Debug, Default)]
+struct PendingQueries {
+    count: u64,
+    open: HashMap<QueryId, PendingQuery>,
+}
+
+/// Sends and answers the queries between agents.
+#[derive(Debug)]
+pub(crate) struct Peers {
+    handle: Handle,
+    keys: Option<Arc<Mutex<KeyFile>>>,
+    surveys: Mutex<PendingQueries>,
+    /// When each member's latest query arrived.
+    heard: Mutex<HashMap<NodeId, Instant>>,
+    updated: Condvar,
+    since: Mutex<Since>,
+    /// Whether a `fetch_status_history` thread is running.
+    is_fetching_history: AtomicBool,
+    roster: Option<Roster>,
+}
+
+impl Peers {
+    pub(crate) fn new(
+        handle: Handle,
+        keys: Option<Arc<Mutex<KeyFile>>>,
+        roster: Option<Roster>,
+    ) -> Self {
+        Self {
+            handle,
+            keys,
+            surveys: Mutex::default(),
+            heard: Mutex::default(),
+            updated: Condvar::new(),
+            since: Mutex::default(),
+            is_fetching_history: AtomicBool::new(false),
+            roster,
+        }
+    }
+
+    /// The members of the previous run, if this agent has a store.
+    pub(crate) const fn roster(&self) -> Option<&Roster> {
+        self.roster.as_ref()
+    }
+
+    fn since(&self) -> MutexGuard<'_, Since> {
+        self.since.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// When a member's status last changed, for changes that the member does not publish itself.
+    #[cfg(unix)]
+    pub(crate) fn changed(&self, id: NodeId) -> Option<SystemTime> {
+        self.since().get(id)
+    }
+
+    /// The key file, if this agent has one.
+    pub(crate) fn key_file(&self) -> Option<MutexGuard<'_, KeyFile>> {
+        let file = self.keys.as_ref()?;
+        Some(file.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn surveys(&self) -> MutexGuard<'_, PendingQueries> {
+        self.surveys.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The members whose queries arrived within `RECENT_QUERY_WINDOW`.
+    fn heard(&self) -> MutexGuard<'_, HashMap<NodeId, Instant>> {
+        let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        heard.retain(|_, at| at.elapsed() < RECENT_QUERY_WINDOW);
+        heard
+    }
+
+    /// Queries members, and blocks until all have answered or `timeout` has passed.
+    ///
+    /// # Errors
+    /// A message for the client.
+    pub(crate) fn ask(
+        &self,
+        question: Question,
+        targets: Targets,
+        timeout: Duration,
+    ) -> Result<Vec<Reply>, String> {
+        self.ask_about(question, &Value::Null, targets, timeout)
+    }
+
+    /// Like `ask`, with a JSON payload.
+    pub(crate) fn ask_about(
+        &self,
+        question: Question,
+        about: &Value,
+        targets: Targets,
+        timeout: Duration,
+    ) -> Result<Vec<Reply>, String> {
+        let payload = match about {
+            Value::Null => gossip_core::Value::default(),
+            about => encoded(about),
+        };
+        let name = Key::new(question.name()).map_err(|e| e.to_string())?;
+        let mut surveys = self.surveys();
+        surveys.count += 1;
+        let id = QueryId(FIRST_PEER_QUERY_ID + surveys.count);
+        let survey = PendingQuery {
+            begun: Instant::now(),
+            replies: Vec::new(),
+            is_over: false,
+        };
+        surveys.open.insert(id, survey);
+        drop(surveys);
+        let asked = self.handle.command(Command::Query {
+            id,
+            targets,
+            name,
+            payload,
+            timeout,
+        });
+        let reply_timeout = match asked {
+            Ok(()) => timeout.saturating_add(QUERY_DONE_GRACE),
+            Err(_) => Duration::ZERO,
+        };
+        let goes_on =
+            |surveys: &mut PendingQueries| surveys.open.get(&id).is_some_and(|one| !one.is_over);
+        let waited = self
+            .updated
+            .wait_timeout_while(self.surveys(), reply_timeout, goes_on);
+        let mut surveys = waited.unwrap_or_else(PoisonError::into_inner).0;
+        let survey = surveys.open.remove(&id);
+        drop(surveys);
+        asked.map_err(|e| e.to_string())?;
+        let survey = survey.filter(|survey| survey.is_over);
+        survey.map(|survey| survey.replies).ok_or_else(|| {
+            "the agent is not processing responses: check that its output is being read".to_owned()
+        })
+    }
+
+    /// Handles an event. Returns whether it belonged to a query between agents.
+    pub(crate) fn take(self: &Arc<Self>, event: &Event) -> bool {
+        match event {
+            Event::Query {
+                from,
+                token,
+                name,
+                payload,
+                ..
+            } => match Question::of(name) {
+                Some(question) => {
+                    self.heard().insert(*from, Instant::now());
+                    self.answer(question, *from, *token, payload);
+                }
+                // A query from a newer version.
+                None if name.as_str().starts_with("gossip/") => {
+                    self.reply(*token, gossip_core::Value::default());
+                }
+                None => return false,
+            },
+            Event::Answer {
+                query,
+                from,
+                payload,
+            } if query.0 >= FIRST_PEER_QUERY_ID => {
+                if let Some(survey) = self.surveys().open.get_mut(query) {
+                    survey.replies.push(Reply {
+                        from: *from,
+                        took: survey.begun.elapsed(),
+                        wall: SystemTime::now(),
+                        body: serde_json::from_slice(payload.as_bytes()).unwrap_or_default(),
+                    });
+                }
+            }
+            Event::QueryDone { query, .. } if query.0 >= FIRST_PEER_QUERY_ID => {
+                if let Some(survey) = self.surveys().open.get_mut(query) {
+                    survey.is_over = true;
+                }
+                self.updated.notify_all();
+            }
+            event => {
+                self.since().follow(event, SystemTime::now());
+                return false;
+            }
+        }
+        true
+    }
+
+    fn answer(
+        self: &Arc<Self>,
+        question: Question,
+        from: NodeId,
+        token: AnswerToken,
+        about: &gossip_core::Value,
+    ) {
+        let body = match question {
+            Question::Ping => return self.reply(token, gossip_core::Value::default()),
+            Question::Leave => {
+                let name = self.handle.read(|node| Some(node.member(from)?.name()));
+                let by = name.map_or_else(|| from.to_string(), |name| name.to_string());
+                print_diagnostic(
+                    "warning",
+                    &format!("leaving the cluster at the request of {by}"),
+                );
+                self.reply(token, gossip_core::Value::default());
+                // The node may already be leaving.
+                let _ = self.handle.command(Command::Leave);
+                return;
+            }
+            Question::Forget => {
+                let id = serde_json::from_slice(about.as_bytes());
+                let forgotten = id.is_ok_and(|id| {
+                    if let Some(roster) = self.roster() {
+                        roster.forget(id);
+                    }
+                    let forgotten = self.handle.command(Command::Forget { id });
+                    matches!(forgotten, Ok(()) | Err(CommandError::UnknownMember(_)))
+                });
+                json!({ "forgotten": forgotten })
+            }
+            Question::Since => {
+                let ids: Vec<NodeId> = serde_json::from_slice(about.as_bytes()).unwrap_or_default();
+                let (since, now) = (self.since(), SystemTime::now());
+                let ages = ids
+                    .into_iter()
+                    .take(MAX_IDS_PER_PAYLOAD)
+                    .map(|id| since.age(id, now));
+                json!({ "ages_s": ages.collect::<Vec<_>>() })
+            }
+            Question::Keys => self.keys(),
+            Question::Health => self.health(),
+            Question::Reach => {
+                let peers = Arc::clone(self);
+                let check = move || {
+                    // On an error, the requester lists this agent as missing.
+                    if let Ok(unreached) = peers.unreached() {
+                        peers.reply(token, encoded(&unreached.form()));
+                    }
+                };
+                let thread = thread::Builder::new().name("reach".to_owned());
+                let _ = thread.spawn(check);
+                return;
+            }
+        };
+        self.reply(token, encoded(&body));
+    }
+
+    fn reply(&self, token: AnswerToken, payload: gossip_core::Value) {
+        // If the answer is too late, the requester lists this agent as missing.
+        let _ = self.handle.command(Command::Answer { token, payload });
+    }
+
+    /// The fingerprints of this agent's keys, primary key first.
+    pub(crate) fn keys(&self) -> Value {
+        let held = self.key_file().map(|file| file.fingerprints());
+        json!({ "keys": held.unwrap_or_default() })
+    }
+
+    /// The answer to `Question::Health`, which reveals diverged member tables and clock skew.
+    pub(crate) fn health(&self) -> Value {
+        let table = self.handle.read(|node| node.table_hash());
+        json!({
+            "table": format!("{table:032x}"),
+            "wall_ms": millis(SystemTime::now()),
+            "version": env!("CARGO_PKG_VERSION"),
+        })
+    }
+
+    /// Asks other agents, on a background thread, for the times at which members went down or left
+    /// before this agent joined.
+    pub(crate) fn fetch_status_history(self: &Arc<Self>) {
+        let gone = self.handle.read(|node| {
+            let metrics = node.metrics();
+            // Skip the scan in the common case that all members are live.
+            let members = match metrics.members > metrics.live {
+                true => Some(node.members()),
+                false => None,
+            };
+            let gone = members.into_iter().flatten().filter(is_gone);
+            gone.map(|one| one.id()).collect()
+        });
+        let unknown = self.since().unknown(gone);
+        if unknown.is_empty() || self.is_fetching_history.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        let peers = Arc::clone(self);
+        let ask = move || {
+            for some in unknown.chunks(MAX_IDS_PER_PAYLOAD) {
+                peers.learn_since(some);
+            }
+            peers.is_fetching_history.store(false, Ordering::Relaxed);
+        };
+        // If spawning fails, the next call tries again.
+        if thread::Builder::new()
+            .name("since".to_owned())
+            .spawn(ask)
+            .is_err()
+        {
+            self.is_fetching_history.store(false, Ordering::Relaxed);
+        }
+    }
+
+    /// Asks the longest-running members when the members in `gone` went down or left.
+    fn learn_since(&self, gone: &[NodeId]) {
+        let mut oldest: Vec<_> = self.handle.read(|node| {
+            let others = node.members().filter(|one| one.id() != node.id());
+            let up = others.filter(|one| one.status() == Status::Up);
+            up.map(|one| (one.up_since(), one.id())).collect()
+        });
+        oldest.sort_unstable();
+        let oldest: Vec<_> = oldest
+            .into_iter()
+            .map(|(_, id)| id)
+            .take(HISTORY_QUERY_MEMBERS)
+            .collect();
+        if oldest.is_empty() {
+            return;
+        }
+        let targets = Targets::Members(oldest);
+        let replies = self.ask_about(Question::Since, &json!(gone), targets, PEER_QUERY_TIMEOUT);
+        let replies = replies.unwrap_or_default();
+        if replies.is_empty() {
+            return;
+        }
+        let now = SystemTime::now();
+        for (position, id) in gone.iter().enumerate() {
+            let is_gone = |node: &Node| node.member(*id).is_some_and(|one| is_gone(&one));
+            let ages = replies.iter().filter_map(|reply| reply.body.get("ages_s"));
+            let ages = ages.filter_map(|ages| ages.get(position)?.as_u64());
+            // The member may have recovered in the meantime.
+            if self.handle.read(is_gone) {
+                self.since().learn(*id, ages, now);
+            }
+        }
+    }
+
+    /// Pings all other members, and returns those that did not answer.
+    pub(crate) fn unreached(&self) -> Result<Unreached, String> {
+        let others: Vec<NodeId> = self.handle.read(|node| {
+            let others = node.members().filter(|one| one.id() != node.id());
+            others.filter(takes_part).map(|one| one.id()).collect()
+        });
+        let replies = self.ask(Question::Ping, Targets::All, PEER_QUERY_TIMEOUT)?;
+        let mut answered: HashSet<_> = replies.iter().map(|reply| reply.from).collect();
+        if answered.len() < others.len() {
+            // Retry once, in case the burst of queries caused packet loss.
+            let silent = others.iter().copied().filter(|id| !answered.contains(id));
+            let silent = Targets::Members(silent.collect());
+            let late = self.ask(Question::Ping, silent, PEER_QUERY_TIMEOUT)?;
+            answered.extend(late.iter().map(|reply| reply.from));
+        }
+        let silent = others.iter().copied().filter(|id| !answered.contains(id));
+        let heard = self.heard();
+        let (heard, unheard) = silent
+            .take(MAX_IDS_PER_PAYLOAD)
+            .partition(|id| heard.contains_key(id));
+        Ok(Unreached {
+            knows: others.len(),
+            heard,
+            unheard,
+        })
+    }
+}
+
+/// Whether a member is down or has left.
+fn is_gone(member: &Member<'_>) -> bool {
+    matches!(member.status(), Status::Down | Status::Left)
+}
+
+/// Whether a member is expected to answer: it is not joining, leaving or left.
+pub(crate) fn takes_part(member: &Member<'_>) -> bool {
+    matches!(member.status(), Status::Up | Status::Suspect | Status::Down)
+}
+
+/// The Unix time in milliseconds.
+pub(crate) fn millis(time: SystemTime) -> i64 {
+    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+}
+
+fn encoded(body: &Value) -> gossip_core::Value {
+    // An oversized payload would be sent empty, but `MAX_IDS_PER_PAYLOAD` keeps all within the limit.
+    gossip_core::Value::new(body.to_string()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_mio::gossip_core::Name;
+
+    use super::*;
+
+    #[test]
+    fn query_names_use_the_reserved_prefix() {
+        for question in Question::ALL {
+            let name = Key::new(question.name()).unwrap();
+            assert_eq!(Question::of(&name), Some(question));
+        }
+        assert_eq!(Question::of(&Key::new("role").unwrap()), None);
+    }
+
+    #[test]
+    fn the_longest_answer_fits() {
+        let longest = Unreached {
+            knows: 1_000_000,
+            heard: Vec::new(),
+            unheard: vec![NodeId::of(&Name::new("a").unwrap()); MAX_IDS_PER_PAYLOAD],
+        };
+        assert!(gossip_core::Value::new(longest.form().to_string()).is_ok());
+    }
+}

@@ -1,0 +1,140 @@
+//! Reloads the config file of a running agent.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use gossip_mio::Handle;
+use gossip_mio::gossip_core::{Command, Key, Value};
+
+use crate::base::failure::Failure;
+use crate::services::handlers::Handlers;
+use crate::settings::ready::Ready;
+use crate::settings::{Flags, Settings};
+use crate::storage::keys::KeyFile;
+
+/// The current settings of a running agent, and the components that a reload updates.
+#[derive(Debug)]
+pub(crate) struct Reload {
+    flags: Flags,
+    handle: Handle,
+    keys: Option<Arc<Mutex<KeyFile>>>,
+    used: Mutex<Settings>,
+    handlers: Arc<Handlers>,
+}
+
+impl Reload {
+    pub(crate) fn new(
+        flags: Flags,
+        used: Settings,
+        handle: Handle,
+        keys: Option<Arc<Mutex<KeyFile>>>,
+        socket: Option<PathBuf>,
+    ) -> Self {
+        let handlers = Arc::new(Handlers::new(&used.on, socket));
+        let used = Mutex::new(used);
+        Self {
+            handlers,
+            flags,
+            handle,
+            keys,
+            used,
+        }
+    }
+
+    pub(crate) fn has_file(&self) -> bool {
+        self.flags.config.is_some()
+    }
+
+    /// The event handlers.
+    pub(crate) fn handlers(&self) -> &Arc<Handlers> {
+        &self.handlers
+    }
+
+    fn used(&self) -> MutexGuard<'_, Settings> {
+        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The configured seeds.
+    pub(crate) fn seeds(&self) -> Vec<String> {
+        self.used().seeds().to_vec()
+    }
+
+    /// The settings, without paths and handler commands.
+    pub(crate) fn shown(&self) -> serde_json::Value {
+        self.used().shown()
+    }
+
+    /// The additional readiness conditions.
+    pub(crate) fn ready(&self) -> Ready {
+        self.used().ready
+    }
+
+    /// Reloads the file and applies it. Returns the names of the changed settings. If any of them
+    /// cannot change at runtime, the whole reload is rejected.
+    pub(crate) fn reload(&self) -> Result<Vec<String>, Failure> {
+        if !self.has_file() {
+            let sentence = "this agent has no config file to reload: start it with --config FILE";
+            return Err(Failure::Usage(sentence.to_owned()));
+        }
+        let mut used = self.used();
+        let new = self.flags.settings()?;
+        new.check()?;
+        let mut changed = used.differing(&new);
+        // A reload can replace the key file, but cannot turn encryption on or off.
+        let stays_encrypted = self.keys.is_some() && new.key_file().is_some();
+        let is_fixed =
+            |field: &&String| !is_reloadable(field) || (*field == KEY_FILE && !stays_encrypted);
+        let fixed: Vec<_> = changed
+            .iter()
+            .filter(is_fixed)
+            .map(String::as_str)
+            .collect();
+        if !fixed.is_empty() {
+            return Err(Failure::Usage(format!(
+                "nothing was reloaded because a running agent cannot change {}: restart it, or revert the change",
+                fixed.join(", ")
+            )));
+        }
+        let attributes = changes(&used, &new);
+        if !attributes.is_empty() {
+            let changes = attributes;
+            self.handle.command(Command::SetMany { changes })?;
+        }
+        if changed.iter().any(|field| field == "seeds") {
+            self.handle.set_seeds(new.seeds())?;
+        }
+        if let (Some(keys), Some(path)) = (&self.keys, new.key_file()) {
+            let mut keys = keys.lock().unwrap_or_else(PoisonError::into_inner);
+            let held = keys.keys().to_vec();
+            keys.move_to(path);
+            if let Some(complaint) = keys.refresh(&self.handle) {
+                return Err(Failure::Runtime(complaint));
+            }
+            if keys.keys() != held {
+                changed.push("keys".to_owned());
+            }
+        }
+        self.handlers.replace(&new.on);
+        *used = new;
+        Ok(changed)
+    }
+}
+
+const KEY_FILE: &str = "encryption.key_file";
+
+/// Whether a running agent can change this setting, such as `ready.members`.
+pub(crate) fn is_reloadable(field: &str) -> bool {
+    let section = field.split('.').next();
+    field == KEY_FILE || matches!(section, Some("seeds" | "attributes" | "ready" | "on"))
+}
+
+/// The attribute changes between two versions of the file. Other attributes are unaffected.
+fn changes(old: &Settings, new: &Settings) -> Vec<(Key, Option<Value>)> {
+    let (old, new) = (old.attributes(), new.attributes());
+    let set = new
+        .iter()
+        .filter(|(key, value)| old.get(key) != Some(value));
+    let unset = old.keys().filter(|key| !new.contains_key(key));
+    let set = set.map(|(key, value)| (key.clone(), Some(value.clone())));
+    set.chain(unset.map(|key| (key.clone(), None))).collect()
+}

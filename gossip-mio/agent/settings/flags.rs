@@ -1,0 +1,187 @@
+//! The flags that override the config file. Each also has an environment variable: see
+//! [`crate::base::variables`].
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use gossip_mio::gossip_core::{AddressRange, Encryption, Key, Name, Value};
+
+use super::{Advertise, Range, Settings};
+use crate::base::failure::Failure;
+use crate::base::parse;
+use crate::output::report::{Format, parse_format};
+#[cfg(unix)]
+use crate::settings::http::Http;
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct Flags {
+    /// Read settings from a TOML file; see gossip config --help. Flags override environment
+    /// variables, which override the file
+    #[arg(long, env = "GOSSIP_CONFIG", value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
+
+    /// The node name, 1 to 255 bytes, unique in the cluster. A restart under the same name is the
+    /// same node
+    #[arg(long, env = "GOSSIP_NAME", value_parser = Name::new, required_unless_present = "config")]
+    name: Option<Name>,
+
+    /// The UDP address to bind; port 0 picks a free port [default: 127.0.0.1:7946]
+    #[arg(long, env = "GOSSIP_BIND", value_name = "IP:PORT", value_parser = parse::address)]
+    bind: Option<SocketAddr>,
+
+    /// The IP address, host name or interface at which peers reach this node. Defaults to the bound
+    /// address, or for 0.0.0.0 and :: to the host's only routable address, with the bound port
+    #[arg(long, env = "GOSSIP_ADVERTISE", value_name = "HOST[:PORT]", value_parser = str::parse::<Advertise>)]
+    advertise: Option<Advertise>,
+
+    /// A node to join through (default port 7946), or an SRV name like _gossip._udp.example;
+    /// repeatable. Names are resolved periodically
+    #[arg(long = "seed", env = "GOSSIP_SEED", value_name = "HOST[:PORT]", value_parser = parse::item(str::parse::<String>))]
+    seeds: Vec<String>,
+
+    /// Let this node start a cluster if no seed answers. Otherwise it is not ready until it finds a
+    /// member, unless it is the first listed seed
+    #[arg(long, env = "GOSSIP_BOOTSTRAP", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
+    bootstrap: Option<bool>,
+
+    /// Wait for this many members, including this node, before completing the join. Keeps nodes
+    /// that start together from forming separate clusters
+    #[arg(long, env = "GOSSIP_EXPECT", value_name = "N", value_parser = parse::members)]
+    expect: Option<u16>,
+
+    /// An initial attribute of this node; repeatable. Keys are at most 64 bytes, values 1024
+    #[arg(long = "set", env = "GOSSIP_SET", value_name = "KEY=VALUE", value_parser = parse::item(parse::attribute))]
+    attributes: Vec<(Key, Value)>,
+
+    /// Persist attributes, the shared map and member addresses in this directory, so that they
+    /// survive a full cluster restart
+    #[arg(long, env = "GOSSIP_STATE", value_name = "DIR")]
+    state: Option<PathBuf>,
+
+    /// This node's datacenter. Most gossip stays within a datacenter
+    #[arg(long, env = "GOSSIP_DATACENTER", value_name = "NAME", value_parser = Name::new)]
+    datacenter: Option<Name>,
+
+    /// Make this node a designated bridge. If a datacenter has any, only they contact other
+    /// datacenters
+    #[arg(long, env = "GOSSIP_BRIDGE", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
+    bridge: Option<bool>,
+
+    /// The cluster name. Nodes of other clusters are ignored
+    #[arg(long, env = "GOSSIP_CLUSTER", value_name = "NAME")]
+    cluster: Option<String>,
+
+    /// Admit only nodes in this CIDR range; repeatable
+    #[arg(long = "admit", env = "GOSSIP_ADMIT", value_name = "RANGE", value_parser = parse::item(parse::range))]
+    ranges: Vec<AddressRange>,
+
+    /// Admit only nodes with this name; repeatable
+    #[arg(long = "admit-name", env = "GOSSIP_ADMIT_NAME", value_name = "NAME", value_parser = parse::item(Name::new))]
+    names: Vec<Name>,
+
+    /// Encrypt with the keys in this file: one key of 64 hexadecimal digits per line. The first key
+    /// encrypts, and all decrypt. The file is watched for changes
+    #[arg(long, env = "GOSSIP_KEY_FILE", value_name = "FILE")]
+    key_file: Option<PathBuf>,
+
+    /// The encryption level: accept (send plaintext, accept both), prefer (send encrypted, accept
+    /// both) or require. To encrypt a running cluster, roll out each level in that order [default:
+    /// require]
+    #[arg(long, env = "GOSSIP_ENCRYPTION", value_name = "LEVEL", value_parser = parse::encryption)]
+    encryption: Option<Encryption>,
+
+    /// The time between gossip rounds, such as 500ms or 1s; 1s to 3s is recommended [default: 1s]
+    #[arg(long, env = "GOSSIP_INTERVAL", value_name = "TIME", value_parser = parse::duration)]
+    interval: Option<Duration>,
+
+    /// The number of peers per round, 1 to 16; 3 to 5 is recommended [default: 3]
+    #[arg(long, env = "GOSSIP_FANOUT", value_name = "N", value_parser = parse::count)]
+    fanout: Option<u8>,
+
+    /// The path of the control socket. Defaults to NAME.sock in the first usable directory of
+    /// /run/gossip, $XDG_RUNTIME_DIR/gossip and /tmp/gossip-UID
+    #[cfg(unix)]
+    #[arg(long, env = "GOSSIP_SOCKET", value_name = "PATH")]
+    socket: Option<PathBuf>,
+
+    /// Disable the control socket, even if a path is configured
+    #[cfg(unix)]
+    #[arg(long, env = "GOSSIP_NO_CONTROL", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
+    no_control: Option<bool>,
+
+    #[cfg(unix)]
+    #[command(flatten)]
+    http: Http,
+
+    /// The log format: text, or json for one object per line [default: text]
+    #[arg(short, long, env = "GOSSIP_OUTPUT", value_name = "FORMAT", value_parser = parse_format)]
+    output: Option<Format>,
+
+    /// Same as --output json
+    #[arg(long)]
+    json: bool,
+}
+
+impl Flags {
+    /// Applies the flags and variables over the file, or over the defaults without one. A list
+    /// replaces the file's list, except that attributes are merged by key.
+    pub(crate) fn settings(&self) -> Result<Settings, Failure> {
+        let flags = self.clone();
+        let read = flags.config.as_deref().map(Settings::read).transpose();
+        let mut all = read.map_err(Failure::Usage)?.unwrap_or_default();
+        all.name = flags.name.or(all.name);
+        all.bind = flags.bind.unwrap_or(all.bind);
+        all.advertise = flags.advertise.or(all.advertise);
+        all.cluster = flags.cluster.unwrap_or(all.cluster);
+        all.datacenter = flags.datacenter.or(all.datacenter);
+        all.bridge = flags.bridge.unwrap_or(all.bridge);
+        all.bootstrap = flags.bootstrap.unwrap_or(all.bootstrap);
+        all.expect = flags.expect.unwrap_or(all.expect);
+        all.attributes.extend(flags.attributes);
+        all.state_dir = flags.state.or(all.state_dir);
+        replace(&mut all.seeds, flags.seeds);
+        let ranges = flags.ranges.into_iter().map(Range).collect();
+        replace(&mut all.admit.ranges, ranges);
+        replace(&mut all.admit.names, flags.names);
+        all.encryption.key_file = flags.key_file.or(all.encryption.key_file);
+        if flags.encryption.is_some() && all.encryption.key_file.is_none() {
+            return Err(missing("--key-file <FILE>"));
+        }
+        all.encryption.level = flags.encryption.unwrap_or(all.encryption.level);
+        all.protocol.interval = flags.interval.unwrap_or(all.protocol.interval);
+        all.protocol.fanout = flags.fanout.unwrap_or(all.protocol.fanout);
+        all.log.format = match flags.json {
+            true => Format::Json,
+            false => flags.output.unwrap_or(all.log.format),
+        };
+        #[cfg(unix)]
+        {
+            let control = &mut all.control;
+            let is_named = flags.socket.is_some();
+            control.enabled = match flags.no_control {
+                Some(none) => !none,
+                None => control.enabled || is_named,
+            };
+            control.socket = flags.socket.or(control.socket.take());
+            let needs_address = flags.http.has_access_options();
+            all.http = flags.http.over(all.http);
+            if needs_address && !all.http.is_on() {
+                return Err(missing("--http <IP:PORT>"));
+            }
+        }
+        Ok(all)
+    }
+}
+
+fn replace<T>(list: &mut Vec<T>, given: Vec<T>) {
+    if !given.is_empty() {
+        *list = given;
+    }
+}
+
+/// The error for a missing flag that another flag depends on.
+fn missing(option: &str) -> Failure {
+    Failure::Usage(format!("{option} is missing: add it, or see --help"))
+}

@@ -1,0 +1,122 @@
+//! The settings of the TCP listener, and the access policy that follows from them.
+
+use std::fs;
+use std::net::{SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+
+use crate::base::failure::Failure;
+use crate::base::parse;
+
+/// The HTTP flags, which are also the `[http]` section of the configuration file.
+#[derive(Args, Clone, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Http {
+    /// Serve the read-only HTTP API, metrics, health probes and status page at this address, such
+    /// as 127.0.0.1:7980
+    #[arg(long = "http", env = "GOSSIP_HTTP", value_name = "IP:PORT", value_parser = parse::address)]
+    listen: Option<SocketAddr>,
+
+    /// Allow the HTTP address to be reachable from other hosts, which can then read all of the
+    /// agent's data
+    #[arg(long = "http-public", env = "GOSSIP_HTTP_PUBLIC", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
+    public: Option<bool>,
+
+    /// Require the bearer token in this file for HTTP requests, except /livez and /readyz. The
+    /// status page prompts for it
+    #[arg(
+        long = "http-token-file",
+        env = "GOSSIP_HTTP_TOKEN_FILE",
+        value_name = "FILE"
+    )]
+    token_file: Option<PathBuf>,
+}
+
+/// The defaults for keys that the file omits.
+impl Default for Http {
+    fn default() -> Self {
+        Self {
+            listen: None,
+            public: Some(false),
+            token_file: None,
+        }
+    }
+}
+
+impl Http {
+    /// Merges the flags with the file's settings. Flags take precedence.
+    pub(crate) fn over(self, file: Self) -> Self {
+        Self {
+            listen: self.listen.or(file.listen),
+            public: self.public.or(file.public),
+            token_file: self.token_file.or(file.token_file),
+        }
+    }
+
+    pub(crate) fn is_on(&self) -> bool {
+        self.listen.is_some()
+    }
+
+    /// Whether an access option is set.
+    pub(crate) fn has_access_options(&self) -> bool {
+        self.is_public() || self.token_file.is_some()
+    }
+
+    fn is_public(&self) -> bool {
+        self.public.unwrap_or(false)
+    }
+
+    /// Validates the options. Returns the address and its access policy, if HTTP is enabled.
+    pub(crate) fn check(&self) -> Result<Option<(SocketAddr, Guard)>, Failure> {
+        let Some(address) = self.listen else {
+            return Ok(None);
+        };
+        if !self.is_public() && !address.ip().to_canonical().is_loopback() {
+            return Err(Failure::Usage(format!(
+                "--http {address} exposes all of the agent's data to other hosts: use 127.0.0.1, or allow it with --http-public"
+            )));
+        }
+        let token = self.token_file.as_deref().map(read_token);
+        let guard = Guard {
+            token: token.transpose()?,
+            is_public: self.is_public(),
+        };
+        Ok(Some((address, guard)))
+    }
+
+    /// Binds the listener, if HTTP is enabled.
+    pub(crate) fn open(&self) -> Result<Option<(TcpListener, Guard)>, Failure> {
+        let Some((address, guard)) = self.check()? else {
+            return Ok(None);
+        };
+        let listener = TcpListener::bind(address).map_err(|e| {
+            Failure::Runtime(format!(
+                "cannot listen on --http {address}: {e}; choose another address or port"
+            ))
+        })?;
+        Ok(Some((listener, guard)))
+    }
+}
+
+fn read_token(path: &Path) -> Result<Zeroizing<String>, Failure> {
+    let shown = path.display();
+    let text = fs::read_to_string(path).map(Zeroizing::new);
+    let text =
+        text.map_err(|e| Failure::Usage(format!("cannot read the token file {shown}: {e}")))?;
+    match text.trim() {
+        "" => Err(Failure::Usage(format!(
+            "the token file {shown} is empty: write a long random token to it"
+        ))),
+        token => Ok(Zeroizing::new(token.to_owned())),
+    }
+}
+
+/// The access policy of the TCP listener.
+#[derive(Debug)]
+pub(crate) struct Guard {
+    pub(crate) token: Option<Zeroizing<String>>,
+    pub(crate) is_public: bool,
+}

@@ -1,0 +1,350 @@
+//! The agent's configuration. Flags override the config file, which overrides the preset.
+//!
+//! [`Settings`] holds all of it, in the structure of the file. [`flags`] applies the flags.
+
+mod address;
+mod file;
+mod flags;
+#[cfg(unix)]
+pub(crate) mod group;
+#[cfg(unix)]
+pub(crate) mod http;
+mod protocol;
+#[cfg(unix)]
+pub(crate) mod ready;
+#[cfg(unix)]
+pub(crate) mod rule;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+#[cfg(unix)]
+use std::path::Path;
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use gossip_mio::gossip_core::{self, AddressRange, Encryption, Key, Name, Value};
+use gossip_mio::{Config, Store};
+use serde::{Deserialize, Serialize};
+use toml::Table;
+
+use crate::base::failure::Failure;
+use crate::base::parse;
+use crate::output::report::Format;
+use crate::storage::keys::KeyFile;
+use crate::storage::roster::Roster;
+use crate::storage::store;
+use address::Advertise;
+#[cfg(unix)]
+use http::Http;
+use protocol::Protocol;
+#[cfg(unix)]
+use ready::Ready;
+#[cfg(unix)]
+use rule::Rule;
+
+pub(crate) use flags::Flags;
+
+/// The agent's settings. All except the name have a default.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Settings {
+    preset: Preset,
+    name: Option<Name>,
+    #[serde(deserialize_with = "address::bind")]
+    bind: SocketAddr,
+    advertise: Option<Advertise>,
+    cluster: String,
+    datacenter: Option<Name>,
+    bridge: bool,
+    seeds: Vec<String>,
+    bootstrap: bool,
+    expect: u16,
+    attributes: BTreeMap<Key, Value>,
+    /// The directory for persistent state.
+    state_dir: Option<PathBuf>,
+    admit: Admit,
+    encryption: Keys,
+    #[cfg(unix)]
+    pub(crate) control: Control,
+    #[cfg(unix)]
+    pub(crate) http: Http,
+    /// Additional readiness conditions.
+    #[cfg(unix)]
+    pub(crate) ready: Ready,
+    log: Log,
+    protocol: Protocol,
+    /// The event handlers.
+    #[cfg(unix)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) on: Vec<Rule>,
+}
+
+/// The set of defaults for `[protocol]`.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Preset {
+    #[default]
+    Lan,
+    Wan,
+    Local,
+}
+
+/// The nodes that are admitted to the cluster.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Admit {
+    ranges: Vec<Range>,
+    names: Vec<Name>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+struct Range(AddressRange);
+
+impl TryFrom<String> for Range {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        parse::range(&text).map(Self)
+    }
+}
+
+impl From<Range> for String {
+    fn from(range: Range) -> Self {
+        range.0.to_string()
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Keys {
+    key_file: Option<PathBuf>,
+    level: Encryption,
+}
+
+impl Default for Keys {
+    fn default() -> Self {
+        Self {
+            key_file: None,
+            level: Encryption::Require,
+        }
+    }
+}
+
+/// The control socket.
+#[cfg(unix)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Control {
+    pub(crate) enabled: bool,
+    pub(crate) socket: Option<PathBuf>,
+    /// A Unix group whose members may also use the socket.
+    pub(crate) group: Option<String>,
+}
+
+#[cfg(unix)]
+impl Default for Control {
+    fn default() -> Self {
+        Self {
+            enabled: true,
+            socket: None,
+            group: None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Log {
+    format: Format,
+}
+
+impl Default for Log {
+    fn default() -> Self {
+        Self {
+            format: Format::Text,
+        }
+    }
+}
+
+/// Removes file paths and handler commands, which API clients must not see.
+#[cfg(unix)]
+fn hide(value: &mut serde_json::Value) {
+    const HIDDEN_KEYS: [&str; 5] = ["state_dir", "key_file", "socket", "token_file", "run"];
+    match value {
+        serde_json::Value::Object(fields) => {
+            fields.retain(|name, _| !HIDDEN_KEYS.contains(&name.as_str()));
+            fields.values_mut().for_each(hide);
+        }
+        serde_json::Value::Array(items) => items.iter_mut().for_each(hide),
+        _ => {}
+    }
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self::of(Preset::default())
+    }
+}
+
+impl Settings {
+    fn of(preset: Preset) -> Self {
+        let config = match preset {
+            Preset::Lan => gossip_core::Config::lan(),
+            Preset::Wan => gossip_core::Config::wan(),
+            Preset::Local => gossip_core::Config::local(),
+        };
+        Self {
+            preset,
+            name: None,
+            bind: SocketAddr::from(([127, 0, 0, 1], 7946)),
+            advertise: None,
+            cluster: config.cluster.clone(),
+            datacenter: None,
+            bridge: config.bridge,
+            seeds: Vec::new(),
+            bootstrap: config.bootstrap,
+            expect: config.expect,
+            attributes: BTreeMap::new(),
+            state_dir: None,
+            admit: Admit::default(),
+            encryption: Keys::default(),
+            #[cfg(unix)]
+            control: Control::default(),
+            #[cfg(unix)]
+            http: Http::default(),
+            #[cfg(unix)]
+            ready: Ready::default(),
+            log: Log::default(),
+            protocol: Protocol::of(&config),
+            #[cfg(unix)]
+            on: Vec::new(),
+        }
+    }
+
+    /// The node's name, which is required.
+    pub(crate) fn name(&self) -> Result<&Name, Failure> {
+        self.name.as_ref().ok_or_else(|| {
+            let sentence =
+                "the agent has no name: pass --name, or set name = \"…\" in the config file";
+            Failure::Usage(sentence.to_owned())
+        })
+    }
+
+    pub(crate) fn format(&self) -> Format {
+        self.log.format
+    }
+
+    #[cfg(unix)]
+    pub(crate) fn attributes(&self) -> &BTreeMap<Key, Value> {
+        &self.attributes
+    }
+
+    #[cfg(unix)]
+    pub(crate) fn seeds(&self) -> &[String] {
+        &self.seeds
+    }
+
+    #[cfg(unix)]
+    pub(crate) fn key_file(&self) -> Option<&Path> {
+        self.encryption.key_file.as_deref()
+    }
+
+    /// The path of the store, if a state directory is set.
+    pub(crate) fn store_file(&self) -> Result<Option<PathBuf>, Failure> {
+        let directory = self.state_dir.as_deref();
+        directory
+            .map(|directory| Ok(store::file(directory, self.name()?)))
+            .transpose()
+    }
+
+    /// Opens the store, if a state directory is set.
+    pub(crate) fn store(&self) -> Result<Option<Store>, Failure> {
+        let directory = self.state_dir.as_deref();
+        directory
+            .map(|directory| store::open(directory, self.name()?))
+            .transpose()
+    }
+
+    /// Opens the roster, if a state directory is set.
+    pub(crate) fn roster(&self) -> Result<Option<Roster>, Failure> {
+        let name = self.name()?;
+        let directory = self.state_dir.as_deref();
+        let file = directory.map(|directory| store::roster_file(&store::file(directory, name)));
+        Ok(file.map(|file| Roster::open(file, self.protocol.remove_after)))
+    }
+
+    /// Builds the node's configuration, and reads the key file if there is one.
+    pub(crate) fn config(&self) -> Result<(Config, Option<KeyFile>), Failure> {
+        let mut config = Config::new(self.name()?.as_str(), self.bind);
+        if let Some(advertise) = &self.advertise {
+            advertise.apply(&mut config);
+        }
+        config.seeds.clone_from(&self.seeds);
+        let node = &mut config.node;
+        self.protocol.apply(node);
+        node.cluster.clone_from(&self.cluster);
+        node.datacenter.clone_from(&self.datacenter);
+        node.bridge = self.bridge;
+        node.bootstrap = self.bootstrap;
+        node.expect = self.expect;
+        node.encryption = self.encryption.level;
+        for range in &self.admit.ranges {
+            node.admit.allow_range(range.0);
+        }
+        for name in &self.admit.names {
+            node.admit.allow_name(name);
+        }
+        let attributes = self.attributes.iter();
+        node.attributes = attributes.map(|(k, v)| (k.clone(), v.clone())).collect();
+        let key_file = self.encryption.key_file.as_deref().map(KeyFile::read);
+        let key_file = key_file.transpose().map_err(Failure::Usage)?;
+        if let Some(file) = &key_file {
+            node.keys = file.keys().to_vec();
+        }
+        Ok((config, key_file))
+    }
+
+    /// Validates the settings without starting an agent.
+    pub(crate) fn check(&self) -> Result<Config, Failure> {
+        let (config, _) = self.config()?;
+        let trial = address::with_placeholders(&config);
+        trial.node(trial.bind, [0; 32], SystemTime::now().into())?;
+        if let Some(directory) = &self.state_dir
+            && directory.exists()
+            && !directory.is_dir()
+        {
+            return Err(Failure::Usage(format!(
+                "state_dir {} is not a directory: use a directory, or a path that does not exist yet",
+                directory.display()
+            )));
+        }
+        #[cfg(unix)]
+        self.http.check()?;
+        #[cfg(unix)]
+        group::resolve(self.control.group.as_deref())?;
+        Ok(config)
+    }
+
+    /// The names of the settings that differ, such as `protocol.interval`.
+    #[cfg(unix)]
+    pub(crate) fn differing(&self, other: &Self) -> Vec<String> {
+        let mut names = Vec::new();
+        file::differ("", &self.table(), &other.table(), &mut names);
+        names
+    }
+
+    /// The settings for API clients, without paths and handler commands.
+    #[cfg(unix)]
+    pub(crate) fn shown(&self) -> serde_json::Value {
+        let mut all = serde_json::to_value(self).unwrap_or_default();
+        hide(&mut all);
+        all
+    }
+
+    /// All settings as a TOML table.
+    fn table(&self) -> Table {
+        // Tests ensure that every setting can be serialised.
+        Table::try_from(self).unwrap_or_default()
+    }
+}

@@ -1,0 +1,14 @@
+//! The `[ready]` section of the config file.
+
+use serde::{Deserialize, Serialize};
+
+/// Additional readiness conditions: the `[ready]` section of the config file. By default, other
+/// members do not affect readiness.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Ready {
+    /// The minimum number of members up, including this agent.
+    pub(crate) members: u16,
+    /// Whether the agent is not ready while all other members are down.
+    pub(crate) not_isolated: bool,
+}

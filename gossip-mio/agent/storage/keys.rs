@@ -1,0 +1,319 @@
+//! The key file: the secrets that the members of a cluster share.
+//!
+//! The file has one key per line, as 64 hexadecimal digits. The first is the primary key, which
+//! encrypts; all are accepted for decryption. Empty lines and `#` comments are ignored. The agent
+//! reloads the file while it runs. To rotate keys, append the new key, move it to the top, and
+//! remove the old one, completing each step on all nodes before the next.
+
+#[cfg(unix)]
+mod edit;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use gossip_mio::Handle;
+use gossip_mio::gossip_core::{Command, CommandError, MAX_KEYS, SecretKey};
+use zeroize::Zeroizing;
+
+use crate::base::parse;
+
+#[cfg(unix)]
+pub(crate) use edit::Change;
+
+/// The public identifier of a key: eight hexadecimal digits.
+pub(crate) fn fingerprint(key: &SecretKey) -> String {
+    format!("{:08x}", key.fingerprint())
+}
+
+/// A key file and the keys last loaded from it.
+#[derive(Debug)]
+pub(crate) struct KeyFile {
+    path: PathBuf,
+    keys: Vec<SecretKey>,
+    /// The problem found by the last reload.
+    complaint: Option<String>,
+}
+
+impl KeyFile {
+    /// Reads the file.
+    pub(crate) fn read(path: &Path) -> Result<Self, String> {
+        let keys = load(path)?;
+        Ok(Self {
+            path: path.to_owned(),
+            keys,
+            complaint: None,
+        })
+    }
+
+    /// The keys, primary key first.
+    pub(crate) fn keys(&self) -> &[SecretKey] {
+        &self.keys
+    }
+
+    /// The fingerprints of the keys, primary key first.
+    pub(crate) fn fingerprints(&self) -> Vec<String> {
+        self.keys.iter().map(fingerprint).collect()
+    }
+
+    /// A problem that does not prevent using the file.
+    pub(crate) fn warning(&self) -> Option<String> {
+        (others(&self.path) == Others::Read).then(|| {
+            format!(
+                "the key file is readable by other users: run `chmod 600 {}`",
+                self.path.display()
+            )
+        })
+    }
+
+    /// Sets the path for future reloads.
+    #[cfg(unix)]
+    pub(crate) fn move_to(&mut self, path: &Path) {
+        path.clone_into(&mut self.path);
+    }
+
+    /// Reloads the file and applies any changes to the node. Returns a problem with the file, but
+    /// only the first time that it occurs.
+    pub(crate) fn refresh(&mut self, handle: &Handle) -> Option<String> {
+        // A pipe can be read only once.
+        if fs::metadata(&self.path).is_ok_and(|file| !file.is_file()) {
+            return None;
+        }
+        let result = load(&self.path);
+        let complaint = match result {
+            Ok(keys) if keys == self.keys => None,
+            Ok(keys) => {
+                let mut steps = steps(&self.keys, &keys).into_iter();
+                self.keys = keys;
+                match steps.try_for_each(|step| handle.command(step)) {
+                    // A node that is leaving needs no new keys.
+                    Ok(()) | Err(CommandError::Left | CommandError::Stopped) => None,
+                    Err(error) => Some(format!("the keys were only partly updated: {error}")),
+                }
+            }
+            Err(sentence) => Some(format!("keeping the previous keys: {sentence}")),
+        };
+        let is_repeated = complaint == self.complaint;
+        self.complaint.clone_from(&complaint);
+        complaint.filter(|_| !is_repeated)
+    }
+}
+
+/// The commands that take a node from the `old` keys to the `new` ones without exceeding
+/// [`MAX_KEYS`]. The first key of each list is the primary key.
+fn steps(old: &[SecretKey], new: &[SecretKey]) -> Vec<Command> {
+    let [add, make_primary, remove] = [
+        |key: &SecretKey| Command::AddKey { key: key.clone() },
+        |key: &SecretKey| Command::UseKey { key: key.clone() },
+        |key: &SecretKey| Command::RemoveKey { key: key.clone() },
+    ];
+    let (Some(used), Some(first)) = (old.first(), new.first()) else {
+        return Vec::new();
+    };
+    let drops = !new.contains(used);
+    let mut steps: Vec<Command> = Vec::new();
+    let dropped = old.iter().skip(1).filter(|key| !new.contains(key));
+    steps.extend(dropped.map(remove));
+    let mut kept = old.iter().filter(|key| new.contains(key));
+    let is_full = drops && kept.clone().count().saturating_add(1) >= MAX_KEYS;
+    if let (true, Some(stopgap)) = (is_full, kept.next()) {
+        // The new primary key does not fit until the old one is removed.
+        steps.extend([make_primary(stopgap), remove(used)]);
+    }
+    steps.extend([add(first), make_primary(first)]);
+    if drops && !is_full {
+        steps.push(remove(used));
+    }
+    steps.extend(new.iter().skip(1).filter(|key| !old.contains(key)).map(add));
+    steps
+}
+
+/// The access that users other than the owner have to a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Others {
+    Nothing,
+    Read,
+    Write,
+}
+
+/// `Write` if the file is world-writable, `Read` if it is group- or world-readable.
+#[cfg(unix)]
+fn others(path: &Path) -> Others {
+    use std::os::unix::fs::PermissionsExt;
+    let mode = fs::metadata(path).map_or(0, |file| file.permissions().mode());
+    match mode {
+        _ if mode & 0o002 != 0 => Others::Write,
+        _ if mode & 0o044 != 0 => Others::Read,
+        _ => Others::Nothing,
+    }
+}
+
+#[cfg(not(unix))]
+fn others(_: &Path) -> Others {
+    Others::Nothing
+}
+
+/// The keys in a file.
+fn load(path: &Path) -> Result<Vec<SecretKey>, String> {
+    if others(path) == Others::Write && path.is_file() {
+        return Err(format!(
+            "{0} is world-writable: run `chmod 600 {0}`, and replace its keys",
+            path.display()
+        ));
+    }
+    // The text and everything derived from it are zeroed when dropped.
+    let text = fs::read_to_string(path).map(Zeroizing::new);
+    let text = text.map_err(|e| format!("cannot read the key file {}: {e}", path.display()))?;
+    read(&text, path)
+}
+
+/// Parses the text of a key file. `path` is for error messages.
+fn read(text: &str, path: &Path) -> Result<Vec<SecretKey>, String> {
+    let mut keys = Vec::new();
+    for (number, line) in text.lines().enumerate() {
+        let line = without_comment(line);
+        if line.is_empty() {
+            continue;
+        }
+        let key = key(line).ok_or_else(|| {
+            format!(
+                "line {} of {} is not a valid key: expected 64 hexadecimal digits, as generated by `openssl rand -hex 32`",
+                number.saturating_add(1),
+                path.display()
+            )
+        })?;
+        if !keys.contains(&key) {
+            keys.push(key);
+        }
+    }
+    if keys.is_empty() {
+        return Err(format!(
+            "{} contains no key: add one, generated by `openssl rand -hex 32`",
+            path.display()
+        ));
+    }
+    if keys.len() > MAX_KEYS {
+        return Err(format!(
+            "{} contains {} keys: keep at most {MAX_KEYS}",
+            path.display(),
+            keys.len()
+        ));
+    }
+    Ok(keys)
+}
+
+/// The only key in a file, with its fingerprint.
+#[cfg(unix)]
+pub(crate) fn single(path: &Path) -> Result<(String, Zeroizing<String>), String> {
+    let text = fs::read_to_string(path).map(Zeroizing::new);
+    let text = text.map_err(|e| format!("cannot read {}: {e}", path.display()))?;
+    let keys = read(&text, path)?;
+    let [key] = keys.as_slice() else {
+        return Err(format!(
+            "{} contains several keys: specify a file with only the new key",
+            path.display()
+        ));
+    };
+    let mut lines = text.lines().map(without_comment);
+    let digits = lines.find(|line| !line.is_empty()).unwrap_or_default();
+    Ok((fingerprint(key), Zeroizing::new(digits.to_owned())))
+}
+
+fn without_comment(line: &str) -> &str {
+    line.split('#').next().unwrap_or_default().trim()
+}
+
+/// Parses a key from hexadecimal digits.
+fn key(line: &str) -> Option<SecretKey> {
+    let bytes = Zeroizing::new(parse::hex(line.as_bytes())?);
+    let bytes: &[u8; 32] = bytes.as_slice().try_into().ok()?;
+    Some(SecretKey::new(*bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use gossip_mio::gossip_core::{Config, Identity, Instant, Node, UnixTime};
+
+    fn secret(n: u8) -> SecretKey {
+        SecretKey::new([n; 32])
+    }
+
+    /// For any two key lists, including full ones, the node accepts every step and ends up with the
+    /// new keys and the new primary key.
+    #[test]
+    fn any_key_list_can_replace_any_other() {
+        let lists: [&[u8]; 9] = [
+            &[1],
+            &[2],
+            &[2, 1],
+            &[1, 2, 3, 4, 5, 6, 7, 8],
+            &[9, 2, 3, 4, 5, 6, 7, 8],
+            &[2, 3, 4, 5, 6, 7, 8, 9],
+            &[8, 7, 6, 5, 4, 3, 2, 1],
+            &[11, 12, 13, 14, 15, 16, 17, 18],
+            &[18, 1, 2, 3, 4, 5, 6, 7],
+        ];
+        for (old, new) in lists
+            .iter()
+            .flat_map(|old| lists.iter().map(move |new| (old, new)))
+        {
+            let [before, after] = [old, new].map(|keys| keys.iter().map(|n| secret(*n)));
+            let (before, after): (Vec<_>, Vec<_>) = (before.collect(), after.collect());
+            let mut config = Config::lan();
+            config.keys.clone_from(&before);
+            let identity = Identity::new("a", "10.0.0.1:1".parse().unwrap()).unwrap();
+            let wall = UnixTime::from_millis(1_800_000_000_000);
+            let now = Instant::ORIGIN;
+            let mut node = Node::new(config, identity, [1; 32], now, wall).unwrap();
+            for step in steps(&before, &after) {
+                let done = node.handle_command(now, step.clone());
+                assert_eq!(done, Ok(()), "{step:?} from {old:?} to {new:?}");
+            }
+            let mut remove =
+                |n: u8| node.handle_command(now, Command::RemoveKey { key: secret(n) });
+            for n in 1..20 {
+                let expected = match new.iter().position(|held| *held == n) {
+                    None => Err(CommandError::UnknownKey),
+                    Some(0) => Err(CommandError::KeyInUse),
+                    Some(_) => Ok(()),
+                };
+                assert_eq!(remove(n), expected, "{n} from {old:?} to {new:?}");
+            }
+        }
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn readable_key_file_warns_and_writable_is_refused() {
+        use std::os::unix::fs::PermissionsExt;
+        let path = std::env::temp_dir().join(format!("gossip-keys-{}", std::process::id()));
+        fs::write(&path, "a5".repeat(32)).unwrap();
+        let read = |mode| {
+            fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
+            KeyFile::read(&path).map(|file| file.warning().is_some())
+        };
+        let found = [0o600, 0o640, 0o644, 0o666].map(read);
+        fs::remove_file(&path).unwrap();
+        assert_eq!(found[..3], [Ok(false), Ok(true), Ok(true)]);
+        assert!(found[3].clone().unwrap_err().contains("chmod 600"));
+    }
+
+    #[test]
+    fn a_key_is_64_hexadecimal_digits() {
+        let mut bytes = [0; 32];
+        bytes[31] = 0xa5;
+        let text = format!("{}a5", "0".repeat(62));
+        assert_eq!(key(&text), Some(SecretKey::new(bytes)));
+        assert_eq!(key(&text.to_uppercase()), Some(SecretKey::new(bytes)));
+        for wrong in [
+            &text[1..],
+            &text[2..],
+            "",
+            "+1",
+            &"+1".repeat(32),
+            &"é".repeat(32),
+        ] {
+            assert_eq!(key(wrong), None, "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! The agent's files: the state directory, the roster and the key file.
+
+pub(crate) mod keys;
+pub(crate) mod roster;
+pub(crate) mod store;

@@ -1,0 +1,196 @@
+//! The roster: the members of the cluster when this agent last ran.
+//!
+//! After an outage of the whole cluster, no peer can report which members have not returned. An
+//! agent with a store therefore keeps the member list in a file beside it.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use std::{fs, mem};
+
+use gossip_mio::Handle;
+use gossip_mio::gossip_core::{Member, Name, NodeId, Status, UnixTime};
+use serde::{Deserialize, Serialize};
+
+use crate::base::durable;
+
+/// A member as recorded in the file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    pub(crate) name: Name,
+    pub(crate) address: SocketAddr,
+    /// When it joined, which distinguishes its incarnations.
+    up_since_ms: Option<UnixTime>,
+}
+
+impl Entry {
+    fn of(member: &Member<'_>) -> Self {
+        Self {
+            name: member.name(),
+            address: member.address(),
+            up_since_ms: member.up_since(),
+        }
+    }
+}
+
+/// The recorded members, and which of them have not returned.
+#[derive(Debug)]
+pub(crate) struct Roster {
+    file: PathBuf,
+    begun: Instant,
+    /// How long members that have not returned are reported as missing.
+    timeout: Duration,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The hash of the member table at the last update.
+    hash: u128,
+    /// The contents of the file.
+    written: Vec<Entry>,
+    /// What the file should contain: the present and the missing members.
+    entries: Vec<Entry>,
+    missing: Vec<Entry>,
+}
+
+impl Roster {
+    /// Reads the file, if it exists. Every member in it is missing until it is seen again.
+    pub(crate) fn open(file: PathBuf, timeout: Duration) -> Self {
+        // The roster is only a diagnostic, so an unreadable file counts as empty.
+        let text = fs::read(&file).unwrap_or_default();
+        let written: Vec<Entry> = serde_json::from_slice(&text).unwrap_or_default();
+        let state = State {
+            missing: written.clone(),
+            written,
+            ..State::default()
+        };
+        Self {
+            file,
+            begun: Instant::now(),
+            timeout,
+            state: Mutex::new(state),
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The members of the previous run that have not been seen since this agent started.
+    #[cfg(unix)]
+    pub(crate) fn missing(&self) -> Vec<Entry> {
+        self.state().missing.clone()
+    }
+
+    /// Stops expecting a member. Returns whether it was missing.
+    pub(crate) fn forget(&self, id: NodeId) -> bool {
+        let mut state = self.state();
+        let before = state.missing.len();
+        state.missing.retain(|one| NodeId::of(&one.name) != id);
+        let has_changed = state.missing.len() < before;
+        if has_changed {
+            // Forces the next update.
+            state.hash = 0;
+        }
+        has_changed
+    }
+
+    /// Updates the roster from the member table, and saves it if it has changed.
+    pub(crate) fn check(&self, handle: &Handle) {
+        let mut state = self.state();
+        let is_late = !state.missing.is_empty() && self.begun.elapsed() > self.timeout;
+        if is_late {
+            state.missing.clear();
+        }
+        let others = handle.read(|node| {
+            let hash = node.table_hash();
+            let has_changed = mem::replace(&mut state.hash, hash) != hash;
+            let others = node.members().filter(|one| one.id() != node.id());
+            let seen = others.map(|one| (one.status(), Entry::of(&one)));
+            (has_changed || is_late).then(|| seen.collect::<Vec<_>>())
+        });
+        if let Some(others) = others {
+            state.update(&others);
+        }
+        // Outside the node's lock, so that the node never waits for the disk.
+        self.write(&mut state);
+    }
+
+    /// Replaces the file if it is out of date.
+    fn write(&self, state: &mut State) {
+        let save = || durable::replace(&self.file, &serde_json::to_vec(&state.entries)?);
+        // The store reports a failing disk. The next call tries again.
+        if state.entries != state.written && save().is_ok() {
+            state.written.clone_from(&state.entries);
+        }
+    }
+}
+
+impl State {
+    /// Applies the current member list, which excludes this node.
+    fn update(&mut self, others: &[(Status, Entry)]) {
+        // A member that kept running has the full list: any member not on it was removed.
+        let kept_running = |one: &Entry| one.up_since_ms.is_some() && self.missing.contains(one);
+        if others.iter().any(|(_, one)| kept_running(one)) {
+            self.missing.clear();
+        }
+        let is_back = |name: &Name| others.iter().any(|(_, one)| one.name == *name);
+        self.missing.retain(|one| !is_back(&one.name));
+        let stay = others.iter().filter(|(status, _)| *status != Status::Left);
+        let stay = stay.map(|(_, one)| one).chain(&self.missing);
+        self.entries = stay.cloned().collect();
+        self.entries.sort_by(|a, b| a.name.cmp(&b.name));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A member that joined at this time.
+    fn entry(name: &str, joined: u64) -> Entry {
+        Entry {
+            name: Name::new(name).unwrap(),
+            address: ([10, 0, 0, 1], 7946).into(),
+            up_since_ms: Some(UnixTime::from_millis(joined)),
+        }
+    }
+
+    #[test]
+    fn absent_members_are_missing_unless_a_peer_kept_running() {
+        let before = ["b", "c", "d"].map(|name| entry(name, 1));
+        let missing = |others: &[(Status, Entry)]| {
+            let mut state = State {
+                missing: before.to_vec(),
+                ..State::default()
+            };
+            state.update(others);
+            let name = |one: &Entry| one.name.to_string();
+            let entries = state.entries.iter().map(name).collect::<String>();
+            (state.missing.iter().map(name).collect(), entries)
+        };
+        let expected = |missing: &str, entries: &str| (missing.to_owned(), entries.to_owned());
+        assert_eq!(missing(&[]), expected("bcd", "bcd"));
+        let started = (Status::Up, entry("c", 2));
+        assert_eq!(
+            missing(std::slice::from_ref(&started)),
+            expected("bd", "bcd")
+        );
+        let left = (Status::Left, entry("d", 2));
+        assert_eq!(missing(&[started.clone(), left]), expected("b", "bc"));
+        let down = (Status::Down, entry("b", 1));
+        assert_eq!(
+            missing(&[started, down]),
+            expected("", "bc"),
+            "c knows of b"
+        );
+        let still_running = (Status::Up, entry("b", 1));
+        assert_eq!(
+            missing(&[still_running]),
+            expected("", "b"),
+            "the others were removed"
+        );
+    }
+}

@@ -1,0 +1,332 @@
+//! The agent's state directory, and the `gossip store` command.
+
+use std::io::{ErrorKind, Read};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, SystemTime};
+use std::{fs, panic};
+
+use clap::{Args, Subcommand};
+use gossip_mio::gossip_core::{self, Identity, Instant, Name, Node, NodeId, RestoreError};
+use gossip_mio::{OpenError, SpawnError, Store};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use serde_json::{Map, json};
+
+use crate::base::durable;
+use crate::base::durable::MAX_FILE_NAME_BYTES;
+use crate::base::failure::Failure;
+use crate::output::report::{Format, Report};
+
+/// Characters of a node name that are percent-encoded in a file name, besides all non-ASCII ones.
+const STORE_NAME_ESCAPES: &AsciiSet = &CONTROLS.add(b'/').add(b'\\').add(b'%');
+
+const STORE_SUFFIX: &str = ".redb";
+const ROSTER_SUFFIX: &str = ".members";
+
+/// How many characters of an overlong name remain in its file name.
+const SHORTENED_NAME_CHARS: usize = 64;
+
+/// The first bytes of a store with an intact header.
+const STORE_MAGIC: [u8; 9] = *b"redb\x1A\x0A\xA9\x0D\x0A";
+
+/// The path of a node's store in a state directory.
+pub(crate) fn file(directory: &Path, name: &Name) -> PathBuf {
+    let stem = utf8_percent_encode(name.as_str(), STORE_NAME_ESCAPES).to_string();
+    directory.join(file_name(&stem, name, STORE_SUFFIX))
+}
+
+/// The path of the roster beside a store.
+pub(crate) fn roster_file(store: &Path) -> PathBuf {
+    let file = store.file_name().and_then(|file| file.to_str());
+    let stem = file.and_then(|file| Name::new(file.strip_suffix(STORE_SUFFIX)?).ok());
+    match stem {
+        Some(stem) => store.with_file_name(file_name(stem.as_str(), &stem, ROSTER_SUFFIX)),
+        None => store.with_extension("members"),
+    }
+}
+
+/// Joins `stem` and `suffix`. If that is too long, the id of `name` replaces most of the stem.
+fn file_name(stem: &str, name: &Name, suffix: &str) -> String {
+    if stem.len() + suffix.len() <= MAX_FILE_NAME_BYTES {
+        return format!("{stem}{suffix}");
+    }
+    let start: String = stem.chars().take(SHORTENED_NAME_CHARS).collect();
+    // Percent-encoding never produces `%-`, so this is not the file of a shorter name.
+    format!("{start}%-{}{suffix}", NodeId::of(name))
+}
+
+/// Opens a node's store, and creates it and its directory if necessary.
+pub(crate) fn open(directory: &Path, name: &Name) -> Result<Store, Failure> {
+    let file = file(directory, name);
+    if !file.exists() {
+        durable::create_dir_all(directory).map_err(|e| {
+            Failure::Runtime(format!(
+                "cannot create the state directory {}: {e}; choose another with --state",
+                directory.display()
+            ))
+        })?;
+    }
+    quietly(|| Store::open(&file, Duration::ZERO)).map_err(open_failure)
+}
+
+/// Removes a store that is not in use, and its roster.
+pub(crate) fn remove(file: &Path) -> Result<(), Failure> {
+    Store::remove(file).map_err(open_failure)?;
+    let roster = roster_file(file);
+    durable::remove(&roster)
+        .map_err(|e| Failure::Runtime(format!("cannot remove {}: {e}", roster.display())))
+}
+
+/// Converts a failure to start a node, and adds the remedy if its store is the cause.
+pub(crate) fn explain(error: SpawnError, file: Option<&Path>) -> Failure {
+    match (error, file) {
+        (SpawnError::Restore(error), Some(file)) => restore_failure(&error, file),
+        (error, _) => error.into(),
+    }
+}
+
+fn restore_failure(error: &RestoreError, file: &Path) -> Failure {
+    match error {
+        RestoreError::Config(_) => Failure::Runtime(error.to_string()),
+        RestoreError::Damaged => with_reset_hint(format!("{}: {error}", file.display()), file),
+        // The store is sound. A mistyped cluster name must not lead anyone to remove it.
+        _ => Failure::Runtime(format!("{}: {error}", file.display())),
+    }
+}
+
+fn open_failure(error: OpenError) -> Failure {
+    match &error {
+        OpenError::Damaged { path, .. } => with_reset_hint(error.to_string(), path),
+        _ => Failure::Runtime(error.to_string()),
+    }
+}
+
+/// Appends the command that removes the store, if `gossip store reset` accepts the file.
+fn with_reset_hint(message: String, file: &Path) -> Failure {
+    if !is_store(file) {
+        return Failure::Runtime(message);
+    }
+    let file = shell_argument(file);
+    Failure::Runtime(format!(
+        "{message}; to remove it, run: gossip store reset {file} --yes"
+    ))
+}
+
+/// A path as one shell word that cannot be taken for an option.
+fn shell_argument(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    let prefix = if text.starts_with('-') { "./" } else { "" };
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "%+,-./:@_".contains(c);
+    if text.chars().all(is_plain) {
+        format!("{prefix}{text}")
+    } else if cfg!(windows) {
+        format!("\"{prefix}{text}\"")
+    } else {
+        format!("'{prefix}{}'", text.replace('\'', r"'\''"))
+    }
+}
+
+/// Whether a file is named or begins like a store. A damaged store can contain anything.
+fn is_store(file: &Path) -> bool {
+    let mut start = [0; STORE_MAGIC.len()];
+    file.to_string_lossy().ends_with(STORE_SUFFIX)
+        || fs::File::open(file)
+            .and_then(|mut file| file.read_exact(&mut start))
+            .is_ok_and(|()| start == STORE_MAGIC)
+}
+
+/// Suppresses panic messages. The store turns redb's panics on a corrupt file into errors.
+fn quietly<T>(work: impl FnOnce() -> T) -> T {
+    let hook = panic::take_hook();
+    panic::set_hook(Box::new(|_| {}));
+    let result = work();
+    panic::set_hook(hook);
+    result
+}
+
+/// Inspect or remove the store of a stopped agent
+#[derive(Args, Debug)]
+#[command(after_help = "\
+An agent with --state DIR keeps its attributes, the shared map and the addresses of members in
+DIR/NAME.redb, so they survive a restart of the whole cluster. A name that is too long for a file
+name is shortened. check and dump never write to the file, and work on a read-only backup.")]
+pub(crate) struct Options {
+    #[command(subcommand)]
+    what: What,
+}
+
+#[derive(Debug, Subcommand)]
+enum What {
+    /// Verify a store, and print its owner and a summary of its contents
+    Check {
+        /// The store file: DIR/NAME.redb
+        file: PathBuf,
+    },
+    /// Print the contents of a store as JSON
+    Dump {
+        /// The store file: DIR/NAME.redb
+        file: PathBuf,
+    },
+    /// Remove a store, even a damaged one; its node then fetches the map from its peers
+    Reset {
+        /// The store file: DIR/NAME.redb
+        file: PathBuf,
+        /// Confirm that data which no other node holds is lost
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
+    let mut report = Report::new(Format::Text);
+    match &options.what {
+        What::Check { file } => {
+            let (node, cluster) = read(file)?;
+            let keys = node.entries("").count();
+            let own = node.member(node.id());
+            let attributes = own.map_or(0, |own| own.attributes().count());
+            let name = own.map(|own| own.name().to_string()).unwrap_or_default();
+            report.text(&format!(
+                "sound: node {name} of cluster {cluster:?}, {attributes} attributes, {keys} keys of the shared map"
+            ))?;
+        }
+        What::Dump { file } => {
+            let (node, cluster) = read(file)?;
+            let own = node.member(node.id());
+            let value = |bytes: &[u8]| gossip_core::Value::new(bytes).ok();
+            let attributes = own.into_iter().flat_map(|own| own.attributes());
+            let attributes = attributes.map(|(key, bytes)| (key.to_owned(), json!(value(bytes))));
+            let map = node.entries("");
+            let map = map.map(|(key, read)| (key.to_owned(), json!(value(read.value))));
+            let all = json!({
+                "name": own.map(|own| own.name()),
+                "cluster": cluster,
+                "attributes": attributes.collect::<Map<_, _>>(),
+                "map": map.collect::<Map<_, _>>(),
+            });
+            report.text(&format!("{all:#}"))?;
+        }
+        What::Reset { file, yes: true } => reset(file)?,
+        What::Reset { yes: false, .. } => {
+            return Err(Failure::Usage(
+                "data that no other node holds would be lost: confirm with --yes".to_owned(),
+            ));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Removes a store, sound or damaged, but refuses any other file.
+fn reset(file: &Path) -> Result<(), Failure> {
+    require_file(file)?;
+    if !is_store(file) {
+        return Err(Failure::Usage(format!(
+            "{} is not a store and was not removed: specify DIR/NAME.redb",
+            file.display()
+        )));
+    }
+    remove(file)
+}
+
+fn require_file(file: &Path) -> Result<(), Failure> {
+    let problem = match fs::metadata(file) {
+        Ok(found) if found.is_file() => return Ok(()),
+        Ok(found) if found.is_dir() => "is a directory",
+        Ok(_) => "is not a regular file",
+        Err(e) if e.kind() == ErrorKind::PermissionDenied => {
+            let message = format!("cannot access {}: {e}", file.display());
+            return Err(Failure::Runtime(message));
+        }
+        Err(_) => "does not exist",
+    };
+    Err(Failure::Usage(format!(
+        "{} {problem}: specify the store of one agent, DIR/NAME.redb",
+        file.display()
+    )))
+}
+
+/// Restores an offline node from a store, and returns it with the name of its cluster.
+fn read(file: &Path) -> Result<(Node, String), Failure> {
+    require_file(file)?;
+    let records = quietly(|| Store::read(file)).map_err(open_failure)?;
+    if records.is_empty() {
+        return Err(Failure::Runtime(format!(
+            "{} is empty: no node has written to it yet",
+            file.display()
+        )));
+    }
+    let mut config = gossip_core::Config::lan();
+    // The store does not record its node's limits, and lower ones would hide some of its contents.
+    config.max_state = 1 << 20;
+    config.max_datagram = 8192;
+    config.max_map = u32::MAX;
+    let mut name = String::from("?");
+    loop {
+        let address = ([127, 0, 0, 1], 1).into();
+        let identity =
+            Identity::new(&name, address).map_err(|e| Failure::Runtime(e.to_string()))?;
+        let wall = SystemTime::now().into();
+        let records = records.iter().map(|(key, value)| (key, value));
+        match Node::restore(
+            config.clone(),
+            identity,
+            [0; 32],
+            Instant::ORIGIN,
+            wall,
+            records,
+        ) {
+            Ok(node) => return Ok((node, config.cluster)),
+            // The first attempt reveals the owner.
+            Err(RestoreError::Foreign {
+                name: owner,
+                cluster,
+            }) if owner != name || cluster != config.cluster => {
+                (name, config.cluster) = (owner, cluster);
+            }
+            Err(error) => return Err(restore_failure(&error, file)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn files(name: &str) -> [String; 2] {
+        let store = file(Path::new("state"), &Name::new(name).unwrap());
+        [&store, &roster_file(&store)].map(|path| {
+            assert_eq!(path.parent(), Some(Path::new("state")));
+            path.file_name().unwrap().to_str().unwrap().to_owned()
+        })
+    }
+
+    #[test]
+    fn every_valid_name_has_its_own_files_with_valid_names() {
+        let units = ["n", ".", "/", "%", "é", "語"];
+        let names = units.iter().flat_map(|unit| {
+            let counts = 1..=254 / unit.len();
+            counts.flat_map(|count| ["", "a", "b"].map(|end| unit.repeat(count) + end))
+        });
+        let mut seen = BTreeSet::new();
+        for file in names.flat_map(|name| files(&name)) {
+            assert!(file.len() <= MAX_FILE_NAME_BYTES, "{file}");
+            assert!(seen.insert(file.clone()), "{file}");
+        }
+    }
+
+    /// A changed file name would make an upgraded agent start without its data.
+    #[test]
+    fn file_names_are_stable() {
+        assert_eq!(
+            files("a/b.é"),
+            ["a%2Fb.%C3%A9.redb", "a%2Fb.%C3%A9.members"]
+        );
+        let n = |count| "n".repeat(count);
+        assert_eq!(files(&n(247))[1], n(247) + ".members");
+        assert_eq!(files(&n(250))[0], n(250) + ".redb");
+        let id = NodeId::of(&Name::new(&n(251)).unwrap());
+        assert_eq!(files(&n(251))[0], format!("{}%-{id}.redb", n(64)));
+    }
+}
