@@ -1,7 +1,5 @@
 //! Correlated wall-clock errors, such as a faulty time server causes.
 
-use core::time::Duration;
-
 use super::episode::{Episode, What, WrongClocks};
 use super::random::{choose, within};
 use crate::sim::{HostId, Seeds, Stream, Time, chance, pick};
@@ -41,6 +39,8 @@ pub(super) fn draw(seed: u64, episodes: &mut Vec<Episode>, hosts: usize, ends: T
 
 #[cfg(test)]
 mod tests {
+    use core::time::Duration;
+
     use super::*;
 
     #[test]

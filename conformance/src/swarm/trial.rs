@@ -10,7 +10,7 @@ use super::hosts::{HostSettings, Liveness};
 use super::outcome::{Exploration, Failure, Recording};
 use super::plan::Plan;
 use super::shrink::shrink_with;
-use super::{hosts, networks, player, settings};
+use super::{hosts, networks, player};
 use crate::sim::network::{Shape, Stack};
 
 /// One swarm run: a [`Plan`] of faults and commands, per-host settings, and the checks that apply.
@@ -72,7 +72,7 @@ impl Trial {
     #[must_use]
     pub fn encrypted(mut self) -> Self {
         self.plan = self.plan.encrypted();
-        settings::vary_keys(self.plan.seed, &mut self.plan.config);
+        super::settings::vary_keys(self.plan.seed, &mut self.plan.config);
         self
     }
 
