@@ -22,7 +22,6 @@
 //! removing the member. A replica that was offline past the prune time may still reintroduce a
 //! member, which is then found silent and removed again.
 
-use alloc::collections::BinaryHeap;
 use alloc::vec::Vec;
 
 use super::removed_addresses::RemovedAddresses;
@@ -283,9 +282,10 @@ fn excess_prune_time(
     }
     // Drop an eighth more than necessary, so that records are pruned in batches.
     let over = count.saturating_sub(max).saturating_add(max.div_euclid(8));
-    let at = counted.map(|record| gone(&env.clock, env.now, record));
-    // Another instantiation of `core`'s sort would take 4 kB of flash.
-    let at = BinaryHeap::from_iter(at).into_sorted_vec();
+    let mut at: Vec<u64> = counted
+        .map(|record| gone(&env.clock, env.now, record))
+        .collect();
+    at.sort_unstable();
     let last = over.min(count).saturating_sub(1);
     at.get(last).copied().unwrap_or(0)
 }
