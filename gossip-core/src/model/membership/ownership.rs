@@ -10,7 +10,7 @@
 //! | [`TableFields`] | `model::membership::table` |
 //! | [`ContactFields`] | `protocol::failure::heartbeats` |
 //! | [`FlapFields`] | `protocol::failure::flaps` |
-//! | [`DoubtFields`] | `protocol::failure::up_checks` |
+//! | [`DoubtFields`] | `protocol::failure::reporting` |
 //! | [`ReportFields`] | `protocol::member_events` |
 //! | [`ValidationFields`] | `protocol::trust` |
 //! | [`PushFields`] | `protocol::dissemination` |

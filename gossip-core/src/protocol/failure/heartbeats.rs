@@ -2,8 +2,8 @@
 
 use super::flaps::{self, damping};
 use super::loss::{Loss, probe_timeout};
+use super::machine::{Failure, MAX_OBSERVED, Sign};
 use super::observation::{Beat, Due, LivenessChange, Observation, position};
-use super::{Failure, MAX_OBSERVED, Sign};
 use crate::api::event::{Event, SuspicionReason};
 use crate::base::identity::{Generation, NodeId};
 use crate::context::{Effects, Env, Members, Outgoing, Receiver, Timer, count};
@@ -51,7 +51,7 @@ impl Failure {
         sender: Sender,
         sign: Sign,
     ) {
-        self.note_heard(env);
+        self.introductions.note_heard(env);
         if sign != Sign::Hearing && self.must_prove_hearing(members, sender) {
             match sign {
                 Sign::Answer => effects.confirm_pong(sender.id),
@@ -81,7 +81,7 @@ impl Failure {
                 return;
             }
         }
-        self.note_heard_near(env, members, sender.id);
+        self.introductions.note_heard_near(env, members, sender.id);
         let lately = env.intervals_ago(1);
         let Some(record) = members.table.get_mut(sender.id) else {
             return;

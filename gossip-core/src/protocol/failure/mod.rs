@@ -9,6 +9,8 @@
 //! - [Probes](probes) ping a member directly if the votes are inconclusive.
 //! - The [verdict] is a pure function of this evidence and the ring. [Verdicts](verdicts) applies
 //!   it.
+//! - A new or recovered member passes the [liveness checks](up_checks) before it is
+//!   [reported](reporting) as up.
 //!
 //! # Invariants
 //!
@@ -21,216 +23,21 @@ mod detector;
 mod flaps;
 mod heartbeats;
 mod loss;
+mod machine;
 mod observation;
 pub(crate) mod own_votes;
 mod phi;
-pub(crate) mod probe_targets;
+mod probe_targets;
 mod probes;
-pub(crate) mod up_checks;
+mod reporting;
+mod up_checks;
 mod verdict;
 mod verdicts;
 pub(crate) mod votes;
 mod window;
 
-use alloc::vec::Vec;
-use core::time::Duration;
-
-use smallvec::SmallVec;
-
-use crate::api::config::Config;
-use crate::base::identity::NodeId;
-use crate::base::time::Instant;
-use crate::context::{Effects, Env, Members};
-use crate::model::member_log::attribute::MAX_VOTES;
-use crate::protocol::member_events::ReportedGenerations;
-use detector::Detector;
-use loss::{Loss, ProbeLoss};
+pub(crate) use machine::{Failure, Sign};
 pub use observation::Heartbeats;
-use observation::{Observation, find, position, silent};
-use probes::Probes;
-use up_checks::UpReports;
-use votes::Votes;
-
-/// Intervals after which a down observer is replaced on the ring for verdicts. By then its
-/// replacements have had time to find the subject silent themselves (F23).
-const SETTLING_INTERVALS: u32 = 12;
-
-/// The maximum number of observed members, including down ones, since each may need a slot in the
-/// vote list. Neighbours are observed regardless.
-const MAX_OBSERVED: usize = MAX_VOTES;
-
-/// The failure detector of a node. See the [module](self).
-#[derive(Debug)]
-pub(crate) struct Failure {
-    detector: Detector,
-    /// The ring neighbours, sorted by id. This node sends them heartbeats.
-    neighbours: Vec<NodeId>,
-    /// Recent former neighbours, each with the time until which it gets heartbeats.
-    former_neighbours: Vec<(NodeId, Instant)>,
-    /// When the set of neighbours last changed.
-    neighbours_since: Instant,
-    /// Sorted by id.
-    observations: Vec<Observation>,
-    /// The heartbeat counter.
-    beats: u64,
-    loss: Loss,
-    answers: ProbeLoss,
-    votes: Votes,
-    probes: Probes,
-    /// The deadline for publishing a vote list that is delayed for batching (F18a).
-    waits_until: Option<Instant>,
-    /// Members with evidence of liveness since the last evaluation. Those that are down may come
-    /// back up.
-    revivable: SmallVec<[NodeId; 8]>,
-    /// The earliest time of the next evaluation of the verdicts.
-    next_verdicts: Instant,
-    /// Whether all other members are down.
-    isolated: bool,
-    introductions: UpReports,
-    /// Held here because a verdict emits `MemberDown` at once.
-    reported_generations: ReportedGenerations,
-}
-
-/// What a message proves about whether its sender hears this node (F4a).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sign {
-    /// The sender hears this node.
-    Hearing,
-    /// A response to a ping. The sender hears this node, but may not know that it is heard.
-    Answer,
-    /// A reciprocal ping, triggered by a message from this node.
-    ReciprocalPing,
-    /// An ordinary ping, which gets a response.
-    Question,
-    /// Any other message. It proves only that the sender can send.
-    Sending,
-}
-
-impl Failure {
-    pub(crate) fn new(config: &Config) -> Self {
-        Self {
-            detector: Detector::new(
-                config.phi_model,
-                config.window,
-                config.phi_suspect,
-                config.phi_convict,
-                config.interval,
-                config.min_deviation,
-                config.acceptable_pause,
-            ),
-            neighbours: Vec::new(),
-            former_neighbours: Vec::new(),
-            neighbours_since: Instant::ORIGIN,
-            observations: Vec::new(),
-            beats: 0,
-            loss: Loss::default(),
-            answers: ProbeLoss::default(),
-            votes: Votes::default(),
-            probes: Probes::default(),
-            waits_until: None,
-            revivable: SmallVec::new(),
-            next_verdicts: Instant::ORIGIN,
-            isolated: false,
-            introductions: UpReports::default(),
-            reported_generations: ReportedGenerations::default(),
-        }
-    }
-
-    /// The heartbeat counter.
-    pub(crate) const fn beats(&self) -> u64 {
-        self.beats
-    }
-
-    /// The votes that this node and others have published.
-    pub(crate) const fn votes(&self) -> &Votes {
-        &self.votes
-    }
-
-    /// Returns when the next delayed vote takes effect, skipping those that already have.
-    pub(crate) fn next_effective_vote(&mut self, now: Instant) -> Option<Instant> {
-        self.votes.next_effective(now)
-    }
-
-    /// Returns the observation of a member, if there is one.
-    pub(crate) fn observation(&self, id: NodeId) -> Option<&Observation> {
-        find(&self.observations, id)
-    }
-
-    fn observation_mut(&mut self, id: NodeId) -> Option<&mut Observation> {
-        let at = position(&self.observations, id).ok()?;
-        self.observations.get_mut(at)
-    }
-
-    /// Returns a member's current phi, if this node observes it.
-    pub(crate) fn phi(&self, now: Instant, id: NodeId) -> Option<f64> {
-        Some(self.observation(id)?.phi(&self.detector, now))
-    }
-
-    /// Returns a member's heartbeat statistics, if this node observes it.
-    pub(crate) fn heartbeats(&self, now: Instant, id: NodeId) -> Option<Heartbeats> {
-        Some(self.observation(id)?.heartbeats(&self.detector, now))
-    }
-
-    /// Whether this node observes a member and finds it silent.
-    pub(crate) fn observes_silence(&self, id: NodeId) -> bool {
-        self.observation(id).is_some_and(Observation::is_silent)
-    }
-
-    /// The live members that this node observes and finds silent.
-    pub(crate) fn silent_but_live(&self, members: &Members) -> Vec<NodeId> {
-        let is_live = |id: &NodeId| members.table.is_live(*id);
-        silent(&self.observations).filter(is_live).collect()
-    }
-
-    /// Whether all other members are down in this node's view.
-    pub(crate) const fn is_isolated(&self) -> bool {
-        self.isolated
-    }
-
-    /// Counts the valid votes against a member, including this node's own.
-    fn count_votes(&self, env: &Env, members: &Members, id: NodeId) -> usize {
-        let others = self.votes.valid_against(members.table.get(id), env.now);
-        let own = usize::from(self.observes_silence(id));
-        others.count().saturating_add(own)
-    }
-
-    /// Releases spare capacity. A partition leaves capacity for thousands of votes.
-    pub(crate) fn trim(&mut self) {
-        self.former_neighbours.shrink_to_fit();
-        self.observations.shrink_to_fit();
-        self.votes.trim();
-        self.probes.trim();
-    }
-
-    /// The number of neighbours, and so of heartbeats per interval.
-    pub(crate) const fn neighbours(&self) -> usize {
-        self.neighbours.len()
-    }
-
-    /// Handles a process pause of `gap`, which must not count as silence of the neighbours (F48).
-    pub(crate) fn on_pause(
-        &mut self,
-        env: &Env,
-        members: &mut Members,
-        effects: &mut Effects,
-        gap: Duration,
-    ) {
-        effects.stale.deadlines = true;
-        self.discount_pause(env, members, gap);
-        for observation in &mut self.observations {
-            let interval = env.config.interval;
-            observation.skip_sample(env.now, interval);
-            // The silence of a down member keeps running, since it cannot be marked down too early.
-            // A node that pauses repeatedly would otherwise never vote against it.
-            if !members.table.is_down(observation.id) {
-                observation.restart_silence(env.now, gap, interval);
-            }
-            if !observation.is_silent() && observation.end_suspicion() {
-                effects.emit_cleared(members, observation.id);
-            }
-        }
-    }
-}
 
 #[cfg(test)]
 mod tests;

@@ -13,8 +13,9 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use super::flaps::STEADY_INTERVALS;
+use super::machine::{Failure, SETTLING_INTERVALS};
 use super::observation::silent;
-use super::{Failure, SETTLING_INTERVALS};
+use super::votes::LATE_VOTE_INTERVALS;
 use crate::base::identity::NodeId;
 use crate::base::time::{Instant, UnixTime, millis, part};
 use crate::context::{Effects, Env, Members, Timer};
@@ -25,9 +26,6 @@ use crate::model::membership::{MemberState, Record, Reported};
 
 /// The maximum rate of publishing lists that only withdraw votes (F18a).
 const WITHDRAWALS_PER_INTERVAL: u32 = 5;
-
-/// The age in intervals beyond which an arriving vote is late (F20).
-pub(super) const LATE_VOTE_INTERVALS: u32 = 2;
 
 /// The maximum encoded size of a vote in its author's first year, against a member that was
 /// mistakenly removed at most seven times: id 8, generation 8, frontier 5, age 5, plus one byte. If

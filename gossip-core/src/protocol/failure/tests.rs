@@ -3,17 +3,25 @@
 mod hearing;
 mod removals;
 
+use core::time::Duration;
 use std::vec::Vec;
 
 use super::loss::MIN_PROBE_PINGS;
+use super::machine::SETTLING_INTERVALS;
+use super::observation::{Observation, position};
 use super::own_votes::{LogChange, MAX_VOTE_BYTES};
 use super::probes::Inference;
 use super::*;
+use crate::api::config::Config;
 use crate::api::event::{DownReason, Event, UpCause};
 use crate::base::hlc::Stamp;
 use crate::base::identity::Generation;
+use crate::base::identity::NodeId;
+use crate::base::time::Instant;
 use crate::context::{Outgoing, Timer};
-use crate::model::member_log::attribute::{PublishedVote, VOTES, decode_votes, encode_votes};
+use crate::model::member_log::attribute::{
+    MAX_VOTES, PublishedVote, VOTES, decode_votes, encode_votes,
+};
 use crate::model::membership::MemberState;
 use crate::protocol::testing::{Context, OWN, WALL, at, context, generation};
 use crate::wire::message::Sender;

@@ -3,12 +3,13 @@
 use alloc::vec::Vec;
 use core::cell::OnceCell;
 
+use super::flaps;
 use super::loss::probe_timeout;
+use super::machine::{Failure, SETTLING_INTERVALS};
 use super::observation::Observation;
 use super::probes::{Inference, PROBE_TURN_PERIOD};
 use super::verdict::{Evidence, Verdict};
 use super::votes::Votes;
-use super::{Failure, SETTLING_INTERVALS, flaps};
 use crate::api::event::{DownReason, Event};
 use crate::base::identity::NodeId;
 use crate::base::rng::below;

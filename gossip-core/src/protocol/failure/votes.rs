@@ -22,6 +22,9 @@ use crate::model::member_log::log::Log;
 use crate::model::membership::ring::MAX_NEARBY_DOWN;
 use crate::model::membership::{Record, Table};
 
+/// The age in intervals beyond which an arriving vote is late (F20).
+pub(super) const LATE_VOTE_INTERVALS: u32 = 2;
+
 /// A vote as stored by this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HeldVote {

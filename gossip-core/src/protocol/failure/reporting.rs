@@ -1,0 +1,225 @@
+//! Scans for members that are not reported as up yet, and reports or probes them as the
+//! [liveness checks](super::up_checks) decide.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::machine::{Failure, SETTLING_INTERVALS};
+use super::up_checks::{ReportAction, Scan, is_fresh};
+use super::verdict::Evidence;
+use super::verdicts::MAX_EVALUATIONS_PER_INTERVAL;
+use crate::base::identity::{Generation, NodeId};
+use crate::base::time::{Instant, UnixTime, part};
+use crate::context::{Effects, Env, Members};
+use crate::model::membership::ownership::{DoubtFields, Group};
+use crate::model::membership::{Record, Reported};
+use crate::protocol::clock_skew::ClockSkew;
+use crate::protocol::member_events::{Acquaintance, Suspicion, emit_up};
+
+/// The permission to write whether a member is doubted.
+pub(crate) struct DoubtKey(());
+
+impl Group for DoubtFields {
+    type Key = DoubtKey;
+}
+
+/// Event queue slots reserved per member. A batch reports at most `event_queue / EVENT_SLOTS_PER_MEMBER`
+/// members.
+const EVENT_SLOTS_PER_MEMBER: u16 = 16;
+
+impl Failure {
+    /// Records that this node has synchronised with a member.
+    pub(crate) fn on_learned(&mut self, now: Instant) {
+        self.introductions.on_learned(now);
+    }
+
+    /// Handles a process pause of `gap`. Queued datagrams do not prove current liveness, and probed
+    /// members could not respond during the pause.
+    pub(super) fn discount_pause(&mut self, env: &Env, members: &mut Members, gap: Duration) {
+        self.introductions.on_pause(env);
+        members.table.discount_pause(env.now, gap);
+    }
+
+    /// Records that a member has restarted from the generation `before`.
+    pub(crate) fn record_restart(&mut self, members: &Members, id: NodeId, before: Generation) {
+        self.reported_generations.on_restart(members, id, before);
+    }
+
+    /// Returns the generation under which a member was last reported as up.
+    pub(crate) fn reported_generation(&self, record: &Record) -> Generation {
+        self.reported_generations.of(record)
+    }
+
+    /// Returns what a member event says about the suspicion of a member.
+    pub(super) fn suspicion(&self, env: &Env, members: &Members, id: NodeId) -> Suspicion {
+        Suspicion {
+            phi: self.phi(env.now, id),
+            votes: self.count_votes(env, members, id),
+        }
+    }
+
+    /// Returns when the next batch is due, if the last one was truncated.
+    pub(crate) fn next_introductions(&self) -> Option<Instant> {
+        self.introductions.next_batch()
+    }
+
+    /// Schedules a scan if the member is unreported.
+    pub(crate) fn record_unreported(&mut self, members: &Members, id: NodeId) {
+        if members.table.get(id).is_some_and(Record::is_unreported) {
+            self.introductions.schedule_scan();
+        }
+    }
+
+    /// Returns the members to report as up now, considering only `one` if it is given.
+    pub(crate) fn ready_to_report(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        one: Option<NodeId>,
+    ) -> Vec<NodeId> {
+        let mut ready = Vec::new();
+        let mut asked: Vec<NodeId> = Vec::new();
+        let now = env.now;
+        if !self.introductions.are_due() || one.is_none() && now < self.introductions.next_scan() {
+            return ready;
+        }
+        let evidence = self.evidence(env, members);
+        let settled = settled_start(env, members, clocks);
+        let may_speak = self.has_silence_reports() || members.table.down_len() > 0;
+        let (mut waits, mut is_cut) = (false, false);
+        // A member may have many attributes, and a batch must fit in the event queue.
+        let most = usize::from(env.config.event_queue / EVENT_SLOTS_PER_MEMBER).max(1);
+        let mut look = |record: &Record| {
+            if !record.is_unreported() || record.id() == env.own_id {
+                return;
+            }
+            if ready.len() >= most {
+                is_cut = true;
+                return;
+            }
+            let is_unvouched = || may_lack_votes(env, members, &evidence, record);
+            let doubts =
+                || may_speak && (evidence.has_evidence_against(record, settled) || is_unvouched());
+            match self
+                .introductions
+                .next_step(env, members, &evidence, record, doubts)
+            {
+                ReportAction::Introduce => ready.push(record.id()),
+                ReportAction::Wait => waits = true,
+                ReportAction::Ask => asked.extend(evidence.asked_about(record)),
+            }
+        };
+        match one {
+            Some(id) => members.table.get(id).into_iter().for_each(look),
+            None => {
+                members.table.iter().for_each(&mut look);
+                let pause = part(env.config.interval, MAX_EVALUATIONS_PER_INTERVAL);
+                let scan = Scan {
+                    is_truncated: is_cut,
+                    has_pending: waits || !asked.is_empty(),
+                };
+                self.introductions.on_scan(scan, now.saturating_add(pause));
+            }
+        }
+        for id in asked {
+            // A node that cannot probe the member relies on other nodes.
+            let can_answer = members.table.reaches(env.own_id, id);
+            if let Some(record) = members.table.get_mut(id)
+                && can_answer
+                && record.is_unreported()
+            {
+                effects.stale.neighbours |= record.begin_doubt(DoubtKey(()));
+            }
+            self.probe_in_doubt(env, members, effects, id);
+        }
+        ready
+    }
+
+    /// Emits `MemberUp` for a member.
+    pub(crate) fn introduce(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        id: NodeId,
+    ) -> Acquaintance {
+        if let Some(record) = members.table.get_mut(id) {
+            effects.stale.neighbours |= record.end_doubt(DoubtKey(()));
+        }
+        let suspicion = self.suspicion(env, members, id);
+        emit_up(
+            members,
+            effects,
+            &mut self.reported_generations,
+            id,
+            suspicion,
+        )
+    }
+}
+
+/// Whether a newly learned member may be dead without a vote against it, because more members of
+/// the local datacenter have died than a survivor can vote against. Its observers would appear to
+/// vouch for it while being dead themselves.
+fn may_lack_votes(env: &Env, members: &Members, evidence: &Evidence<'_>, record: &Record) -> bool {
+    record.reported() == Reported::Never
+        && evidence.lacks_votes_around(env.own_id)
+        && record.datacenter_id() == members.table.datacenter_of(env.own_id)
+        && !is_fresh(env, record)
+}
+
+/// Returns the latest start time, by the cluster's clocks, of a member that has run long enough to
+/// find others silent.
+fn settled_start(env: &Env, members: &Members, clocks: &ClockSkew) -> UnixTime {
+    let settling = env.intervals(SETTLING_INTERVALS).as_secs();
+    let now = clocks.cluster_time(env, members).as_millis();
+    UnixTime::from_millis(now.saturating_sub(settling.saturating_mul(1000)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::member_log::attribute::PublishedVote;
+    use crate::protocol::testing::{Context, context};
+
+    #[test]
+    fn member_is_probed_when_vote_lists_are_saturated() {
+        let mut context = context(|_| ());
+        let mut failure = Failure::new(&context.env.config);
+        context.env.now = context.env.in_intervals(100);
+        let [survivor, dead, member, _] = [2, 3, 4, 5].map(|member| context.learn(member));
+        context
+            .members
+            .table
+            .get_mut(member)
+            .unwrap()
+            .assume_reported(Reported::Never);
+        let ((generation, frontier), now) = (context.members.known(dead), context.env.now);
+        let vote = PublishedVote {
+            subject: dead,
+            generation,
+            frontier,
+            age: 0,
+        };
+        let (none, full) = (core::iter::empty(), core::iter::once(vote));
+        failure.votes.replace(now, survivor, 1, none, full, |_| now);
+        let doubts = |context: &Context| {
+            let (evidence, record) = (
+                failure.evidence(&context.env, &context.members),
+                context.members.table.get(member).unwrap(),
+            );
+            let is_unvouched = evidence.has_evidence_against(
+                record,
+                settled_start(&context.env, &context.members, &context.clocks),
+            );
+            (
+                is_unvouched,
+                may_lack_votes(&context.env, &context.members, &evidence, record),
+            )
+        };
+        assert!(doubts(&context).0, "its observers are new");
+        context.env.now = context.env.in_intervals(SETTLING_INTERVALS);
+        assert_eq!(doubts(&context), (false, true));
+    }
+}
