@@ -139,23 +139,34 @@ extern crate alloc;
 #[cfg(any(test, feature = "std"))]
 extern crate std;
 
-#[cfg(feature = "std")]
-pub mod adapter;
+// The layers. Each imports only from those before it.
+//
+// 1. `base`: plain types and small mechanisms.
+// 2. `api`: the data that an application exchanges with a node.
+// 3. `model`: the replicated data structures.
+// 4. `wire`: frames, messages and items.
+// 5. `context`: what the protocol components share.
+// 6. `protocol`: the components.
+// 7. `node`: the router that connects them.
 mod api;
 mod base;
 mod context;
-pub mod map;
 mod model;
 mod node;
-pub mod placement;
 mod protocol;
+mod wire;
+
+// Built on top of the layers.
+#[cfg(feature = "std")]
+pub mod adapter;
+pub mod map;
+pub mod placement;
 #[cfg(feature = "serde")]
 mod serde_repr;
 #[cfg(test)]
 #[cfg(feature = "std")]
 mod spec_tests;
 pub mod split;
-mod wire;
 
 pub use crate::api::command::{Command, CommandError, MAX_BROADCASTS, MAX_WATCHED};
 #[cfg(feature = "encryption")]

@@ -5,8 +5,21 @@ use core::net::SocketAddr;
 use super::machine::Node;
 use crate::base::identity::NodeId;
 use crate::context::{Outgoing, Receiver, count};
+use crate::model::member_log::attribute::Declared;
 use crate::protocol::trust::{Action, Proof, Source};
-use crate::wire::message::Sender;
+use crate::wire::datagram::Datagram;
+use crate::wire::message::{ExchangeHead, Sender};
+
+/// How an incoming exchange step is treated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StepTrust {
+    /// It is dropped.
+    Ignored,
+    /// It is processed, but is not known to answer this node.
+    Request,
+    /// It answers a step of this node.
+    Response,
+}
 
 impl Node {
     /// The address that a member sends from, if that is not the one it advertises.
@@ -26,19 +39,71 @@ impl Node {
     }
 
     /// As [`Node::allows`], but challenges a refused sender if validation could change the result.
-    #[cfg(any(feature = "map", feature = "queries"))]
-    pub(super) fn authorize(
-        &mut self,
-        address: SocketAddr,
-        sender: Sender,
-        action: Action,
-    ) -> bool {
-        let is_allowed = self.allows(address, sender, action);
-        if !is_allowed && (self.trust).lacks_proof(&self.members.table, Source { address, sender })
-        {
-            self.challenge(address, sender);
+    #[cfg(feature = "map")]
+    pub(super) fn authorize(&mut self, source: Source, action: Action) -> bool {
+        let is_allowed = self.allows(source.address, source.sender, action);
+        if !is_allowed {
+            self.challenge_if_unproven(source);
         }
         is_allowed
+    }
+
+    /// Challenges a refused sender if validation could get it more rights.
+    #[cfg(any(feature = "map", feature = "queries"))]
+    pub(super) fn challenge_if_unproven(&mut self, source: Source) {
+        if self.trust.lacks_proof(&self.members.table, source) {
+            self.challenge(source.address, source.sender);
+        }
+    }
+
+    /// Processes the echo and the clock in an exchange step, and decides how far to trust the rest.
+    /// Challenges a sender that must validate its address first.
+    pub(super) fn admit_step(
+        &mut self,
+        source: Source,
+        datagram: &Datagram<'_>,
+        head: &ExchangeHead,
+    ) -> StepTrust {
+        let (from, sender) = (source.address, source.sender);
+        let echo = datagram.found.echo;
+        let has_echoed = echo.and_then(|token| self.on_echo(source, token)).is_some();
+        if head.is_syn() {
+            self.trust.on_syn_received(&self.members.table, source);
+            if echo.is_some() && !has_echoed && self.was_already_answered(from, sender) {
+                return StepTrust::Ignored;
+            }
+        } else if head.is_ack() {
+            self.trust.on_syn_answered(&self.members.table, source);
+        }
+        let clock = datagram.found.clock;
+        if let Some(wall) = clock.filter(|_| self.allows(from, sender, Action::ReportClock)) {
+            self.on_peer_clock(sender.id, wall);
+        }
+        // Only the receiver of a SYN can echo its token, whichever address it answers from.
+        if head.is_response() && (has_echoed || self.allows(from, sender, Action::Respond)) {
+            return StepTrust::Response;
+        }
+        // An exchange that ends here causes no response, so it needs no validation.
+        if self.ends_here(datagram, head) || self.allows(from, sender, Action::LargeResponse) {
+            return StepTrust::Request;
+        }
+        self.challenge(from, sender);
+        StepTrust::Ignored
+    }
+
+    /// Whether a repeated SYN only answers a liveness probe, which its sender cannot tell from a
+    /// challenge (V4a). A member that is up has already had the response to the original SYN.
+    fn was_already_answered(&self, from: SocketAddr, sender: Sender) -> bool {
+        let record = self.members.table.get(sender.id);
+        record.is_some_and(|record| record.declared() == Declared::Up)
+            && self.allows(from, sender, Action::Query)
+    }
+
+    /// The token that a sender must echo before it gets a large response, unless it has done so.
+    pub(super) fn token_if_unvalidated(&mut self, source: Source) -> Option<u32> {
+        let Source { address, sender } = source;
+        let is_validated = self.allows(address, sender, Action::LargeResponse);
+        (!is_validated).then(|| self.challenge_token(address, sender))
     }
 
     /// Asks a sender to validate its source address.
@@ -54,20 +119,9 @@ impl Node {
 
     /// The token for a challenge. Its echo also shows that the sender can receive, so other pings
     /// to the sender are withdrawn.
-    pub(super) fn challenge_token(&mut self, address: SocketAddr, sender: Sender) -> u32 {
+    fn challenge_token(&mut self, address: SocketAddr, sender: Sender) -> u32 {
         self.effects.withdraw_pings(sender.id);
         (self.trust).challenge(self.env.now, Source { address, sender })
-    }
-
-    /// The address at which catch-up is waiting for the sender of `source`, or else the source
-    /// address itself.
-    pub(super) fn catch_up_address(&self, source: Source) -> SocketAddr {
-        if !self.anti_entropy.is_behind() {
-            return source.address;
-        }
-        let mut addresses = (self.trust.addresses_of(&self.members.table, source)).into_iter();
-        let contacted = addresses.find(|address| self.anti_entropy.asked_of(*address).is_some());
-        contacted.unwrap_or(source.address)
     }
 
     /// Handles a number that may be the echo of one of this node's tokens.
@@ -75,9 +129,10 @@ impl Node {
         let (now, table) = (self.env.now, &mut self.members.table);
         let proof = self.trust.on_echo(now, table, source, token)?;
         #[cfg(feature = "queries")]
-        if self.release_answers(proof.address, source.sender)
-            | self.release_questions(proof.address, source.sender)
-        {
+        if self.release_queries(Source {
+            address: proof.address,
+            ..source
+        }) {
             // The challenge was sent for these queries, so no request was dropped.
             return Some(Proof {
                 is_new: false,

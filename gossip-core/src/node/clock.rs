@@ -14,7 +14,6 @@
 //! correct clock triggers no repair.
 
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use super::machine::Node;
 use crate::base::hlc::Stamp;
@@ -38,14 +37,6 @@ impl Node {
         self.shared_map
             .on_peer_clock(&self.env, &self.members, peer, wall);
         self.recover_from_skew();
-    }
-
-    /// Whether a time differs from the local clock by more than half of `max_clock_skew`.
-    pub(super) fn is_skewed(&self, told: UnixTime) -> bool {
-        let env = &self.env;
-        let own = env.clock.wall(env.now).as_millis();
-        let by = Duration::from_millis(own.abs_diff(told.as_millis()));
-        by.saturating_mul(2) > env.config.max_clock_skew
     }
 
     /// Repairs the state that others would reject, if the clock was ahead and is now correct.

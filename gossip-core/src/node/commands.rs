@@ -12,6 +12,10 @@ use crate::model::member_log::attribute::{ADDRESS, encode_address};
 use crate::model::membership::MemberState;
 use crate::protocol::local::Standing;
 use crate::protocol::local::attributes;
+#[cfg(feature = "queries")]
+use crate::protocol::query::NewQuery;
+#[cfg(feature = "map")]
+use crate::protocol::shared_map::NewValue;
 
 impl Node {
     /// Executes an application command.
@@ -57,9 +61,15 @@ impl Node {
                 value,
                 policy,
                 lifetime,
-            } => self.shared_map.put(
-                env, members, clocks, effects, &key, &value, policy, lifetime,
-            ),
+            } => {
+                let new = NewValue {
+                    value: &value,
+                    policy,
+                    lifetime,
+                };
+                self.shared_map
+                    .put(env, members, clocks, effects, &key, new)
+            }
             #[cfg(feature = "map")]
             Command::Add { key, by } => {
                 self.shared_map.add(env, members, clocks, effects, &key, by)
@@ -91,16 +101,14 @@ impl Node {
                 payload,
                 timeout,
             } => {
-                let asking = &mut self.queries.asking;
-                asking.begin(
-                    env,
-                    members,
-                    effects,
+                let query = NewQuery {
                     id,
-                    &targets,
-                    (name, payload),
+                    targets: &targets,
+                    name,
+                    payload,
                     timeout,
-                )
+                };
+                self.queries.asking.begin(env, members, effects, query)
             }
             #[cfg(feature = "queries")]
             Command::Answer { token, payload } => self.answer(token, payload),

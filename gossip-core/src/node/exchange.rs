@@ -3,246 +3,151 @@
 //! The items of a datagram go to the components one by one. When a delta changes a member, the
 //! affected components are notified in a fixed order.
 
-use alloc::vec;
-use core::net::SocketAddr;
-
+use super::challenge::StepTrust;
 use super::machine::Node;
-use crate::base::identity::NodeId;
 use crate::base::memory_budget::MemoryBudget;
-use crate::context::{Answer, Effects, Env, Members, Outgoing, Planned, count};
-use crate::model::member_log::attribute::{ADDRESS, Declared, VOTES, decode_address};
+use crate::context::count;
+use crate::model::member_log::attribute::VOTES;
 use crate::model::member_log::entry::Entries;
 use crate::model::member_log::log::has_member_tombstone;
-use crate::model::member_log::table_hash::Salt;
+use crate::model::membership::MemberState;
 use crate::model::membership::change::MemberChange;
-use crate::model::membership::{MemberState, Record};
+use crate::protocol::anti_entropy::accept::IncomingDelta;
+use crate::protocol::anti_entropy::exchange::{JoinProgress, send_member_tombstone};
 use crate::protocol::anti_entropy::staging::Sent;
-use crate::protocol::anti_entropy::step::{
-    FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP, Learned, MAX_REORDER_DELAY, recognise,
-};
+use crate::protocol::anti_entropy::step::ExchangeStep;
 use crate::protocol::anti_entropy::{AntiEntropy, DeltaOutcome};
-use crate::protocol::dissemination::{Arrived, note_served};
+use crate::protocol::dissemination::Arrived;
+use crate::protocol::dissemination::datagrams::PushedDelta;
 use crate::protocol::failure::own_votes::LogChange;
 use crate::protocol::member_events::{Attributes, emit_attributes, emit_status};
-#[cfg(feature = "map")]
-use crate::protocol::shared_map::Peer;
+#[cfg(feature = "std")]
+use crate::protocol::trust::admission::addresses_in;
+use crate::protocol::trust::admission::{has_new_address, is_admitted};
 use crate::protocol::trust::{Action, Source};
-use crate::wire::datagram::Datagram;
+use crate::wire::datagram::{Datagram, Found};
 use crate::wire::message::{Delta, ExchangeHead, Item, PushHead, Sender};
 
 impl Node {
     /// Handles an exchange step.
     pub(super) fn on_exchange(
         &mut self,
-        from: SocketAddr,
+        source: Source,
         datagram: &Datagram<'_>,
         head: ExchangeHead,
         room: &mut MemoryBudget,
     ) {
-        let sender = datagram.sender;
-        let source = Source {
-            address: from,
-            sender,
-        };
-        let echo = datagram.found.echo;
-        let has_echoed = echo.and_then(|token| self.on_echo(source, token)).is_some();
-        if head.leg == FIRST_EXCHANGE_STEP {
-            self.trust.on_syn_received(&self.members.table, source);
-            if echo.is_some() && !has_echoed && self.was_already_answered(from, sender) {
-                return;
-            }
-        } else if head.leg == FIRST_EXCHANGE_STEP + 1 {
-            self.trust.on_syn_answered(&self.members.table, source);
+        let trust = self.admit_step(source, datagram, &head);
+        if trust == StepTrust::Ignored {
+            return;
         }
-        if let Some(wall) = datagram
-            .found
-            .clock
-            .filter(|_| self.allows(from, sender, Action::ReportClock))
-        {
-            self.on_peer_clock(sender.id, wall);
-        }
-        // Only the receiver of a SYN can echo its token, whichever address it answers from.
-        let is_answer = head.leg > FIRST_EXCHANGE_STEP
-            && (has_echoed || self.allows(from, sender, Action::Respond));
-        // An exchange that ends here causes no response, so it needs no validation.
-        let is_listened_to = is_answer || self.ends_here(datagram, &head);
-        if !is_listened_to && !self.allows(from, sender, Action::LargeResponse) {
-            return self.challenge(from, sender);
-        }
-        #[cfg(feature = "map")]
-        if head.leg == FIRST_EXCHANGE_STEP {
-            let (map, items) = (datagram.found.map, datagram.items);
-            if self.shared_map.agrees(map) {
-                self.shared_map
-                    .on_equal_summary(&self.env, &self.members, sender.id);
-            } else {
-                let peer = self.map_peer(from, sender);
-                self.shared_map.on_summary(
-                    &self.env,
-                    &mut self.effects,
-                    peer,
-                    head.mode,
-                    map,
-                    items,
-                );
-            }
+        if head.is_syn() {
+            self.on_map_message(source, datagram, room);
         }
         self.raise_prune_time(head.prune_time);
-        if !datagram.found.filter && self.agrees(sender, &head) {
+        if self.agrees(source.sender, &head, &datagram.found) {
             count(&mut self.effects.metrics.exchanges_in_agreement);
             // A node with the same table as a member has learned it, whichever of them initiated.
-            self.failure.on_learned(self.env.now);
-            return self.local.on_learned(
-                &self.env,
-                &mut self.members,
-                &self.clocks,
-                &mut self.effects,
-            );
+            return self.on_join_progress(JoinProgress::CompleteWithVotes);
         }
-        if head.leg == LAST_EXCHANGE_STEP {
-            self.push.repair.asking.on_answer(&self.env, sender.id);
+        let peer = source.sender.id;
+        if head.is_last() {
+            self.push.repair.asking.on_answer(&self.env, peer);
         }
-        if is_answer {
-            self.push
-                .note_acquaintance(&self.env, &self.members, sender.id);
+        if trust == StepTrust::Response {
+            self.push.note_acquaintance(&self.env, &self.members, peer);
         }
-        let mut leg = AntiEntropy::begin_step(&self.members, from, sender, head);
-        let is_skewed = datagram
-            .found
-            .clock
-            .is_some_and(|told| self.is_skewed(told));
-        leg.tell_clock_if(is_skewed);
-        leg.echo = datagram.found.prove;
-        if !self.allows(from, sender, Action::LargeResponse) {
-            leg.challenge = Some(self.challenge_token(from, sender));
-        }
+        let challenge = self.token_if_unvalidated(source);
+        let (env, members, found) = (&self.env, &self.members, &datagram.found);
+        let mut step = AntiEntropy::begin_step(env, members, source, head, found, challenge);
         for item in datagram.items {
+            let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
             match item {
                 Item::Delta(delta) => {
-                    let before = leg.before_delta(&self.members, &delta);
-                    let taken = self.on_delta(&delta, leg.sent(), room);
-                    leg.applied(&self.env, &self.members, &delta, before, taken);
+                    let before = step.before_delta(members, &delta);
+                    let outcome = self.on_delta(&delta, step.sent(), room);
+                    step.applied(&self.env, &self.members, &delta, before, outcome);
                 }
                 // `Full` is valid only in a response.
-                Item::Full(_) if head.leg > FIRST_EXCHANGE_STEP => {
-                    self.effects.emit_refused(&self.env, sender.id, from);
-                    self.push.on_refused(sender.id);
+                Item::Full(_) if head.is_response() => {
+                    effects.emit_refused(env, peer, source.address);
+                    self.push.on_refused(peer);
                 }
-                item => self.anti_entropy.on_item(
-                    &self.env,
-                    &self.members,
-                    &mut self.effects,
-                    &mut leg,
-                    item,
-                ),
+                item => self
+                    .anti_entropy
+                    .on_item(env, members, effects, &mut step, item),
             }
         }
-        if leg.only_asks() {
+        self.finish_step(source, &head, step);
+    }
+
+    /// Reports the outcome of a step to the components, and responds to it.
+    fn finish_step(&mut self, source: Source, head: &ExchangeHead, mut step: ExchangeStep) {
+        let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
+        if step.only_asks() {
             // If this peer missed a push, others may have too.
-            self.push.repair.asking.note_missed(&self.env);
+            self.push.repair.asking.note_missed(env);
         }
         let loss = self.failure.measured_loss_share();
-        match self.anti_entropy.conclude(
-            &self.env,
-            &self.members,
-            &self.path_mtu,
-            &mut self.effects,
-            &mut leg,
-            loss,
-        ) {
-            Learned::All => {
-                // Votes are in their author's log, which this node may have rejected.
-                if self.members.known(sender.id).0 == sender.generation {
-                    self.failure.on_learned(self.env.now);
-                }
-                self.local.on_learned(
-                    &self.env,
-                    &mut self.members,
-                    &self.clocks,
-                    &mut self.effects,
-                );
-            }
-            // Catch-up already requests the rest from other peers.
-            Learned::AllSoon if self.anti_entropy.is_behind() => {}
-            Learned::AllSoon => {
-                let soon = self.env.now.saturating_add(MAX_REORDER_DELAY);
-                self.local.ask_again_at(&mut self.effects, soon);
-            }
-            Learned::Part if leg.brings_news() => self.local.on_news(&self.env, &mut self.effects),
-            Learned::Part => {}
-        }
-        leg.contacted = self.catch_up_address(source);
-        if head.leg == FIRST_EXCHANGE_STEP {
-            // The SYN may have introduced its sender.
-            self.trust.on_syn_received(&self.members.table, source);
-        }
-        let has_caught_up =
+        let progress =
             self.anti_entropy
-                .answer(&self.env, &self.members, &mut self.effects, leg);
-        if has_caught_up && self.members.table.is_large() {
-            // During a mass join no two tables are equal, so waiting for that would delay the join.
-            self.local.announce(
-                &self.env,
-                &mut self.members,
-                &self.clocks,
-                &mut self.effects,
-            );
+                .conclude(env, members, &self.path_mtu, effects, &mut step, loss);
+        self.on_join_progress(progress);
+        let (env, members, effects) = (&self.env, &mut self.members, &mut self.effects);
+        let anti_entropy = &mut self.anti_entropy;
+        let contacted = anti_entropy.contacted_address(members, &self.trust, source);
+        if head.is_syn() {
+            // The SYN may have introduced its sender.
+            self.trust.on_syn_received(&members.table, source);
+        }
+        if anti_entropy.answer(env, members, effects, step, contacted) {
+            self.local.on_caught_up(env, members, &self.clocks, effects);
         }
         let votes = self.failure.votes();
-        self.push
-            .serve_early(&self.env, &self.members, &mut self.effects, votes);
+        self.push.serve_early(env, members, effects, votes);
+    }
+
+    fn on_join_progress(&mut self, progress: JoinProgress) {
+        let (env, members, effects) = (&self.env, &mut self.members, &mut self.effects);
+        match progress {
+            JoinProgress::CompleteWithVotes => {
+                self.failure.on_learned(env.now);
+                self.local.on_learned(env, members, &self.clocks, effects);
+            }
+            JoinProgress::Complete => self.local.on_learned(env, members, &self.clocks, effects),
+            JoinProgress::AskAgainAt(at) => self.local.ask_again_at(effects, at),
+            JoinProgress::Advanced => self.local.on_news(env, effects),
+            JoinProgress::Unchanged => {}
+        }
     }
 
     /// Whether a step needs no response, because its sender is a member with the same table and
     /// map.
     pub(super) fn ends_here(&self, datagram: &Datagram<'_>, head: &ExchangeHead) -> bool {
-        #[cfg(feature = "map")]
-        if !self.shared_map.agrees(datagram.found.map) {
-            return false;
-        }
-        !datagram.found.filter && self.agrees(datagram.sender, head)
+        self.map_agrees(datagram) && self.agrees(datagram.sender, head, &datagram.found)
     }
 
-    /// Whether a step is a SYN from a live member with the same table.
-    pub(super) fn agrees(&self, sender: Sender, head: &ExchangeHead) -> bool {
-        head.leg == FIRST_EXCHANGE_STEP
-            && head.hash == self.members.table.hash().to_le_bytes()
+    /// Whether a step is a SYN from a live member with the same table, and requests nothing.
+    pub(super) fn agrees(&self, sender: Sender, head: &ExchangeHead, found: &Found) -> bool {
+        AntiEntropy::is_matching_syn(&self.members, head, found)
             && self.failure.is_live(&self.members, &self.effects, sender)
-    }
-
-    /// Whether a repeated SYN only answers a liveness probe, which its sender cannot tell from a
-    /// challenge (V4a). A member that is up has already had the response to the original SYN.
-    fn was_already_answered(&self, from: SocketAddr, sender: Sender) -> bool {
-        let record = self.members.table.get(sender.id);
-        record.is_some_and(|record| record.declared() == Declared::Up)
-            && self.allows(from, sender, Action::Query)
-    }
-
-    /// Describes a sender for the shared map.
-    #[cfg(feature = "map")]
-    pub(super) fn map_peer(&self, from: SocketAddr, sender: Sender) -> Peer {
-        Peer {
-            origin: sender.into(),
-            address: from,
-            awaits_vector: self.outbox.holds_vector_for(from),
-        }
     }
 
     /// Handles a push.
     pub(super) fn on_push(
         &mut self,
-        from: SocketAddr,
+        source: Source,
         datagram: &Datagram<'_>,
         head: PushHead,
         room: &mut MemoryBudget,
     ) {
-        let sender = datagram.sender;
+        let (from, sender) = (source.address, source.sender);
         let mut arrived = Arrived::default();
         let may_tell_addresses = self.allows(from, sender, Action::IntroduceAddress);
         for item in datagram.items {
             let Item::Delta(delta) = item else { continue };
             let before = self.members.known(delta.origin);
-            let taken = if may_tell_addresses || !has_new_address(&self.members, &delta) {
+            let outcome = if may_tell_addresses || !has_new_address(&self.members, &delta) {
                 self.on_delta(&delta, Sent::Alone, room)
             } else if delta.origin == sender.id {
                 self.challenge(from, sender);
@@ -250,74 +155,30 @@ impl Node {
             } else {
                 DeltaOutcome::Lacks
             };
-            if taken == DeltaOutcome::Lacks {
-                let known = (delta.generation, delta.frontier);
-                let repair = &mut self.push.repair;
-                repair.note(
-                    &self.env,
-                    &self.members,
-                    &mut self.effects,
-                    delta.origin,
-                    known,
-                    sender.id,
-                );
-                arrived.serve_later(head, &delta);
-            }
-            let is_new = self.members.known(delta.origin) > before;
-            if is_new && before.1 == 0 {
-                self.anti_entropy
-                    .on_newcomer(&self.env, &self.members, &mut self.effects);
-            }
-            if note_served(&self.env, &mut self.members, head.tree, &delta, is_new) {
-                arrived.serve(&delta);
-            }
+            let (env, members, effects) = (&self.env, &mut self.members, &mut self.effects);
+            let pushed = PushedDelta {
+                sender: sender.id,
+                head,
+                delta: &delta,
+                before,
+                outcome,
+            };
+            self.push
+                .on_delta(env, members, effects, &pushed, &mut arrived);
+            self.anti_entropy
+                .on_pushed_delta(env, members, effects, delta.origin, before);
         }
-        let salt = Salt::of_sender(sender.id, sender.generation);
         let is_believed = self.allows(from, sender, Action::Respond);
-        for item in datagram.items {
-            if let Item::Summary(told) = item
-                && is_believed
-                && let Some((origin, generation)) = recognise(&self.members, salt, told)
-            {
-                let known = (generation, told.frontier);
-                let repair = &mut self.push.repair;
-                repair.note(
-                    &self.env,
-                    &self.members,
-                    &mut self.effects,
-                    origin,
-                    known,
-                    sender.id,
-                );
-            }
+        let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
+        if is_believed {
+            self.push
+                .on_summaries(env, members, effects, sender, datagram.items);
         }
         let votes = self.failure.votes();
+        self.push.serve_early(env, members, effects, votes);
         self.push
-            .serve_early(&self.env, &self.members, &mut self.effects, votes);
-        self.push.on_push(
-            &self.env,
-            &self.members,
-            &mut self.effects,
-            votes,
-            head,
-            arrived,
-        );
-        #[cfg(feature = "map")]
-        {
-            let peer = self.map_peer(from, sender);
-            let votes = self.failure.votes();
-            let items = datagram.items;
-            self.shared_map.on_push(
-                &self.env,
-                &self.members,
-                &mut self.effects,
-                votes,
-                peer,
-                head,
-                items,
-                room,
-            );
-        }
+            .on_push(env, members, effects, votes, head, arrived);
+        self.on_map_message(source, datagram, room);
     }
 
     /// Handles a delta from an exchange step or a push.
@@ -349,9 +210,14 @@ impl Node {
             return DeltaOutcome::Done;
         }
         let is_pruned = known.1 == 0 && self.removal.is_pruned(env, delta);
+        let incoming = IncomingDelta {
+            delta,
+            sent,
+            is_pruned,
+        };
         let (taken, change) = self
             .anti_entropy
-            .accept(env, members, effects, delta, sent, is_pruned, room);
+            .accept(env, members, effects, incoming, room);
         if let Some(change) = change {
             self.on_change(&change);
         }
@@ -422,30 +288,4 @@ impl Node {
             &change.old,
         );
     }
-}
-
-/// Sends a member its tombstone. If it is alive, it refutes the removal (N11).
-fn send_member_tombstone(effects: &mut Effects, id: NodeId) {
-    let burial = Answer::unasked(id, LAST_EXCHANGE_STEP, vec![Planned::Burial(id)], 1);
-    effects.send(Outgoing::Answer(burial));
-}
-
-/// All addresses in a delta.
-fn addresses_in(delta: &Delta<'_>) -> impl Iterator<Item = SocketAddr> {
-    let told = Entries::new(delta.entries).filter(|entry| entry.key == ADDRESS);
-    told.filter_map(|entry| decode_address(entry.value?))
-}
-
-/// Whether a delta contains an address other than the member's known one.
-fn has_new_address(members: &Members, delta: &Delta<'_>) -> bool {
-    let known = members.table.get(delta.origin).and_then(Record::address);
-    addresses_in(delta).any(|address| known != Some(address))
-}
-
-/// Whether the admission list allows a delta's member and its addresses.
-fn is_admitted(env: &Env, delta: &Delta<'_>) -> bool {
-    let admit = &env.config.admit;
-    env.admits(delta.origin)
-        && (admit.admits_all_addresses()
-            || addresses_in(delta).all(|at| at == env.address || admit.admits_address(at)))
 }

@@ -276,14 +276,7 @@ impl Node {
             Timer::Healing => self.anti_entropy.on_healing_due(env, members, effects),
             Timer::Missing => self.push.repair.on_due(env, members, effects),
             Timer::Relocation => self.anti_entropy.relocations.on_due(env, effects),
-            #[cfg(feature = "map")]
-            Timer::TellRuns => self.shared_map.on_tell_runs_due(env, members, effects),
-            #[cfg(feature = "map")]
-            Timer::Gap => self.shared_map.on_gap_due(env, members, effects),
-            #[cfg(feature = "map")]
-            Timer::Repair => self.shared_map.on_repair_due(env, members, effects),
-            #[cfg(not(feature = "map"))]
-            Timer::Gap | Timer::TellRuns | Timer::Repair => {}
+            Timer::TellRuns | Timer::Gap | Timer::Repair => self.on_map_timer(timer),
             #[cfg(feature = "queries")]
             Timer::Query => self.queries.asking.on_due(env, effects),
             #[cfg(not(feature = "queries"))]

@@ -1,31 +1,32 @@
-//! [`Node`], the public state machine.
+//! Layer 7: [`Node`], the public state machine.
 //!
-//! A node consists of components that own their state, and a router that decodes each input and
-//! passes it to them in a fixed order. A component returns what others need to know, and records
-//! messages, events and timers in the [context](crate::context). At the end of each input the node
-//! [settles](settle): it recomputes stale state and applies the recorded effects.
+//! A node consists of [components](crate::protocol) that own their state and make the protocol's
+//! decisions, and a router that decodes each input and passes it to them in a fixed order. A
+//! component returns what others need to know, and records messages, events and timers in the
+//! [context](crate::context). At the end of each input the node [settles](settle): it recomputes
+//! stale state and applies the recorded effects.
 //!
-//! [`Node`] also owns the context and the layers between the components and the network: address
-//! validation, framing and keys, the outbox and the event queue.
+//! [`Node`] also owns the context and everything between the components and the network: framing
+//! and keys, the outbox and the event queue.
 //!
 //! | Module | Responsibility |
 //! |---|---|
-//! | this one | construction and timeouts |
-//! | [`receive`] | incoming datagrams |
+//! | [`machine`] | the components, construction and timeouts |
+//! | [`receive`] | decoding and dispatching datagrams |
+//! | [`challenge`] | applying the trust rule: challenges and their echoes |
+//! | [`exchange`] | routing exchange steps and pushes, and the resulting changes |
 //! | [`commands`] | application commands |
-//! | [`exchange`] | routing the items of exchange steps and pushes, and the resulting changes |
 //! | [`clock`] | the wall clock, and recovery from skew |
-//! | [`upkeep`] | the periodic round |
+//! | [`upkeep`] | the order of the periodic work |
 //! | [`settle`] | the end of each input |
-//! | [`encode`] | encoding messages as datagrams |
-//! | [`challenge`] | address challenges and their echoes |
-//! | `keys` | keys and replay protection (feature `encryption`) |
-//! | `queries` | incoming queries and their responses (feature `queries`) |
-//! | `rejections` | the senders of rejected datagrams (feature `std`) |
-//! | `storing` | state that survives a restart (feature `store`) |
+//! | [`encode`] | turning queued messages into datagrams |
 //! | [`outbox`], [`events`] | the bounded output queues |
-//! | [`readiness`] | the readiness view |
-//! | [`view`] | the read API |
+//! | [`view`], [`snapshot`], [`readiness`] | the read API |
+//! | `map`, `no_map` | routing to the shared map, with and without the feature `map` |
+//! | `queries` | routing to the query component (feature `queries`) |
+//! | `keys`, `addressees` | keys and replay protection (feature `encryption`) |
+//! | `rejections`, `rejection_log` | the senders of rejected datagrams (feature `std`) |
+//! | `storing`, `stored` | state that survives a restart (feature `store`) |
 //!
 //! # Invariants
 //!
@@ -44,6 +45,10 @@ mod exchange;
 #[cfg(feature = "encryption")]
 mod keys;
 mod machine;
+#[cfg(feature = "map")]
+mod map;
+#[cfg(not(feature = "map"))]
+mod no_map;
 mod outbox;
 #[cfg(feature = "queries")]
 mod queries;

@@ -8,8 +8,6 @@ use crate::context::{Outgoing, Receiver, count};
 use crate::protocol::anti_entropy::step::{FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP};
 use crate::protocol::failure::Sign;
 use crate::protocol::local::NameClaim;
-#[cfg(feature = "map")]
-use crate::protocol::trust::Action;
 use crate::protocol::trust::Source;
 use crate::wire::datagram::{Datagram, DecodeError, Short};
 use crate::wire::frame::Refused;
@@ -140,59 +138,14 @@ impl Node {
             Message::Pong { token } => self.on_pong(source, token),
             // A name claim matters only if it carries this node's own id.
             Message::NameClaim { .. } => {}
-            Message::Exchange(head) => self.on_exchange(from, &datagram, head, &mut room),
-            Message::Push(head) => self.on_push(from, &datagram, head, &mut room),
-            #[cfg(feature = "map")]
-            Message::MapPull | Message::MapWant
-                if !self.authorize(from, sender, Action::RequestMap) => {}
-            #[cfg(feature = "map")]
-            Message::MapChunk if !self.authorize(from, sender, Action::Respond) => {}
-            #[cfg(feature = "map")]
-            Message::MapPull => {
-                let peer = self.map_peer(from, sender);
-                self.shared_map
-                    .on_pull(&self.env, &mut self.effects, peer, datagram.items);
-            }
-            #[cfg(feature = "map")]
-            Message::MapChunk => {
-                let peer = self.map_peer(from, sender);
-                self.shared_map.on_chunk(
-                    &self.env,
-                    &self.members,
-                    &mut self.effects,
-                    peer,
-                    datagram.items,
-                );
-            }
-            #[cfg(feature = "map")]
-            Message::MapWant => {
-                let peer = self.map_peer(from, sender);
-                self.shared_map
-                    .on_want(&self.env, &mut self.effects, peer, datagram.items);
-            }
-            #[cfg(feature = "map")]
-            Message::MapRuns => {
-                let peer = self.map_peer(from, sender);
-                let (votes, items) = (self.failure.votes(), datagram.items);
-                self.shared_map.on_runs(
-                    &self.env,
-                    &self.members,
-                    &mut self.effects,
-                    votes,
-                    peer,
-                    items,
-                    &mut room,
-                );
-            }
-            #[cfg(not(feature = "map"))]
-            Message::MapPull | Message::MapChunk | Message::MapWant | Message::MapRuns => {}
-            #[cfg(feature = "queries")]
-            Message::Ask { ticket, left } => {
-                self.on_question(from, sender, ticket, left, datagram.items.bytes());
+            Message::Exchange(head) => self.on_exchange(source, &datagram, head, &mut room),
+            Message::Push(head) => self.on_push(source, &datagram, head, &mut room),
+            Message::MapPull | Message::MapChunk | Message::MapWant | Message::MapRuns => {
+                self.on_map_message(source, &datagram, &mut room)
             }
             #[cfg(feature = "queries")]
-            Message::Answer { ticket } => {
-                self.on_query_answer(sender.id, ticket, datagram.items.bytes());
+            Message::Ask { .. } | Message::Answer { .. } => {
+                self.on_query_message(source, &datagram)
             }
         }
     }

@@ -1,26 +1,12 @@
-//! The periodic round: exchanges with a few peers, and incremental table maintenance.
-
-use core::net::SocketAddr;
+//! The periodic round: runs the periodic work of each component in a fixed order.
 
 use super::machine::Node;
-use crate::api::config::{DEFAULT_NEIGHBOURS, Dissemination, Mode};
 use crate::base::identity::NodeId;
-use crate::base::time::{Instant, part};
 use crate::context::Timer;
 use crate::model::membership::MemberState;
-use crate::model::membership::peers::{Peers, Seeds, choose};
-use crate::protocol::anti_entropy::step;
-use crate::protocol::local::Standing;
+use crate::protocol::anti_entropy::round::{Demand, NodeFacts, contact_peers};
 use crate::protocol::removal;
-use crate::protocol::removal::{Removal, due_prune_time, may_return};
-
-/// The length of a node's startup phase, in intervals. After a full shutdown, a member that starts
-/// within it is still found immediately.
-const STARTUP_INTERVALS: u64 = 10;
-
-/// Rounds per interval during a mass startup (N2b). With two, one in 25 starts of 100 nodes takes
-/// over 4 s at delays of up to 900 ms.
-const MASS_STARTUP_ROUNDS: u32 = 3;
+use crate::protocol::removal::{Removal, due_prune_time};
 
 /// Intervals without a log change after which a node is idle.
 const IDLE_AFTER_INTERVALS: u32 = 8;
@@ -31,7 +17,10 @@ const IDLE_ROUND_MESSAGES: usize = 4;
 impl Node {
     /// Runs a round: starts its exchanges and does all periodic maintenance.
     pub(super) fn on_round(&mut self) {
-        let next = self.next_round();
+        let node = self.facts();
+        let next = self
+            .anti_entropy
+            .next_round(&self.env, &self.members, &mut self.effects, node);
         self.effects.timers.set(Timer::Round, Some(next));
         if self.has_become_idle() {
             self.trim();
@@ -48,9 +37,7 @@ impl Node {
             &mut self.effects,
         );
         #[cfg(feature = "queries")]
-        self.queries.answering.forget(&self.env);
-        #[cfg(feature = "queries")]
-        self.queries.deferred.expire(self.env.now);
+        self.queries.on_round(&self.env);
         self.tend();
         #[cfg(feature = "map")]
         self.shared_map.tend(
@@ -87,65 +74,26 @@ impl Node {
         self.trust.trim(&self.members.table);
     }
 
-    /// Returns when the next round is due. Rounds are faster for a joining node that has found no
-    /// member, since it may have started before its seeds (N2a), and during a mass startup (N2b).
-    fn next_round(&mut self) -> Instant {
-        let next = self.effects.next_interval(&self.env);
-        let (env, members) = (&self.env, &self.members);
-        let is_alone = self.local.standing() == Standing::Joining && members.table.live_len() <= 1;
-        let parts = if is_alone {
-            self.anti_entropy.haste()
-        } else if self.is_mass_startup() {
-            MASS_STARTUP_ROUNDS
-        } else {
-            return next;
-        };
-        let whole = next.saturating_since(env.now);
-        env.now.saturating_add(part(whole, parts))
-    }
-
-    /// Whether this is a mass startup (N2b): the node has just started, and more logs change than a
-    /// SYN can advertise. Pushes reach only known members, so it must pull. A table that exceeds
-    /// one step is left to catch-up instead.
-    pub(super) fn is_mass_startup(&self) -> bool {
-        let (env, members) = (&self.env, &self.members);
-        self.failure.beats() < STARTUP_INTERVALS
-            && env.config.mode != Mode::Push
-            && !members.table.is_large()
-            && members.table.state_bytes() <= step::capacity(env)
-            && members.has_many_changes(env)
-    }
-
-    /// Returns the number of random members to contact in a round (E18a).
-    ///
-    /// A node without updates contacts one, since nodes with updates contact more and deliver them
-    /// in those exchanges. That does not suffice under loss, or in push or pull mode. If the ring
-    /// suffices, it contacts none, and a heartbeat starts the exchange instead (E18b).
-    fn fanout(&self) -> usize {
-        let has_news = self.anti_entropy.has_news(&self.env, &self.members);
-        #[cfg(feature = "map")]
-        let has_news = has_news || self.shared_map.has_news() || self.shared_map.needs_clocks();
-        let is_lossy = self.failure.measured_loss_share() > 0.0;
-        if has_news || is_lossy || self.env.config.mode != Mode::PushPull {
-            usize::from(self.env.config.fanout)
-        } else {
-            usize::from(!self.is_ring_enough())
+    /// The facts from other components that anti-entropy needs.
+    pub(super) fn facts(&self) -> NodeFacts {
+        NodeFacts {
+            standing: self.local.standing(),
+            age_intervals: self.failure.beats(),
+            loss: self.failure.measured_loss_share(),
         }
     }
 
-    /// Whether an idle node needs no peers beyond its neighbours (E18b). If any tables differ,
-    /// those of two neighbours do, and the node that notices has updates. Random peers are needed
-    /// if:
-    ///
-    /// - any member is silent, since the ring may be broken;
-    /// - updates are not pushed, since they then spread by exchanges;
-    /// - there are too few neighbours to check the local clock.
-    fn is_ring_enough(&self) -> bool {
-        let config = &self.env.config;
-        self.local.standing() == Standing::Up
-            && !self.failure.has_silence_reports()
-            && config.dissemination == Dissemination::Eager
-            && config.neighbours >= DEFAULT_NEIGHBOURS
+    /// The number of random members to contact in a round.
+    fn fanout(&self) -> usize {
+        let demand = if self.map_needs_peers() {
+            Demand::Updates
+        } else if self.failure.has_silence_reports() {
+            Demand::Silence
+        } else {
+            Demand::None
+        };
+        self.anti_entropy
+            .fanout(&self.env, &self.members, self.facts(), demand)
     }
 
     /// Sends this interval's heartbeats. If the round contacts no member, one of them is a SYN.
@@ -160,66 +108,17 @@ impl Node {
 
     /// Starts exchanges with this round's peers.
     fn start_exchanges(&mut self) {
-        let fanout = self.fanout();
-        let awaits_others = self.awaits_others();
+        let (fanout, node) = (self.fanout(), self.facts());
         let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
-        let Peers {
-            live,
-            down,
-            live_remote,
-            down_remote,
-            seeds,
-            removed,
-        } = choose(
-            &members.table,
-            env.own_id,
-            env.config.seeds.len(),
-            self.removal.sought.len(),
-            fanout,
-            &mut effects.rng,
-        );
-        let down = down.filter(|id| may_return(env, members, effects, *id));
-        let down_remote = down_remote.filter(|id| may_return(env, members, effects, *id));
-        let here = live.into_iter().chain(down);
-        for id in here.chain(live_remote).chain(down_remote) {
-            effects.begin_exchange_with(env, members, id);
-        }
-        if let Some(id) = down_remote {
-            // With an equal table it would not answer the SYN, and it may never initiate an
-            // exchange.
-            effects.ping(id);
-        }
-        match seeds {
+        let sought = self.removal.sought.len();
+        let sought = contact_peers(env, members, effects, node, fanout, sought);
+        if node.is_joining() {
             // A joining node keeps asking seeds until it has learned the table.
-            _ if self.local.standing() == Standing::Joining => {
-                self.local.ask_seeds(env, members, effects)
-            }
-            Seeds::All => effects.contact_all_seeds(env),
-            Seeds::One(index) => {
-                debug_assert!(index < env.config.seeds.len());
-                // Contacting seeds merges separate clusters. A live seed is already in this one,
-                // and the ring reaches it.
-                let is_apart = |seed: &&SocketAddr| fanout > 0 || !members.table.lives_at(**seed);
-                if let Some(seed) = env.config.seeds.get(index).filter(is_apart) {
-                    effects.begin_exchange(env, *seed);
-                }
-            }
-            Seeds::None => {}
+            self.local.ask_seeds(env, members, effects);
         }
-        if cfg!(feature = "store") && awaits_others {
-            // These addresses come from the store.
-            for at in 0..self.removal.sought.len() {
-                self.removal.look_for(env, members, effects, at);
-            }
-        } else if let Some(at) = removed {
+        for at in sought {
             self.removal.look_for(env, members, effects, at);
         }
-    }
-
-    /// Whether this node has just started, so that members that stopped with it may still be
-    /// starting. One that has lost its store can only be found by the others.
-    fn awaits_others(&self) -> bool {
-        self.local.standing() == Standing::Joining || self.failure.beats() < STARTUP_INTERVALS
     }
 
     /// Checks the next few records: removes members that are due, and collects old attribute

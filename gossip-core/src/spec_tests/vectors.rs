@@ -23,6 +23,7 @@ use crate::model::member_log::table_hash::{HashKey, Salt};
 use crate::model::membership::segment::{Segment, Tree, divide};
 use crate::model::replica::{Map, Put};
 use crate::placement::{Ring, Site};
+use crate::protocol::anti_entropy::accept::IncomingDelta;
 use crate::protocol::anti_entropy::filter::bits_of;
 use crate::protocol::anti_entropy::staging::Sent;
 use crate::protocol::anti_entropy::{AntiEntropy, DeltaOutcome};
@@ -241,7 +242,8 @@ fn logs_are_merged_as_the_vectors_say() {
             let is_news = (delta.generation, delta.frontier) > context.members.known(node);
             let mut room = MemoryBudget::of(1400);
             let taken = if is_news {
-                sync.accept(&context.env, &mut context.members, &mut context.effects, delta, Sent::Alone, false, &mut room).0
+                let incoming = IncomingDelta { delta, sent: Sent::Alone, is_pruned: false };
+                sync.accept(&context.env, &mut context.members, &mut context.effects, incoming, &mut room).0
             } else {
                 DeltaOutcome::Done
             };

@@ -3,6 +3,7 @@
 use super::*;
 use crate::api::event::JoinCause;
 use crate::node::Standing;
+use crate::wire::datagram::Found;
 use crate::wire::message::{ExchangeHead, Extent, ModeTag};
 
 #[test]
@@ -100,7 +101,7 @@ fn a_syn_of_a_member_with_the_same_table_needs_no_answer() {
             hash: hash.to_le_bytes(),
             prune_time: 0,
         };
-        node.agrees(sender, &head)
+        node.agrees(sender, &head, &Found::default())
     };
     let (sender, hash) = (member.env.sender(), node.members.table.hash());
     assert!(agrees(sender, 1, hash));

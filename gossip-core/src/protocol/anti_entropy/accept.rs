@@ -19,21 +19,31 @@ use crate::wire::message::Delta;
 /// The bytes that a new member takes in the table, excluding its log.
 pub(crate) const NEW_MEMBER_BYTES: usize = 112;
 
+/// A received delta and its circumstances.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct IncomingDelta<'a> {
+    pub(crate) delta: &'a Delta<'a>,
+    pub(crate) sent: Sent,
+    /// Whether it describes a member at or before the prune time.
+    pub(crate) is_pruned: bool,
+}
+
 impl AntiEntropy {
     /// Processes a delta about another member, which the caller has checked is ahead of the local
     /// log. Returns the outcome and, if the delta was applied, what it changed.
-    ///
-    /// `is_pruned` is whether it describes a member at or before the prune time.
     pub(crate) fn accept(
         &mut self,
         env: &Env,
         members: &mut Members,
         effects: &mut Effects,
-        delta: &Delta<'_>,
-        sent: Sent,
-        is_pruned: bool,
+        incoming: IncomingDelta<'_>,
         room: &mut MemoryBudget,
     ) -> (DeltaOutcome, Option<MemberChange>) {
+        let IncomingDelta {
+            delta,
+            sent,
+            is_pruned,
+        } = incoming;
         let nothing = (DeltaOutcome::Done, None);
         let (generation, frontier) = members.known(delta.origin);
         debug_assert!((delta.generation, delta.frontier) > (generation, frontier));
@@ -193,9 +203,11 @@ pub(super) mod tests {
             &context.env,
             &mut context.members,
             &mut context.effects,
-            delta,
-            sent,
-            false,
+            IncomingDelta {
+                delta,
+                sent,
+                is_pruned: false,
+            },
             &mut room,
         );
         (taken, change.is_some())
@@ -215,9 +227,11 @@ pub(super) mod tests {
             &context.env,
             &mut context.members,
             &mut context.effects,
-            &all,
-            Sent::Alone,
-            false,
+            IncomingDelta {
+                delta: &all,
+                sent: Sent::Alone,
+                is_pruned: false,
+            },
             &mut room,
         );
         assert_eq!(taken, DeltaOutcome::Done);
@@ -313,9 +327,11 @@ pub(super) mod tests {
             &context.env,
             &mut context.members,
             &mut context.effects,
-            &all,
-            Sent::Alone,
-            true,
+            IncomingDelta {
+                delta: &all,
+                sent: Sent::Alone,
+                is_pruned: true,
+            },
             &mut room,
         );
         assert!(change.is_none(), "it was pruned");
@@ -349,9 +365,11 @@ pub(super) mod tests {
                 &context.env,
                 &mut context.members,
                 &mut context.effects,
-                &all,
-                Sent::Alone,
-                false,
+                IncomingDelta {
+                    delta: &all,
+                    sent: Sent::Alone,
+                    is_pruned: false,
+                },
                 &mut room,
             );
             assert_eq!(taken == DeltaOutcome::Full, change.is_none());

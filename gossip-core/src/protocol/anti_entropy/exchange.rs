@@ -12,6 +12,7 @@
 //! hashes of regions, until the regions are small enough to list. The exchange ends at
 //! [`LAST_EXCHANGE_STEP`], and any remaining difference is left to the next one.
 
+use alloc::vec;
 use core::net::SocketAddr;
 
 use smallvec::SmallVec;
@@ -21,15 +22,19 @@ use super::machine::AntiEntropy;
 use super::narrowing::{narrow_down, send_logs_not_in_filter, send_unlisted_logs};
 use super::news::delta_size;
 use super::step::{
-    ExchangeStep, FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP, Learned, MAX_STEP_DATAGRAMS, capacity,
+    ExchangeStep, FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP, Learned, MAX_REORDER_DELAY,
+    MAX_STEP_DATAGRAMS, capacity,
 };
 use crate::base::identity::{Generation, Name, NodeId};
 use crate::base::rng::below;
+use crate::base::time::Instant;
 use crate::context::{Answer, Effects, Env, Members, Outgoing, Planned, Receiver};
 use crate::model::member_log::table_hash::Salt;
 use crate::model::membership::MemberState;
 use crate::model::membership::capacity::Account;
 use crate::protocol::path_mtu::PathMtu;
+use crate::protocol::trust::{Source, Trust};
+use crate::wire::datagram::Found;
 use crate::wire::message::{ExchangeHead, Extent, Item, Sender, Summary};
 
 /// The response budget in bytes between two rounds, beyond which each response is limited to one
@@ -37,10 +42,48 @@ use crate::wire::message::{ExchangeHead, Extent, Item, Sender, Summary};
 /// seeds do not carry a whole mass join.
 const RESPONSE_BYTES_PER_ROUND: usize = 500_000;
 
+/// What a step means for a node that is joining (N2).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JoinProgress {
+    /// The node knows the whole table.
+    Complete,
+    /// The node knows the whole table and the sender's log, which holds the sender's votes.
+    CompleteWithVotes,
+    /// The rest should have arrived by this time, so the node asks again then.
+    AskAgainAt(Instant),
+    /// The node has learned a part.
+    Advanced,
+    /// There is nothing to do.
+    Unchanged,
+}
+
 impl AntiEntropy {
-    /// Starts processing a step that does not end the exchange. Call [`AntiEntropy::on_item`] for each
-    /// item, then [`AntiEntropy::conclude`] and [`AntiEntropy::answer`].
+    /// Whether a step is a SYN that has this node's table hash and requests nothing.
+    pub(crate) fn is_matching_syn(members: &Members, head: &ExchangeHead, found: &Found) -> bool {
+        !found.filter && head.is_syn() && head.hash == members.table.hash().to_le_bytes()
+    }
+
+    /// Starts processing a step that does not end the exchange. Call [`AntiEntropy::on_item`] for
+    /// each item, then [`AntiEntropy::conclude`] and [`AntiEntropy::answer`].
+    ///
+    /// `challenge` is the token that an unvalidated sender gets instead of a response.
     pub(crate) fn begin_step(
+        env: &Env,
+        members: &Members,
+        source: Source,
+        head: ExchangeHead,
+        found: &Found,
+        challenge: Option<u32>,
+    ) -> ExchangeStep {
+        let mut step = Self::new_step(members, source.address, source.sender, head);
+        step.plan_clock(env, found.clock);
+        step.echo = found.prove;
+        step.challenge = challenge;
+        step
+    }
+
+    /// Creates a step, and plans to send the sender its own log if it needs that.
+    fn new_step(
         members: &Members,
         from: SocketAddr,
         sender: Sender,
@@ -119,8 +162,8 @@ impl AntiEntropy {
         Some(origin)
     }
 
-    /// Completes the response plan after all items were read, and returns whether this node has
-    /// learned the whole table. `loss` is the current loss rate.
+    /// Completes the response plan after all items were read, and returns how much of the table
+    /// this node has learned. `loss` is the current loss rate.
     pub(crate) fn conclude(
         &mut self,
         env: &Env,
@@ -129,7 +172,7 @@ impl AntiEntropy {
         effects: &mut Effects,
         leg: &mut ExchangeStep,
         loss: f64,
-    ) -> Learned {
+    ) -> JoinProgress {
         for region in core::mem::take(&mut leg.complete) {
             send_unlisted_logs(env, members, effects, leg, region);
         }
@@ -148,7 +191,18 @@ impl AntiEntropy {
         if leg.head.leg.saturating_add(1) < LAST_EXCHANGE_STEP && !self.awaits_withdrawals() {
             narrow_down(env, members, path_mtu, effects, leg);
         }
-        leg.learned(members)
+        match leg.learned(members) {
+            // This node may have rejected the sender's log.
+            Learned::All if members.known(leg.sender.id).0 == leg.sender.generation => {
+                JoinProgress::CompleteWithVotes
+            }
+            Learned::All => JoinProgress::Complete,
+            // Catch-up already requests the rest from other peers.
+            Learned::AllSoon if self.is_behind() => JoinProgress::Unchanged,
+            Learned::AllSoon => JoinProgress::AskAgainAt(env.now.saturating_add(MAX_REORDER_DELAY)),
+            Learned::Part if leg.brings_news() => JoinProgress::Advanced,
+            Learned::Part => JoinProgress::Unchanged,
+        }
     }
 
     /// Whether to look for differences that this step leaves unexplained (E10). In a large, busy
@@ -160,13 +214,14 @@ impl AntiEntropy {
     }
 
     /// Queues the response to a step and requests what is still missing. Returns whether the step
-    /// completed a catch-up.
+    /// completed a catch-up. `contacted` is the [address](Self::contacted_address) of its sender.
     pub(crate) fn answer(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         mut leg: ExchangeStep,
+        contacted: SocketAddr,
     ) -> bool {
         let head = leg.head;
         let greet = leg.is_stranger && head.leg == FIRST_EXCHANGE_STEP;
@@ -182,7 +237,7 @@ impl AntiEntropy {
         let is_done = !self.awaits_withdrawals()
             && self
                 .catch_up
-                .on_leg(env, members, effects, leg.contacted, progress);
+                .on_leg(env, members, effects, contacted, progress);
         let differs = leg.theirs() != members.table.hash();
         let insists = members.is_joining(env) && differs && !members.table.is_large();
         if is_done && (self.healing.take_repeat(differs) || insists) {
@@ -243,10 +298,32 @@ impl AntiEntropy {
         }
     }
 
+    /// The address at which catch-up is waiting for the sender of `source`, or else the source
+    /// address itself.
+    pub(crate) fn contacted_address(
+        &self,
+        members: &Members,
+        trust: &Trust,
+        source: Source,
+    ) -> SocketAddr {
+        if !self.is_behind() {
+            return source.address;
+        }
+        let mut addresses = trust.addresses_of(&members.table, source).into_iter();
+        let contacted = addresses.find(|address| self.asked_of(*address).is_some());
+        contacted.unwrap_or(source.address)
+    }
+
     /// Handles the catch-up timer.
     pub(crate) fn on_catch_up_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.catch_up.ask(env, members, effects);
     }
+}
+
+/// Sends a member its tombstone. If it is alive, it refutes the removal (N11).
+pub(crate) fn send_member_tombstone(effects: &mut Effects, id: NodeId) {
+    let burial = Answer::unasked(id, LAST_EXCHANGE_STEP, vec![Planned::Burial(id)], 1);
+    effects.send(Outgoing::Answer(burial));
 }
 
 /// Answers a SYN with `Full`, since there is no capacity for the sender's log.
@@ -297,6 +374,7 @@ mod tests {
     use super::*;
     use crate::model::member_log::attribute::Declared;
     use crate::model::membership::Region;
+    use crate::protocol::anti_entropy::accept::IncomingDelta;
     use crate::protocol::anti_entropy::staging::Sent;
     use crate::protocol::anti_entropy::step::testing::{STRANGER, head, leg, summary};
     use crate::protocol::testing::{Context, OWN, address, context, generation, log_of};
@@ -378,7 +456,13 @@ mod tests {
                 &mut leg,
                 0.0,
             );
-            sync.answer(&context.env, &context.members, &mut context.effects, leg);
+            sync.answer(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                leg,
+                address(9),
+            );
             let most = context
                 .effects
                 .drain_messages()
@@ -464,7 +548,13 @@ mod tests {
                 &mut leg,
                 0.0,
             );
-            sync.answer(&context.env, &context.members, &mut context.effects, leg);
+            sync.answer(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                leg,
+                address(9),
+            );
             assert_eq!(answers(&mut context), [(2, Vec::from([ask]))]);
         }
     }
@@ -478,7 +568,13 @@ mod tests {
                 sync.begin_round();
             }
             let leg = leg(&context, 1, ModeTag::Pull, hash);
-            sync.answer(&context.env, &context.members, &mut context.effects, leg);
+            sync.answer(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                leg,
+                address(9),
+            );
             let messages = context.effects.drain_messages();
             let is_syn = |message| match message {
                 Outgoing::Syn { to } => {
@@ -500,7 +596,7 @@ mod tests {
         let mut context = context(|_| ());
         let sender = member(&mut context);
         let begin = |context: &Context, sender| {
-            AntiEntropy::begin_step(&context.members, address(1), sender, head(1, BOTH, HASH)).plan
+            AntiEntropy::new_step(&context.members, address(1), sender, head(1, BOTH, HASH)).plan
         };
         assert_eq!(begin(&context, sender), []);
         let earlier = Sender {
@@ -524,7 +620,13 @@ mod tests {
         for number in 2..=LAST_EXCHANGE_STEP {
             let mut leg = leg(&context, number, BOTH, HASH);
             leg.plan.push(Planned::Want(OWN));
-            sync().answer(&context.env, &context.members, &mut context.effects, leg);
+            sync().answer(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                leg,
+                address(9),
+            );
         }
         let legs: Vec<u8> = answers(&mut context).iter().map(|(leg, _)| *leg).collect();
         assert_eq!(legs, (3..=LAST_EXCHANGE_STEP).collect::<Vec<_>>());
@@ -556,9 +658,11 @@ mod tests {
             &context.env,
             &mut context.members,
             &mut context.effects,
-            &delta,
-            Sent::InParts,
-            false,
+            IncomingDelta {
+                delta: &delta,
+                sent: Sent::InParts,
+                is_pruned: false,
+            },
             &mut room,
         );
         leg.applied(&context.env, &context.members, &delta, before, taken);
@@ -572,7 +676,7 @@ mod tests {
                 &mut leg,
                 0.0
             ),
-            Learned::Part
+            JoinProgress::Advanced
         );
         assert_eq!(leg.plan, [Planned::Want(id)]);
     }
@@ -585,7 +689,13 @@ mod tests {
         let mut leg = leg(&context, 2, BOTH, HASH);
         leg.head.extent = Extent::Last;
         (leg.brought, leg.brought_new) = (1000, 1000);
-        sync.answer(&context.env, &context.members, &mut context.effects, leg);
+        sync.answer(
+            &context.env,
+            &context.members,
+            &mut context.effects,
+            leg,
+            address(9),
+        );
         assert!(sync.is_behind());
         let asked = context.effects.drain_messages().last();
         assert!(matches!(asked, Some(Outgoing::Syn { to }) if to == Receiver::Member(peer)));

@@ -10,6 +10,7 @@
 //! most [`MAX_HEALING_PASSES`] further passes.
 
 use super::machine::AntiEntropy;
+use crate::base::identity::{Generation, NodeId};
 use crate::base::time::{Instant, part};
 use crate::context::recent_changes::CAPACITY;
 use crate::context::{Effects, Env, Members, Timer};
@@ -91,8 +92,22 @@ impl AntiEntropy {
         begins
     }
 
+    /// Handles a pushed delta. `before` is the generation and frontier of its log until then.
+    pub(crate) fn on_pushed_delta(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        origin: NodeId,
+        before: (Generation, u64),
+    ) {
+        if before.1 == 0 && members.known(origin) > before {
+            self.on_newcomer(env, members, effects);
+        }
+    }
+
     /// Handles a push that announces a new member.
-    pub(crate) fn on_newcomer(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+    fn on_newcomer(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         if self.may_wait(env) && members.is_churning(env) {
             let joined = match self.healing.awaited {
                 Some(Awaited::Calm(joined)) => joined.saturating_add(1),
@@ -131,7 +146,6 @@ impl AntiEntropy {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::identity::NodeId;
     use crate::protocol::testing::{context, generation};
 
     #[test]

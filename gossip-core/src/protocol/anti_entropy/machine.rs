@@ -39,10 +39,6 @@ const MAX_PULL_REPLIES_PER_ROUND: usize = 64;
 /// adds eight bytes to each SYN.
 const CLOCK_ROUNDS: u32 = 5;
 
-/// The first round of a node that has found no member lasts an interval divided by this. Each
-/// further one doubles, up to an interval (N2a).
-const FIRST_ROUND_DIVISOR: u32 = 8;
-
 impl AntiEntropy {
     /// Resets the per-round state.
     pub(crate) fn begin_round(&mut self) {
@@ -51,16 +47,8 @@ impl AntiEntropy {
         self.round = self.round.wrapping_add(1);
     }
 
-    /// The divisor of the interval for a node that is looking for its first peer: 8, 4, 2, then 1.
-    pub(crate) fn haste(&self) -> u32 {
-        FIRST_ROUND_DIVISOR
-            .checked_shr(self.round)
-            .unwrap_or(0)
-            .max(1)
-    }
-
     /// Whether this round's SYNs carry the local clock, as in one round of [`CLOCK_ROUNDS`].
-    pub(crate) const fn tells_clock(&self) -> bool {
+    pub(super) const fn tells_clock(&self) -> bool {
         self.round.is_multiple_of(CLOCK_ROUNDS)
     }
 
@@ -79,7 +67,7 @@ impl AntiEntropy {
     }
 
     /// The region that was requested from a peer during catch-up, if any.
-    pub(crate) fn asked_of(&self, peer: SocketAddr) -> Option<Region> {
+    pub(super) fn asked_of(&self, peer: SocketAddr) -> Option<Region> {
         self.catch_up.asked_of(peer)
     }
 
@@ -94,7 +82,7 @@ impl AntiEntropy {
     }
 
     /// Returns the staged prefix of an origin's delta that a peer could continue.
-    pub(crate) fn resume(&self, members: &Members, origin: NodeId) -> Option<StagedPrefix> {
+    pub(super) fn resume(&self, members: &Members, origin: NodeId) -> Option<StagedPrefix> {
         let held = held(&members.table, origin);
         self.staging.resume(origin, held)
     }

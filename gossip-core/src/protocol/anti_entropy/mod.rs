@@ -3,6 +3,8 @@
 //!
 //! [`AntiEntropy`] owns the partial deltas and the little state that is kept between exchanges.
 //!
+//! - [round] decides when rounds run and which peers they contact.
+//! - [encoding] decides what a SYN contains and encodes the steps, using [items].
 //! - [exchange] is the session between two nodes, and [step] one step of it.
 //! - [news] advertises recent changes.
 //! - [narrowing] locates other differences, using a [filter] if most of a region differs.
@@ -21,13 +23,16 @@
 pub(crate) mod accept;
 pub(crate) mod apply;
 mod catch_up;
+pub(crate) mod encoding;
 pub(crate) mod exchange;
 pub(crate) mod filter;
 mod healing;
+pub(crate) mod items;
 mod machine;
 mod narrowing;
 pub(crate) mod news;
 mod relocations;
+pub(crate) mod round;
 pub(crate) mod staging;
 pub(crate) mod step;
 #[cfg(test)]

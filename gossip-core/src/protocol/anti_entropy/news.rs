@@ -31,7 +31,7 @@ const CHANGES_PER_MISS: f64 = 1000.0;
 /// The maximum number of unrequested deltas in a response, as far as they fit in one datagram. The
 /// most recent changes are sent, since they best explain a difference. Large ones are only
 /// summarised, because the peer may have them.
-pub(crate) const GIVEN: usize = 12;
+pub(super) const GIVEN: usize = 12;
 
 impl AntiEntropy {
     /// Handles an unexplained difference by planning to send recent changes or to narrow it down.

@@ -18,6 +18,7 @@ use smallvec::SmallVec;
 
 use super::staging::Sent;
 use crate::base::identity::{Generation, NodeId};
+use crate::base::time::UnixTime;
 use crate::context::{Env, Members, Planned};
 use crate::model::member_log::table_hash::{DIGEST, Salt};
 use crate::model::membership::Record;
@@ -51,13 +52,33 @@ pub(crate) const MAX_REORDER_DELAY: Duration = Duration::from_millis(50);
 /// a hundred has two that share a prefix.
 const MAX_ORIGINS_PER_PREFIX: usize = 4;
 
+impl ExchangeHead {
+    /// Whether this is the first step.
+    pub(crate) const fn is_syn(&self) -> bool {
+        self.leg == FIRST_EXCHANGE_STEP
+    }
+
+    /// Whether this is the response to a SYN.
+    pub(crate) const fn is_ack(&self) -> bool {
+        self.leg == FIRST_EXCHANGE_STEP + 1
+    }
+
+    /// Whether this is any step after the SYN.
+    pub(crate) const fn is_response(&self) -> bool {
+        self.leg > FIRST_EXCHANGE_STEP
+    }
+
+    /// Whether this is the last step, which also answers push repair requests.
+    pub(crate) const fn is_last(&self) -> bool {
+        self.leg == LAST_EXCHANGE_STEP
+    }
+}
+
 /// An incoming exchange step and the planned response. See the [module](self).
 #[derive(Debug)]
 pub(crate) struct ExchangeStep {
     pub(super) head: ExchangeHead,
     pub(super) from: SocketAddr,
-    /// The address at which this node contacted the sender. It may differ from the source address.
-    pub(crate) contacted: SocketAddr,
     pub(super) sender: Sender,
     /// Whether the sender is not a live member under its generation.
     pub(super) is_stranger: bool,
@@ -91,9 +112,9 @@ pub(crate) struct ExchangeStep {
     pub(super) may_give: bool,
     pub(super) may_ask: bool,
     /// The token to echo to the sender.
-    pub(crate) echo: Option<u32>,
+    pub(super) echo: Option<u32>,
     /// The token that an unvalidated sender must echo before it gets a response.
-    pub(crate) challenge: Option<u32>,
+    pub(super) challenge: Option<u32>,
     /// The response, in sending order.
     pub(super) plan: Vec<Planned>,
 }
@@ -113,7 +134,7 @@ pub(crate) enum DeltaOutcome {
 
 /// Whether a step has given a joining node the whole table (N2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Learned {
+pub(super) enum Learned {
     /// The node knows the whole table.
     All,
     /// The node will know the whole table once reordered datagrams arrive, if none is lost.
@@ -152,7 +173,6 @@ impl ExchangeStep {
         Self {
             head,
             from,
-            contacted: from,
             sender,
             is_stranger: !members.table.is_live_under(sender.id, sender.generation),
             salt: Salt::of(&head.hash),
@@ -189,7 +209,8 @@ impl ExchangeStep {
 
     /// Adds the local clock to the response to a SYN if the sender's clock is skewed, or if the
     /// sender is unknown, which may be due to skew (C1).
-    pub(crate) fn tell_clock_if(&mut self, is_skewed: bool) {
+    pub(super) fn plan_clock(&mut self, env: &Env, theirs: Option<UnixTime>) {
+        let is_skewed = theirs.is_some_and(|theirs| is_skewed(env, theirs));
         if self.head.leg == FIRST_EXCHANGE_STEP && (is_skewed || self.is_stranger) {
             self.plan.push(Planned::Clock);
         }
@@ -202,7 +223,7 @@ impl ExchangeStep {
     }
 
     /// Whether the step delivered new data.
-    pub(crate) const fn brings_news(&self) -> bool {
+    pub(super) const fn brings_news(&self) -> bool {
         self.brought_new > 0
     }
 
@@ -441,6 +462,13 @@ impl ExchangeStep {
             Learned::Part
         }
     }
+}
+
+/// Whether a time differs from the local clock by more than half of `max_clock_skew`.
+fn is_skewed(env: &Env, told: UnixTime) -> bool {
+    let own = env.clock.wall(env.now).as_millis();
+    let by = Duration::from_millis(own.abs_diff(told.as_millis()));
+    by.saturating_mul(2) > env.config.max_clock_skew
 }
 
 /// The maximum size of one step in bytes.

@@ -2,6 +2,7 @@
 
 use std::vec::Vec;
 
+use super::accept::IncomingDelta;
 use super::staging::Sent;
 use super::*;
 use crate::api::config::{Config, Mode};
@@ -38,9 +39,11 @@ fn accept(context: &mut Context, delta: &Delta<'_>) -> (DeltaOutcome, Option<Mem
         &context.env,
         &mut context.members,
         &mut context.effects,
-        delta,
-        Sent::Alone,
-        false,
+        IncomingDelta {
+            delta,
+            sent: Sent::Alone,
+            is_pruned: false,
+        },
         &mut room,
     )
 }

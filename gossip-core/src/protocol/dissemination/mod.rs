@@ -13,6 +13,7 @@
 //! each other datacenter, which forwards it down the tree there.
 
 pub(crate) mod asking;
+pub(crate) mod datagrams;
 pub(crate) mod relay;
 mod repair;
 pub(crate) mod retries;

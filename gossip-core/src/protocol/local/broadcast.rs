@@ -206,15 +206,14 @@ impl Broadcasts {
                     true => ExpiryAuthority::WriterAfter(told),
                     false => ExpiryAuthority::Clocks,
                 };
-                self.deliver(env, members, clocks, effects, from, delivered, judge);
+                self.deliver(env, members, clocks, effects, (from, delivered), judge);
             }
             None if ends_them => self.deliver(
                 env,
                 members,
                 clocks,
                 effects,
-                from,
-                told,
+                (from, told),
                 ExpiryAuthority::Writer,
             ),
             None => self.deliver(
@@ -222,8 +221,7 @@ impl Broadcasts {
                 members,
                 clocks,
                 effects,
-                from,
-                told,
+                (from, told),
                 ExpiryAuthority::Clocks,
             ),
         }
@@ -243,8 +241,7 @@ impl Broadcasts {
                 members,
                 clocks,
                 effects,
-                from,
-                told,
+                (from, told),
                 ExpiryAuthority::Clocks,
             );
         }
@@ -257,8 +254,7 @@ impl Broadcasts {
         members: &Members,
         clocks: &ClockSkew,
         effects: &mut Effects,
-        from: NodeId,
-        told: BroadcastNumber,
+        (from, told): (NodeId, BroadcastNumber),
         judge: ExpiryAuthority,
     ) {
         let Some(record) = members.table.get(from) else {

@@ -125,6 +125,20 @@ impl Local {
         }
     }
 
+    /// Declares a joining node up after a catch-up, if the cluster is large. During a mass join no
+    /// two tables are equal, so waiting for that would delay the join.
+    pub(crate) fn on_caught_up(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+    ) {
+        if members.table.is_large() {
+            self.announce(env, members, clocks, effects);
+        }
+    }
+
     /// Declares a joining node up, once it knows `Config::expect` members. Does nothing in other
     /// states.
     pub(crate) fn announce(

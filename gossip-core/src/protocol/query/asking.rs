@@ -91,6 +91,15 @@ enum TargetState {
     Gone,
 }
 
+/// The parameters of [`Command::Query`](crate::Command::Query).
+pub(crate) struct NewQuery<'a> {
+    pub(crate) id: QueryId,
+    pub(crate) targets: &'a Targets,
+    pub(crate) name: Key,
+    pub(crate) payload: Value,
+    pub(crate) timeout: Duration,
+}
+
 impl Asking {
     /// Starts a query and sends the first requests.
     ///
@@ -102,11 +111,15 @@ impl Asking {
         env: &Env,
         members: &Members,
         effects: &mut Effects,
-        id: QueryId,
-        targets: &Targets,
-        (name, payload): (Key, Value),
-        timeout: Duration,
+        query: NewQuery<'_>,
     ) -> Result<(), CommandError> {
+        let NewQuery {
+            id,
+            targets,
+            name,
+            payload,
+            timeout,
+        } = query;
         if self.open.iter().any(|query| query.id == id) {
             return Err(CommandError::QueryOpen(id));
         }

@@ -7,6 +7,7 @@
 //!
 //! | Module | Responsibility |
 //! |---|---|
+//! | [`dispatch`] | The entry point for messages |
 //! | [`asking`] | Outgoing queries: their targets, pacing, retransmission and answers |
 //! | [`answering`] | Incoming requests: each is emitted once, and its answer is cached |
 //! | [`deferred`] | Incoming requests from addresses that are being validated |
@@ -25,6 +26,8 @@ mod answering;
 mod asking;
 #[cfg(feature = "queries")]
 mod deferred;
+#[cfg(feature = "queries")]
+pub(crate) mod dispatch;
 #[cfg(all(test, feature = "queries"))]
 mod tests;
 
@@ -39,9 +42,9 @@ use crate::wire::datagram::{Encoder, Space};
 #[cfg(feature = "queries")]
 use crate::wire::message::Message;
 #[cfg(feature = "queries")]
-pub(crate) use answering::{Answering, QueryRequest, Reply};
+pub(crate) use answering::{Answering, Reply};
 #[cfg(feature = "queries")]
-pub(crate) use asking::Asking;
+pub(crate) use asking::{Asking, NewQuery};
 #[cfg(feature = "queries")]
 pub(crate) use deferred::Deferred;
 

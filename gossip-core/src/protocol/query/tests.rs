@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::string::String;
 
 use super::answering::{Answering, QueryRequest, Reply};
-use super::asking::Asking;
+use super::asking::{Asking, NewQuery};
 use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::base::identity::NodeId;
@@ -33,16 +33,14 @@ fn begin(
     id: u64,
     targets: &Targets,
 ) -> Result<(), CommandError> {
-    let said = (key("who"), value(""));
-    asking.begin(
-        &context.env,
-        &context.members,
-        &mut context.effects,
-        QueryId(id),
+    let query = NewQuery {
+        id: QueryId(id),
         targets,
-        said,
-        2 * SECOND,
-    )
+        name: key("who"),
+        payload: value(""),
+        timeout: 2 * SECOND,
+    };
+    asking.begin(&context.env, &context.members, &mut context.effects, query)
 }
 
 /// Drains the queued requests, as targets with their tickets.

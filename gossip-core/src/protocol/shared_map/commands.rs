@@ -28,6 +28,22 @@ enum Siblings {
     Keep,
 }
 
+/// The value of a [`Command::Put`](crate::Command::Put), and how it is stored.
+#[derive(Clone, Copy)]
+pub(crate) struct NewValue<'a> {
+    pub(crate) value: &'a Value,
+    pub(crate) policy: Policy,
+    pub(crate) lifetime: Option<Duration>,
+}
+
+/// The write that a command results in.
+#[derive(Clone, Copy)]
+struct LocalWrite<'a> {
+    key: &'a Key,
+    put: Put<'a>,
+    others: Siblings,
+}
+
 /// How a write with this policy treats existing siblings.
 fn sibling_rule(policy: Policy) -> Siblings {
     match policy {
@@ -56,26 +72,20 @@ impl SharedMap {
         clocks: &ClockSkew,
         effects: &mut Effects,
         key: &Key,
-        value: &Value,
-        policy: Policy,
-        lifetime: Option<Duration>,
+        new: NewValue<'_>,
     ) -> Result<(), CommandError> {
-        let value = Some(value.as_bytes());
-        let lifetime = lifetime.map(millis);
+        let policy = new.policy;
         let put = Put {
-            value,
+            value: Some(new.value.as_bytes()),
             policy,
-            lifetime,
+            lifetime: new.lifetime.map(millis),
         };
-        self.write(
-            env,
-            members,
-            clocks,
-            effects,
+        let write = LocalWrite {
             key,
             put,
-            sibling_rule(policy),
-        )
+            others: sibling_rule(policy),
+        };
+        self.write(env, members, clocks, effects, write)
     }
 
     /// Adds to a counter.
@@ -94,7 +104,12 @@ impl SharedMap {
         }
         let total = self.map.counted_here(name).saturating_add(by).to_string();
         let put = Put::value(total.as_bytes(), Policy::Merge);
-        self.write(env, members, clocks, effects, key, put, Siblings::Keep)
+        let write = LocalWrite {
+            key,
+            put,
+            others: Siblings::Keep,
+        };
+        self.write(env, members, clocks, effects, write)
     }
 
     pub(crate) fn delete(
@@ -108,15 +123,12 @@ impl SharedMap {
         let Some(policy) = self.policy_of(key) else {
             return Ok(());
         };
-        self.write(
-            env,
-            members,
-            clocks,
-            effects,
+        let write = LocalWrite {
             key,
-            Put::delete(policy),
-            sibling_rule(policy),
-        )
+            put: Put::delete(policy),
+            others: sibling_rule(policy),
+        };
+        self.write(env, members, clocks, effects, write)
     }
 
     /// Replaces all siblings.
@@ -133,7 +145,12 @@ impl SharedMap {
             value: value.map(Value::as_bytes),
             ..Put::delete(self.policy_of(key).unwrap_or_default())
         };
-        self.write(env, members, clocks, effects, key, put, Siblings::Replace)
+        let write = LocalWrite {
+            key,
+            put,
+            others: Siblings::Replace,
+        };
+        self.write(env, members, clocks, effects, write)
     }
 
     /// The policy of a key's value, falling back to a hidden value: the clock that hides it may be
@@ -184,10 +201,9 @@ impl SharedMap {
         members: &Members,
         clocks: &ClockSkew,
         effects: &mut Effects,
-        key: &Key,
-        put: Put<'_>,
-        others: Siblings,
+        write: LocalWrite<'_>,
     ) -> Result<(), CommandError> {
+        let LocalWrite { key, put, others } = write;
         if let Some(ahead) = clocks.next_stamp_excess(env, members, effects) {
             return Err(CommandError::ClockAhead { ahead });
         }

@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
+use super::dispatch::Incoming;
 use super::first_sync::FirstSync;
 use super::limits::{max_bytes_with_pushes, refuse_stamp};
 use super::pushing::{PRIMARY_TREE, Pushing};
@@ -21,7 +22,6 @@ use crate::api::store::{RestoreError, StoreBatch};
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::Key;
-use crate::base::memory_budget::MemoryBudget;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime};
 use crate::context::{
@@ -42,6 +42,13 @@ use crate::wire::message::{Item, MapSummary, ModeTag, PushHead};
 /// The maximum number of batches pushed at once, and the delay before the next ones: 2 MB/s.
 const MAX_BATCHES_PER_FLUSH: usize = 8;
 const FLUSH_PACE: Duration = Duration::from_millis(5);
+
+/// A peer's request for a delta, with the part of its version vector that it sent.
+#[derive(Clone, Copy)]
+struct DeltaRequest<'a> {
+    pull: &'a Pull,
+    frontiers: &'a [VectorItem],
+}
 
 /// A node's shared map component. See the [module](super).
 #[derive(Debug)]
@@ -90,7 +97,7 @@ impl SharedMap {
     }
 
     /// A peer's summary equals this node's.
-    pub(crate) fn on_equal_summary(&mut self, env: &Env, members: &Members, peer: NodeId) {
+    pub(super) fn on_equal_summary(&mut self, env: &Env, members: &Members, peer: NodeId) {
         self.first_sync.on_equal_summary(env, members, peer);
     }
 
@@ -227,7 +234,7 @@ impl SharedMap {
     }
 
     /// Handles the retransmission timeout of the delta in progress.
-    pub(crate) fn on_gap_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+    pub(super) fn on_gap_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.receiving
             .on_gap_due(env, members, effects, self.repair.asking.patience());
     }
@@ -342,28 +349,26 @@ impl SharedMap {
     }
 
     /// Handles batches that arrive through a push tree.
-    pub(crate) fn on_push(
+    pub(super) fn on_push(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         votes: &Votes,
-        peer: Peer,
         head: PushHead,
-        items: Items<'_>,
-        room: &mut MemoryBudget,
+        incoming: &mut Incoming<'_>,
     ) {
-        for item in items {
+        for item in incoming.datagram.items {
             match item {
                 Item::MapRun(run) => {
                     let tree = Some(head.tree);
-                    let taken = self.on_run(env, members, effects, peer, &run, tree, room);
+                    let taken = self.on_run(env, members, effects, incoming, &run, tree);
                     if taken.is_first && env.is_eager() {
                         self.serve(env, members, effects, votes, head, &run);
                     }
                 }
                 Item::MapTold(told) => {
-                    let by = peer.origin.id;
+                    let by = incoming.peer.origin.id;
                     self.repair.note_told(env, effects, &self.map, told, by);
                 }
                 _ => {}
@@ -374,25 +379,24 @@ impl SharedMap {
     }
 
     /// Handles the response to a repair request. Forwards the batches that are still fresh (M10f).
-    pub(crate) fn on_runs(
+    pub(super) fn on_runs(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         votes: &Votes,
-        peer: Peer,
-        items: Items<'_>,
-        room: &mut MemoryBudget,
+        incoming: &mut Incoming<'_>,
     ) {
+        let peer = incoming.peer;
         self.repair.asking.on_answer(env, peer.origin.id);
         let segment = served(env, members, PRIMARY_TREE).filter(|_| env.is_eager());
         let head = segment.map(|segment| PushHead {
             tree: PRIMARY_TREE,
             segment,
         });
-        for item in items {
+        for item in incoming.datagram.items {
             let Item::MapRun(run) = item else { continue };
-            let taken = self.on_run(env, members, effects, peer, &run, None, room);
+            let taken = self.on_run(env, members, effects, incoming, &run, None);
             if taken.pushed == Pushed::Applied {
                 self.repair.on_response_progress(env, run.origin);
             }
@@ -425,7 +429,7 @@ impl SharedMap {
     }
 
     /// Advertises the latest frontiers after a pause in new batches (M10e).
-    pub(crate) fn on_tell_runs_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+    pub(super) fn on_tell_runs_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.pushing.tell(env, members, effects, &self.repair.runs);
     }
 
@@ -438,10 +442,9 @@ impl SharedMap {
         env: &Env,
         members: &Members,
         effects: &mut Effects,
-        peer: Peer,
+        incoming: &mut Incoming<'_>,
         run: &Run<'_>,
         tree: Option<u8>,
-        room: &mut MemoryBudget,
     ) -> Taken {
         const REFUSED: Taken = Taken {
             pushed: Pushed::Refused,
@@ -451,7 +454,7 @@ impl SharedMap {
         let size = self.map.bytes().saturating_add(run.writes.len());
         // Deletes free space, so they are accepted at any size.
         let is_too_large = size > max_bytes_with_pushes(env) && has_values(run);
-        if is_too_large || !room.take(run.overhead()) {
+        if is_too_large || !incoming.budget.take(run.overhead()) {
             count(&mut effects.metrics.refused_state);
             return REFUSED;
         }
@@ -466,7 +469,7 @@ impl SharedMap {
                     count(&mut effects.metrics.map_runs_held_back);
                 }
                 self.repair
-                    .note_missing(env, effects, origin, peer.origin.id);
+                    .note_missing(env, effects, origin, incoming.peer.origin.id);
             }
             Pushed::Known | Pushed::Refused => {}
         }
@@ -474,7 +477,7 @@ impl SharedMap {
     }
 
     /// Handles a peer's repair request.
-    pub(crate) fn on_want(
+    pub(super) fn on_want(
         &mut self,
         env: &Env,
         effects: &mut Effects,
@@ -487,7 +490,7 @@ impl SharedMap {
     }
 
     /// Handles the repair timer.
-    pub(crate) fn on_repair_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+    pub(super) fn on_repair_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         if let Some(member) = self.repair.on_due(env, members, effects, &self.map) {
             self.ask_for_delta(env, members, effects, member);
         }
@@ -512,7 +515,7 @@ impl SharedMap {
     }
 
     /// Handles the map digest in a SYN.
-    pub(crate) fn on_summary(
+    pub(super) fn on_summary(
         &mut self,
         env: &Env,
         effects: &mut Effects,
@@ -538,11 +541,15 @@ impl SharedMap {
         let pull = summary_of(told).to_pull(may_give);
         // Send only one datagram: several nodes may answer the peer, and it continues with just
         // one.
-        self.answer_pull(env, effects, peer, &pull, &frontiers, Some(1), may_ask);
+        let request = DeltaRequest {
+            pull: &pull,
+            frontiers: &frontiers,
+        };
+        self.answer_pull(env, effects, peer, request, Some(1), may_ask);
     }
 
     /// Handles a delta request.
-    pub(crate) fn on_pull(
+    pub(super) fn on_pull(
         &mut self,
         env: &Env,
         effects: &mut Effects,
@@ -554,7 +561,11 @@ impl SharedMap {
         };
         let told: SmallVec<[VectorItem; 64]> = told.collect();
         let may_ask = env.config.mode == Mode::PushPull || pull.ask == Ask::Nothing;
-        self.answer_pull(env, effects, peer, &pull, &told, None, may_ask);
+        let request = DeltaRequest {
+            pull: &pull,
+            frontiers: &told,
+        };
+        self.answer_pull(env, effects, peer, request, None, may_ask);
     }
 
     fn answer_pull(
@@ -562,11 +573,11 @@ impl SharedMap {
         env: &Env,
         effects: &mut Effects,
         peer: Peer,
-        pull: &Pull,
-        told: &[VectorItem],
+        request: DeltaRequest<'_>,
         window: Option<u32>,
         may_ask: bool,
     ) {
+        let (pull, told) = (request.pull, request.frontiers);
         // Small gaps are requested by version range, which recovers quickly from a lost datagram.
         for told in told {
             self.repair
@@ -628,7 +639,7 @@ impl SharedMap {
     }
 
     /// Handles a chunk of a delta.
-    pub(crate) fn on_chunk(
+    pub(super) fn on_chunk(
         &mut self,
         env: &Env,
         members: &Members,

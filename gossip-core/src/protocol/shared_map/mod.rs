@@ -1,6 +1,7 @@
 //! Replication of the shared map: local writes, eager push and anti-entropy.
 //!
 //! [`SharedMap`] owns this node's [replica] and routes every input to the module that handles it:
+//! - `dispatch` is the entry point for messages and timers;
 //! - `commands` executes the application's commands and emits change events;
 //! - `sending` answers requests with deltas;
 //! - `receiving` requests a delta from one peer at a time, and requests lost chunks again;
@@ -27,6 +28,7 @@
 
 mod clock_quorum;
 mod commands;
+mod dispatch;
 pub(crate) mod encoding;
 mod first_sync;
 mod limits;
@@ -40,5 +42,7 @@ mod sending;
 mod stepping;
 mod upkeep;
 
+pub(crate) use commands::NewValue;
+pub(crate) use dispatch::Incoming;
 pub(crate) use machine::SharedMap;
 pub(crate) use sending::Peer;

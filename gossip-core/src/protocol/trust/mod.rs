@@ -22,6 +22,7 @@
 //!
 //! The answers can change while a datagram is processed, so callers ask each time.
 
+pub(crate) mod admission;
 mod sources;
 mod validation;
 
@@ -34,6 +35,8 @@ use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::model::membership::ownership::{Group, ValidationFields};
 use crate::model::membership::{MemberState, Record, Table};
+#[cfg(feature = "map")]
+use crate::wire::message::Message;
 use crate::wire::message::Sender;
 pub(crate) use sources::Source;
 use sources::{ObservedSources, is_current};
@@ -62,6 +65,19 @@ pub(crate) enum Action {
     RequestMap,
     /// Deliver a query to the application.
     Query,
+}
+
+#[cfg(feature = "map")]
+impl Action {
+    /// What a message asks of the shared map. `None` if it is accepted from any address, or, as for
+    /// a SYN, has been checked before it reaches the map.
+    pub(crate) const fn of_map_message(message: &Message) -> Option<Self> {
+        match message {
+            Message::MapPull | Message::MapWant => Some(Self::RequestMap),
+            Message::MapChunk => Some(Self::Respond),
+            _ => None,
+        }
+    }
 }
 
 /// The result of a correct echo.

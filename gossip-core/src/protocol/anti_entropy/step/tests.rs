@@ -212,7 +212,13 @@ fn a_stranger_is_told_the_time_and_so_is_a_member_whose_clock_is_wrong() {
     ] {
         let mut leg = leg(&context, number, ModeTag::PushPull, HASH);
         leg.is_stranger = is_stranger;
-        leg.tell_clock_if(is_skewed);
+        let ahead = context.env.config.max_clock_skew * u32::from(is_skewed);
+        let theirs = context
+            .env
+            .clock
+            .wall(context.env.now)
+            .saturating_add(ahead);
+        leg.plan_clock(&context.env, Some(theirs));
         let tells = leg.plan.contains(&Planned::Clock);
         assert_eq!(tells, expected, "leg {number}, {is_stranger}, {is_skewed}");
     }

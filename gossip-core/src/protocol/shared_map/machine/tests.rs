@@ -10,9 +10,11 @@ use super::*;
 use crate::api::command::CommandError;
 use crate::base::hlc::WallClock;
 use crate::base::key_value::{Policy, Value};
+use crate::base::memory_budget::MemoryBudget;
 use crate::base::time::Instant;
 use crate::model::member_log::attribute::Declared;
 use crate::model::membership::segment::Segment;
+use crate::protocol::shared_map::NewValue;
 use crate::protocol::testing::{Context, OWN, WALL, address, at, context, log_of};
 use crate::wire::datagram::{Datagram, Space};
 use crate::wire::message::Message;
@@ -78,9 +80,11 @@ impl Side {
             &context.clocks,
             &mut context.effects,
             &key(text),
-            &value(says),
-            policy,
-            None,
+            NewValue {
+                value: &value(says),
+                policy,
+                lifetime: None,
+            },
         )
     }
 
@@ -158,44 +162,13 @@ impl Side {
     fn take(&mut self, peer: Peer, body: &[u8]) {
         let Self { context, map } = self;
         let datagram = Datagram::decode(body).unwrap();
-        let items = datagram.items;
-        match datagram.message {
-            Message::MapPull => map.on_pull(&context.env, &mut context.effects, peer, items),
-            Message::MapChunk => map.on_chunk(
-                &context.env,
-                &context.members,
-                &mut context.effects,
-                peer,
-                items,
-            ),
-            Message::Push(head) => {
-                let mut room = MemoryBudget::of(body.len());
-                map.on_push(
-                    &context.env,
-                    &context.members,
-                    &mut context.effects,
-                    &Votes::default(),
-                    peer,
-                    head,
-                    items,
-                    &mut room,
-                );
-            }
-            Message::MapWant => map.on_want(&context.env, &mut context.effects, peer, items),
-            Message::MapRuns => {
-                let mut room = MemoryBudget::of(body.len());
-                map.on_runs(
-                    &context.env,
-                    &context.members,
-                    &mut context.effects,
-                    &Votes::default(),
-                    peer,
-                    items,
-                    &mut room,
-                );
-            }
-            other => panic!("{other:?}"),
-        }
+        let incoming = Incoming {
+            peer,
+            datagram: &datagram,
+            budget: &mut MemoryBudget::of(body.len()),
+        };
+        let (env, members, effects) = (&context.env, &context.members, &mut context.effects);
+        map.on_message(env, members, effects, &Votes::default(), incoming);
     }
 
     /// Handles the map digest of a SYN from `other`.

@@ -1,0 +1,57 @@
+//! Routes to the shared map. Without the `map` feature, `no_map` takes this file's place.
+
+use super::machine::Node;
+use crate::base::memory_budget::MemoryBudget;
+use crate::context::Timer;
+use crate::protocol::shared_map::{Incoming, Peer};
+use crate::protocol::trust::{Action, Source};
+use crate::wire::datagram::{Datagram, Encoder};
+
+impl Node {
+    /// Passes a datagram to the map, if its sender is authorised.
+    pub(super) fn on_map_message(
+        &mut self,
+        source: Source,
+        datagram: &Datagram<'_>,
+        budget: &mut MemoryBudget,
+    ) {
+        let required = Action::of_map_message(&datagram.message);
+        if required.is_some_and(|action| !self.authorize(source, action)) {
+            return;
+        }
+        let peer = Peer {
+            origin: source.sender.into(),
+            address: source.address,
+            awaits_vector: self.outbox.holds_vector_for(source.address),
+        };
+        let incoming = Incoming {
+            peer,
+            datagram,
+            budget,
+        };
+        let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
+        let votes = self.failure.votes();
+        self.shared_map
+            .on_message(env, members, effects, votes, incoming);
+    }
+
+    pub(super) fn on_map_timer(&mut self, timer: Timer) {
+        let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
+        self.shared_map.on_timer(env, members, effects, timer);
+    }
+
+    /// Whether the sender of a SYN has the same map.
+    pub(super) fn map_agrees(&self, datagram: &Datagram<'_>) -> bool {
+        self.shared_map.agrees(datagram.found.map)
+    }
+
+    /// Whether the map needs exchanges with random members.
+    pub(super) fn map_needs_peers(&self) -> bool {
+        self.shared_map.has_news() || self.shared_map.needs_clocks()
+    }
+
+    /// Adds the map's digest to a SYN.
+    pub(super) fn write_map_digest(&self, encoder: &mut Encoder<'_>) {
+        self.shared_map.write_summary(encoder);
+    }
+}

@@ -1,0 +1,24 @@
+//! The routes of a node without the `map` feature, which ignores map traffic.
+
+use super::machine::Node;
+use crate::base::memory_budget::MemoryBudget;
+use crate::context::Timer;
+use crate::protocol::trust::Source;
+use crate::wire::datagram::{Datagram, Encoder};
+
+#[allow(clippy::unused_self, reason = "the signatures are those of `map`")]
+impl Node {
+    pub(super) const fn on_map_message(&self, _: Source, _: &Datagram<'_>, _: &mut MemoryBudget) {}
+
+    pub(super) const fn on_map_timer(&self, _: Timer) {}
+
+    pub(super) const fn map_agrees(&self, _: &Datagram<'_>) -> bool {
+        true
+    }
+
+    pub(super) const fn map_needs_peers(&self) -> bool {
+        false
+    }
+
+    pub(super) const fn write_map_digest(&self, _: &mut Encoder<'_>) {}
+}

@@ -1,0 +1,193 @@
+//! The round policy: when the next round is due, and which peers it contacts.
+
+use core::net::SocketAddr;
+use core::ops::Range;
+
+use super::machine::AntiEntropy;
+use super::step::capacity;
+use crate::api::config::{DEFAULT_NEIGHBOURS, Dissemination, Mode};
+use crate::base::time::{Instant, part};
+use crate::context::{Effects, Env, Members};
+use crate::model::membership::peers::{Peers, Seeds, choose};
+use crate::protocol::local::Standing;
+use crate::protocol::removal::may_return;
+
+/// The length of a node's startup phase, in intervals. After a full shutdown, a member that starts
+/// within it is still found immediately.
+const STARTUP_INTERVALS: u64 = 10;
+
+/// Rounds per interval during a mass startup (N2b). With two, one in 25 starts of 100 nodes takes
+/// over 4 s at delays of up to 900 ms.
+const MASS_STARTUP_ROUNDS: u32 = 3;
+
+/// The first round of a node that has found no member lasts an interval divided by this. Each
+/// further one doubles, up to an interval (N2a).
+const FIRST_ROUND_DIVISOR: u32 = 8;
+
+/// The facts about the local node that other components supply to anti-entropy.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NodeFacts {
+    pub(crate) standing: Standing,
+    /// The number of heartbeat intervals since the node started.
+    pub(crate) age_intervals: u64,
+    /// The measured loss rate.
+    pub(crate) loss: f64,
+}
+
+impl NodeFacts {
+    pub(crate) fn is_joining(self) -> bool {
+        self.standing == Standing::Joining
+    }
+
+    const fn has_just_started(self) -> bool {
+        self.age_intervals < STARTUP_INTERVALS
+    }
+}
+
+/// The strongest reason that another component has for contacting random members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Demand {
+    None,
+    /// A member is reported as silent.
+    Silence,
+    /// The shared map has updates, or needs the clocks of more peers.
+    Updates,
+}
+
+impl AntiEntropy {
+    /// Returns when the next round is due. Rounds are faster for a joining node that has found no
+    /// member, since it may have started before its seeds (N2a), and during a mass startup (N2b).
+    pub(crate) fn next_round(
+        &self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        node: NodeFacts,
+    ) -> Instant {
+        let next = effects.next_interval(env);
+        let is_alone = node.is_joining() && members.table.live_len() <= 1;
+        let parts = if is_alone {
+            self.haste()
+        } else if is_mass_startup(env, members, node) {
+            MASS_STARTUP_ROUNDS
+        } else {
+            return next;
+        };
+        let whole = next.saturating_since(env.now);
+        env.now.saturating_add(part(whole, parts))
+    }
+
+    /// The divisor of the interval for a node that is looking for its first peer: 8, 4, 2, then 1.
+    fn haste(&self) -> u32 {
+        FIRST_ROUND_DIVISOR
+            .checked_shr(self.round)
+            .unwrap_or(0)
+            .max(1)
+    }
+
+    /// Returns the number of random members to contact in a round (E18a).
+    ///
+    /// A node without updates contacts one, since nodes with updates contact more and deliver them
+    /// in those exchanges. That does not suffice under loss, or in push or pull mode. If the ring
+    /// suffices, it contacts none, and a heartbeat starts the exchange instead (E18b).
+    pub(crate) fn fanout(
+        &self,
+        env: &Env,
+        members: &Members,
+        node: NodeFacts,
+        demand: Demand,
+    ) -> usize {
+        let has_news = self.has_news(env, members) || demand == Demand::Updates;
+        let is_lossy = node.loss > 0.0;
+        if has_news || is_lossy || env.config.mode != Mode::PushPull {
+            usize::from(env.config.fanout)
+        } else {
+            usize::from(!is_ring_enough(env, node, demand))
+        }
+    }
+}
+
+/// Whether this is a mass startup (N2b): the node has just started, and more logs change than a
+/// SYN can advertise. Pushes reach only known members, so it must pull. A table that exceeds
+/// one step is left to catch-up instead.
+pub(super) fn is_mass_startup(env: &Env, members: &Members, node: NodeFacts) -> bool {
+    node.has_just_started()
+        && env.config.mode != Mode::Push
+        && !members.table.is_large()
+        && members.table.state_bytes() <= capacity(env)
+        && members.has_many_changes(env)
+}
+
+/// Whether an idle node needs no peers beyond its neighbours (E18b). If any tables differ,
+/// those of two neighbours do, and the node that notices has updates. Random peers are needed
+/// if:
+///
+/// - any member is silent, since the ring may be broken;
+/// - updates are not pushed, since they then spread by exchanges;
+/// - there are too few neighbours to check the local clock.
+fn is_ring_enough(env: &Env, node: NodeFacts, demand: Demand) -> bool {
+    let config = &env.config;
+    node.standing == Standing::Up
+        && demand == Demand::None
+        && config.dissemination == Dissemination::Eager
+        && config.neighbours >= DEFAULT_NEIGHBOURS
+}
+
+/// Starts exchanges with `fanout` live members, and with a random choice of down members, bridges
+/// and seeds. Returns which of the `sought` addresses of absent members to contact as well.
+pub(crate) fn contact_peers(
+    env: &Env,
+    members: &Members,
+    effects: &mut Effects,
+    node: NodeFacts,
+    fanout: usize,
+    sought: usize,
+) -> Range<usize> {
+    let Peers {
+        live,
+        down,
+        live_remote,
+        down_remote,
+        seeds,
+        removed,
+    } = choose(
+        &members.table,
+        env.own_id,
+        env.config.seeds.len(),
+        sought,
+        fanout,
+        &mut effects.rng,
+    );
+    let down = down.filter(|id| may_return(env, members, effects, *id));
+    let down_remote = down_remote.filter(|id| may_return(env, members, effects, *id));
+    let here = live.into_iter().chain(down);
+    for id in here.chain(live_remote).chain(down_remote) {
+        effects.begin_exchange_with(env, members, id);
+    }
+    if let Some(id) = down_remote {
+        // With an equal table it would not answer the SYN, and it may never initiate an
+        // exchange.
+        effects.ping(id);
+    }
+    match seeds {
+        // Its lifecycle selects the seeds of a joining node.
+        _ if node.is_joining() => {}
+        Seeds::All => effects.contact_all_seeds(env),
+        Seeds::One(index) => {
+            debug_assert!(index < env.config.seeds.len());
+            // Contacting seeds merges separate clusters. A live seed is already in this one,
+            // and the ring reaches it.
+            let is_apart = |seed: &&SocketAddr| fanout > 0 || !members.table.lives_at(**seed);
+            if let Some(seed) = env.config.seeds.get(index).filter(is_apart) {
+                effects.begin_exchange(env, *seed);
+            }
+        }
+        Seeds::None => {}
+    }
+    // Members that stopped with this node may still be starting, and one that has lost its store
+    // can only be found by the others. These addresses come from the store.
+    if cfg!(feature = "store") && (node.is_joining() || node.has_just_started()) {
+        return 0..sought;
+    }
+    removed.map_or(0..0, |at| at..at.saturating_add(1))
+}

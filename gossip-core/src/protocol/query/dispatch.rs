@@ -1,0 +1,122 @@
+//! The entry points for messages, for validated addresses and for the round.
+
+use super::Queries;
+use super::answering::{QueryRequest, Reply};
+use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing};
+use crate::protocol::trust::Source;
+use crate::wire::datagram::{Datagram, read_question};
+use crate::wire::message::{Message, Sender};
+
+/// Whether a request from a source may be delivered to the application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    Granted,
+    /// The source address is not known to belong to the member.
+    Unauthorised,
+    /// This node is not up. It ignores the request, which is retransmitted.
+    Unavailable,
+}
+
+/// What remains to be done for a message.
+#[must_use]
+pub(crate) enum FollowUp {
+    None,
+    /// Validate the source address.
+    Validate,
+    /// Send this response, or hold it until its address is validated.
+    Reply(Reply),
+}
+
+impl Queries {
+    /// Handles a request or a response. Ignores other messages.
+    pub(crate) fn on_message(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        source: Source,
+        access: Access,
+        datagram: &Datagram<'_>,
+    ) -> FollowUp {
+        let body = datagram.items.bytes();
+        match datagram.message {
+            Message::Ask { ticket, left } => {
+                let Some((name, payload)) = read_question(body) else {
+                    return FollowUp::None;
+                };
+                let request = QueryRequest {
+                    ticket,
+                    left,
+                    name,
+                    payload,
+                };
+                match access {
+                    Access::Granted => self.accept(env, effects, source, request),
+                    Access::Unauthorised => {
+                        self.defer(env, members, source, request);
+                        FollowUp::Validate
+                    }
+                    Access::Unavailable => FollowUp::None,
+                }
+            }
+            Message::Answer { ticket } => {
+                self.asking
+                    .on_answer(env, effects, source.sender.id, ticket, body);
+                FollowUp::None
+            }
+            _ => FollowUp::None,
+        }
+    }
+
+    /// Keeps a member's request until it has validated its source address (Q5).
+    fn defer(&mut self, env: &Env, members: &Members, source: Source, request: QueryRequest<'_>) {
+        let Sender { id, generation } = source.sender;
+        if members.table.is_live_under(id, generation) {
+            // A duplicate must not outlast the record of its original (Q4).
+            let latest = self.answering.deadline(source.sender, request.ticket);
+            self.deferred.push(env.now, source, request, latest);
+        }
+    }
+
+    /// Handles a request from an authorised source.
+    pub(crate) fn accept(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        source: Source,
+        request: QueryRequest<'_>,
+    ) -> FollowUp {
+        let Source { address, sender } = source;
+        self.deferred.remove(sender, request.ticket);
+        let reply = self
+            .answering
+            .on_question(env, effects, address, sender, request);
+        reply.map_or(FollowUp::None, FollowUp::Reply)
+    }
+
+    /// Sends the responses that waited for the validation of `source`. Returns whether there were
+    /// any.
+    pub(crate) fn release_replies(&mut self, effects: &mut Effects, source: Source) -> bool {
+        let replies = self.answering.release(source.address, source.sender);
+        for reply in &replies {
+            reply.send(effects);
+        }
+        !replies.is_empty()
+    }
+
+    /// Forgets the incoming requests that have expired.
+    pub(crate) fn on_round(&mut self, env: &Env) {
+        self.answering.forget(env);
+        self.deferred.expire(env.now);
+    }
+}
+
+impl Reply {
+    /// Queues the response.
+    pub(crate) fn send(self, effects: &mut Effects) {
+        let Self {
+            to, asker, ticket, ..
+        } = self;
+        effects.send(Outgoing::Query(QueryOutgoing::Answer { to, asker, ticket }));
+    }
+}

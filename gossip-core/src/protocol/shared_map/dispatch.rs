@@ -1,0 +1,62 @@
+//! The entry points for messages and timers.
+
+use super::machine::SharedMap;
+use super::sending::Peer;
+use crate::base::memory_budget::MemoryBudget;
+use crate::context::{Effects, Env, Members, Timer};
+use crate::protocol::failure::votes::Votes;
+use crate::wire::datagram::Datagram;
+use crate::wire::message::Message;
+
+/// A datagram from a peer that is authorised to send it.
+pub(crate) struct Incoming<'a> {
+    pub(crate) peer: Peer,
+    pub(crate) datagram: &'a Datagram<'a>,
+    /// The remaining memory budget of the datagram (T13).
+    pub(crate) budget: &'a mut MemoryBudget,
+}
+
+impl SharedMap {
+    /// Handles a map message, or the map's items in a SYN or a push. Ignores other messages.
+    pub(crate) fn on_message(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+        mut incoming: Incoming<'_>,
+    ) {
+        let (peer, datagram) = (incoming.peer, incoming.datagram);
+        let items = datagram.items;
+        match datagram.message {
+            Message::Exchange(head) if head.is_syn() => match datagram.found.map {
+                digest if self.agrees(digest) => {
+                    self.on_equal_summary(env, members, peer.origin.id)
+                }
+                digest => self.on_summary(env, effects, peer, head.mode, digest, items),
+            },
+            Message::Push(head) => self.on_push(env, members, effects, votes, head, &mut incoming),
+            Message::MapPull => self.on_pull(env, effects, peer, items),
+            Message::MapChunk => self.on_chunk(env, members, effects, peer, items),
+            Message::MapWant => self.on_want(env, effects, peer, items),
+            Message::MapRuns => self.on_runs(env, members, effects, votes, &mut incoming),
+            _ => {}
+        }
+    }
+
+    /// Handles one of the map's timers.
+    pub(crate) fn on_timer(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        timer: Timer,
+    ) {
+        match timer {
+            Timer::TellRuns => self.on_tell_runs_due(env, members, effects),
+            Timer::Gap => self.on_gap_due(env, members, effects),
+            Timer::Repair => self.on_repair_due(env, members, effects),
+            _ => debug_assert!(false, "the timer belongs to another component"),
+        }
+    }
+}
