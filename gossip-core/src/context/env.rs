@@ -6,10 +6,11 @@ use core::time::Duration;
 use crate::api::config::{Config, Dissemination};
 use crate::base::hlc::WallClock;
 use crate::base::identity::{Generation, NodeId};
+use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::model::membership::{MemberState, Record};
 use crate::wire::frame::MAX_FRAME_OVERHEAD_BYTES;
-use crate::wire::message::{MAX_DELTA_HEADER_BYTES, Sender};
+use crate::wire::message::MAX_DELTA_HEADER_BYTES;
 
 /// The maximum bytes of a single-entry datagram besides the entry's key and value.
 const ENTRY_OVERHEAD_BYTES: usize =
@@ -53,8 +54,8 @@ impl Env {
     }
 
     /// This node's identity in a datagram.
-    pub(crate) const fn sender(&self) -> Sender {
-        Sender {
+    pub(crate) const fn sender(&self) -> Origin {
+        Origin {
             id: self.own_id,
             generation: self.generation,
         }

@@ -6,10 +6,10 @@ use super::env::Env;
 use super::outgoing::Receiver;
 use super::recent_changes::{self, RecentChanges};
 use crate::base::identity::{Generation, Name, NodeId};
+use crate::base::origin::Origin;
 use crate::model::member_log::attribute::Declared;
 use crate::model::member_log::log::Log;
 use crate::model::membership::{Record, Table};
-use crate::wire::message::Sender;
 
 /// What this node knows about members.
 ///
@@ -31,7 +31,7 @@ impl Members {
     }
 
     /// Resolves a receiver to its address and, if known, its id and generation.
-    pub(crate) fn locate(&self, receiver: Receiver) -> Option<(SocketAddr, Option<Sender>)> {
+    pub(crate) fn locate(&self, receiver: Receiver) -> Option<(SocketAddr, Option<Origin>)> {
         match receiver {
             Receiver::Anybody(address) => Some((address, None)),
             Receiver::Peer(address, sender) => Some((address, Some(sender))),
@@ -40,7 +40,7 @@ impl Members {
             Receiver::Member(id) => {
                 let record = self.table.get(id)?;
                 let generation = record.log().generation();
-                Some((record.address()?, Some(Sender { id, generation })))
+                Some((record.address()?, Some(Origin { id, generation })))
             }
         }
     }

@@ -17,7 +17,7 @@ use crate::model::membership::Region;
 use crate::model::membership::segment::Delegation;
 #[cfg(feature = "map")]
 use crate::model::replica::{Run, VectorItem, Wanted};
-use crate::wire::message::{ModeTag, Sender};
+use crate::wire::message::ModeTag;
 #[cfg(feature = "map")]
 use alloc::sync::Arc;
 
@@ -158,11 +158,11 @@ pub(crate) enum Receiver {
     /// Any node at this address, such as a seed.
     Anybody(SocketAddr),
     /// The node and generation that was heard from this address.
-    Peer(SocketAddr, Sender),
+    Peer(SocketAddr, Origin),
     /// Like `Peer`, but the message from there may have been a replay. An attacker could store the
     /// response for later, so it must not count as evidence of liveness.
     #[cfg(feature = "encryption")]
-    Repeater(SocketAddr, Sender),
+    Repeater(SocketAddr, Origin),
     /// A member, at the address and generation known when the message is encoded.
     Member(NodeId),
 }
@@ -196,7 +196,7 @@ impl Receiver {
     /// The id of a member or a peer.
     pub(crate) fn id(self) -> NodeId {
         match self {
-            Self::Member(id) | Self::Peer(_, Sender { id, .. }) => id,
+            Self::Member(id) | Self::Peer(_, Origin { id, .. }) => id,
             _ => panic!("{self:?} is neither"),
         }
     }
@@ -333,7 +333,7 @@ pub(crate) enum QueryOutgoing {
     /// The response to a member's request.
     Answer {
         to: SocketAddr,
-        asker: Sender,
+        asker: Origin,
         ticket: Ticket,
     },
 }

@@ -4,9 +4,9 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use crate::base::bounded::Bounded;
+use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::wire::encryption::Addressee;
-use crate::wire::message::Sender;
 
 /// The number of this process's latest generations that are accepted as addressee. After a raise,
 /// peers use the earlier one until they learn of it.
@@ -23,14 +23,14 @@ pub(super) struct Keys {
     /// The generations of this process that peers may address, oldest first.
     lives: heapless::Deque<Addressee, MAX_OWN_ADDRESSEES>,
     /// The senders that responded from addresses with no known id, oldest first.
-    seeds: Bounded<(SocketAddr, Sender), MAX_KNOWN_SEEDS>,
+    seeds: Bounded<(SocketAddr, Origin), MAX_KNOWN_SEEDS>,
     /// The address and time of the last [`Event::EncryptionMismatch`] since the keys changed.
     pub(super) mismatch: Option<(SocketAddr, Instant)>,
 }
 
 impl Keys {
     /// Adds a generation of this node as a valid addressee.
-    pub(super) fn add_generation(&mut self, life: Sender) {
+    pub(super) fn add_generation(&mut self, life: Origin) {
         if self.lives.is_full() {
             self.lives.pop_front();
         }
@@ -39,13 +39,13 @@ impl Keys {
     }
 
     /// Records the sender that responded from an address.
-    pub(super) fn note_seed(&mut self, address: SocketAddr, life: Sender) {
+    pub(super) fn note_seed(&mut self, address: SocketAddr, life: Origin) {
         self.seeds.retain(|(known, _)| *known != address);
         self.seeds.push((address, life));
     }
 
     /// The sender that last responded from an address.
-    pub(super) fn seed_at(&self, address: SocketAddr) -> Option<Sender> {
+    pub(super) fn seed_at(&self, address: SocketAddr) -> Option<Origin> {
         let known = self.seeds.iter().find(|(known, _)| *known == address);
         known.map(|(_, life)| *life)
     }

@@ -4,11 +4,12 @@ use core::net::SocketAddr;
 
 use super::machine::Node;
 use crate::base::identity::NodeId;
+use crate::base::origin::Origin;
 use crate::context::{Outgoing, Receiver, count};
 use crate::model::member_log::attribute::Declared;
 use crate::protocol::trust::{Action, Proof, Source};
 use crate::wire::datagram::Datagram;
-use crate::wire::message::{ExchangeHead, Sender};
+use crate::wire::message::ExchangeHead;
 
 /// How an incoming exchange step is treated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +34,7 @@ impl Node {
     }
 
     /// Whether a datagram of `sender` from `address` may cause `action`.
-    pub(super) fn allows(&self, address: SocketAddr, sender: Sender, action: Action) -> bool {
+    pub(super) fn allows(&self, address: SocketAddr, sender: Origin, action: Action) -> bool {
         let source = Source { address, sender };
         self.trust.allows(&self.members.table, source, action)
     }
@@ -93,7 +94,7 @@ impl Node {
 
     /// Whether a repeated SYN only answers a liveness probe, which its sender cannot tell from a
     /// challenge (V4a). A member that is up has already had the response to the original SYN.
-    fn was_already_answered(&self, from: SocketAddr, sender: Sender) -> bool {
+    fn was_already_answered(&self, from: SocketAddr, sender: Origin) -> bool {
         let record = self.members.table.get(sender.id);
         record.is_some_and(|record| record.declared() == Declared::Up)
             && self.allows(from, sender, Action::Query)
@@ -107,7 +108,7 @@ impl Node {
     }
 
     /// Asks a sender to validate its source address.
-    pub(super) fn challenge(&mut self, address: SocketAddr, sender: Sender) {
+    pub(super) fn challenge(&mut self, address: SocketAddr, sender: Origin) {
         #[cfg(feature = "encryption")]
         let to = Receiver::Repeater(address, sender);
         #[cfg(not(feature = "encryption"))]
@@ -119,7 +120,7 @@ impl Node {
 
     /// The token for a challenge. Its echo also shows that the sender can receive, so other pings
     /// to the sender are withdrawn.
-    fn challenge_token(&mut self, address: SocketAddr, sender: Sender) -> u32 {
+    fn challenge_token(&mut self, address: SocketAddr, sender: Origin) -> u32 {
         self.effects.withdraw_pings(sender.id);
         (self.trust).challenge(self.env.now, Source { address, sender })
     }
@@ -169,7 +170,7 @@ impl Node {
         };
         // The request that caused the challenge was dropped (V1b). A joining node cannot repeat it
         // if this node answers from another address than the one it contacted.
-        let Sender { id, generation } = source.sender;
+        let Origin { id, generation } = source.sender;
         let is_joining = proof.was_awaited && !self.members.table.is_live_under(id, generation);
         if (proof.is_new || is_joining) && !proof.is_unstable {
             let peer = Receiver::Peer(proof.address, source.sender);

@@ -6,6 +6,7 @@
 use super::challenge::StepTrust;
 use super::machine::Node;
 use crate::base::memory_budget::MemoryBudget;
+use crate::base::origin::Origin;
 use crate::context::count;
 use crate::model::member_log::attribute::VOTES;
 use crate::model::member_log::entry::Entries;
@@ -26,7 +27,7 @@ use crate::protocol::trust::admission::addresses_in;
 use crate::protocol::trust::admission::{has_new_address, is_admitted};
 use crate::protocol::trust::{Action, Source};
 use crate::wire::datagram::{Datagram, Found};
-use crate::wire::message::{Delta, ExchangeHead, Item, PushHead, Sender};
+use crate::wire::message::{Delta, ExchangeHead, Item, PushHead};
 
 impl Node {
     /// Handles an exchange step.
@@ -128,7 +129,7 @@ impl Node {
     }
 
     /// Whether a step is a SYN from a live member with the same table, and requests nothing.
-    pub(super) fn agrees(&self, sender: Sender, head: &ExchangeHead, found: &Found) -> bool {
+    pub(super) fn agrees(&self, sender: Origin, head: &ExchangeHead, found: &Found) -> bool {
         AntiEntropy::is_matching_syn(&self.members, head, found)
             && self.failure.is_live(&self.members, &self.effects, sender)
     }

@@ -14,13 +14,14 @@ use crate::api::command::CommandError;
 use crate::api::config::secret::{Encryption, MAX_KEYS, SecretKey};
 use crate::api::event::Event;
 use crate::base::memory_budget::MemoryBudget;
+use crate::base::origin::Origin;
 use crate::base::replay_window::Arrival;
 use crate::context::{Outgoing, Receiver, count};
 use crate::model::membership::Record;
 use crate::protocol::trust::Source;
 use crate::wire::datagram::Datagram;
 use crate::wire::encryption::{Addressee, KeyError, Seal};
-use crate::wire::message::{Message, Sender};
+use crate::wire::message::Message;
 
 /// The minimum number of intervals between two mismatch events.
 const MISMATCH_REPORT_INTERVALS: u32 = 60;
@@ -136,13 +137,13 @@ impl Node {
 
     /// Whether this node may have known a generation and pruned its replay window. Recorded traffic
     /// would then look new, so the first sequence number must be confirmed.
-    fn may_be_forgotten(&self, life: Sender) -> bool {
+    fn may_be_forgotten(&self, life: Origin) -> bool {
         let began = life.generation.stamp().time().as_millis();
         began.div_euclid(1000) <= self.removal.prune_time()
     }
 
     /// Starts a sender's replay window at this sequence number, if it is a member by now.
-    fn count_from(&mut self, sender: Sender, sequence: u64) {
+    fn count_from(&mut self, sender: Origin, sequence: u64) {
         if let Some(arrived) = self.members.table.arrived(sender.id, sender.generation) {
             arrived.confirm(sequence);
         }

@@ -20,7 +20,7 @@ impl Node {
             return;
         }
         let peer = Peer {
-            origin: source.sender.into(),
+            origin: source.sender,
             address: source.address,
             awaits_vector: self.outbox.holds_vector_for(source.address),
         };

@@ -4,6 +4,7 @@ use core::net::SocketAddr;
 
 use super::machine::Node;
 use crate::base::memory_budget::MemoryBudget;
+use crate::base::origin::Origin;
 use crate::context::{Outgoing, Receiver, count};
 use crate::protocol::anti_entropy::step::{FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP};
 use crate::protocol::failure::Sign;
@@ -12,7 +13,7 @@ use crate::protocol::trust::Source;
 use crate::wire::datagram::{Datagram, DecodeError, Short};
 use crate::wire::frame::Refused;
 use crate::wire::framing::Opened;
-use crate::wire::message::{Message, Sender};
+use crate::wire::message::Message;
 
 impl Node {
     /// Counts and reports a datagram that is not a valid frame or cannot be decrypted.
@@ -221,7 +222,7 @@ pub(super) enum Weight {
 
 impl Weight {
     /// The receiver of the response to such a datagram.
-    const fn receiver(self, from: SocketAddr, sender: Sender) -> Receiver {
+    const fn receiver(self, from: SocketAddr, sender: Origin) -> Receiver {
         match self {
             #[cfg(feature = "encryption")]
             Self::Repeatable => Receiver::Repeater(from, sender),

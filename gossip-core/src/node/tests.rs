@@ -32,6 +32,7 @@ use crate::api::event::Event;
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, Identity, NodeId};
 use crate::base::key_value::{Key, Value};
+use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime};
 use crate::model::member_log::attribute::{
     ADDRESS, Declared, PublishedVote, STATUS, VOTES, encode_address, encode_votes,
@@ -42,7 +43,7 @@ use crate::node::{Member, Node, Transmit};
 use crate::protocol::trust::Source;
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::frame::{self, ClusterTag};
-use crate::wire::message::{Delta, Item, Message, PushHead, Sender};
+use crate::wire::message::{Delta, Item, Message, PushHead};
 
 /// The wall clock when tests begin.
 const WALL: UnixTime = UnixTime::from_millis(1_767_225_600_000);
@@ -175,7 +176,7 @@ fn framed(body: &[u8]) -> Vec<u8> {
 
 /// A datagram in which another member pushes a delta.
 fn push_of(delta: Delta<'_>) -> Vec<u8> {
-    let sender = Sender {
+    let sender = Origin {
         id: NodeId::from_u64(u64::MAX),
         generation: generation_after(0),
     };
@@ -194,7 +195,7 @@ fn push_of(delta: Delta<'_>) -> Vec<u8> {
 fn push(node: &mut Node, now: Instant, delta: Delta<'_>) {
     let from = address(9);
     let token = node.trust.token(now, from);
-    let life = Sender {
+    let life = Origin {
         id: NodeId::from_u64(9),
         generation: Generation::ZERO,
     };

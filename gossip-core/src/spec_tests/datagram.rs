@@ -10,12 +10,13 @@ use super::document::json;
 use super::nested::{number, sequence};
 use super::trace::{Part, trace};
 use crate::base::codec;
+use crate::base::origin::Origin;
 use crate::base::query_id::TICKET;
 use crate::model::replica::{ChunkHead, DeltaPiece, Pull, VectorItem, Wanted};
 use crate::wire::frame::{HEADER, TRAILER};
-use crate::wire::message::{HINT, Item, Message, Sender};
+use crate::wire::message::{HINT, Item, Message};
 
-/// The encoded size of a [`Sender`]. A body of at most this length uses a short form.
+/// The encoded size of an [`Origin`]. A body of at most this length uses a short form.
 const SENDER: usize = 16;
 
 /// Splits a plaintext datagram into its parts.
@@ -51,7 +52,7 @@ fn body_of(body: &[u8]) -> Vec<Part> {
         ]
         .into();
     }
-    let (sender, rest) = codec::take::<Sender>(body).unwrap();
+    let (sender, rest) = codec::take::<Origin>(body).unwrap();
     let (message, rest) = codec::take::<Message>(rest).unwrap();
     let head = |name, part: Part| part.named(name);
     let list = |name: &str, parts| Part::list("", parts).named(name);

@@ -29,8 +29,8 @@ use crate::model::replica::{
 use crate::protocol::anti_entropy::filter::bits_of;
 use crate::wire::frame::{self, ClusterTag, HEADER, TRAILER};
 use crate::wire::message::{
-    Delta, ExchangeHead, Extent, Hint, Item, MapSummary, Message, ModeTag, PushHead, Resume,
-    Sender, Split, Summary,
+    Delta, ExchangeHead, Extent, Hint, Item, MapSummary, Message, ModeTag, PushHead, Resume, Split,
+    Summary,
 };
 use crate::{Config, SettingsDigest};
 
@@ -48,25 +48,21 @@ pub(super) const fn generation(bits: u64) -> Generation {
 }
 
 /// The node `a`, which started at `MILLIS`.
-pub(super) fn a() -> Sender {
+pub(super) fn a() -> Origin {
     let generation = Generation::new(stamp(MILLIS, 0x7178));
-    Sender {
+    Origin {
         id: id("a"),
         generation,
     }
 }
 
 /// The node `b`, which started two seconds later.
-pub(super) fn b() -> Sender {
+pub(super) fn b() -> Origin {
     let generation = Generation::new(stamp(MILLIS + 2000, 0x0102));
-    Sender {
+    Origin {
         id: id("b"),
         generation,
     }
-}
-
-fn origin(node: Sender) -> Origin {
-    node.into()
 }
 
 /// Wraps a body in a plaintext frame.
@@ -165,7 +161,7 @@ pub(super) fn table_hash() -> [u8; 16] {
     of_a.wrapping_add(of_b).to_le_bytes()
 }
 
-fn summary(of: Sender, frontier: u64) -> Summary {
+fn summary(of: Origin, frontier: u64) -> Summary {
     Summary {
         prefix: of.id.prefix(),
         check: Salt::of(&table_hash()).check(of.id, of.generation),
@@ -185,7 +181,7 @@ fn leg(leg: u8, extent: Extent) -> Message {
 
 /// Two map writes by `a`. The second has a write by `b` in its context.
 fn writes() -> [Vec<u8>; 2] {
-    let context = CausalContext::encode(&[(origin(b()), 7)]);
+    let context = CausalContext::encode(&[(b(), 7)]);
     let write = Write {
         key: b"color",
         stamp: stamp(MILLIS + 5000, 0),
@@ -221,7 +217,7 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
         prune_stamp: Generation::ZERO,
     };
     let run = Run {
-        origin: origin(a()),
+        origin: a(),
         after: 0,
         upto: 2,
         writes: &runs,
@@ -237,7 +233,7 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
     let held = [(a().id, a().generation, 5)];
     filter.extend(bits_of(held.into_iter(), Salt::of(&table_hash()), 99));
     let segment = |runs| LiveSegment {
-        origin: origin(a()),
+        origin: a(),
         after: 0,
         upto: 2,
         runs,
@@ -252,14 +248,14 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
             upto: 9,
         },
         DeltaPiece::Write {
-            origin: origin(a()),
+            origin: a(),
             total: u32::try_from(second.len()).unwrap(),
             offset: 0,
             bytes: &second,
         },
         DeltaPiece::Died(segment(&[0, 1])),
         DeltaPiece::Frontier(Frontier {
-            origin: origin(a()),
+            origin: a(),
             frontier: 2,
             floor: 0,
         }),
@@ -295,7 +291,7 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
                     encoded(&Item::Delta(whole(a().id, &log))),
                     encoded(&Item::Prove(&[4, 3, 2, 1])),
                     encoded(&Item::MapSummary(map)),
-                    encoded(&Item::MapTold(VectorItem::Frontier(origin(a()), 2))),
+                    encoded(&Item::MapTold(VectorItem::Frontier(a(), 2))),
                     encoded(&Item::Clock(&UnixTime::from_millis(MILLIS).to_bytes())),
                     encoded(&Item::Summary(summary(a(), 5))),
                     encoded(&Item::Complete(Region::ALL)),
@@ -363,8 +359,8 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
                         prune_stamp: Generation::ZERO,
                         ask: Ask::News,
                     }),
-                    encoded(&VectorItem::Complete(None, Some(origin(a())))),
-                    encoded(&VectorItem::Frontier(origin(a()), 2)),
+                    encoded(&VectorItem::Complete(None, Some(a()))),
+                    encoded(&VectorItem::Frontier(a(), 2)),
                 ],
             ),
         ),
@@ -375,7 +371,7 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
                 &[
                     encoded(&ChunkHead {
                         session: 77,
-                        receiver: origin(b()),
+                        receiver: b(),
                         after: cursor(1, 0, 0),
                         upto: cursor(1, 3, 2),
                         as_of: 2,
@@ -391,7 +387,7 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
             from_a(
                 Message::MapWant,
                 &[encoded(&Wanted {
-                    origin: origin(b()),
+                    origin: b(),
                     after: 3,
                     upto: 7,
                 })],
@@ -409,7 +405,7 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
 pub(super) fn others() -> Vec<Part> {
     let mut parts = [trace(&vote()), trace(&body()), trace(&over())].to_vec();
     parts.push(trace(&Message::Heartbeat { counter: 1 }));
-    let (from, to) = (Some(origin(a())), Some(origin(b())));
+    let (from, to) = (Some(a()), Some(b()));
     parts.push(trace(&VectorItem::Complete(from, to)));
     parts.extend([Extent::Whole, Extent::Part, Extent::Last, Extent::Truncated].map(|e| trace(&e)));
     parts.extend([ModeTag::Push, ModeTag::Pull, ModeTag::PushPull].map(|mode| trace(&mode)));

@@ -11,6 +11,7 @@ use super::nested::stamp;
 use crate::api::event::Event;
 use crate::base::codec;
 use crate::base::identity::{Generation, NodeId};
+use crate::base::origin::Origin;
 use crate::base::time::UnixTime;
 use crate::model::member_log::attribute::{
     ADDRESS, NAME, SETTINGS, STATUS, VOTES, decode_address, decode_votes, encode_address,
@@ -25,7 +26,7 @@ use crate::node::Status;
 use crate::wire::datagram::Datagram;
 use crate::wire::frame::{HEADER, TRAILER};
 use crate::wire::message::{
-    Delta, ExchangeHead, Extent, Hint, Item, Message, ModeTag, PushHead, Sender, Summary,
+    Delta, ExchangeHead, Extent, Hint, Item, Message, ModeTag, PushHead, Summary,
 };
 use crate::{Config, Node, SettingsDigest};
 
@@ -74,8 +75,8 @@ impl Minimal {
         }
     }
 
-    pub(super) fn sender(&self) -> Sender {
-        Sender {
+    pub(super) fn sender(&self) -> Origin {
+        Origin {
             id: self.own,
             generation: self.logs[&self.own].generation(),
         }
@@ -206,7 +207,7 @@ impl Minimal {
                 }
             }
             Message::MapChunk => {
-                let own = self.sender().into();
+                let own = self.sender();
                 let pull = self.map.on_chunk(own, from, read.items.bytes());
                 self.ask_for_map(from, pull);
             }
@@ -221,7 +222,7 @@ impl Minimal {
 
     /// Answers a SYN with all its logs, once the sender has validated its address.
     fn on_syn(&mut self, now: u64, from: SocketAddr, read: &Datagram<'_>, head: &ExchangeHead) {
-        let Sender { id, generation } = read.sender;
+        let Origin { id, generation } = read.sender;
         let is_known = |log: &Log| log.generation() == generation;
         if head.hash == self.hash() && self.logs.get(&id).is_some_and(is_known) {
             return;
@@ -336,7 +337,7 @@ impl Minimal {
         self.turn += 1;
         self.ask(to, None);
         self.beats += 1;
-        let Sender { id, generation } = self.sender();
+        let Origin { id, generation } = self.sender();
         let mut heartbeat = Hint::at(id, generation).0.to_vec();
         codec::append(&mut heartbeat, &self.beats);
         for (_, to) in members {

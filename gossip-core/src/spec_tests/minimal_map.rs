@@ -273,7 +273,7 @@ fn pull(session: u32, cursor: Cursor) -> Pull {
 impl Minimal {
     /// Writes a key and pushes all of this node's writes to a member, which forwards them.
     fn put(&mut self, now: u64, to: SocketAddr, key: &str, value: &str) {
-        let own = self.sender().into();
+        let own = self.sender();
         self.map.write(own, now, key, value);
         let segment = Segment::ALL;
         self.give_writes(to, Message::Push(PushHead { tree: 0, segment }));
@@ -281,7 +281,7 @@ impl Minimal {
 
     /// Sends all writes of this node, if there are any.
     pub(super) fn give_writes(&mut self, to: SocketAddr, message: Message) {
-        let own = self.sender().into();
+        let own = self.sender();
         let writes: Vec<u8> = self
             .map
             .known

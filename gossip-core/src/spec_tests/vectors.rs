@@ -28,7 +28,7 @@ use crate::protocol::anti_entropy::filter::bits_of;
 use crate::protocol::anti_entropy::staging::Sent;
 use crate::protocol::anti_entropy::{AntiEntropy, DeltaOutcome};
 use crate::wire::frame::{self, ClusterTag};
-use crate::wire::message::{Delta, Item, Message, Sender};
+use crate::wire::message::{Delta, Item, Message};
 
 fn life(generation: Generation) -> String {
     hex(&generation.stamp().to_bits().to_be_bytes())
@@ -104,7 +104,7 @@ fn hashes_are_those_of_the_vectors() {
         json!({ "cluster": name, "tag": hex(&datagram[2..6]) })
     });
     let key = HashKey::of(CLUSTER);
-    let adds = |of: Sender, frontier| key.contribution(of.id, of.generation, frontier);
+    let adds = |of: Origin, frontier| key.contribution(of.id, of.generation, frontier);
     let added = [(a(), 5), (b(), 4), (b(), 0)].map(|(of, frontier)| {
         let (id, generation) = (of.id.to_string(), life(of.generation));
         json!({ "cluster": CLUSTER, "id": id, "generation": generation, "frontier": frontier, "adds": number(adds(of, frontier)) })
@@ -269,7 +269,7 @@ fn logs_are_merged_as_the_vectors_say() {
 
 #[test]
 fn maps_are_merged_as_the_vectors_say() {
-    let origins = [a(), b()].map(Origin::from);
+    let origins = [a(), b()];
     let replica = |own: Origin| Map::new(own, CLUSTER, 0);
     // The writer, value and policy, and whether the other node receives the write before its next
     // one.

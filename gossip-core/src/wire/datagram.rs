@@ -11,13 +11,13 @@
 use postcard::take_from_bytes;
 
 use super::message::{
-    HAS_MAP, HINT, Hint, ITEM_KINDS, Item, MapSummary, Message, Sender, is_known, read_beat,
-    read_clock,
+    HAS_MAP, HINT, Hint, ITEM_KINDS, Item, MapSummary, Message, is_known, read_beat, read_clock,
 };
 use crate::base::codec;
 use crate::base::codec::Writer;
 #[cfg(feature = "queries")]
 use crate::base::key_value::{Key, MAX_VALUE};
+use crate::base::origin::Origin;
 use crate::base::query_id::TICKET;
 #[cfg(feature = "queries")]
 use crate::base::query_id::Ticket;
@@ -27,7 +27,7 @@ use crate::model::replica::{read_chunk, read_pull, read_wanted};
 /// A decoded and fully validated body.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Datagram<'a> {
-    pub(crate) sender: Sender,
+    pub(crate) sender: Origin,
     pub(crate) message: Message,
     pub(crate) items: Items<'a>,
     /// Facts gathered while validating the items.
@@ -64,7 +64,7 @@ pub(crate) enum DecodeError {
     Malformed,
 }
 
-/// The encoded size of a [`Sender`], which is also the maximum size of a heartbeat.
+/// The encoded size of an [`Origin`], which is also the maximum size of a heartbeat.
 const SENDER: usize = 16;
 
 /// What identifies the sender of a short body.
@@ -78,7 +78,7 @@ pub(crate) enum Short {
 }
 
 /// Writes the body of a heartbeat. Returns its length, or `None` if it does not fit.
-pub(crate) fn write_heartbeat(buffer: &mut [u8], sender: Sender, counter: u64) -> Option<usize> {
+pub(crate) fn write_heartbeat(buffer: &mut [u8], sender: Origin, counter: u64) -> Option<usize> {
     let (hint, rest) = buffer.split_first_chunk_mut()?;
     *hint = Hint::at(sender.id, sender.generation).0;
     let mut writer = Writer::new(rest);
@@ -104,7 +104,7 @@ impl<'a> Datagram<'a> {
     /// Decodes and validates any body. `recognise` identifies the sender of a short one.
     pub(crate) fn read(
         body: &'a [u8],
-        recognise: impl FnOnce(Short) -> Option<Sender>,
+        recognise: impl FnOnce(Short) -> Option<Origin>,
     ) -> Result<Self, DecodeError> {
         if body.len() > SENDER {
             return Self::decode(body);
@@ -132,7 +132,7 @@ impl<'a> Datagram<'a> {
 
     /// Decodes and validates a body that is not in a short form.
     pub(crate) fn decode(body: &'a [u8]) -> Result<Self, DecodeError> {
-        let (sender, rest): (Sender, _) = codec::take(body).ok_or(DecodeError::Malformed)?;
+        let (sender, rest): (Origin, _) = codec::take(body).ok_or(DecodeError::Malformed)?;
         if rest.first().is_some_and(|kind| !is_known(*kind)) {
             return Err(DecodeError::Unknown);
         }
@@ -274,7 +274,7 @@ pub(crate) struct Encoder<'b> {
 
 impl<'b> Encoder<'b> {
     /// Starts a body. `None` if not even its header fits.
-    pub(crate) fn new(space: Space<'b>, sender: Sender, message: Message) -> Option<Self> {
+    pub(crate) fn new(space: Space<'b>, sender: Origin, message: Message) -> Option<Self> {
         let Space { buffer, fill } = space;
         let mut writer = Writer::new(buffer);
         let fits = writer.put(&(sender, message));
@@ -287,7 +287,7 @@ impl<'b> Encoder<'b> {
     #[cfg(any(feature = "map", feature = "queries"))]
     pub(crate) fn split(
         space: Space<'b>,
-        sender: Sender,
+        sender: Origin,
         message: Message,
     ) -> Option<(usize, &'b mut [u8])> {
         let Space { buffer, fill } = space;
@@ -298,7 +298,7 @@ impl<'b> Encoder<'b> {
     }
 
     /// Overwrites the header with one of the same length.
-    pub(crate) fn rewrite_head(&mut self, sender: Sender, message: Message) {
+    pub(crate) fn rewrite_head(&mut self, sender: Origin, message: Message) {
         self.writer.rewrite(&(sender, message));
     }
 
@@ -360,7 +360,7 @@ pub(crate) mod tests {
     use crate::model::membership::Region;
     use crate::wire::message::{Delta, ExchangeHead, Extent, ModeTag, Summary};
 
-    pub(crate) const SENDER: Sender = Sender {
+    pub(crate) const SENDER: Origin = Origin {
         id: NodeId::from_u64(7),
         generation: Generation::new(Stamp::from_bits(9)),
     };
@@ -409,7 +409,7 @@ pub(crate) mod tests {
     #[test]
     fn a_heartbeat_is_recognised_by_length_and_hint() {
         let mut buffer = [0; 64];
-        let sender = Sender {
+        let sender = Origin {
             id: NodeId::from_u64(0x0102_0304_0506_0708),
             generation: Generation::new(Stamp::from_bits(0x1112_1314_1516_1718)),
         };

@@ -12,11 +12,12 @@ use alloc::vec::Vec;
 use super::datagram::read_question;
 use super::datagram::{Datagram, DecodeError, Short, UnknownItem};
 use super::frame::{self, ClusterTag, HEADER, Refused, SEALED, TRAILER};
-use super::message::{Delta, Hint, ITEM_KINDS, Item, Message, Sender};
+use super::message::{Delta, Hint, ITEM_KINDS, Item, Message};
 use crate::base::codec;
 use crate::base::codec::Bytes;
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
+use crate::base::origin::Origin;
 use crate::model::member_log::entry::Entries;
 use crate::model::replica::{Run, Write, read_chunk, read_pull, read_wanted};
 
@@ -194,17 +195,17 @@ impl<'a> Dissection<'a> {
 
 /// A placeholder for the sender of a short body. The unknown bits of its id and generation are
 /// zero.
-fn placeholder_sender(short: Short) -> Sender {
+fn placeholder_sender(short: Short) -> Origin {
     match short {
         Short::Hint(hint) => {
             let Hint([_, _, life @ ..]) = hint;
-            Sender {
+            Origin {
                 id: hint.region().first(),
                 generation: Generation::new(Stamp::from_bits(u32::from_le_bytes(life).into())),
             }
         }
         #[cfg(feature = "queries")]
-        Short::Ticket(_) => Sender {
+        Short::Ticket(_) => Origin {
             id: NodeId::from_u64(0),
             generation: Generation::ZERO,
         },

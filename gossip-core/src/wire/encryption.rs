@@ -28,8 +28,8 @@ use siphasher::sip128::SipHasher24;
 
 use super::frame::{HEADER, MAX_FRAME_OVERHEAD_BYTES};
 use crate::api::config::secret::{Encryption, MAX_KEYS, SecretKey};
+use crate::base::origin::Origin;
 use crate::base::replay_window::NO_SEQUENCE;
-use crate::wire::message::Sender;
 
 const NONCE: usize = ADDRESSEE + RANDOM;
 const ADDRESSEE: usize = 8;
@@ -51,7 +51,7 @@ impl Addressee {
     pub(crate) const ANYBODY: Self = Self([0; ADDRESSEE]);
 
     /// One incarnation of one node. The hash is not secret; it only has to differ between them.
-    pub(crate) fn of(life: Sender) -> Self {
+    pub(crate) fn of(life: Origin) -> Self {
         let (id, generation) = (life.id.as_u64(), life.generation.stamp().to_bits());
         let life = (u128::from(id) << 64) | u128::from(generation);
         let hash = SipHasher::new_with_keys(0, 2).hash(&life.to_le_bytes());

@@ -8,7 +8,7 @@ use super::encryption::{Addressee, Keyring, SEALED_HEADER_BYTES, SEALED_TRAILER_
 use super::frame::{self, ClusterTag, Refused};
 #[cfg(feature = "encryption")]
 use super::frame::{HEADER, SEALED, check_header};
-use super::message::Sender;
+use crate::base::origin::Origin;
 
 /// Adds and removes frames, both plaintext and encrypted.
 #[derive(Debug)]
@@ -76,7 +76,7 @@ impl Framing {
         &mut self,
         buffer: &'b mut [u8],
         len: usize,
-        to: Option<Sender>,
+        to: Option<Origin>,
         is_liveness_proof: bool,
     ) -> Option<&'b [u8]> {
         #[cfg(feature = "encryption")]

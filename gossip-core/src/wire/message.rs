@@ -21,16 +21,7 @@ use crate::model::membership::Region;
 use crate::model::membership::segment::Segment;
 use crate::model::replica::{Run, VectorItem};
 
-/// The node that sent a datagram.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Sender {
-    #[serde(with = "fixed")]
-    pub(crate) id: NodeId,
-    #[serde(with = "fixed")]
-    pub(crate) generation: Generation,
-}
-
-/// An abbreviated [`Sender`]: the upper two bytes of the id and the lower four of the generation.
+/// An abbreviated sender: the upper two bytes of the id and the lower four of the generation.
 ///
 /// Heartbeats use it, because they matter only to nodes that already know the sender. The lower
 /// four bytes differ between incarnations: they hold about a minute's range of milliseconds and a

@@ -184,7 +184,7 @@ fn a_member_that_restarts_at_another_address_at_once_is_found_there() {
 fn unechoed_name_claim_stops_no_node() {
     let mut nodes = std::vec![node(), node_with_seed("b", 2, 1)];
     play(&mut nodes, 0, 5_000);
-    let sender = Sender {
+    let sender = Origin {
         id: nodes[1].id(),
         generation: Generation::new(Stamp::from_bits(7)),
     };

@@ -179,7 +179,7 @@ fn a_silent_member_is_suspect_while_nobody_else_votes_against_it() {
     for second in 1..60 {
         let silent = u64::from(second > 10);
         for member in 5 + silent..=8 {
-            let sender = Sender {
+            let sender = Origin {
                 id: id(member),
                 generation,
             };
@@ -294,7 +294,7 @@ proptest! {
 /// A node that is pinged by a peer that it has just contacted answers with a SYN.
 #[test]
 fn a_syn_that_echoes_a_token_is_an_answer() {
-    let sender = Sender {
+    let sender = Origin {
         id: NodeId::from_u64(7),
         generation: generation_after(0),
     };

@@ -108,8 +108,8 @@ fn a_syn_of_a_member_with_the_same_table_needs_no_answer() {
     assert!(!agrees(sender, 2, hash), "no SYN");
     assert!(!agrees(sender, 1, hash ^ 1));
     let (id, generation) = (NodeId::from_u64(9), generation_after(9));
-    assert!(!agrees(Sender { id, ..sender }, 1, hash), "a stranger");
-    let restarted = Sender {
+    assert!(!agrees(Origin { id, ..sender }, 1, hash), "a stranger");
+    let restarted = Origin {
         generation,
         ..sender
     };

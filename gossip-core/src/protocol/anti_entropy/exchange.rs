@@ -26,6 +26,7 @@ use super::step::{
     MAX_STEP_DATAGRAMS, capacity,
 };
 use crate::base::identity::{Generation, Name, NodeId};
+use crate::base::origin::Origin;
 use crate::base::rng::below;
 use crate::base::time::Instant;
 use crate::context::{Answer, Effects, Env, Members, Outgoing, Planned, Receiver};
@@ -35,7 +36,7 @@ use crate::model::membership::capacity::Account;
 use crate::protocol::path_mtu::PathMtu;
 use crate::protocol::trust::{Source, Trust};
 use crate::wire::datagram::Found;
-use crate::wire::message::{ExchangeHead, Extent, Item, Sender, Summary};
+use crate::wire::message::{ExchangeHead, Extent, Item, Summary};
 
 /// The response budget in bytes between two rounds, beyond which each response is limited to one
 /// datagram (E11b). A peer that is far behind continues with the members that it learns, so the
@@ -86,7 +87,7 @@ impl AntiEntropy {
     fn new_step(
         members: &Members,
         from: SocketAddr,
-        sender: Sender,
+        sender: Origin,
         head: ExchangeHead,
     ) -> ExchangeStep {
         let mut leg = ExchangeStep::new(members, from, sender, head);
@@ -354,7 +355,7 @@ fn request_unknown_sender(members: &Members, leg: &mut ExchangeStep) {
 }
 
 /// Whether a live member has the sender's id, under another generation and at another address.
-fn lives_elsewhere(members: &Members, from: SocketAddr, sender: Sender) -> bool {
+fn lives_elsewhere(members: &Members, from: SocketAddr, sender: Origin) -> bool {
     members.table.get(sender.id).is_some_and(|record| {
         record.condition() == MemberState::Live
             && record.log().generation() != sender.generation
@@ -363,7 +364,7 @@ fn lives_elsewhere(members: &Members, from: SocketAddr, sender: Sender) -> bool 
 }
 
 /// Whether this node has removed the sender's current generation.
-fn is_removed(members: &Members, sender: Sender) -> bool {
+fn is_removed(members: &Members, sender: Origin) -> bool {
     members.table.get(sender.id).is_some_and(|record| {
         record.condition() == MemberState::Removed && record.log().generation() == sender.generation
     })
@@ -402,10 +403,10 @@ mod tests {
         answers.collect()
     }
 
-    fn member(context: &mut Context) -> Sender {
+    fn member(context: &mut Context) -> Origin {
         let id = context.learn(1);
         let generation = generation();
-        Sender { id, generation }
+        Origin { id, generation }
     }
 
     #[test]
@@ -599,7 +600,7 @@ mod tests {
             AntiEntropy::new_step(&context.members, address(1), sender, head(1, BOTH, HASH)).plan
         };
         assert_eq!(begin(&context, sender), []);
-        let earlier = Sender {
+        let earlier = Origin {
             generation: STRANGER.generation,
             ..sender
         };

@@ -11,11 +11,11 @@
 
 use super::machine::AntiEntropy;
 use crate::base::identity::{Generation, NodeId};
+use crate::base::origin::Origin;
 use crate::base::time::{Instant, part};
 use crate::context::recent_changes::CAPACITY;
 use crate::context::{Effects, Env, Members, Timer};
 use crate::model::membership::{MemberState, Record};
-use crate::wire::message::Sender;
 
 /// The wait is an interval divided by this: enough for pings to go around the ring, and pushes down
 /// the trees.
@@ -76,7 +76,7 @@ impl AntiEntropy {
         env: &Env,
         members: &Members,
         effects: &mut Effects,
-        sender: Sender,
+        sender: Origin,
     ) -> bool {
         let is_down = |record: &Record| {
             record.condition() == MemberState::Down
@@ -170,7 +170,7 @@ mod tests {
         // In push mode, no catch-up can block the next wait.
         let mut context = context(|config| config.mode = crate::Mode::Push);
         let mut sync = AntiEntropy::default();
-        let sender = Sender {
+        let sender = Origin {
             id: NodeId::from_u64(1),
             generation: generation(),
         };

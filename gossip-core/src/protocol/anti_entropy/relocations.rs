@@ -15,11 +15,12 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::base::identity::{NodeId, is_reachable};
+use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, Timer};
 use crate::model::member_log::attribute::last_address;
 use crate::model::membership::{MemberState, Record};
-use crate::wire::message::{Delta, Sender};
+use crate::wire::message::Delta;
 
 /// The maximum number of concurrent checks. More members move only if a network is renumbered.
 const MAX_RELOCATIONS: usize = 8;
@@ -94,7 +95,7 @@ impl Relocations {
     }
 
     /// Handles a message from a member: if its known generation is alive, it keeps its address.
-    pub(crate) fn on_liveness(&mut self, env: &Env, members: &Members, sender: Sender) {
+    pub(crate) fn on_liveness(&mut self, env: &Env, members: &Members, sender: Origin) {
         let Some(known) = self.0.iter_mut().find(|known| known.id == sender.id) else {
             return;
         };

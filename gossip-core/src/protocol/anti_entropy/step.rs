@@ -18,6 +18,7 @@ use smallvec::SmallVec;
 
 use super::staging::Sent;
 use crate::base::identity::{Generation, NodeId};
+use crate::base::origin::Origin;
 use crate::base::time::UnixTime;
 use crate::context::{Env, Members, Planned};
 use crate::model::member_log::table_hash::{DIGEST, Salt};
@@ -25,7 +26,7 @@ use crate::model::membership::Record;
 use crate::model::membership::Region;
 use crate::model::membership::region::PARTS;
 use crate::wire::message::{
-    Delta, ExchangeHead, Extent, MAX_DELTA_HEADER_BYTES, ModeTag, Resume, Sender, Split, Summary,
+    Delta, ExchangeHead, Extent, MAX_DELTA_HEADER_BYTES, ModeTag, Resume, Split, Summary,
 };
 
 /// The SYN.
@@ -79,7 +80,7 @@ impl ExchangeHead {
 pub(crate) struct ExchangeStep {
     pub(super) head: ExchangeHead,
     pub(super) from: SocketAddr,
-    pub(super) sender: Sender,
+    pub(super) sender: Origin,
     /// Whether the sender is not a live member under its generation.
     pub(super) is_stranger: bool,
     /// The salt of the sender's truncated hashes.
@@ -160,7 +161,7 @@ impl ExchangeStep {
     pub(super) fn new(
         members: &Members,
         from: SocketAddr,
-        sender: Sender,
+        sender: Origin,
         head: ExchangeHead,
     ) -> Self {
         // The initiator sends the odd steps.
@@ -441,7 +442,7 @@ impl ExchangeStep {
     /// The last of several datagrams may arrive first, and others may be lost, so it is not proof.
     pub(super) fn learned(&self, members: &Members) -> Learned {
         // The step itself may have made its sender known.
-        let Sender { id, generation } = self.sender;
+        let Origin { id, generation } = self.sender;
         if self.theirs() == members.table.hash() && members.table.is_live_under(id, generation) {
             return Learned::All;
         }

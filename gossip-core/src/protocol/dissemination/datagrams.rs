@@ -4,6 +4,7 @@ use smallvec::SmallVec;
 
 use super::{Arrived, Push, note_served};
 use crate::base::identity::{Generation, NodeId};
+use crate::base::origin::Origin;
 use crate::context::{Effects, Env, Members, News};
 use crate::model::member_log::table_hash::Salt;
 use crate::protocol::anti_entropy::DeltaOutcome;
@@ -11,7 +12,7 @@ use crate::protocol::anti_entropy::items::{Cut, EncodeProgress, summary_of, writ
 use crate::protocol::anti_entropy::news::lowest_equivalent_start;
 use crate::protocol::anti_entropy::step::recognise;
 use crate::wire::datagram::{Encoder, Items, Space};
-use crate::wire::message::{Delta, Item, Message, PushHead, Sender};
+use crate::wire::message::{Delta, Item, Message, PushHead};
 
 /// Whether a push advertises other recent changes, so that its receiver can detect misses (P8b).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +104,7 @@ impl Push {
         env: &Env,
         members: &Members,
         effects: &mut Effects,
-        sender: Sender,
+        sender: Origin,
         items: Items<'_>,
     ) {
         let salt = Salt::of_sender(sender.id, sender.generation);

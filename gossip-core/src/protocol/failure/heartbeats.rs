@@ -6,12 +6,13 @@ use super::machine::{Failure, MAX_OBSERVED, Sign};
 use super::observation::{Beat, Due, LivenessChange, Observation, position};
 use crate::api::event::{Event, SuspicionReason};
 use crate::base::identity::{Generation, NodeId};
+use crate::base::origin::Origin;
 use crate::context::{Effects, Env, Members, Outgoing, Receiver, Timer, count};
 use crate::model::membership::observers::{down_nearby, neighbours};
 use crate::model::membership::ownership::{ContactFields, Group};
 use crate::model::membership::ring::Neighbours;
 use crate::model::membership::{Contact, MemberState, Record, Reported, Table};
-use crate::wire::message::{Hint, Sender};
+use crate::wire::message::Hint;
 
 /// The permission to write the last contact with a member.
 pub(crate) struct ContactKey(());
@@ -48,7 +49,7 @@ impl Failure {
         env: &Env,
         members: &mut Members,
         effects: &mut Effects,
-        sender: Sender,
+        sender: Origin,
         sign: Sign,
     ) {
         self.introductions.note_heard(env);
@@ -110,7 +111,7 @@ impl Failure {
 
     /// Whether this generation of a member must prove that it hears this node before its other
     /// messages count: it is down, silent, or being probed without being observed.
-    fn must_prove_hearing(&self, members: &Members, sender: Sender) -> bool {
+    fn must_prove_hearing(&self, members: &Members, sender: Origin) -> bool {
         let is_calm = self.probes.is_empty() && !self.is_anybody_silent();
         if members.table.down_len() == 0 && is_calm {
             return false;
@@ -127,7 +128,7 @@ impl Failure {
     }
 
     /// Resolves a heartbeat's hint to a member and its known generation.
-    pub(crate) fn recognise(&self, table: &Table, hint: Hint) -> Option<Sender> {
+    pub(crate) fn recognise(&self, table: &Table, hint: Hint) -> Option<Origin> {
         let is_meant = |(id, generation): &(NodeId, Generation)| Hint::at(*id, *generation) == hint;
         // The sender is usually a neighbour.
         let mut observed = self.observations.iter().map(|o| (o.id, o.generation));
@@ -137,12 +138,12 @@ impl Failure {
                 .map(|record| (record.id(), record.log().generation()))
                 .find(is_meant)
         });
-        found.map(|(id, generation)| Sender { id, generation })
+        found.map(|(id, generation)| Origin { id, generation })
     }
 
     /// Whether a member is live under this generation. In steady state it is a neighbour, which
     /// saves the table lookup.
-    pub(crate) fn is_live(&self, members: &Members, effects: &Effects, life: Sender) -> bool {
+    pub(crate) fn is_live(&self, members: &Members, effects: &Effects, life: Origin) -> bool {
         let table = &members.table;
         let is_observed = |observed: &Observation| observed.generation == life.generation;
         let is_at_rest = table.are_all_live() && !effects.stale.neighbours;
@@ -158,7 +159,7 @@ impl Failure {
         &mut self,
         env: &Env,
         effects: &mut Effects,
-        sender: Sender,
+        sender: Origin,
         counter: u64,
     ) {
         let Ok(at) = position(&self.observations, sender.id) else {
@@ -542,12 +543,12 @@ mod tests {
         // This id has the same prefix as the first, but the member started slightly later.
         let id = context.learn(2);
         let stamp = generation().stamp().to_bits();
-        let [earlier, later] = [stamp, stamp + 1].map(|bits| Sender {
+        let [earlier, later] = [stamp, stamp + 1].map(|bits| Origin {
             id,
             generation: Generation::new(Stamp::from_bits(bits)),
         });
         let failure = Failure::new(&context.env.config);
-        let recognised = |context: &Context, life: Sender| {
+        let recognised = |context: &Context, life: Origin| {
             failure.recognise(&context.members.table, Hint::at(life.id, life.generation))
         };
         assert_eq!(recognised(&context, later), None);

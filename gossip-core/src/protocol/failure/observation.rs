@@ -26,12 +26,12 @@ use core::time::Duration;
 use super::detector::{Detector, Thresholds, Window};
 use super::loss::{BURST_TIMEOUT, Loss};
 use crate::base::identity::{Generation, NodeId};
+use crate::base::origin::Origin;
 #[cfg(feature = "serde")]
 use crate::base::seconds;
 use crate::base::time::{Instant, nanos, part};
 use crate::context::Receiver;
 use crate::model::membership::{Record, Table};
-use crate::wire::message::Sender;
 
 /// The duration of a ping burst.
 const BURST_TIME: Duration = Duration::from_millis(400);
@@ -233,7 +233,7 @@ impl Observation {
     pub(super) const fn receiver(&self) -> Receiver {
         let Self { id, generation, .. } = *self;
         match self.address {
-            Some(address) => Receiver::Peer(address, Sender { id, generation }),
+            Some(address) => Receiver::Peer(address, Origin { id, generation }),
             None => Receiver::Member(id),
         }
     }

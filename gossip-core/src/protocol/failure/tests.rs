@@ -17,6 +17,7 @@ use crate::api::event::{DownReason, Event, UpCause};
 use crate::base::hlc::Stamp;
 use crate::base::identity::Generation;
 use crate::base::identity::NodeId;
+use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{Outgoing, Timer};
 use crate::model::member_log::attribute::{
@@ -24,7 +25,6 @@ use crate::model::member_log::attribute::{
 };
 use crate::model::membership::MemberState;
 use crate::protocol::testing::{Context, OWN, WALL, at, context, generation};
-use crate::wire::message::Sender;
 
 fn machine(change: impl FnOnce(&mut Config)) -> (Failure, Context) {
     let context = context(change);
@@ -35,8 +35,8 @@ fn id(number: u16) -> NodeId {
     NodeId::from_u64(u64::from(number))
 }
 
-fn sender(number: u16) -> Sender {
-    Sender {
+fn sender(number: u16) -> Origin {
+    Origin {
         id: id(number),
         generation: generation(),
     }

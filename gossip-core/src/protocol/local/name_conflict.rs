@@ -19,11 +19,12 @@ use super::lifecycle::request_new_generation;
 use super::machine::{Local, NameConflict};
 use crate::api::event::Event;
 use crate::base::identity::{Generation, is_reachable};
+use crate::base::origin::Origin;
 use crate::context::{Effects, Env, Members, Outgoing, Receiver, Timer};
 use crate::model::member_log::attribute::{encode_address, last_address};
 use crate::model::member_log::entry::Entries;
 use crate::model::member_log::log::{Log, has_member_tombstone};
-use crate::wire::message::{Delta, Sender};
+use crate::wire::message::Delta;
 
 /// The timeout of a name claim, in intervals.
 const NAME_CLAIM_TIMEOUT_INTERVALS: u32 = 2;
@@ -60,7 +61,7 @@ impl Local {
             // Only one conflict is open at a time, because a datagram can contain many addresses.
             // The next opens when a peer sends that log again.
             Some(address) if self.conflict.is_none_or(|other| other.address == address) => {
-                let rival = Sender {
+                let rival = Origin {
                     id: env.own_id,
                     generation: delta.generation,
                 };
@@ -82,7 +83,7 @@ impl Local {
         env: &Env,
         effects: &mut Effects,
         from: SocketAddr,
-        rival: Sender,
+        rival: Origin,
     ) {
         self.contest(env, effects, from, rival);
     }
@@ -94,7 +95,7 @@ impl Local {
         env: &Env,
         effects: &mut Effects,
         address: SocketAddr,
-        rival: Sender,
+        rival: Origin,
     ) -> &mut NameConflict {
         debug_assert_ne!(address, env.address, "a node is not its own rival");
         if !self.contests_with(address) {
@@ -119,7 +120,7 @@ impl Local {
         env: &Env,
         effects: &mut Effects,
         from: SocketAddr,
-        rival: Sender,
+        rival: Origin,
         since: Generation,
     ) -> NameClaim {
         let [theirs, ours] = [from, env.address].map(encode_address);
@@ -146,7 +147,7 @@ impl Local {
         &mut self,
         effects: &mut Effects,
         from: SocketAddr,
-        rival: Sender,
+        rival: Origin,
     ) {
         let is_elder = |other: &NameConflict| other.address == from && other.is_unproven;
         if self.conflict.as_ref().is_some_and(is_elder) {

@@ -11,16 +11,17 @@ use crate::api::event::{Event, JoinCause};
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::{Key, Value};
+use crate::base::origin::Origin;
 use crate::base::time::UnixTime;
 use crate::context::{Outgoing, Timer};
 use crate::model::member_log::attribute::{ADDRESS, PublishedVote, encode_address};
 use crate::model::member_log::log::Log;
 use crate::protocol::testing::{Context, OWN, WALL, address, at, context, generation};
-use crate::wire::message::{Delta, Sender};
+use crate::wire::message::Delta;
 use name_conflict::NameClaim;
 
 /// Another node of this node's name.
-const RIVAL: Sender = Sender {
+const RIVAL: Origin = Origin {
     id: OWN,
     generation: Generation::ZERO,
 };

@@ -11,10 +11,10 @@ use core::time::Duration;
 use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::base::key_value::{Key, Value};
+use crate::base::origin::Origin;
 use crate::base::query_id::{AnswerToken, MAX_QUERY_TIMEOUT, Ticket};
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, count};
-use crate::wire::message::Sender;
 
 /// The maximum number of remembered requests. Further ones are counted and dropped.
 const MAX_REMEMBERED_REQUESTS: usize = 1024;
@@ -35,7 +35,7 @@ pub(crate) struct Answering {
 #[derive(Debug)]
 struct Question {
     /// The requester, with the generation and address of its latest retransmission.
-    asker: Sender,
+    asker: Origin,
     address: SocketAddr,
     ticket: Ticket,
     /// The size of its topic and payload, in bytes.
@@ -71,7 +71,7 @@ pub(crate) struct QueryRequest<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reply {
     pub(crate) to: SocketAddr,
-    pub(crate) asker: Sender,
+    pub(crate) asker: Origin,
     pub(crate) ticket: Ticket,
     /// Whether the answer is no longer than the request, so it may go to an unvalidated address.
     pub(crate) is_short: bool,
@@ -85,7 +85,7 @@ impl Answering {
         env: &Env,
         effects: &mut Effects,
         address: SocketAddr,
-        asker: Sender,
+        asker: Origin,
         said: QueryRequest<'_>,
     ) -> Option<Reply> {
         let is_known = |question: &&mut Question| question.is(asker, said.ticket);
@@ -172,7 +172,7 @@ impl Answering {
     }
 
     /// Returns the answers that were waiting for this address to be validated.
-    pub(crate) fn release(&mut self, address: SocketAddr, asker: Sender) -> Vec<Reply> {
+    pub(crate) fn release(&mut self, address: SocketAddr, asker: Origin) -> Vec<Reply> {
         let held = self.questions.iter_mut();
         let released = held.filter(|question| question.awaits_proof(address, asker));
         let released = released.filter_map(|question| {
@@ -183,13 +183,13 @@ impl Answering {
     }
 
     /// The deadline of a request that has been emitted.
-    pub(crate) fn deadline(&self, asker: Sender, ticket: Ticket) -> Option<Instant> {
+    pub(crate) fn deadline(&self, asker: Origin, ticket: Ticket) -> Option<Instant> {
         let mut questions = self.questions.iter();
         Some(questions.find(|question| question.is(asker, ticket))?.until)
     }
 
     /// The cached answer to a request.
-    pub(super) fn given(&self, asker: Sender, ticket: Ticket) -> Option<&Value> {
+    pub(super) fn given(&self, asker: Origin, ticket: Ticket) -> Option<&Value> {
         let mut questions = self.questions.iter();
         match &questions
             .find(|question| question.is(asker, ticket))?
@@ -226,11 +226,11 @@ impl Answering {
 
 impl Question {
     /// Whether this is the member's request with this ticket, in any generation.
-    fn is(&self, asker: Sender, ticket: Ticket) -> bool {
+    fn is(&self, asker: Origin, ticket: Ticket) -> bool {
         self.asker.id == asker.id && self.ticket == ticket
     }
 
-    fn awaits_proof(&self, address: SocketAddr, asker: Sender) -> bool {
+    fn awaits_proof(&self, address: SocketAddr, asker: Origin) -> bool {
         self.is_held && self.asker == asker && self.address == address
     }
 

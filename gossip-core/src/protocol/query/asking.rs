@@ -15,13 +15,13 @@ use crate::api::event::Event;
 use crate::base::backoff::Backoff;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
+use crate::base::origin::Origin;
 use crate::base::query_id::{MAX_QUERIES, MAX_QUERY_TIMEOUT, QueryId, TICKET, Targets, Ticket};
 use crate::base::rtt::RttEstimator;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, Timer};
 use crate::model::member_log::attribute::Declared;
 use crate::model::membership::{MemberState, Record, Reported, Table};
-use crate::wire::message::Sender;
 
 /// The maximum number of requests sent per [`QUERY_BATCH_PAUSE`]: 1,000 in 50 ms.
 const MAX_REQUESTS_PER_PAUSE: usize = 40;
@@ -196,11 +196,11 @@ impl Asking {
     }
 
     /// The target that holds a ticket, while its query is open.
-    pub(crate) fn recognise(&self, table: &Table, ticket: Ticket) -> Option<Sender> {
+    pub(crate) fn recognise(&self, table: &Table, ticket: Ticket) -> Option<Origin> {
         let (place, secret) = parts(ticket);
         let query = self.open.iter().find(|query| query.secret == secret)?;
         let record = table.get(query.targets.get(place)?.id)?;
-        Some(Sender {
+        Some(Origin {
             id: record.id(),
             generation: record.log().generation(),
         })

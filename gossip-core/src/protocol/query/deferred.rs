@@ -8,10 +8,10 @@ use core::time::Duration;
 use super::answering::QueryRequest;
 use crate::base::bounded::Bounded;
 use crate::base::key_value::{Key, Value};
+use crate::base::origin::Origin;
 use crate::base::query_id::{MAX_QUERY_TIMEOUT, Ticket};
 use crate::base::time::Instant;
 use crate::protocol::trust::Source;
-use crate::wire::message::Sender;
 
 /// The maximum number of deferred requests. Beyond it, the oldest is left to its retransmission.
 const MAX_DEFERRED: usize = 16;
@@ -55,7 +55,7 @@ impl Deferred {
     }
 
     /// Drops the deferred copy of a request.
-    pub(crate) fn remove(&mut self, asker: Sender, ticket: Ticket) {
+    pub(crate) fn remove(&mut self, asker: Origin, ticket: Ticket) {
         self.0
             .retain(|it| it.source.sender.id != asker.id || it.ticket != ticket);
     }
@@ -95,7 +95,7 @@ mod tests {
     use crate::protocol::testing::{address, at};
 
     fn source(port: u16) -> Source {
-        let sender = Sender {
+        let sender = Origin {
             id: NodeId::from_u64(1),
             generation: Generation::ZERO,
         };

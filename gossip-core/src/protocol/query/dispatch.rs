@@ -2,10 +2,11 @@
 
 use super::Queries;
 use super::answering::{QueryRequest, Reply};
+use crate::base::origin::Origin;
 use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing};
 use crate::protocol::trust::Source;
 use crate::wire::datagram::{Datagram, read_question};
-use crate::wire::message::{Message, Sender};
+use crate::wire::message::Message;
 
 /// Whether a request from a source may be delivered to the application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +71,7 @@ impl Queries {
 
     /// Keeps a member's request until it has validated its source address (Q5).
     fn defer(&mut self, env: &Env, members: &Members, source: Source, request: QueryRequest<'_>) {
-        let Sender { id, generation } = source.sender;
+        let Origin { id, generation } = source.sender;
         if members.table.is_live_under(id, generation) {
             // A duplicate must not outlast the record of its original (Q4).
             let latest = self.answering.deadline(source.sender, request.ticket);

@@ -10,12 +10,12 @@ use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, MAX_VALUE, Value};
+use crate::base::origin::Origin;
 use crate::base::query_id::{AnswerToken, MAX_QUERIES, QueryId, Targets, Ticket};
 use crate::context::{Outgoing, QueryOutgoing, Timer};
 use crate::model::member_log::attribute::Declared;
 use crate::model::membership::MemberState;
 use crate::protocol::testing::{Context, address, at, context, generation, log_of};
-use crate::wire::message::Sender;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -259,7 +259,7 @@ fn ask(
     number: u8,
     payload: &[u8],
 ) -> Option<Reply> {
-    let asker = Sender {
+    let asker = Origin {
         id: NodeId::from_u64(ASKER.into()),
         generation: generation(),
     };
@@ -361,7 +361,7 @@ fn remembered_requests_are_bounded() {
     let kept = |reply: &&Reply| answering.given(reply.asker, reply.ticket).is_some();
     assert_eq!(replies.iter().filter(kept).count(), 64);
     assert!(!kept(&&replies[5]) && kept(&&replies[6]));
-    let asker = |number| Sender {
+    let asker = |number| Origin {
         id: NodeId::from_u64(number),
         generation: generation(),
     };

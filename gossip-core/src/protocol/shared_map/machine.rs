@@ -193,7 +193,7 @@ impl SharedMap {
             && let Some((to, Some(life))) = members.locate(Receiver::Member(member))
         {
             let recent = self.sending.recent(&self.map, MAX_PULL_FRONTIERS);
-            self.receiving.ask(env, effects, to, life.into(), recent);
+            self.receiving.ask(env, effects, to, life, recent);
         }
     }
 

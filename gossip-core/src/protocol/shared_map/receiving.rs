@@ -117,7 +117,7 @@ impl Receiving {
         }
         self.is_window_over = false;
         self.asked_at.get_or_insert(env.now);
-        let to = Receiver::Peer(to, peer.into());
+        let to = Receiver::Peer(to, peer);
         effects.send(Outgoing::Map(if told.len() > MAX_PULL_FRONTIERS {
             MapOutgoing::Vector {
                 to,
@@ -219,7 +219,7 @@ impl Receiving {
             return;
         }
         let limits = limits(env, members, chunk.len());
-        let me = env.sender().into();
+        let me = env.sender();
         // Other chunks may also overtake the first chunk of a delta.
         let is_ahead = if self.is_busy() {
             self.receiver.is_ahead(peer.origin, &head)

@@ -10,7 +10,7 @@ use crate::base::time::{Instant, part};
 use crate::context::{Effects, MapOutgoing, Outgoing, Receiver};
 use crate::model::replica::{DeltaSender, Map, ReplicaSummary, VectorItem};
 use crate::wire::datagram::Encoder;
-use crate::wire::message::{Item, MapSummary, Sender};
+use crate::wire::message::{Item, MapSummary};
 
 /// The maximum number of frontiers in a SYN.
 const MAX_SYN_FRONTIERS: usize = 8;
@@ -30,25 +30,7 @@ pub(crate) struct Peer {
 impl Peer {
     /// The peer as the receiver of a response.
     pub(super) fn receiver(&self) -> Receiver {
-        Receiver::Peer(self.address, self.origin.into())
-    }
-}
-
-impl From<Origin> for Sender {
-    fn from(origin: Origin) -> Self {
-        Self {
-            id: origin.id,
-            generation: origin.generation,
-        }
-    }
-}
-
-impl From<Sender> for Origin {
-    fn from(sender: Sender) -> Self {
-        Self {
-            id: sender.id,
-            generation: sender.generation,
-        }
+        Receiver::Peer(self.address, self.origin)
     }
 }
 

@@ -32,12 +32,12 @@ use siphasher::sip::SipHasher13;
 use smallvec::SmallVec;
 
 use crate::base::identity::NodeId;
+use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::model::membership::ownership::{Group, ValidationFields};
 use crate::model::membership::{MemberState, Record, Table};
 #[cfg(feature = "map")]
 use crate::wire::message::Message;
-use crate::wire::message::Sender;
 pub(crate) use sources::Source;
 use sources::{ObservedSources, is_current};
 use validation::{AddressValidation, MAX_ADDRESSES_PER_SENDER};
@@ -193,7 +193,7 @@ impl Trust {
         now: Instant,
         table: &Table,
         address: SocketAddr,
-        receiver: Option<Sender>,
+        receiver: Option<Origin>,
     ) -> Option<u32> {
         let is_validated = match receiver {
             Some(sender) => self.allows(table, Source { address, sender }, Action::LargeResponse),

@@ -3,18 +3,18 @@
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use crate::base::origin::Origin;
 use crate::model::membership::{Record, Table};
-use crate::wire::message::Sender;
 
 /// The source address of a datagram, and the sender that it claims to come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Source {
     pub(crate) address: SocketAddr,
-    pub(crate) sender: Sender,
+    pub(crate) sender: Origin,
 }
 
 /// Whether `record` has the generation of `sender`.
-pub(super) fn is_current(record: &Record, sender: Sender) -> bool {
+pub(super) fn is_current(record: &Record, sender: Origin) -> bool {
     record.log().generation() == sender.generation
 }
 

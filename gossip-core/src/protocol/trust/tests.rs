@@ -15,7 +15,7 @@ struct Fixture {
 }
 
 fn source(id: u16, port: u16) -> Source {
-    let sender = Sender {
+    let sender = Origin {
         id: NodeId::from_u64(id.into()),
         generation: generation(),
     };

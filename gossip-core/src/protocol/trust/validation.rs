@@ -19,9 +19,9 @@ use siphasher::sip::SipHasher13;
 use super::sources::Source;
 use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
+use crate::base::origin::Origin;
 use crate::base::time::{Instant, nanos};
 use crate::model::member_log::attribute::encode_address;
-use crate::wire::message::Sender;
 
 /// A token is valid in the period in which it is issued and in the next.
 const TOKEN_PERIOD: Duration = Duration::from_secs(10);
@@ -118,7 +118,7 @@ impl AddressValidation {
     }
 
     /// The addresses that `sender` was the last to validate, oldest first.
-    pub(super) fn validated_by(&self, sender: Sender) -> impl Iterator<Item = SocketAddr> {
+    pub(super) fn validated_by(&self, sender: Origin) -> impl Iterator<Item = SocketAddr> {
         let own = self.validated.iter().filter(move |it| it.sender == sender);
         own.map(|known| known.address)
     }
@@ -145,7 +145,7 @@ impl AddressValidation {
     }
 
     /// Frees a slot for another address of `sender`.
-    fn evict_for(&mut self, sender: Sender) {
+    fn evict_for(&mut self, sender: Origin) {
         if self.validated_by(sender).count() >= MAX_ADDRESSES_PER_SENDER {
             let oldest = self.validated.iter().position(|it| it.sender == sender);
             self.validated.remove(oldest.unwrap_or(0));
@@ -201,7 +201,7 @@ mod tests {
     use crate::protocol::testing::address;
 
     fn source(port: u16, generation: u64) -> Source {
-        let sender = Sender {
+        let sender = Origin {
             id: NodeId::from_u64(1),
             generation: Generation::new(Stamp::from_bits(generation)),
         };

@@ -5,7 +5,7 @@ use crate::base::hlc::Stamp;
 use crate::protocol::testing::{Context, address};
 
 /// The sender of all steps in tests, unknown to every node.
-pub(in crate::protocol::anti_entropy) const STRANGER: Sender = Sender {
+pub(in crate::protocol::anti_entropy) const STRANGER: Origin = Origin {
     id: NodeId::from_u64(77 << 32),
     generation: Generation::new(Stamp::from_bits(1)),
 };

@@ -188,7 +188,7 @@ fn a_newcomer_has_learned_the_table_when_a_member_has_the_same() {
     let head = head(4, ModeTag::PushPull, context.members.table.hash());
     let generation = generation();
     let learned = |context: &Context, id| {
-        let sender = Sender { id, generation };
+        let sender = Origin { id, generation };
         let mut leg = ExchangeStep::new(&context.members, address(1), sender, head);
         leg.head.extent = Extent::Truncated;
         leg.learned(&context.members)

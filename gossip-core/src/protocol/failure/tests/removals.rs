@@ -107,7 +107,7 @@ fn a_crowded_list_of_votes_removes_nobody_who_has_refuted_the_vote() {
 fn a_neighbour_that_has_just_been_pruned_is_not_live() {
     let (mut failure, mut context) = machine(|_| {});
     let (id, generation) = (context.learn(1), generation());
-    let life = Sender { id, generation };
+    let life = Origin { id, generation };
     failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
     assert!(failure.is_live(&context.members, &context.effects, life));
     crate::protocol::removal::Removal::default().remove(

@@ -115,7 +115,7 @@ impl Side {
     /// This side as the other sees it, with a validated address.
     fn peer(&self) -> Peer {
         Peer {
-            origin: self.context.env.sender().into(),
+            origin: self.context.env.sender(),
             address: self.context.env.address,
             awaits_vector: false,
         }
