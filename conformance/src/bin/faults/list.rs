@@ -5,6 +5,7 @@ use core::ops::Range;
 use std::fs;
 
 use serde::Deserialize;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::tree::Tree;
 
@@ -117,6 +118,15 @@ fn find(text: &str, old: &str) -> Option<Range<usize>> {
     })
 }
 
+/// A random sample of at most `size` faults, in list order. Faults are ranked by a hash of their
+/// name, so a seed selects nearly the same sample after the list has changed.
+pub(crate) fn sample(mut faults: Vec<Fault>, size: usize, seed: u64) -> Vec<Fault> {
+    faults.sort_by_key(|fault| xxh3_64_with_seed(fault.name.as_bytes(), seed));
+    faults.truncate(size);
+    faults.sort_by_key(|fault| fault.number);
+    faults
+}
+
 /// The width of the longest name.
 pub(crate) fn width(faults: &[Fault]) -> usize {
     let widths = faults.iter().map(|fault| fault.name.chars().count());
@@ -200,5 +210,26 @@ mod tests {
         };
         assert_eq!(fault.put_into("a b c d").as_deref(), Some("a x d"));
         assert_eq!(fault.put_into("a b d"), None);
+    }
+
+    #[test]
+    fn a_sample_has_distinct_faults_and_depends_on_the_seed() {
+        let fault = |number| Fault {
+            number,
+            name: format!("fault {number}"),
+            file: String::new(),
+            old: String::new(),
+            new: String::new(),
+            target: Target::from("p".to_owned()),
+            test: String::new(),
+        };
+        let numbers = |size, seed| -> Vec<usize> {
+            let chosen = sample((1..=100).map(fault).collect(), size, seed);
+            chosen.iter().map(|fault| fault.number).collect()
+        };
+        assert_eq!(numbers(10, 1).len(), 10);
+        assert!(numbers(10, 1).is_sorted_by(|a, b| a < b));
+        assert_ne!(numbers(10, 1), numbers(10, 2));
+        assert_eq!(numbers(101, 1), Vec::from_iter(1..=100));
     }
 }

@@ -4,6 +4,7 @@
 //! ```sh
 //! cargo run -p gossip-conformance --bin faults                     # all faults
 //! cargo run -p gossip-conformance --bin faults -- vote             # those with "vote" in the name
+//! cargo run -p gossip-conformance --bin faults -- --sample 40      # a random sample
 //! cargo run -p gossip-conformance --bin faults -- --lines          # only check that all apply
 //! cargo run -p gossip-conformance --bin faults -- --lines --mend   # and follow moved code
 //! ```
@@ -14,6 +15,7 @@ mod tree;
 mod trial;
 mod workers;
 
+use std::num::NonZeroUsize;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -29,6 +31,12 @@ struct Cli {
     /// Start at this fault number, as shown by `--list`.
     #[arg(long, value_name = "N", default_value_t = 1)]
     from: usize,
+    /// Use only a random sample of this many faults.
+    #[arg(long, value_name = "N")]
+    sample: Option<NonZeroUsize>,
+    /// The seed that selects the sample.
+    #[arg(long, default_value_t = 1, requires = "sample")]
+    seed: u64,
     /// List the faults with their numbers.
     #[arg(long, conflicts_with = "lines")]
     list: bool,
@@ -61,7 +69,10 @@ fn main() -> ExitCode {
 fn run(cli: &Cli) -> Result<bool, String> {
     let tree = Tree::of_this_repository()?;
     let list = List::read(&tree)?;
-    let faults = list.pick(cli.word.as_deref().unwrap_or_default(), cli.from);
+    let mut faults = list.pick(cli.word.as_deref().unwrap_or_default(), cli.from);
+    if let Some(size) = cli.sample {
+        faults = list::sample(faults, size.get(), cli.seed);
+    }
     if faults.is_empty() {
         return Err("no fault matches: see --list".to_owned());
     }
