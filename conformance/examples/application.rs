@@ -5,8 +5,8 @@
 //! instances through packet loss, a partition and a crash in milliseconds, with a different seed
 //! each time. Afterwards, exactly one member must run each job.
 //!
-//! `cargo run -p gossip-conformance --example application` runs 100 seeds. A failing seed is
-//! printed, and reproduces the same run every time.
+//! `cargo run --release -p gossip-conformance --example application` runs 100 seeds. A failing
+//! seed is printed, and reproduces the same run every time.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -159,6 +159,7 @@ fn each_job_is_run_once_after_all_faults() {
 }
 
 #[test]
+#[ignore = "long"]
 fn each_job_is_run_once_whoever_stands_still() {
     for number in 1..=20_u8 {
         let script: Vec<u8> = (1..=20)

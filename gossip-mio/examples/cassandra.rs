@@ -142,6 +142,7 @@ fn stop(nodes: &[Handle]) -> Outcome<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn all_agree_on_a_schema_and_replicas_stand_on_three_racks() {
     let nodes = start_all().unwrap();
     let agreed = alter(&nodes[4], "v1").unwrap();

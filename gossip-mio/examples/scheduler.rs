@@ -221,6 +221,7 @@ fn main() -> Outcome<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn another_leader_goes_on_and_the_first_is_refused() {
     let store = play().unwrap();
     let mut store = lock(&store);

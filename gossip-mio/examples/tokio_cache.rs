@@ -252,6 +252,7 @@ async fn play() -> Outcome<[usize; 3]> {
 }
 
 #[test]
+#[ignore = "long"]
 fn only_what_moves_is_loaded_again() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let [first, grown, shrunk] = runtime.block_on(play()).unwrap();

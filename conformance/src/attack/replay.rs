@@ -298,6 +298,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "long"]
     fn what_is_replayed_changes_nothing() {
         for seed in 0..40 {
             match replay(seed) {

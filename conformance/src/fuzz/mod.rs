@@ -1,5 +1,5 @@
-//! The logic of the fuzz targets, as plain functions. Each target is a one-line wrapper, and `cargo
-//! test` replays its corpus through the same code.
+//! The logic of the fuzz targets, as plain functions. Each target is a one-line wrapper, and a
+//! test replays its corpus through the same code.
 
 pub(crate) mod bytes;
 pub mod corpus;
@@ -321,16 +321,19 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "long"]
     fn the_corpus_of_decode_holds() {
         replay("decode", decode);
     }
 
     #[test]
+    #[ignore = "long"]
     fn the_corpus_of_datagrams_holds() {
         replay("datagrams", datagrams);
     }
 
     #[test]
+    #[ignore = "long"]
     fn the_corpus_of_script_holds() {
         replay("script", script);
     }
@@ -350,6 +353,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "long"]
     fn the_corpus_of_merge_holds() {
         replay("merge", merge);
     }

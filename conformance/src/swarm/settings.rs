@@ -173,6 +173,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "long"]
     fn every_drawn_config_is_valid() {
         for config in drawn_configs() {
             let identity = Identity::new("n1", HostId::at(1).address(0)).unwrap();

@@ -177,6 +177,7 @@ fn the_syn_of_a_member_from_elsewhere_is_not_answered_with_the_map_either() {
 }
 
 #[test]
+#[ignore = "long"]
 fn nobody_is_answered_with_more_than_was_sent_in_its_name() {
     for seed in 0..60 {
         for victim in [Victim::Stranger, Victim::Member] {
@@ -187,6 +188,7 @@ fn nobody_is_answered_with_more_than_was_sent_in_its_name() {
 }
 
 #[test]
+#[ignore = "long"]
 fn nobody_makes_a_member_of_an_address_at_which_it_cannot_hear() {
     for nodes in [2, 5, 20] {
         let tally = reflection::told(Liar::Blind, nodes, 60 * MINUTE);
@@ -196,6 +198,7 @@ fn nobody_makes_a_member_of_an_address_at_which_it_cannot_hear() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_member_that_never_answers_is_sent_less_and_less() {
     let [first, later] =
         [10, 60].map(|minutes| reflection::told(Liar::Proven, 5, minutes * MINUTE));

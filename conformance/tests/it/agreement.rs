@@ -232,6 +232,7 @@ impl Watched {
 /// A watched attribute is counted as it changes. Whatever happens, that must say what a look at all
 /// members says, and be told in turns.
 #[test]
+#[ignore = "long"]
 fn an_agreement_counts_what_members_show_whatever_happens() {
     let mut watched = Watched {
         told: Vec::new(),

@@ -6,6 +6,7 @@ use gossip_core::{Config, Event};
 
 /// A vote against each of them would stand for a day, and a list takes 32.
 #[test]
+#[ignore = "long"]
 fn a_crash_is_seen_however_many_have_crashed_before() {
     for (stay, guests) in [(5, 36), (9, 50)] {
         println!("{stay} stay");
@@ -19,6 +20,7 @@ fn a_crash_is_seen_however_many_have_crashed_before() {
 
 /// What is left of those who went takes places, but not all.
 #[test]
+#[ignore = "long"]
 fn members_that_left_make_room_for_newcomers() {
     let goes: [fn(&mut Cluster, usize); 2] = [Cluster::crash, Cluster::leave];
     for go in goes {
@@ -38,6 +40,7 @@ fn members_that_left_make_room_for_newcomers() {
 /// A list of votes is one entry, and takes as many as fit a datagram: nobody could learn what its author
 /// writes after it otherwise.
 #[test]
+#[ignore = "long"]
 fn writes_are_learned_however_many_members_die_at_once() {
     let many = |config: &mut Config| {
         config.max_datagram = 512;
@@ -62,6 +65,7 @@ fn writes_are_learned_however_many_members_die_at_once() {
 
 /// An author had no place for all the votes that it was to mark, and others took their end for a change of mind.
 #[test]
+#[ignore = "long"]
 fn the_dead_stay_down_when_more_are_removed_than_a_list_holds() {
     let few = |config: &mut Config| config.max_datagram = 512;
     let mut cluster = Cluster::of(40).seeds([0, 1]).seed(2).config(few).form();

@@ -220,6 +220,7 @@ fn a_writer_without_room_is_refused_until_some_have_expired() {
 
 /// As when a write makes every cache forget what it has read.
 #[test]
+#[ignore = "long"]
 fn hundreds_of_broadcasts_a_second_reach_all_within_a_second() {
     let brief = |config: &mut Config| {
         config.broadcast_ttl = SECOND;

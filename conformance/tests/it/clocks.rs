@@ -80,6 +80,7 @@ fn a_node_whose_clock_stepped_ahead_and_back_is_heard_again() {
 
 /// A node that is cut off for so long that it knows no clock writes under stamps from the future.
 #[test]
+#[ignore = "long"]
 fn what_was_written_ahead_of_time_is_read_by_all_and_can_be_replaced() {
     for foreign in [false, true] {
         let mut cluster = Cluster::of(6).form();
@@ -126,6 +127,7 @@ fn what_was_written_ahead_of_time_is_read_by_all_and_can_be_replaced() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_write_that_replaces_more_from_the_future_than_a_datagram_names_reaches_all() {
     const NODES: usize = 90;
     let mut cluster = Cluster::of(NODES).form();
@@ -308,6 +310,7 @@ fn a_clock_of_nobody_is_not_believed() {
 
 /// In a small datacenter a node that is no bridge hears of few clocks, however large the cluster is.
 #[test]
+#[ignore = "long"]
 fn a_node_that_meets_few_peers_learns_from_these_that_its_clock_is_wrong() {
     for is_bridge in [false, true] {
         let options = Cluster::of(24).datacenters(&[4, 4, 4, 4, 4, 4]);

@@ -66,6 +66,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
+    #[ignore = "long"]
     fn whatever_happens_all_read_the_sum_of_what_was_added(steps in prop::collection::vec(step(), 1..40)) {
         let mut cluster = Cluster::of(4).form();
         cluster.disturb(Scope::Everywhere, Effect::Loss(0.1));
@@ -104,6 +105,7 @@ proptest! {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_counter_takes_sixty_bytes_for_each_that_adds() {
     let mut cluster = Cluster::of(20).form();
     for number in 0..20 {
@@ -120,6 +122,7 @@ fn a_counter_takes_sixty_bytes_for_each_that_adds() {
 /// Two nodes are apart, and their clocks are ahead. All count what they add meanwhile, before and after the clocks
 /// come right: both at once, or one after the other.
 #[test]
+#[ignore = "long"]
 fn what_was_added_ahead_of_time_counts_once() {
     let hour = 3_600_000;
     for (together, apart) in [(true, false), (false, false), (true, true)] {

@@ -76,6 +76,7 @@ impl Trial {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_tenth_crosses_of_what_would_cross_in_one_datacenter() {
     let scenario = Scenario::Datacenters(Datacenters {
         datacenters: 2,
@@ -212,6 +213,7 @@ fn a_link_between_two_datacenters_breaks_and_a_third_stands_in() {
 }
 
 #[test]
+#[ignore = "long"]
 fn rounds_alone_carry_a_write_across_within_a_few_more() {
     let mut trial = Trial::new(&[25, 25], |config| {
         config.dissemination = Dissemination::Periodic;

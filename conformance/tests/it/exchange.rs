@@ -107,6 +107,7 @@ fn a_node_without_news_begins_one_exchange_in_a_round() {
 
 /// Those in the middle of a segment that has missed a push agree with all of their neighbours.
 #[test]
+#[ignore = "long"]
 fn at_rest_neighbours_find_what_some_nodes_have_missed() {
     let mut cluster = Cluster::of(40).seeds([0]).form();
     cluster.pass(MINUTE);
@@ -133,6 +134,7 @@ fn a_syn_that_stands_for_a_heartbeat_is_counted_as_one() {
 
 /// The first node of a cluster often has no seeds. After a restart it knows nobody, and heartbeats tell it nothing.
 #[test]
+#[ignore = "long"]
 fn at_rest_a_node_that_restarts_without_seeds_is_found_before_it_goes_down() {
     for first in 0..8 {
         let mut cluster = Cluster::of(12).seeds([first]).form();

@@ -42,6 +42,7 @@ fn restart_with_clock(cluster: &mut Cluster, node: usize, ahead_ms: i64) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_restart_with_a_fast_clock_erases_no_value() {
     for (nodes, isolated) in [(3, false), (3, true), (1, false)] {
         // The second offset also exceeds `gc_grace`.
@@ -89,6 +90,7 @@ fn an_isolated_node_with_a_fast_clock_reports_the_value_gone_and_then_back() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_minority_of_fast_clocks_erases_nothing_from_a_full_map() {
     for (nodes, restart) in [(5, false), (5, true), (21, false)] {
         let options = Cluster::of(nodes).disks(Durability::Synced);
@@ -159,6 +161,7 @@ fn expired_values_are_erased_on_a_single_node_too() {
 
 /// No process lives for a whole TTL, so only wall clocks can show that the values have expired.
 #[test]
+#[ignore = "long"]
 fn nodes_that_restart_more_often_than_values_expire_still_free_their_space() {
     for nodes in [1, 3, 25] {
         let mut cluster = with_stores(nodes);

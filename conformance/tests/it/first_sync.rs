@@ -53,6 +53,7 @@ fn a_newcomer_is_synced_once_it_has_the_whole_map() {
 }
 
 #[test]
+#[ignore = "long"]
 fn newcomers_do_not_take_one_another_for_synced() {
     for loss in [0.0, 0.3] {
         let mut cluster = holding(1000, 12);
@@ -78,6 +79,7 @@ fn a_newcomer_is_synced_while_others_write() {
 }
 
 #[test]
+#[ignore = "long"]
 fn nodes_that_start_together_are_soon_synced() {
     for nodes in [1, 2, 5, 50] {
         let mut cluster = Cluster::of(nodes).start();
@@ -110,6 +112,7 @@ fn a_node_announces_itself_once_it_knows_as_many_as_it_expects() {
 
 /// From one continent to another, three megabytes are there within half a minute.
 #[test]
+#[ignore = "long"]
 fn a_newcomer_gets_a_large_map_over_a_long_link() {
     let far = Delay::uniform(100 * MILLI, 100 * MILLI);
     let mut cluster = Cluster::of(1).spare(1).delay(far).form();

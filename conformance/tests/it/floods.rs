@@ -287,6 +287,7 @@ fn a_flood_of_the_map_fills_it_to_its_bound_and_no_further() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_flood_of_empty_logs_of_the_map_is_forgotten_to_a_bound() {
     let mut cluster = Loopback::formed(3, |config| config.max_tombstones = 64);
     let taker = Known::of(cluster.node(0), 0);
@@ -322,6 +323,7 @@ fn a_flood_of_empty_logs_of_the_map_is_forgotten_to_a_bound() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_conflict_tells_no_more_than_a_few_of_many_siblings() {
     let mut cluster = Loopback::formed(1, |_| {});
     let mut versions = [0; 2];

@@ -137,6 +137,7 @@ fn a_restart_after_a_verdict_is_told_once_and_as_a_restart() {
 /// What was found of the earlier life says nothing of the next, also where this node alone, or those that are left,
 /// found it (reports of serf, scylladb and swift-distributed-actors).
 #[test]
+#[ignore = "long"]
 fn after_a_restart_of_half_and_more_nobody_goes_down_again() {
     for (nodes, dead) in [(2, 1), (3, 1), (4, 2), (5, 4), (8, 4), (20, 10), (20, 15)] {
         for seed in 0..4 {

@@ -119,6 +119,7 @@ fn a_newcomer_catches_up_with_ten_kilobytes_of_each_of_a_thousand() {
 
 /// A leg is twelve datagrams, and each log here is longer.
 #[test]
+#[ignore = "long"]
 fn a_newcomer_learns_logs_that_are_longer_than_a_leg() {
     for (mode, datagram, filled) in [
         (Mode::PushPull, 512, 9_500),
@@ -160,6 +161,7 @@ fn told_by(cluster: &mut Cluster, number: usize) -> (Vec<NodeId>, Vec<NodeId>) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_newcomer_tells_nobody_up_whom_all_have_held_down_for_long() {
     for seed in 1..=9 {
         let options = Cluster::of(12).seed(seed).seeds([0, 1, 2]).spare(1);
@@ -184,6 +186,7 @@ fn a_newcomer_tells_nobody_up_whom_all_have_held_down_for_long() {
 
 /// The last one votes against a few of the dead. For each of the others, dead observers seem to vouch.
 #[test]
+#[ignore = "long"]
 fn a_newcomer_tells_nobody_up_where_more_have_died_than_survivors_vote_against() {
     for (nodes, datagram) in [(24, 512), (60, 1400)] {
         let options = Cluster::of(nodes).seeds([0]).spare(1);
@@ -202,6 +205,7 @@ fn a_newcomer_tells_nobody_up_where_more_have_died_than_survivors_vote_against()
 
 /// The path drops what is long, and with it all that tells of the death.
 #[test]
+#[ignore = "long"]
 fn a_newcomer_that_learns_nothing_of_a_dead_member_asks_that_one() {
     for seed in 1..=20 {
         let mut cluster = Cluster::of(3).seed(seed).seeds([0]).form();
@@ -222,6 +226,7 @@ fn a_newcomer_that_learns_nothing_of_a_dead_member_asks_that_one() {
 
 /// All members are told at once when a newcomer has joined, and none of that is lost.
 #[test]
+#[ignore = "long"]
 fn a_newcomer_is_told_of_more_members_than_its_queue_of_events_holds() {
     let nodes = 60;
     let options = Cluster::of(nodes).spare(1);
@@ -247,6 +252,7 @@ fn joined(cluster: &Cluster, number: usize) -> (usize, JoinCause) {
 
 /// A dead member is not told up by those either that were away while it lived or died.
 #[test]
+#[ignore = "long"]
 fn a_node_that_was_cut_off_tells_nobody_up_whom_all_have_held_down_for_long() {
     for seed in 1..=9 {
         let options = Cluster::of(9).seed(seed).seeds([0, 1, 2]).spare(1);
@@ -274,6 +280,7 @@ fn a_node_that_was_cut_off_tells_nobody_up_whom_all_have_held_down_for_long() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_node_that_was_restarted_tells_nobody_up_whom_all_have_held_down_for_long() {
     for seed in 1..=9 {
         let mut cluster = Cluster::of(7).seed(seed).seeds([0, 1, 2]).form();
@@ -290,6 +297,7 @@ fn a_node_that_was_restarted_tells_nobody_up_whom_all_have_held_down_for_long() 
 }
 
 #[test]
+#[ignore = "long"]
 fn a_newcomer_tells_nobody_up_of_a_datacenter_that_has_been_down_for_long() {
     for seed in 1..=3 {
         let options = Cluster::of(24).seed(seed).datacenters(&[12, 12]).spare(1);
@@ -323,6 +331,7 @@ fn a_node_whose_seed_does_not_answer_says_so() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_node_that_has_joined_knows_the_table_or_says_that_it_does_not() {
     for (seed, loss) in [(1, 0.1), (2, 0.3), (3, 0.3), (4, 0.5), (5, 0.5)] {
         let nodes = 40;
@@ -347,6 +356,7 @@ fn a_node_that_has_joined_knows_the_table_or_says_that_it_does_not() {
 
 /// Each of them learns of others all the time, so no two tables are the same.
 #[test]
+#[ignore = "long"]
 fn hundreds_of_nodes_that_start_together_are_soon_up() {
     let mut cluster = Cluster::of(300).start();
     cluster.pass(SECOND);
@@ -357,6 +367,7 @@ fn hundreds_of_nodes_that_start_together_are_soon_up() {
 
 /// The answer takes several datagrams, which overtake each other.
 #[test]
+#[ignore = "long"]
 fn a_newcomer_that_has_taken_the_table_in_parts_is_up_at_once() {
     let nodes = 20;
     for seed in 1..=9 {
@@ -446,6 +457,7 @@ fn lingers(nodes: usize) -> (Duration, Duration) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_newcomer_that_knows_all_is_up() {
     for nodes in [20, 100] {
         let (lingers, last) = lingers(nodes);

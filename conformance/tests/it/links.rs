@@ -10,6 +10,7 @@ use super::{figure, play};
 /// Which members are reached follows from the links alone. Found with most patterns: votes and their
 /// refutations, or what a deaf node sends and does not answer, took turns for ever.
 #[test]
+#[ignore = "long"]
 fn whichever_links_are_missing_views_come_to_rest() {
     for (number, links) in (1..).zip(PATTERNS) {
         for nodes in [3, 5, 8, 16] {
@@ -33,6 +34,7 @@ fn whichever_links_are_missing_views_come_to_rest() {
 }
 
 #[test]
+#[ignore = "long"]
 fn who_hears_nobody_is_down_for_all_others_until_it_hears_again() {
     for nodes in [3, 12, 30] {
         let mut cluster = Cluster::of(nodes).form();
@@ -56,6 +58,7 @@ fn who_hears_nobody_is_down_for_all_others_until_it_hears_again() {
 /// Those that do not hear it cannot vouch for it. So its death is told by those that did, or by itself: it
 /// answers nobody.
 #[test]
+#[ignore = "long"]
 fn a_death_is_seen_by_all_though_most_of_its_observers_did_not_hear_the_member() {
     for unheard_by in [4, 6, 8] {
         let mut cluster = Cluster::of(20).form();

@@ -28,6 +28,7 @@ fn a_sick_node_takes_nobody_else_down() {
 /// With these seeds, the lossy node's probes are lost by chance or it underestimates its own loss
 /// rate. Neither may make it mark healthy members down.
 #[test]
+#[ignore = "long"]
 fn a_sick_node_does_not_take_its_own_loss_for_the_silence_of_others() {
     for seed in [7, 36, 51, 62, 63] {
         let loss = Loss {
@@ -124,6 +125,7 @@ fn a_suspicion_that_becomes_no_verdict_ends_with_a_word() {
 
 /// The lists of votes of those that are left are full, and who has no place for a vote does not vouch.
 #[test]
+#[ignore = "long"]
 fn after_the_death_of_most_a_further_death_is_told_in_time() {
     for (nodes, left) in [(100, 5), (100, 6), (40, 3), (60, 8)] {
         let mut cluster = Cluster::of(nodes)
@@ -206,6 +208,7 @@ fn a_node_under_a_flood_takes_nobody_down() {
 
 /// So applications need no rate limit of their own.
 #[test]
+#[ignore = "long"]
 fn a_member_that_comes_and_goes_all_the_time_is_told_down_a_few_times_a_minute() {
     for (away, back) in [(3, 1), (5, 1), (8, 2), (10, 1), (12, 1), (15, 1)] {
         let mut cluster = Cluster::of(8).form();
@@ -310,6 +313,7 @@ fn suspicions_and_verdicts_say_why() {
 /// With these seeds, a process pauses for up to two seconds just after losing heartbeats. Its
 /// observers must not mistake the combined silence for a crash.
 #[test]
+#[ignore = "long"]
 fn a_pause_right_after_lost_heartbeats_is_no_death() {
     for (seed, seconds) in [(1034, 130), (2228, 200), (2242, 200)] {
         let soak = Soak {
@@ -362,6 +366,7 @@ fn a_heartbeat_counter_near_its_maximum_takes_nobody_down() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_dead_member_is_found_after_a_heartbeat_counter_near_its_maximum() {
     // If the true counts that follow were taken for repetitions, all of them would be missing for ever:
     // so much would seem to be lost that no silence is evidence any more.

@@ -121,6 +121,7 @@ fn replicas_read_the_same_after_one_of_them_collects_a_tombstone_early() {
 }
 
 #[test]
+#[ignore = "long"]
 fn few_nodes_replace_a_tombstone_that_hides_a_value() {
     let mut cluster = Cluster::of(50).form();
     cluster.put(0, "k", "first");
@@ -151,6 +152,7 @@ fn overfull() -> (Cluster, usize) {
 }
 
 #[test]
+#[ignore = "long"]
 fn every_node_that_lacks_keys_reports_the_overflow_for_as_long_as_it_lasts() {
     let (mut cluster, keys) = overfull();
     for _ in 0..30 {
@@ -184,6 +186,7 @@ fn a_node_that_cannot_hold_the_map_does_not_report_that_it_is_synced() {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_overfull_cluster_converges_once_one_node_deletes_keys() {
     // Deletes reach a connected peer as pushes, and a disconnected one in a delta.
     for is_connected in [true, false] {

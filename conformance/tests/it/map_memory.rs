@@ -165,6 +165,7 @@ impl Churn {
 }
 
 #[test]
+#[ignore = "long"]
 fn metadata_follows_what_lives_in_a_cluster() {
     let churn = Churn {
         nodes: 6,

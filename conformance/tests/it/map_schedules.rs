@@ -6,6 +6,7 @@ use conformance::map::{Budget, EXPIRY, Missing, REPAIR, ROOM, STEPS, STORE, Scor
 const SCHEDULES: u64 = 1_500;
 
 #[test]
+#[ignore = "long"]
 fn nothing_comes_back_nothing_is_lost_and_all_agree() {
     for seed in [1, REPAIR, ROOM, STORE, EXPIRY, STEPS] {
         let tally = Score::of(seed, SCHEDULES, Missing::Nothing, true);
@@ -84,6 +85,7 @@ const SEEDS: [(Missing, &[u64]); 11] = [
 /// All states that three replicas come to by a write, a delete, a collection and a crash, with any
 /// deltas in between; more of each by `map --explore`.
 #[test]
+#[ignore = "long"]
 fn every_state_that_few_acts_lead_to_is_sound() {
     let budget = Budget {
         writes: 1,

@@ -179,12 +179,14 @@ fn everything_works_behind_a_published_port() {
 }
 
 #[test]
+#[ignore = "long"]
 fn everything_works_with_a_source_port_per_peer() {
     assert_everything_works(behind(Nat::PER_PEER));
     assert_everything_works(behind(Nat::PER_PEER.with_conntrack()));
 }
 
 #[test]
+#[ignore = "long"]
 fn everything_works_behind_a_symmetric_nat() {
     assert_everything_works(behind(Nat::SYMMETRIC.with_conntrack()));
     // Without conntrack, two such NATs drop each other's replies.
@@ -192,6 +194,7 @@ fn everything_works_behind_a_symmetric_nat() {
 }
 
 #[test]
+#[ignore = "long"]
 fn everything_works_while_mappings_are_replaced() {
     for nat in [Nat::STABLE, Nat::PER_PEER, Nat::SYMMETRIC.with_conntrack()] {
         assert_everything_works(behind(nat.rebinding(REBINDS)));
@@ -240,6 +243,7 @@ fn address_validation_adds_no_traffic_to_an_idle_cluster() {
 }
 
 #[test]
+#[ignore = "long"]
 fn everything_works_on_multi_homed_hosts() {
     for interfaces in [2, 4] {
         let shape = Shape::multi_homed(interfaces);
@@ -248,6 +252,7 @@ fn everything_works_on_multi_homed_hosts() {
 }
 
 #[test]
+#[ignore = "long"]
 fn everything_works_with_dual_stack() {
     let [v4, v6] = [Stack::DualAdvertisingV4, Stack::DualAdvertisingV6]
         .map(|stack| Shape::DIRECT.with_stack(stack));

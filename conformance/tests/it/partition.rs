@@ -10,6 +10,7 @@ use gossip_core::{Command, Config, Event};
 use super::{figure, play};
 
 #[test]
+#[ignore = "long"]
 fn one_broken_link_takes_nobody_down_while_another_observer_vouches() {
     for nodes in [3, 5, 100] {
         let mut cluster = Cluster::of(nodes).form();
@@ -72,22 +73,26 @@ fn a_split_of_two_against_three_settles_and_heals() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_split_of_one_against_ninety_nine_settles_and_heals() {
     a_split_settles_and_heals(100, 1);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_split_of_two_against_ninety_eight_settles_and_heals() {
     a_split_settles_and_heals(100, 2);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_split_of_twenty_against_eighty_settles_and_heals() {
     a_split_settles_and_heals(100, 20);
 }
 
 /// With the votes of the other side it would be 34 kB.
 #[test]
+#[ignore = "long"]
 fn a_split_of_fifty_against_fifty_settles_and_heals() {
     let sent = a_split_settles_and_heals(100, 50);
     assert!(sent <= 25_000.0, "{sent} bytes a node");
@@ -97,7 +102,7 @@ fn a_split_of_fifty_against_fifty_settles_and_heals() {
 mod long {
     /// Each of the thirty observes more members that have fallen than a list of votes takes.
     #[test]
-    #[ignore = "long: cargo test --profile checked -p gossip-conformance long:: -- --ignored"]
+    #[ignore = "long"]
     fn a_split_of_thirty_against_two_hundred_and_seventy_settles_and_heals() {
         super::a_split_settles_and_heals(300, 30);
     }
@@ -166,6 +171,7 @@ fn a_lost_push_does_not_matter_once_its_key_is_written_again() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_one_way_partition_heals() {
     let mut cluster = Cluster::of(20).form();
     let (first, second) = (hosts(0..10), hosts(10..20));

@@ -49,6 +49,7 @@ fn bytes_a_second(cluster: &mut Cluster) -> u64 {
 }
 
 #[test]
+#[ignore = "long"]
 fn over_a_path_that_drops_long_datagrams_everything_arrives() {
     for carries in [1300, 1210, 1000, 700, 520] {
         for nodes in [2, 5, 20] {
@@ -111,6 +112,7 @@ fn longest(told: &Told) -> Option<usize> {
 }
 
 #[test]
+#[ignore = "long"]
 fn lossy_paths_are_not_taken_for_narrow_ones() {
     for loss in [0.1, 0.3] {
         let mut cluster = Cluster::of(12).loss(loss).form();

@@ -56,6 +56,7 @@ fn answers(after: Duration, length: usize) -> Option<Answers> {
 }
 
 #[test]
+#[ignore = "long"]
 fn all_answer_a_query_at_once_and_it_is_over() {
     let mut cluster = Cluster::of(100).form();
     ask(&mut cluster, 7, Targets::All, 60 * SECOND);
@@ -73,6 +74,7 @@ fn all_answer_a_query_at_once_and_it_is_over() {
 }
 
 #[test]
+#[ignore = "long"]
 fn all_answer_within_two_seconds_where_a_tenth_is_lost_or_comes_twice() {
     for (seed, effect) in [
         (1, Effect::Loss(0.1)),
@@ -254,6 +256,7 @@ fn queries_are_answered_under_a_key() {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_answer_without_a_payload_costs_the_asker_sixty_bytes_at_most() {
     let query = Scenario::Query(Query {
         warm_up: 20 * SECOND,

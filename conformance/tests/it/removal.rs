@@ -79,17 +79,20 @@ fn sleeper_meets_the_removal_of(dies: u32, sleeps: u32, wakes: u32) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_node_that_sleeps_through_the_end_of_votes_revives_nobody() {
     sleeper_meets_the_removal_of(25, 40, 90);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_node_that_sleeps_through_a_whole_death_learns_of_it() {
     sleeper_meets_the_removal_of(45, 40, 120);
 }
 
 /// Of a member that died meanwhile others still keep a trace, but no longer of the one that slept.
 #[test]
+#[ignore = "long"]
 fn a_node_that_slept_until_it_was_forgotten_learns_of_the_dead() {
     let forgets = |config: &mut Config| {
         config.remove_after = MINUTE;
@@ -157,6 +160,7 @@ fn suspended_for_long_return(suspended: usize, seeds: Range<u64>) {
 }
 
 #[test]
+#[ignore = "long"]
 fn whoever_was_suspended_for_long_returns_and_troubles_nobody() {
     for suspended in [1, 5, 10] {
         suspended_for_long_return(suspended, 0..1);

@@ -117,6 +117,7 @@ fn assert_requests_die_away(cluster: &mut Loopback) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_flood_of_early_runs_delays_no_honest_write() {
     let mut cluster = formed();
     let mut number = 0;

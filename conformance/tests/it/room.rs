@@ -39,6 +39,7 @@ fn address_of(cluster: &Cluster, number: usize) -> SocketAddr {
 
 /// All nodes are replaced one after the other by others of new names, twice within a day, politely or not.
 #[test]
+#[ignore = "long"]
 fn after_two_redeployments_under_new_names_all_know_all() {
     for go in [Cluster::leave, Cluster::crash] {
         let few = |config: &mut Config| config.max_members = 20;
@@ -109,6 +110,7 @@ fn set_and_unset(cluster: &mut Cluster, number: usize, names: Range<usize>) {
 }
 
 #[test]
+#[ignore = "long"]
 fn attributes_come_and_go_under_ever_new_names() {
     let mut cluster = Cluster::of(5).seeds([0, 1]).form();
     let room = u64::from(cluster.config().max_state);
@@ -166,6 +168,7 @@ fn a_state_that_is_full_has_room_for_tombstones_everywhere() {
 
 /// A node that was away while its tombstones were collected learns what is gone.
 #[test]
+#[ignore = "long"]
 fn what_was_deleted_under_pressure_stays_deleted() {
     let mut cluster = Cluster::of(5).seeds([0, 1]).form();
     for n in 0..20 {
@@ -205,6 +208,7 @@ fn fill_with(cluster: &mut Cluster, number: usize, prefix: &str) -> usize {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_full_map_that_is_emptied_has_room_again_at_every_node() {
     let room = 64 * 1024;
     let small = |config: &mut Config| config.max_map = 64 * 1024;
@@ -326,6 +330,7 @@ fn a_member_that_showed_too_much_is_followed_again_once_it_shows_less() {
 
 /// The sides of a split fill their maps apart. Afterwards all hold both, and so does whoever starts again.
 #[test]
+#[ignore = "long"]
 fn what_all_hold_after_a_split_outlives_a_rolling_restart() {
     let small = |config: &mut Config| config.max_map = 64 * 1024;
     let mut cluster = Cluster::of(4).config(small).form();

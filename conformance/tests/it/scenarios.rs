@@ -49,6 +49,7 @@ fn a_thousand_join_soon_and_at_little_cost() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_hundred_join_soon_over_a_slow_network() {
     let join = Scenario::Join(Join { limit: 60 * SECOND });
     // With two rounds an interval, seed 19 takes 4.03 s.
@@ -73,6 +74,7 @@ fn a_node_at_rest_is_woken_for_its_heartbeats_and_its_round_alone() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_newcomer_soon_knows_ten_kilobytes_of_each() {
     let newcomer = Scenario::Newcomer(Newcomer {
         warm_up: 10 * SECOND,
@@ -91,6 +93,7 @@ fn a_newcomer_soon_knows_ten_kilobytes_of_each() {
 
 /// With one write at a time and no loss, any way of spreading writes looks good.
 #[test]
+#[ignore = "long"]
 fn sustained_writes_with_loss_are_read_soon_and_by_all() {
     for (loss, keys, p99) in [
         (0.0, 200, 0.05),
@@ -118,6 +121,7 @@ fn sustained_writes_with_loss_are_read_soon_and_by_all() {
 
 /// One tree of three levels brings each write to each node, once. Nobody waits for what comes after it.
 #[test]
+#[ignore = "long"]
 fn without_loss_one_tree_brings_each_write_to_all() {
     let load = Scenario::Load(Load {
         warm_up: 20 * SECOND,
@@ -139,6 +143,7 @@ fn without_loss_one_tree_brings_each_write_to_all() {
 
 /// A write is pushed whatever passes through its writer, and what is missed is asked for.
 #[test]
+#[ignore = "long"]
 fn sustained_writes_of_attributes_are_read_soon_and_by_all() {
     for (size, rate, loss, p50, most) in [
         (12, 100.0, 0.0, 0.02, 0.1),
@@ -171,6 +176,7 @@ fn sustained_writes_of_attributes_are_read_soon_and_by_all() {
 /// Who has just joined has heard too few heartbeats to know how many are lost, and its neighbours may
 /// not know it yet.
 #[test]
+#[ignore = "long"]
 fn nobody_is_held_down_while_a_cluster_forms_and_half_of_all_is_lost() {
     let join = Scenario::Join(Join {
         limit: 120 * SECOND,
@@ -244,6 +250,7 @@ fn a_crash_is_seen_by_all_within_seconds() {
 
 /// In these seeds several of the dead stand side by side on the ring, and it took 4.0 and 6.1 s.
 #[test]
+#[ignore = "long"]
 fn a_tenth_and_a_half_that_crash_at_once_are_seen_by_all_in_time() {
     for (victims, seed, within) in [(10, 152, 4.0), (50, 104, 6.0)] {
         let crash = Scenario::Crash(Crash {
@@ -260,6 +267,7 @@ fn a_tenth_and_a_half_that_crash_at_once_are_seen_by_all_in_time() {
 
 /// The seeds select histories with partitions, which must not delay the detection of a later crash.
 #[test]
+#[ignore = "long"]
 fn a_death_is_told_in_time_whatever_came_before() {
     let histories = Scenario::Histories(Histories {
         warm_up: 20 * SECOND,
@@ -287,6 +295,7 @@ fn a_death_is_told_in_time_whatever_came_before() {
 
 /// Nearly all of 300 have died, and no votes stand against most of them.
 #[test]
+#[ignore = "long"]
 fn a_death_is_told_in_time_though_a_newcomer_takes_the_dead_for_its_neighbours() {
     let histories = Scenario::Histories(Histories {
         warm_up: 20 * SECOND,
@@ -313,6 +322,7 @@ fn a_healed_partition_is_forgotten_and_both_writes_are_everywhere() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_restarted_node_is_recognised_at_once() {
     let restart = Scenario::Restart(Restart {
         warm_up: 10 * SECOND,

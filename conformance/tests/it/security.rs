@@ -20,6 +20,7 @@ fn says(row: &Row) {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_security_page_says_what_is_measured_within_an_hour() {
     let quick = ROWS.iter().filter(|row| row.hours == 1 && row.nodes < 30);
     quick.for_each(says);

@@ -43,6 +43,7 @@ fn death_in_a_mix(nodes: usize, dies: usize, change: impl Fn(&mut Config)) -> Du
 }
 
 #[test]
+#[ignore = "long"]
 fn while_neighbours_are_changed_node_by_node_deaths_are_told() {
     for dies in [3, 8, 20] {
         let took = death_in_a_mix(30, dies, |config| config.neighbours = 4);
@@ -51,6 +52,7 @@ fn while_neighbours_are_changed_node_by_node_deaths_are_told() {
 }
 
 #[test]
+#[ignore = "long"]
 fn while_the_interval_is_changed_node_by_node_deaths_are_told() {
     for dies in [3, 8] {
         let took = death_in_a_mix(30, dies, |config| config.interval = 2 * SECOND);

@@ -113,6 +113,7 @@ fn concurrent_writes_are_told_as_a_conflict_and_kept_where_so_asked() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_delete_stays_when_a_node_returns_with_the_old_value() {
     for (away, grace) in [(60, 10 * 24 * 3600), (3_000, 60_u64)] {
         let mut cluster = formed(5, |config| config.gc_grace = Duration::from_secs(grace));
@@ -318,6 +319,7 @@ fn every_node_remembers_for_the_grace_time_that_a_key_was_deleted() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_periodic_exchange_alone_brings_a_write_everywhere() {
     for mode in [Mode::PushPull, Mode::Push, Mode::Pull] {
         let mut cluster = formed(20, |config| {
@@ -337,6 +339,7 @@ fn the_periodic_exchange_alone_brings_a_write_everywhere() {
 
 /// Each life leaves an empty log, and a delta tells of all of them.
 #[test]
+#[ignore = "long"]
 fn a_small_map_that_hundreds_have_written_reaches_a_newcomer() {
     let mut cluster = formed(3, |config| config.max_map = 4096);
     for life in 0..700 {
@@ -350,6 +353,7 @@ fn a_small_map_that_hundreds_have_written_reaches_a_newcomer() {
 
 /// A request names up to 24 frontiers, and a short datagram with a seal has no room for so many.
 #[test]
+#[ignore = "long"]
 fn a_node_that_only_pulls_catches_up_however_many_frontiers_it_has_to_tell() {
     for writers in 20..=25 {
         let mut cluster = formed(26, |config| {

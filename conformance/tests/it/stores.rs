@@ -79,6 +79,7 @@ fn nodes_find_one_another_again_though_their_only_seed_is_gone() {
 
 /// It has no seed and no disk, and is the last to start: the others have asked it in vain.
 #[test]
+#[ignore = "long"]
 fn after_a_crash_of_all_who_remembers_nobody_is_found_within_three_rounds() {
     for seed in 0..200 {
         let mut cluster = Cluster::of(4)

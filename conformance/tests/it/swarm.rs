@@ -1,4 +1,4 @@
-//! A few random clusters on every test run; `simulate swarm` plays as many as there is time for.
+//! A few dozen random clusters and the regression seeds. `simulate swarm` runs any number.
 
 use core::time::Duration;
 
@@ -127,6 +127,7 @@ fn assert_all_pass<T: Into<Trial>>(trials: impl IntoIterator<Item = T>) {
 
 /// Replay one with `simulate swarm --base --seeds 1 --seed N`.
 #[test]
+#[ignore = "long"]
 fn random_clusters_under_random_faults_come_to_rest_and_agree() {
     assert_all_pass((1..=SEEDS).chain(seeds(&BASE)).map(Plan::draw));
     assert_all_pass(seeds(&MILD).into_iter().map(Plan::draw_milder));
@@ -138,6 +139,7 @@ fn random_clusters_under_random_faults_come_to_rest_and_agree() {
 
 /// Replay one with `simulate swarm --seeds 1 --seed N`.
 #[test]
+#[ignore = "long"]
 fn invariants_hold_with_extreme_settings_full_maps_and_wrong_clocks() {
     assert_all_pass((1..=SEEDS / 2).chain(seeds(&NETWORKS)).map(Trial::draw));
     assert_all_pass(seeds(&TRIALS).into_iter().map(Trial::draw_on_plain_network));
@@ -145,6 +147,7 @@ fn invariants_hold_with_extreme_settings_full_maps_and_wrong_clocks() {
 
 #[cfg(feature = "encryption")]
 #[test]
+#[ignore = "long"]
 fn random_clusters_that_encrypt_come_to_rest_and_agree() {
     let regressions = seeds(&[
         (
@@ -184,6 +187,7 @@ fn plans_with_pushed_streams() -> impl Iterator<Item = Plan> {
 }
 
 #[test]
+#[ignore = "long"]
 fn random_clusters_keep_up_with_streams_of_writes() {
     for plan in plans_with_pushed_streams().take(6) {
         let came = run(&plan, Recording::Off);
@@ -203,6 +207,7 @@ fn a_death_that_is_told_late_is_found() {
 }
 
 #[test]
+#[ignore = "long"]
 fn writes_that_are_read_late_are_found() {
     let mut plan = plans_with_pushed_streams()
         .next()

@@ -240,6 +240,7 @@ fn any_client_of_http_is_answered_and_a_bad_one_told_why() {
 }
 
 #[test]
+#[ignore = "long"]
 fn who_says_nothing_takes_a_place_for_a_while_only() {
     let a = Agent::start("a", &[]);
     let silent: Vec<_> = (0..32)
@@ -597,6 +598,7 @@ fn an_agent_that_is_told_to_leave_has_gone_when_the_command_ends() {
 }
 
 #[test]
+#[ignore = "long"]
 fn who_reads_events_too_slowly_is_told_and_holds_up_nobody() {
     let mut a = Agent::start("a", &["--stdin"]);
     let mut slow = UnixStream::connect(&a.socket).unwrap();

@@ -24,13 +24,14 @@ const INTERVAL: &str = "500ms";
 const LATE: &str = "0.25";
 
 #[test]
+#[ignore = "long"]
 fn a_node_is_on_time_while_many_ask_its_agent() {
     ask_and_attack(320);
 }
 
 /// `cargo test -p gossip-mio --all-features --test cli -- --ignored --nocapture ten_thousand` prints what it has measured.
 #[test]
-#[ignore = "it takes minutes"]
+#[ignore = "minutes: cargo test -p gossip-mio --all-features --test cli ten_thousand -- --ignored"]
 fn a_node_is_on_time_while_ten_thousand_ask_its_agent() {
     ask_and_attack(10_000);
 }

@@ -328,6 +328,7 @@ fn ended(agent: &mut std::process::Child) -> Option<i32> {
 /// As in a terminal that somebody scrolls back.
 #[cfg(unix)]
 #[test]
+#[ignore = "long"]
 fn an_agent_whose_output_nobody_reads_ends_when_it_is_told_to_leave() {
     let folder = tempfile::tempdir().unwrap();
     let place = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();

@@ -1,7 +1,7 @@
 //! Agents that keep their state on disk, and are killed.
 //!
 //! ```sh
-//! GOSSIP_ROUNDS=300 cargo test -p gossip-mio --all-features --test cli killed_at_once -- --nocapture
+//! GOSSIP_ROUNDS=300 cargo test -p gossip-mio --all-features --test cli killed_at_once -- --ignored
 //! ```
 
 use std::collections::BTreeMap;
@@ -122,6 +122,7 @@ impl Drop for End<'_> {
 }
 
 #[test]
+#[ignore = "long"]
 fn agents_that_are_killed_at_once_have_all_that_was_stored_and_no_deleted_key() {
     let rounds = env::var("GOSSIP_ROUNDS").map_or(3, |rounds| rounds.parse().unwrap());
     let folder = tempfile::tempdir().unwrap();
@@ -339,6 +340,7 @@ fn an_agent_that_leaves_keeps_its_store_unless_it_is_to_forget() {
 
 /// Needs the right to mount a small disk. Where there is none, it says so.
 #[test]
+#[ignore = "long"]
 fn an_agent_whose_disk_is_full_goes_on_and_stores_all_once_there_is_room() {
     let folder = tempfile::tempdir().unwrap();
     let place = folder.path().to_str().unwrap();

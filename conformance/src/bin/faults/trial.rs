@@ -84,15 +84,13 @@ impl Bench {
         let log = File::create(&self.log)?;
         let mut cargo = Command::new(env!("CARGO"));
         cargo
-            .arg("test")
+            .args(["test", "--profile", "long"])
             .args(fault.target.arguments())
             .args(["--color", "never", "--", "--include-ignored", &fault.test])
             .current_dir(&self.code)
             .env("CARGO_TARGET_DIR", &self.built)
             .env("CARGO_BUILD_JOBS", self.jobs.to_string())
             .env("CARGO_INCREMENTAL", "1")
-            .env("CARGO_PROFILE_DEV_DEBUG", "0")
-            .env("CARGO_PROFILE_TEST_DEBUG", "0")
             .stderr(log.try_clone()?)
             .stdout(log);
         if std::env::var_os("PROPTEST_CASES").is_none() {

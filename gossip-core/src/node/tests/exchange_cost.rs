@@ -202,6 +202,7 @@ fn an_unknown_node_that_begins_an_exchange_is_asked_for_its_own_log() {
 }
 
 #[test]
+#[ignore = "long"]
 fn ten_recent_differences_among_ten_thousand_origins_cost_little() {
     for b_begins in [false, true] {
         let (mut a, mut b) = replicas(LONG);
@@ -216,6 +217,7 @@ fn ten_recent_differences_among_ten_thousand_origins_cost_little() {
 }
 
 #[test]
+#[ignore = "long"]
 fn ten_old_differences_among_ten_thousand_origins_are_narrowed_down() {
     for b_begins in [false, true] {
         let (mut a, mut b) = replicas(Instant::ORIGIN);
@@ -328,6 +330,7 @@ fn syns(nodes: &mut [Node], from: u64, to: u64) -> Vec<usize> {
 }
 
 #[test]
+#[ignore = "long"]
 fn at_rest_a_syn_takes_47_bytes_and_51_once_a_tombstone_was_pruned() {
     for size in [2, 5, 12] {
         let started = |port| {

@@ -210,6 +210,7 @@ fn unechoed_name_claim_stops_no_node() {
 /// Their clocks give the same start time, but their generations still differ, so one keeps the
 /// name.
 #[test]
+#[ignore = "long"]
 fn two_nodes_of_one_name_that_start_in_the_same_millisecond_do_not_both_stay() {
     for round in 0..20_u8 {
         let started = |name, port: u16| {

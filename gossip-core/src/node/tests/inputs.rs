@@ -317,6 +317,7 @@ fn a_syn_that_echoes_a_token_is_an_answer() {
 /// A multihomed host may send from an address other than its published one.
 #[cfg(feature = "encryption")]
 #[test]
+#[ignore = "long"]
 fn sequence_jump_is_confirmed_from_another_address() {
     let with_key = |name, port, seeds: &[SocketAddr]| {
         node_with(name, port, |config| {

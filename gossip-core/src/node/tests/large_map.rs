@@ -127,6 +127,7 @@ fn key_of(n: usize) -> Key {
 }
 
 #[test]
+#[ignore = "long"]
 fn catch_up_collection_and_live_sets_do_bounded_work_per_call() {
     let mut pair = Pair::filled(STEP, None);
     pair.assert_bounded("filling");

@@ -3,7 +3,7 @@
 //! `GOSSIP_CRASHES` sets the number of random crashes (default 200):
 //!
 //! ```sh
-//! GOSSIP_CRASHES=1000 cargo test -p gossip-store --lib random_crashes -- --nocapture
+//! GOSSIP_CRASHES=1000 cargo test -p gossip-store --lib random_crashes -- --ignored --nocapture
 //! ```
 
 use std::collections::BTreeMap;
@@ -169,6 +169,7 @@ impl History {
 }
 
 #[test]
+#[ignore = "long"]
 fn random_crashes_lose_no_acknowledged_write() {
     const CRASHES_PER_STORE: u64 = 10;
     let crashes: u64 = std::env::var("GOSSIP_CRASHES").map_or(200, |n| n.parse().unwrap());
@@ -244,6 +245,7 @@ fn a_store_opens_empty_after_a_crash_at_any_point_of_its_creation() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_flipped_bit_never_rolls_back_an_acknowledged_write_silently() {
     let disk = Disk::default();
     let (mut database, _) = Database::open(disk.backend()).unwrap();

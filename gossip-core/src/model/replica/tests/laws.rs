@@ -163,6 +163,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "long"]
     fn replay_changes_nothing(
         maps in pasts(),
         picks in proptest::collection::vec(any::<usize>(), 1..40),

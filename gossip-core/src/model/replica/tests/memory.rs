@@ -42,6 +42,7 @@ fn churn(members: u64, keys: u64) -> Map {
 }
 
 #[test]
+#[ignore = "long"]
 fn memory_follows_live_data_under_churn() {
     churn(2_000, 2);
 }

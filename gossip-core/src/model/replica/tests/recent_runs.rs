@@ -256,6 +256,7 @@ fn an_early_batch_is_retried_after_a_delta_and_each_round() {
 proptest! {
     /// Under any loss, duplication and reordering, repair requests deliver every batch.
     #[test]
+    #[ignore = "long"]
     fn repair_requests_deliver_every_batch(
         order in proptest::collection::vec(0..40_usize, 0..80),
     ) {

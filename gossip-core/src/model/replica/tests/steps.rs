@@ -165,6 +165,7 @@ fn diverged(rng: &mut ChaCha8Rng, time: &mut u64) -> (Observed, Map) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_merge_in_steps_is_atomic_for_readers_events_and_the_store() {
     for seed in 0..24 {
         let (rng, time) = (&mut ChaCha8Rng::seed_from_u64(seed), &mut 10);
@@ -284,6 +285,7 @@ fn receive_from(to: &mut Map, from: &Map) -> bool {
 }
 
 #[test]
+#[ignore = "long"]
 fn changes_for_a_store_that_is_never_polled_stay_bounded() {
     let mut own = Observed::new(1, 64);
     for n in 0..KEYS {

@@ -268,6 +268,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "long"]
 fn replicas_converge_under_interference_with_a_long_live_set() {
     let world = World::new();
     for seed in 0..SEEDS {
