@@ -3,8 +3,6 @@
 //! `apply` modifies the table and returns a [`MemberChange`]. The node passes it to the other
 //! components, and then emits events through [`member_events`](crate::protocol::member_events).
 
-use alloc::vec::Vec;
-
 use crate::base::identity::{Generation, Name, NodeId};
 use crate::context::{Effects, Env, Members, add};
 use crate::model::member_log::attribute::{ADDRESS, Declared, VOTES};
@@ -97,6 +95,8 @@ fn condition_of(record: &Record, was: MemberState, restarted: bool) -> MemberSta
 
 #[cfg(test)]
 mod tests {
+    use alloc::vec::Vec;
+
     use super::*;
     use crate::api::event::Event;
     use crate::model::member_log::attribute::STATUS;

@@ -34,7 +34,7 @@ mod standing;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use lifecycle::{LeaveStep, raise_generation, request_new_generation};
+pub(crate) use lifecycle::{LeaveStep, raise_generation};
 pub(crate) use machine::Local;
 pub(crate) use name_conflict::NameClaim;
 pub use standing::Standing;

@@ -4,6 +4,7 @@
 use core::net::SocketAddr;
 use std::vec::Vec;
 
+use super::lifecycle::request_new_generation;
 use super::*;
 use crate::api::command::CommandError;
 use crate::api::config::Config;
