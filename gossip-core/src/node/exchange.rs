@@ -20,7 +20,7 @@ use crate::protocol::anti_entropy::step::ExchangeStep;
 use crate::protocol::anti_entropy::{AntiEntropy, DeltaOutcome};
 use crate::protocol::dissemination::Arrived;
 use crate::protocol::dissemination::datagrams::PushedDelta;
-use crate::protocol::failure::own_votes::LogChange;
+use crate::protocol::failure::own_votes::{LogChange, VoteLists};
 use crate::protocol::member_events::{Attributes, emit_attributes, emit_status};
 #[cfg(feature = "std")]
 use crate::protocol::trust::admission::addresses_in;
@@ -251,10 +251,13 @@ impl Node {
         } else {
             LogChange::Continued
         };
-        let votes = change.old.get(VOTES).unwrap_or_default();
-        let against_own =
-            self.failure
-                .on_votes(env, members, effects, id, log_change, votes, &change.votes);
+        let lists = VoteLists {
+            old: change.old.get(VOTES).unwrap_or_default(),
+            new: &change.votes,
+        };
+        let against_own = self
+            .failure
+            .on_votes(env, members, effects, id, log_change, lists);
         for vote in against_own {
             self.local.refute(env, members, effects, &vote);
         }

@@ -44,6 +44,13 @@ pub(crate) enum LogChange {
 /// A list of votes to be published.
 type List = SmallVec<[PublishedVote; 8]>;
 
+/// An author's encoded vote list before and after a change to its log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct VoteLists<'a> {
+    pub(crate) old: &'a [u8],
+    pub(crate) new: &'a [u8],
+}
+
 impl Failure {
     /// Publishes the votes that follow from the observations, if they have changed.
     pub(crate) fn publish_votes(
@@ -190,8 +197,7 @@ impl Failure {
         effects: &mut Effects,
         author: NodeId,
         log_change: LogChange,
-        old: &[u8],
-        new: &[u8],
+        VoteLists { old, new }: VoteLists<'_>,
     ) -> SmallVec<[PublishedVote; 1]> {
         let mut against_own = SmallVec::new();
         if old == new {

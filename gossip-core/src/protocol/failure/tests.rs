@@ -9,7 +9,7 @@ use std::vec::Vec;
 use super::loss::MIN_PROBE_PINGS;
 use super::machine::SETTLING_INTERVALS;
 use super::observation::{Observation, position};
-use super::own_votes::{LogChange, MAX_VOTE_BYTES};
+use super::own_votes::{LogChange, MAX_VOTE_BYTES, VoteLists};
 use super::probes::Inference;
 use super::*;
 use crate::api::config::Config;
@@ -83,8 +83,10 @@ fn hear_votes(
         &mut context.effects,
         id(author),
         log_change,
-        &old,
-        &new,
+        VoteLists {
+            old: &old,
+            new: &new,
+        },
     );
     failure.votes.check(context.env.now);
     against_own.to_vec()
