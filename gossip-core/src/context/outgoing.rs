@@ -9,7 +9,6 @@ use core::net::SocketAddr;
 use smallvec::SmallVec;
 
 use crate::base::identity::NodeId;
-#[cfg(feature = "map")]
 use crate::base::origin::Origin;
 #[cfg(feature = "queries")]
 use crate::base::query_id::Ticket;
