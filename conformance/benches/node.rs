@@ -194,6 +194,10 @@ impl Pair {
 /// The length of a SYN that tells nothing but the hash.
 const LEAST_SYN: usize = 47;
 
+/// Each exchange advances time. The silent members would eventually be removed, which adds
+/// differences of its own, so the pair is rebuilt before that.
+const EXCHANGES_PER_PAIR: u64 = 100;
+
 /// Ids spread evenly, as those of real names are.
 fn origin(member: u64) -> u64 {
     (member + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15)
@@ -243,21 +247,27 @@ fn exchange(c: &mut Criterion) {
     let mut pair = Pair::new();
     let syn = pair.syn_at_rest();
     let at = address(0x8001);
-    let agreements = pair.nodes[0].metrics().exchanges_in_agreement;
     c.bench_function("a SYN that agrees", |b| {
+        let agreements = pair.nodes[0].metrics().exchanges_in_agreement;
         b.iter(|| pair.nodes[0].handle_datagram(pair.now, at, black_box(&syn)));
+        assert!(pair.nodes[0].metrics().exchanges_in_agreement > agreements);
     });
-    assert!(pair.nodes[0].metrics().exchanges_in_agreement > agreements);
     c.bench_function("a full datagram that brings nothing new", |b| {
         pair.frontier -= 1;
         let old = pair.news(0..40, 1);
         pair.frontier += 1;
         b.iter(|| pair.nodes[0].handle_datagram(pair.now, at, black_box(&old[0])));
     });
+    let mut exchanges = 0_u64;
     c.bench_function("an exchange that finds ten differences", |b| {
         b.iter_custom(|iterations| {
             let mut took = Duration::ZERO;
             for _ in 0..iterations {
+                exchanges += 1;
+                if exchanges.is_multiple_of(EXCHANGES_PER_PAIR) {
+                    pair = Pair::new();
+                    pair.syn_at_rest();
+                }
                 pair.teach(0..10, &[1]);
                 let syn = pair.syn();
                 let began = Wall::now();
