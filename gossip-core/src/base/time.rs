@@ -37,22 +37,18 @@ impl Instant {
 
     /// The time from `earlier` to `self`, or zero if `earlier` is later.
     #[must_use]
-    // Inlining this is expensive in code size on 32-bit targets.
-    #[cfg_attr(target_pointer_width = "32", inline(never))]
     pub const fn saturating_since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
     /// The point `by` later. Saturates at the maximum.
     #[must_use]
-    #[cfg_attr(target_pointer_width = "32", inline(never))]
     pub fn saturating_add(self, by: Duration) -> Self {
         Self(self.0.saturating_add(nanos(by)))
     }
 
     /// The point `by` earlier. Saturates at the origin.
     #[must_use]
-    #[cfg_attr(target_pointer_width = "32", inline(never))]
     pub fn saturating_sub(self, by: Duration) -> Self {
         Self(self.0.saturating_sub(nanos(by)))
     }

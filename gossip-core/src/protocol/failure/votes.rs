@@ -49,8 +49,6 @@ impl HeldVote {
     }
 
     /// Whether the vote counts now, given the subject's log.
-    // Called from several places. Inlining would exceed the firmware's size budget.
-    #[inline(never)]
     pub(crate) fn is_valid(&self, subject: &Log, now: Instant) -> bool {
         self.is_against_generation_of(subject)
             && self.frontier >= subject.frontier()
