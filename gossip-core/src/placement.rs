@@ -115,9 +115,9 @@ impl Site {
 #[derive(Clone, Debug)]
 pub struct Ring {
     /// Sorted by id.
-    owners: Vec<Owner>,
+    owners: Vec<Candidate>,
     /// The owners' points, sorted by position.
-    places: Vec<RingPoint>,
+    points: Vec<RingPoint>,
     /// For each equal arc of the circle, the index of the first point in or after it.
     parts: Vec<u32>,
     datacenters: usize,
@@ -126,7 +126,7 @@ pub struct Ring {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Owner {
+struct Candidate {
     id: NodeId,
     /// The indices of its datacenter and zone.
     datacenter: usize,
@@ -158,32 +158,32 @@ impl Ring {
         let datacenters = distinct(sites.iter().map(|site| (site.datacenter.as_str(), "")));
         let zones = distinct(sites.iter().map(zone_of));
         let number = |all: &[(&str, &str)], name| all.binary_search(&name).unwrap_or_default();
-        let owners: Vec<Owner> = sites
+        let owners: Vec<Candidate> = sites
             .iter()
-            .map(|site| Owner {
+            .map(|site| Candidate {
                 id: site.id,
                 datacenter: number(&datacenters, (site.datacenter.as_str(), "")),
                 zone: number(&zones, zone_of(site)),
             })
             .collect();
-        let mut places: Vec<RingPoint> = (0_u32..)
+        let mut points: Vec<RingPoint> = (0_u32..)
             .zip(&sites)
             .flat_map(|(owner, site)| {
-                let place = move |n| RingPoint {
-                    at: place_of(site.id, n),
+                let point = move |n| RingPoint {
+                    at: point_position(site.id, n),
                     owner,
                 };
-                (0..places_of(site)).map(place)
+                (0..point_count(site)).map(point)
             })
             .collect();
-        places.sort_unstable();
+        points.sort_unstable();
         Self {
-            parts: parts(&places),
+            parts: parts(&points),
             datacenters: datacenters.len(),
             zones: zones.len(),
             digest: digest(&sites),
             owners,
-            places,
+            points,
         }
     }
 
@@ -218,15 +218,15 @@ impl Ring {
     #[must_use]
     pub fn owners(&self, key: &[u8], n: usize) -> Vec<NodeId> {
         let n = n.min(self.owners.len());
-        let mut chosen: Vec<Owner> = Vec::with_capacity(n);
-        let mut passed: Vec<Owner> = Vec::new();
+        let mut chosen: Vec<Candidate> = Vec::with_capacity(n);
+        let mut passed: Vec<Candidate> = Vec::new();
         let mut ranking = Ranking::new(self, key);
         let (mut datacenters, mut zones) = (0_usize, 0_usize);
         while chosen.len() < n {
-            let is_new = |part: fn(&Owner) -> usize, owner: &Owner| {
+            let is_new = |part: fn(&Candidate) -> usize, owner: &Candidate| {
                 chosen.iter().all(|chosen| part(chosen) != part(owner))
             };
-            let is_eligible = |owner: &Owner| {
+            let is_eligible = |owner: &Candidate| {
                 if datacenters < self.datacenters {
                     is_new(|owner| owner.datacenter, owner)
                 } else if zones < self.zones {
@@ -271,25 +271,25 @@ impl Ring {
 impl Ring {
     /// The index of the preceding point. Among colliding points, the one with the lowest owner
     /// comes first, as it does going up.
-    fn below(&self, place: u32) -> u32 {
-        let last = u32::try_from(self.places.len()).unwrap_or(u32::MAX);
-        let below = place.checked_sub(1).unwrap_or(last.saturating_sub(1));
+    fn below(&self, point: u32) -> u32 {
+        let last = u32::try_from(self.points.len()).unwrap_or(u32::MAX);
+        let below = point.checked_sub(1).unwrap_or(last.saturating_sub(1));
         self.lowest_beside(below)
     }
 
-    /// The index that follows `place` in a downward traversal.
-    fn after_going_down(&self, place: u32) -> u32 {
-        let next = place.saturating_add(1);
-        if self.share(place, next) {
+    /// The index that follows `point` in a downward traversal.
+    fn after_going_down(&self, point: u32) -> u32 {
+        let next = point.saturating_add(1);
+        if self.share(point, next) {
             next
         } else {
-            self.below(self.lowest_beside(place))
+            self.below(self.lowest_beside(point))
         }
     }
 
-    /// The first index among the points at the same position as `place`.
-    fn lowest_beside(&self, place: u32) -> u32 {
-        let mut lowest = place;
+    /// The first index among the points at the same position as `point`.
+    fn lowest_beside(&self, point: u32) -> u32 {
+        let mut lowest = point;
         while lowest > 0 && self.share(lowest.saturating_sub(1), lowest) {
             lowest = lowest.saturating_sub(1);
         }
@@ -297,7 +297,7 @@ impl Ring {
     }
 
     fn share(&self, one: u32, other: u32) -> bool {
-        let at = |place| self.places.get(position(place)).map(|place| place.at);
+        let at = |point| self.points.get(position(point)).map(|point| point.at);
         at(one) == at(other)
     }
 }
@@ -315,12 +315,12 @@ fn distinct<'a>(names: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(&'a str
 }
 
 /// The number of points of a site.
-fn places_of(site: &Site) -> u64 {
+fn point_count(site: &Site) -> u64 {
     u64::from(site.weight).saturating_mul(POINTS_PER_WEIGHT)
 }
 
 /// The position of one of a member's points.
-fn place_of(id: NodeId, number: u64) -> u32 {
+fn point_position(id: NodeId, number: u64) -> u32 {
     let mut bytes = [0; 16];
     let (first, second) = bytes.split_at_mut(8);
     first.copy_from_slice(&id.as_u64().to_le_bytes());
@@ -355,11 +355,11 @@ fn digest(sites: &[Site]) -> u64 {
 
 /// For each equal arc of the circle, the index of the first point in or after it. An arc has one or
 /// two points on average.
-fn parts(places: &[RingPoint]) -> Vec<u32> {
-    let shift = shift_of(places.len());
+fn parts(points: &[RingPoint]) -> Vec<u32> {
+    let shift = shift_of(points.len());
     let mut parts = Vec::new();
-    for (at, place) in (0_u32..).zip(places) {
-        let part = part_of(place.at, shift);
+    for (at, point) in (0_u32..).zip(points) {
+        let part = part_of(point.at, shift);
         while parts.len() <= part {
             parts.push(at);
         }
@@ -368,8 +368,8 @@ fn parts(places: &[RingPoint]) -> Vec<u32> {
 }
 
 /// The shift that converts a position to its arc.
-const fn shift_of(places: usize) -> u32 {
-    let parts = places.div_ceil(2).next_power_of_two();
+const fn shift_of(points: usize) -> u32 {
+    let parts = points.div_ceil(2).next_power_of_two();
     32_u32.saturating_sub(parts.trailing_zeros())
 }
 
@@ -388,7 +388,7 @@ struct Ranking<'a> {
     /// For each cursor, the distance to its next point in the upper half and the point's owner in
     /// the lower half. One comparison finds the nearest and breaks ties by id.
     next: [u64; RING_CURSORS],
-    ways: [RingCursor; RING_CURSORS],
+    cursors: [RingCursor; RING_CURSORS],
 }
 
 const RING_CURSORS: usize = PROBES_PER_KEY * 2;
@@ -406,15 +406,15 @@ struct RingCursor {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Direction {
+enum WalkDirection {
     Up,
     Down,
 }
 
-impl Direction {
+impl WalkDirection {
     /// Cursors with even indices move up.
-    const fn of(way: usize) -> Self {
-        if way.is_multiple_of(2) {
+    const fn of(cursor: usize) -> Self {
+        if cursor.is_multiple_of(2) {
             Self::Up
         } else {
             Self::Down
@@ -422,12 +422,12 @@ impl Direction {
     }
 
     /// Encodes a point as an entry of [`Ranking::next`].
-    fn measure(self, from: u32, place: RingPoint) -> u64 {
+    fn measure(self, from: u32, point: RingPoint) -> u64 {
         let length = match self {
-            Self::Up => place.at.wrapping_sub(from),
-            Self::Down => from.wrapping_sub(place.at),
+            Self::Up => point.at.wrapping_sub(from),
+            Self::Down => from.wrapping_sub(point.at),
         };
-        u64::from(length) << 32 | u64::from(place.owner)
+        u64::from(length) << 32 | u64::from(point.owner)
     }
 }
 
@@ -436,36 +436,36 @@ impl<'a> Ranking<'a> {
         let mut ranking = Self {
             ring,
             next: [EXHAUSTED; RING_CURSORS],
-            ways: [RingCursor::default(); RING_CURSORS],
+            cursors: [RingCursor::default(); RING_CURSORS],
         };
-        let places = ring.places.as_slice();
-        if places.is_empty() {
+        let points = ring.points.as_slice();
+        if points.is_empty() {
             return ranking;
         }
         let (mut from, step) = halves(SipHasher24::new_with_keys(0, 1).hash(key));
-        let shift = shift_of(places.len());
-        let left = u32::try_from(places.len()).unwrap_or(u32::MAX);
+        let shift = shift_of(points.len());
+        let left = u32::try_from(points.len()).unwrap_or(u32::MAX);
         let (next, _) = ranking.next.as_chunks_mut::<2>();
-        let (ways, _) = ranking.ways.as_chunks_mut::<2>();
-        for (next, ways) in next.iter_mut().zip(ways) {
+        let (cursors, _) = ranking.cursors.as_chunks_mut::<2>();
+        for (next, cursors) in next.iter_mut().zip(cursors) {
             let part = ring.parts.get(part_of(from, shift));
-            let start = part.map_or(places.len(), |at| position(*at));
-            let behind = places.get(start..).unwrap_or_default();
+            let start = part.map_or(points.len(), |at| position(*at));
+            let behind = points.get(start..).unwrap_or_default();
             let above =
-                start.saturating_add(behind.iter().take_while(|place| place.at < from).count());
-            let above = if above == places.len() { 0 } else { above };
+                start.saturating_add(behind.iter().take_while(|point| point.at < from).count());
+            let above = if above == points.len() { 0 } else { above };
             let above = u32::try_from(above).unwrap_or(u32::MAX);
             let below = ring.below(above);
-            let measure = |direction: Direction, at| {
-                let place = places.get(position(at));
-                place.map_or(EXHAUSTED, |place| direction.measure(from, *place))
+            let measure = |direction: WalkDirection, at| {
+                let point = points.get(position(at));
+                point.map_or(EXHAUSTED, |point| direction.measure(from, *point))
             };
             *next = [
-                measure(Direction::Up, above),
-                measure(Direction::Down, below),
+                measure(WalkDirection::Up, above),
+                measure(WalkDirection::Down, below),
             ];
-            let way = |next| RingCursor { from, next, left };
-            *ways = [way(above), way(below)];
+            let cursor = |next| RingCursor { from, next, left };
+            *cursors = [cursor(above), cursor(below)];
             from = from.wrapping_add(step | 1);
         }
         ranking
@@ -473,30 +473,30 @@ impl<'a> Ranking<'a> {
 }
 
 impl Iterator for Ranking<'_> {
-    type Item = Owner;
+    type Item = Candidate;
 
-    fn next(&mut self) -> Option<Owner> {
+    fn next(&mut self) -> Option<Candidate> {
         let (number, nearest) =
             (self.next.iter_mut().enumerate()).min_by_key(|(_, next)| **next)?;
         if *nearest == EXHAUSTED {
             return None;
         }
-        let way = self.ways.get_mut(number)?;
-        let owner = self.ring.places.get(position(way.next))?.owner;
-        let last = u32::try_from(self.ring.places.len())
+        let cursor = self.cursors.get_mut(number)?;
+        let owner = self.ring.points.get(position(cursor.next))?.owner;
+        let last = u32::try_from(self.ring.points.len())
             .ok()?
             .saturating_sub(1);
-        let direction = Direction::of(number);
-        way.left = way.left.saturating_sub(1);
-        way.next = match direction {
-            Direction::Up if way.next >= last => 0,
-            Direction::Up => way.next.saturating_add(1),
-            Direction::Down => self.ring.after_going_down(way.next),
+        let direction = WalkDirection::of(number);
+        cursor.left = cursor.left.saturating_sub(1);
+        cursor.next = match direction {
+            WalkDirection::Up if cursor.next >= last => 0,
+            WalkDirection::Up => cursor.next.saturating_add(1),
+            WalkDirection::Down => self.ring.after_going_down(cursor.next),
         };
-        let next = self.ring.places.get(position(way.next));
+        let next = self.ring.points.get(position(cursor.next));
         *nearest = next
-            .filter(|_| way.left > 0)
-            .map_or(EXHAUSTED, |place| direction.measure(way.from, *place));
+            .filter(|_| cursor.left > 0)
+            .map_or(EXHAUSTED, |point| direction.measure(cursor.from, *point));
         self.ring.owners.get(position(owner)).copied()
     }
 }
@@ -530,18 +530,18 @@ mod tests {
     }
 
     /// A literal implementation of the algorithm in the module documentation.
-    fn by_the_rule(sites: &[Site], key: &[u8]) -> Vec<NodeId> {
+    fn reference_owners(sites: &[Site], key: &[u8]) -> Vec<NodeId> {
         let (a, b) = halves(SipHasher24::new_with_keys(0, 1).hash(key));
         let from = |i: u32| a.wrapping_add(i.wrapping_mul(b | 1));
         let score = |site: &Site| {
-            let places = (0..u64::from(site.weight) * 24).map(|n| place_of(site.id, n));
-            let ways = places.flat_map(|place| {
+            let points = (0..u64::from(site.weight) * 24).map(|n| point_position(site.id, n));
+            let cursors = points.flat_map(|point| {
                 (0..21).map(move |i| {
-                    let up = place.wrapping_sub(from(i));
+                    let up = point.wrapping_sub(from(i));
                     up.min(up.wrapping_neg())
                 })
             });
-            ways.min()
+            cursors.min()
         };
         let mut sites: Vec<_> = sites.iter().map(|site| (score(site), site.id)).collect();
         sites.sort_unstable();
@@ -574,44 +574,44 @@ mod tests {
     #[test]
     fn colliding_points_are_ordered_by_id() {
         let sites = numbered(20_000);
-        let places = sites
-            .iter()
-            .flat_map(|site| (0..POINTS_PER_WEIGHT).map(move |n| (place_of(site.id, n), site)));
-        let mut places: Vec<_> = places.collect();
-        places.sort_unstable_by_key(|(place, site)| (*place, site.id));
-        let mut pairs = places.windows(2).filter(|pair| pair[0].0 == pair[1].0);
+        let points = sites.iter().flat_map(|site| {
+            (0..POINTS_PER_WEIGHT).map(move |n| (point_position(site.id, n), site))
+        });
+        let mut points: Vec<_> = points.collect();
+        points.sort_unstable_by_key(|(point, site)| (*point, site.id));
+        let mut pairs = points.windows(2).filter(|pair| pair[0].0 == pair[1].0);
         for pair in [pairs.next().unwrap(), pairs.next().unwrap()] {
             let pair: Vec<Site> = pair.iter().map(|(_, site)| (*site).clone()).collect();
             let ring = Ring::new(pair.clone());
             for key in keys(2000) {
-                assert_eq!(ring.owners(&key, 2), by_the_rule(&pair, &key));
+                assert_eq!(ring.owners(&key, 2), reference_owners(&pair, &key));
             }
         }
     }
 
     proptest! {
         #[test]
-        fn the_ring_follows_the_rule(weights in prop::collection::vec(0_u8..5, 0..40), key: Vec<u8>) {
+        fn the_ring_matches_the_reference_implementation(weights in prop::collection::vec(0_u8..5, 0..40), key: Vec<u8>) {
             let mut sites = numbered(weights.len());
             for (site, weight) in sites.iter_mut().zip(weights) {
                 site.weight = weight;
             }
             let ring = Ring::new(sites.clone());
             sites.retain(|site| site.weight > 0);
-            prop_assert_eq!(ring.owners(&key, usize::MAX), by_the_rule(&sites, &key));
+            prop_assert_eq!(ring.owners(&key, usize::MAX), reference_owners(&sites, &key));
         }
 
         #[test]
-        fn owners_are_spread_over_failure_domains(places in prop::collection::vec((0_u8..3, 0_u8..3), 1..30), n in 1_usize..6) {
-            let mut sites = numbered(places.len());
-            for (site, (datacenter, zone)) in sites.iter_mut().zip(&places) {
+        fn owners_are_spread_over_failure_domains(points in prop::collection::vec((0_u8..3, 0_u8..3), 1..30), n in 1_usize..6) {
+            let mut sites = numbered(points.len());
+            for (site, (datacenter, zone)) in sites.iter_mut().zip(&points) {
                 (site.datacenter, site.zone) = (datacenter.to_string(), zone.to_string());
             }
             let ring = Ring::new(sites.clone());
             let owners = ring.owners(b"key", n);
-            let stand = |id: &NodeId| sites.iter().find(|site| site.id == *id).unwrap();
+            let site_of = |id: &NodeId| sites.iter().find(|site| site.id == *id).unwrap();
             let count = |names: Vec<(&str, &str)>| distinct(names.into_iter()).len();
-            let of_owners = |part: fn(&Site) -> (&str, &str)| count(owners.iter().map(|id| part(stand(id))).collect());
+            let of_owners = |part: fn(&Site) -> (&str, &str)| count(owners.iter().map(|id| part(site_of(id))).collect());
             let of_all = |part: fn(&Site) -> (&str, &str)| count(sites.iter().map(part).collect());
             prop_assert_eq!(owners.len(), n.min(sites.len()));
             prop_assert_eq!(of_owners(|site| (&site.datacenter, "")), n.min(of_all(|site| (&site.datacenter, ""))));

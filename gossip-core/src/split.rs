@@ -119,11 +119,11 @@ impl Split {
 
     /// Returns the current advice. Call this about once per interval. O(members).
     pub fn review(&mut self, now: Instant, node: &Node) -> Advice {
-        let (mut reached, mut down) = (Side::default(), Side::default());
+        let (mut reachable, mut down) = (PartitionSide::default(), PartitionSide::default());
         for member in node.members() {
             match member.status() {
                 Status::Down => down.add(&member),
-                _ if is_up_or_suspect(&member) => reached.add(&member),
+                _ if is_up_or_suspect(&member) => reachable.add(&member),
                 _ => {}
             }
         }
@@ -131,7 +131,7 @@ impl Split {
             self.last = None;
             return Advice::GoOn;
         }
-        let view = reached.sum.rotate_left(1).wrapping_add(down.sum);
+        let view = reachable.sum.rotate_left(1).wrapping_add(down.sum);
         let since = match self.last {
             Some((last, since)) if last == view => since,
             _ => now,
@@ -139,7 +139,7 @@ impl Split {
         self.last = Some((view, since));
         if now.saturating_since(since) < self.stable_after {
             Advice::Wait
-        } else if self.strategy.keeps(&reached, &down) {
+        } else if self.strategy.keeps(&reachable, &down) {
             Advice::GoOn
         } else {
             Advice::Stop
@@ -154,7 +154,7 @@ fn is_up_or_suspect(member: &Member<'_>) -> bool {
 
 /// The members on one side of a partition.
 #[derive(Clone, Copy, Debug, Default)]
-struct Side {
+struct PartitionSide {
     count: usize,
     sum: u64,
     lowest: Option<NodeId>,
@@ -162,29 +162,29 @@ struct Side {
     oldest: Option<(UnixTime, NodeId)>,
 }
 
-impl Side {
+impl PartitionSide {
     fn add(&mut self, member: &Member<'_>) {
         let id = member.id();
-        let least = |held: Option<NodeId>| Some(held.map_or(id, |held| held.min(id)));
+        let min_id = |held: Option<NodeId>| Some(held.map_or(id, |held| held.min(id)));
         let age = age(member);
         self.count = self.count.saturating_add(1);
         self.sum = self.sum.wrapping_add(id.as_u64());
-        self.lowest = least(self.lowest);
+        self.lowest = min_id(self.lowest);
         self.oldest = Some(self.oldest.map_or(age, |held| held.min(age)));
     }
 }
 
 impl Strategy {
     /// Whether the reachable side survives.
-    fn keeps(self, reached: &Side, down: &Side) -> bool {
+    fn keeps(self, reachable: &PartitionSide, down: &PartitionSide) -> bool {
         match self {
-            Self::KeepMajority if reached.count == down.count => reached.lowest < down.lowest,
-            Self::KeepMajority => reached.count > down.count,
-            Self::StaticQuorum(quorum) => reached.count >= quorum,
-            Self::KeepOldest if reached.oldest < down.oldest => {
-                reached.count > 1 || down.count == 1
+            Self::KeepMajority if reachable.count == down.count => reachable.lowest < down.lowest,
+            Self::KeepMajority => reachable.count > down.count,
+            Self::StaticQuorum(quorum) => reachable.count >= quorum,
+            Self::KeepOldest if reachable.oldest < down.oldest => {
+                reachable.count > 1 || down.count == 1
             }
-            Self::KeepOldest => down.count == 1 && reached.count > 1,
+            Self::KeepOldest => down.count == 1 && reachable.count > 1,
             Self::DownAll => false,
         }
     }
@@ -195,8 +195,8 @@ mod tests {
     use super::*;
 
     /// Builds a side. Each number is both a member's id and the second at which it came up.
-    fn side(members: &[u64]) -> Side {
-        let mut side = Side::default();
+    fn side(members: &[u64]) -> PartitionSide {
+        let mut side = PartitionSide::default();
         for second in members {
             let id = NodeId::from_u64(*second);
             let age = (UnixTime::from_millis(second * 1000), id);

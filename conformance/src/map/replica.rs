@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use gossip_core::replica::{
     ApplyLimits, ChunkHead, ChunkOutcome, Cursor, DeltaPiece, DeltaReceiver, DeltaSender, Map,
-    MapChange, Origin, OwnLog, PruneLimits, Pull, Pushed, Put, Reading, RecentRuns, Run,
+    MapChange, Origin, OwnLog, PruneLimits, Pull, Pushed, Put, Reading, RecentBatches, Run,
     StoredReplica, VectorItem, Wanted, read_chunk, read_pull, read_wanted, write_pull,
     write_wanted,
 };
@@ -41,7 +41,7 @@ pub(super) struct Replica {
     serving: DeltaSender,
     staging: DeltaReceiver,
     /// The runs that came by lately, in schedules with repair.
-    runs: Option<RecentRuns>,
+    runs: Option<RecentBatches>,
     /// How far its clock is ahead of the others', in milliseconds.
     skew: u64,
     /// How much further ahead the clock is by which it expires and collects, in milliseconds.
@@ -82,7 +82,7 @@ impl Replica {
             map: Map::new(origin(id, generation), "", 256),
             serving: DeltaSender::default(),
             staging: DeltaReceiver::default(),
-            runs: repairs.then(RecentRuns::default),
+            runs: repairs.then(RecentBatches::default),
             skew,
             clock_error: 0,
             last: Stamp::ZERO,
@@ -548,7 +548,7 @@ impl Replica {
     pub(super) fn on_told(&mut self, told: impl Iterator<Item = (Origin, u64)>) {
         if let Some(runs) = &mut self.runs {
             for (origin, upto) in told {
-                runs.note_told(&self.map, origin, upto);
+                runs.record_advertised(&self.map, origin, upto);
             }
         }
     }
@@ -648,7 +648,7 @@ impl Replica {
 }
 
 /// The runs that hold some of these versions.
-fn held(runs: &RecentRuns, wanted: impl Iterator<Item = Wanted>) -> Vec<Datagram> {
+fn held(runs: &RecentBatches, wanted: impl Iterator<Item = Wanted>) -> Vec<Datagram> {
     wanted
         .flat_map(|wanted| runs.holding(wanted))
         .map(|run| Datagram::Run {

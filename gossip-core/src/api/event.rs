@@ -381,7 +381,7 @@ pub enum Event {
 
 impl Event {
     /// Whether this is a map event.
-    pub(crate) const fn is_of_map(&self) -> bool {
+    pub(crate) const fn is_map_event(&self) -> bool {
         matches!(
             self,
             Self::MapChanged { .. }

@@ -13,7 +13,7 @@ use core::str::FromStr;
 use core::time::Duration;
 
 /// The delay after a failed lookup, and the minimum period of lookups.
-const RETRY: Duration = Duration::from_secs(2);
+const SEED_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// A configured seed: an IP address or a host name, each with an optional port, or an SRV name.
 ///
@@ -120,11 +120,11 @@ pub struct SeedError(pub String);
 /// 4. wait for the [`pause`](Self::pause).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SeedList {
-    entries: Vec<Entry>,
+    entries: Vec<SeedEntry>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Entry {
+struct SeedEntry {
     /// `None` for a seed that is an address.
     name: Option<String>,
     addresses: Vec<SocketAddr>,
@@ -132,7 +132,7 @@ struct Entry {
     error: Option<String>,
 }
 
-impl Entry {
+impl SeedEntry {
     fn new(seed: Seed) -> Self {
         let (name, addresses) = match seed {
             Seed::Address(address) => (None, [address].into()),
@@ -154,7 +154,7 @@ impl SeedList {
     pub fn parse(known: &[SocketAddr], texts: &[String]) -> Result<Self, SeedError> {
         let known = known.iter().map(|address| Ok(Seed::Address(*address)));
         let seeds = known.chain(texts.iter().map(|text| text.parse()));
-        let entries = seeds.map(|seed| seed.map(Entry::new));
+        let entries = seeds.map(|seed| seed.map(SeedEntry::new));
         Ok(Self {
             entries: entries.collect::<Result<_, _>>()?,
         })
@@ -226,7 +226,7 @@ impl SeedList {
     /// The names whose latest lookup failed, each with the reason.
     #[must_use]
     pub fn unresolved(&self) -> Vec<(String, String)> {
-        let failed = |entry: &Entry| Some((entry.name.clone()?, entry.error.clone()?));
+        let failed = |entry: &SeedEntry| Some((entry.name.clone()?, entry.error.clone()?));
         self.entries.iter().filter_map(failed).collect()
     }
 
@@ -235,12 +235,12 @@ impl SeedList {
     #[must_use]
     pub fn pause(&self, every: Duration) -> Duration {
         match self.entries.iter().any(|entry| entry.error.is_some()) {
-            true => RETRY,
-            false => every.max(RETRY),
+            true => SEED_RETRY_DELAY,
+            false => every.max(SEED_RETRY_DELAY),
         }
     }
 
-    fn named(&mut self, name: &str) -> impl Iterator<Item = &mut Entry> {
+    fn named(&mut self, name: &str) -> impl Iterator<Item = &mut SeedEntry> {
         let entries = self.entries.iter_mut();
         entries.filter(move |entry| entry.name.as_deref() == Some(name))
     }
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn other_text_is_refused_with_examples_of_what_works() {
+    fn invalid_seeds_are_rejected_with_examples() {
         for text in [
             "",
             "7946",
@@ -342,14 +342,14 @@ mod tests {
         seeds.found(name, [other_family, two], local);
         assert_eq!(seeds.addresses(), [one, two]);
         assert_eq!((seeds.unresolved(), seeds.pause(minute)), (vec![], minute));
-        assert_eq!(seeds.pause(Duration::ZERO), RETRY);
+        assert_eq!(seeds.pause(Duration::ZERO), SEED_RETRY_DELAY);
 
         seeds.missed(name, "no answer");
         assert_eq!(seeds.addresses(), [one, two]);
-        let told = [(name.to_owned(), "no answer".to_owned())];
+        let expected = [(name.to_owned(), "no answer".to_owned())];
         assert_eq!(
             (seeds.unresolved(), seeds.pause(minute)),
-            (told.into(), RETRY)
+            (expected.into(), SEED_RETRY_DELAY)
         );
 
         seeds.found(name, [other_family], local);

@@ -97,7 +97,7 @@ impl<'b> Writer<'b> {
     }
 
     /// The number of free bytes.
-    pub(crate) fn room(&self) -> usize {
+    pub(crate) fn remaining(&self) -> usize {
         debug_assert!(self.len <= self.buffer.len());
         self.buffer.len().saturating_sub(self.len)
     }
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_shortest_form_of_a_number_is_taken() {
+    fn non_canonical_varints_are_rejected() {
         assert_eq!(take::<u64>(&[5, 9]), Some((5, &[9][..])));
         assert_eq!(take::<u64>(&[0x85, 0, 9]), None);
         assert_eq!(take::<Option<u64>>(&[1, 5]), Some((Some(5), &[][..])));
@@ -151,16 +151,16 @@ mod tests {
         let mut writer = Writer::new(&mut buffer);
         assert!(writer.put(&300_u16));
         assert!(!writer.put(&(1_u8, 2_u8, 3_u8)), "one byte too many");
-        assert_eq!((writer.len(), writer.room()), (2, 2));
+        assert_eq!((writer.len(), writer.remaining()), (2, 2));
         assert!(writer.put(&7_u8) && writer.put(&8_u8) && !writer.put(&9_u8));
         writer.rewrite(&301_u16);
         writer.truncate(3);
-        assert_eq!((writer.len(), writer.room()), (3, 1));
+        assert_eq!((writer.len(), writer.remaining()), (3, 1));
         assert_eq!(buffer[..3], [0xad, 2, 7]);
     }
 
     #[test]
-    fn bytes_are_encoded_alike_at_once_and_one_by_one() {
+    fn bulk_and_bytewise_encodings_are_equal() {
         for bytes in [&b""[..], b"a", &[200; 200]] {
             let (mut at_once, mut one_by_one) = (Vec::new(), Vec::new());
             append(&mut at_once, &Bytes(bytes));

@@ -5,7 +5,7 @@
 use alloc::vec::Vec;
 
 /// Ensures capacity for `more` items, growing by at least an eighth if it has to grow.
-pub(crate) fn make_room<T>(list: &mut Vec<T>, more: usize) {
+pub(crate) fn reserve_more<T>(list: &mut Vec<T>, more: usize) {
     let eighth = list.len().div_euclid(8);
     debug_assert!(list.capacity() >= list.len());
     if list.capacity().saturating_sub(list.len()) < more {

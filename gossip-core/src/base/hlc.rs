@@ -7,7 +7,7 @@
 //! # Invariant
 //!
 //! Every stamp that a [`Clock`] issues is greater than all that it has issued or observed, even if
-//! the wall clock stalls or steps back. The only exception is [`Clock::begin_anew`], which recovers
+//! the wall clock stalls or steps back. The only exception is [`Clock::reset`], which recovers
 //! from a wrong wall clock whose stamps peers reject.
 
 use core::fmt;
@@ -161,7 +161,7 @@ impl HybridClock {
     }
 
     /// Resets to the wall clock. Later stamps may be less than those issued or observed before.
-    pub(crate) fn begin_anew(&mut self, clock: &WallClock, now: Instant) {
+    pub(crate) fn reset(&mut self, clock: &WallClock, now: Instant) {
         self.last = Stamp::at(clock.wall(now));
     }
 
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn stamps_rise_even_if_the_wall_clock_stands_still_or_steps_back() {
+    fn stamps_increase_if_the_wall_clock_stalls_or_steps_back() {
         let (mut wall, mut clock) = clock(1_000);
         let first = clock.tick(&wall, Instant::ORIGIN);
         let second = clock.tick(&wall, Instant::ORIGIN);

@@ -241,7 +241,7 @@ mod tests {
     use std::string::ToString;
 
     #[test]
-    fn the_id_of_a_name_is_fixed_for_ever() {
+    fn node_ids_are_stable_across_versions() {
         let id = NodeId::of(&Name::new("a").unwrap());
         assert_eq!(id, NodeId::of(&Name::new("a").unwrap()));
         assert_eq!(
@@ -274,21 +274,24 @@ mod tests {
 
     #[test]
     fn the_bound_address_is_advertised_by_default() {
-        let told = |bound: &str, advertise: Option<&str>| {
+        let advertised = |bound: &str, advertise: Option<&str>| {
             let advertise = advertise.map(|text| text.parse().unwrap());
             Identity::bound("a", bound.parse().unwrap(), advertise)
                 .map(|identity| identity.address().to_string())
         };
-        assert_eq!(told("127.0.0.1:4000", None).unwrap(), "127.0.0.1:4000");
         assert_eq!(
-            told("0.0.0.0:4000", Some("10.0.0.1:5000")).unwrap(),
+            advertised("127.0.0.1:4000", None).unwrap(),
+            "127.0.0.1:4000"
+        );
+        assert_eq!(
+            advertised("0.0.0.0:4000", Some("10.0.0.1:5000")).unwrap(),
             "10.0.0.1:5000"
         );
         assert_eq!(
-            told("0.0.0.0:4000", Some("10.0.0.1:0")).unwrap(),
+            advertised("0.0.0.0:4000", Some("10.0.0.1:0")).unwrap(),
             "10.0.0.1:4000"
         );
-        assert!(told("0.0.0.0:4000", None).is_err());
-        assert!(told("127.0.0.1:4000", Some("0.0.0.0:0")).is_err());
+        assert!(advertised("0.0.0.0:4000", None).is_err());
+        assert!(advertised("127.0.0.1:4000", Some("0.0.0.0:0")).is_err());
     }
 }

@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_or_value_of_an_illegal_size_cannot_be_made() {
+    fn invalid_keys_and_values_are_rejected() {
         assert_eq!(Key::new(&"k".repeat(65)), Err(KeyError::TooLong(65)));
         assert_eq!(Key::new(""), Err(KeyError::Empty));
         assert_eq!(Key::new("a\u{7}"), Err(KeyError::Control));

@@ -40,12 +40,12 @@ mod tests {
 
     #[test]
     fn a_failed_take_spends_nothing() {
-        let mut room = MemoryBudget::of(0);
-        assert!(!room.take(DATAGRAM_ALLOWANCE_BYTES + 1));
-        assert!(room.take(DATAGRAM_ALLOWANCE_BYTES - 1));
-        assert!(!room.take(2));
-        assert!(room.take(1));
-        assert!(!room.take(1));
+        let mut budget = MemoryBudget::of(0);
+        assert!(!budget.take(DATAGRAM_ALLOWANCE_BYTES + 1));
+        assert!(budget.take(DATAGRAM_ALLOWANCE_BYTES - 1));
+        assert!(!budget.take(2));
+        assert!(budget.take(1));
+        assert!(!budget.take(1));
     }
 
     #[test]

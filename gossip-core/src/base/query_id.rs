@@ -103,14 +103,14 @@ pub enum Targets {
 /// Identifies an incoming query. Pass it to [`Command::Answer`](crate::Command::Answer).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AnswerToken {
-    pub(crate) asker: NodeId,
+    pub(crate) requester: NodeId,
     pub(crate) ticket: Ticket,
 }
 
 /// Identifies a query and one of its targets: the target's index, combined with a secret of the
 /// query. Only the target learns it, so no other node can answer in its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct Ticket(pub(crate) [u8; TICKET]);
+pub(crate) struct Ticket(pub(crate) [u8; TICKET_BYTES]);
 
 /// The length of a [`Ticket`]. Every heartbeat is longer, so the length identifies an empty answer.
-pub(crate) const TICKET: usize = 6;
+pub(crate) const TICKET_BYTES: usize = 6;

@@ -44,7 +44,7 @@ impl ReplayWindow {
     }
 
     /// Classifies a sequence number and records it, unless it needs confirmation.
-    pub(crate) fn note(&mut self, sequence: u64) -> Arrival {
+    pub(crate) fn record(&mut self, sequence: u64) -> Arrival {
         if sequence == NO_SEQUENCE {
             return Arrival::Unnumbered;
         }
@@ -85,34 +85,34 @@ mod tests {
 
     #[test]
     fn each_number_arrives_once_within_a_window() {
-        let mut arrived = ReplayWindow::default();
-        assert_eq!(arrived.note(3), Arrival::New);
+        let mut window = ReplayWindow::default();
+        assert_eq!(window.record(3), Arrival::New);
         for (sequence, arrival) in [(4, Arrival::New), (7, Arrival::New), (6, Arrival::Late)] {
-            assert_eq!(arrived.note(sequence), arrival, "{sequence}");
-            assert_eq!(arrived.note(sequence), Arrival::Replay, "{sequence} again");
+            assert_eq!(window.record(sequence), arrival, "{sequence}");
+            assert_eq!(window.record(sequence), Arrival::Replay, "{sequence} again");
         }
-        assert_eq!(arrived.note(2), Arrival::Replay, "sent before the first");
-        assert_eq!(arrived.note(1000), Arrival::New);
-        assert_eq!(arrived.note(5), Arrival::Replay, "too old to tell");
-        let notes = [937, 936, 937].map(|sequence| arrived.note(sequence));
-        assert_eq!(notes, [Arrival::Late, Arrival::Replay, Arrival::Replay]);
-        let unnumbered = [(); 2].map(|()| arrived.note(NO_SEQUENCE));
+        assert_eq!(window.record(2), Arrival::Replay, "sent before the first");
+        assert_eq!(window.record(1000), Arrival::New);
+        assert_eq!(window.record(5), Arrival::Replay, "too old to tell");
+        let arrivals = [937, 936, 937].map(|sequence| window.record(sequence));
+        assert_eq!(arrivals, [Arrival::Late, Arrival::Replay, Arrival::Replay]);
+        let unnumbered = [(); 2].map(|()| window.record(NO_SEQUENCE));
         assert_eq!(unnumbered, [Arrival::Unnumbered; 2], "they may be repeated");
     }
 
     #[test]
     fn a_number_that_is_far_ahead_has_to_be_confirmed() {
-        let mut arrived = ReplayWindow::default();
+        let mut window = ReplayWindow::default();
         assert_eq!(
-            arrived.note(MAX_SEQUENCE_JUMP + 1),
+            window.record(MAX_SEQUENCE_JUMP + 1),
             Arrival::Leap,
             "also the first"
         );
-        assert_eq!(arrived.note(10), Arrival::New);
-        assert_eq!(arrived.note(u64::MAX), Arrival::Leap);
-        assert_eq!(arrived.note(11), Arrival::New, "nothing was believed");
-        arrived.confirm(MAX_SEQUENCE_JUMP * 3);
-        assert_eq!(arrived.note(MAX_SEQUENCE_JUMP * 3 - 1), Arrival::Replay);
-        assert_eq!(arrived.note(MAX_SEQUENCE_JUMP * 4), Arrival::New);
+        assert_eq!(window.record(10), Arrival::New);
+        assert_eq!(window.record(u64::MAX), Arrival::Leap);
+        assert_eq!(window.record(11), Arrival::New, "nothing was believed");
+        window.confirm(MAX_SEQUENCE_JUMP * 3);
+        assert_eq!(window.record(MAX_SEQUENCE_JUMP * 3 - 1), Arrival::Replay);
+        assert_eq!(window.record(MAX_SEQUENCE_JUMP * 4), Arrival::New);
     }
 }

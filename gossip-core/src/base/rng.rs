@@ -48,15 +48,15 @@ mod tests {
     use rand_chacha::rand_core::SeedableRng;
 
     #[test]
-    fn every_choice_is_taken_about_equally_often() {
+    fn below_is_uniform() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let mut taken = [0; 7];
+        let mut counts = [0; 7];
         for _ in 0..70_000 {
-            taken[below(&mut rng, 7)] += 1;
+            counts[below(&mut rng, 7)] += 1;
         }
         assert!(
-            taken.iter().all(|n| (9_500..10_500).contains(n)),
-            "{taken:?}"
+            counts.iter().all(|n| (9_500..10_500).contains(n)),
+            "{counts:?}"
         );
         assert_eq!(below(&mut rng, 0), 0);
         assert!(!chance(&mut rng, 1, 0));

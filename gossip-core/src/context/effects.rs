@@ -183,7 +183,7 @@ impl Effects {
     /// Queues a SYN to an address, unless it is this node's own.
     pub(crate) fn begin_exchange(&mut self, env: &Env, to: SocketAddr) {
         if to != env.address {
-            self.begin_exchange_at(Receiver::Anybody(to));
+            self.begin_exchange_at(Receiver::Address(to));
         }
     }
 

@@ -49,8 +49,11 @@ impl Env {
 
     /// Milliseconds since a generation began, by this node's wall clock; 0 if that runs behind.
     pub(crate) fn age_of(&self, generation: Generation) -> u64 {
-        let began = generation.stamp().time().as_millis();
-        self.clock.wall(self.now).as_millis().saturating_sub(began)
+        let started_at = generation.stamp().time().as_millis();
+        self.clock
+            .wall(self.now)
+            .as_millis()
+            .saturating_sub(started_at)
     }
 
     /// This node's identity in a datagram.
@@ -89,7 +92,7 @@ impl Env {
     /// Whether a member has come up again within the last interval.
     pub(crate) fn has_just_come_up(&self, member: &Record) -> bool {
         member.flaps() > 0
-            && member.condition() == MemberState::Live
+            && member.state() == MemberState::Live
             && self.now.saturating_since(member.since()) < self.config.interval
     }
 

@@ -33,10 +33,10 @@ impl Members {
     /// Resolves a receiver to its address and, if known, its id and generation.
     pub(crate) fn locate(&self, receiver: Receiver) -> Option<(SocketAddr, Option<Origin>)> {
         match receiver {
-            Receiver::Anybody(address) => Some((address, None)),
+            Receiver::Address(address) => Some((address, None)),
             Receiver::Peer(address, sender) => Some((address, Some(sender))),
             #[cfg(feature = "encryption")]
-            Receiver::Repeater(address, sender) => Some((address, Some(sender))),
+            Receiver::Replayable(address, sender) => Some((address, Some(sender))),
             Receiver::Member(id) => {
                 let record = self.table.get(id)?;
                 let generation = record.log().generation();
@@ -72,7 +72,7 @@ impl Members {
         self.table
             .change_log(env.own_id, |log| log.write(age, key, value));
         debug_assert!(self.known(env.own_id) > (generation, frontier));
-        self.recent_changes.note(env.own_id, env.now);
+        self.recent_changes.record(env.own_id, env.now);
     }
 
     /// Whether a large cluster is churning (P8g), as in a mass join or a healing partition. Every
@@ -84,7 +84,7 @@ impl Members {
     /// Whether the changes of the last interval fill the list of recent changes.
     pub(crate) fn has_many_changes(&self, env: &Env) -> bool {
         let changes = self.recent_changes.since(env.now, env.config.interval);
-        changes.count() >= recent_changes::CAPACITY
+        changes.count() >= recent_changes::MAX_RECENT_CHANGES
     }
 
     /// The members whose logs changed within `intervals`, most recent first.

@@ -20,7 +20,7 @@ pub(crate) use env::{Env, MAX_MESSAGE_HEADER_BYTES};
 pub(crate) use members::Members;
 #[cfg(feature = "queries")]
 pub(crate) use outgoing::QueryOutgoing;
-pub(crate) use outgoing::{Answer, News, Outgoing, PathProbe, Planned, Receiver};
+pub(crate) use outgoing::{Answer, Outgoing, PathProbe, Planned, Receiver, Updates};
 #[cfg(feature = "map")]
-pub(crate) use outgoing::{MapOutgoing, SharedRun};
+pub(crate) use outgoing::{MapOutgoing, SharedBatch};
 pub(crate) use timers::Timer;

@@ -47,7 +47,7 @@ pub(crate) enum Outgoing {
     Push {
         tree: u8,
         delegation: Delegation,
-        news: News,
+        updates: Updates,
     },
     /// A message about the shared map.
     #[cfg(feature = "map")]
@@ -100,7 +100,7 @@ impl Outgoing {
             | Self::SynWithBeat { to }
             | Self::Answer(Answer { to, .. }) => *to,
             Self::Ping { to, .. } => Receiver::Member(*to),
-            Self::PathProbe(PathProbe { to, .. }) => Receiver::Anybody(*to),
+            Self::PathProbe(PathProbe { to, .. }) => Receiver::Address(*to),
             Self::Push { delegation, .. } => Receiver::Member(delegation.to),
             #[cfg(feature = "map")]
             Self::Map(message) => message.receiver(),
@@ -155,13 +155,13 @@ impl Outgoing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Receiver {
     /// Any node at this address, such as a seed.
-    Anybody(SocketAddr),
+    Address(SocketAddr),
     /// The node and generation that was heard from this address.
     Peer(SocketAddr, Origin),
     /// Like `Peer`, but the message from there may have been a replay. An attacker could store the
     /// response for later, so it must not count as evidence of liveness.
     #[cfg(feature = "encryption")]
-    Repeater(SocketAddr, Origin),
+    Replayable(SocketAddr, Origin),
     /// A member, at the address and generation known when the message is encoded.
     Member(NodeId),
 }
@@ -170,7 +170,7 @@ impl Receiver {
     /// Whether messages to this receiver count as evidence that this node is alive.
     pub(crate) const fn proves_liveness(self) -> bool {
         #[cfg(feature = "encryption")]
-        if matches!(self, Self::Repeater(..)) {
+        if matches!(self, Self::Replayable(..)) {
             return false;
         }
         true
@@ -182,9 +182,9 @@ impl Receiver {
     /// The address, unless it must be looked up in the table.
     pub(crate) const fn address(self) -> Option<SocketAddr> {
         match self {
-            Self::Anybody(address) | Self::Peer(address, _) => Some(address),
+            Self::Address(address) | Self::Peer(address, _) => Some(address),
             #[cfg(feature = "encryption")]
-            Self::Repeater(address, _) => Some(address),
+            Self::Replayable(address, _) => Some(address),
             Self::Member(_) => None,
         }
     }
@@ -202,7 +202,7 @@ impl Receiver {
 }
 
 /// Updated origins, each with the version above which its entries are new.
-pub(crate) type News = SmallVec<[(NodeId, u64); 2]>;
+pub(crate) type Updates = SmallVec<[(NodeId, u64); 2]>;
 
 /// An exchange step after the SYN. It may take several datagrams.
 #[derive(Debug)]
@@ -217,14 +217,14 @@ pub(crate) struct Answer {
     /// The number of datagrams sent so far.
     pub(crate) sent: u32,
     /// The maximum number of datagrams.
-    pub(crate) most: u32,
+    pub(crate) max: u32,
     /// Whether the plan omits something for lack of space.
     pub(crate) truncated: bool,
 }
 
 impl Answer {
-    /// Creates a step of at most `most` datagrams that does not respond to an earlier one.
-    pub(crate) const fn unasked(to: NodeId, leg: u8, plan: Vec<Planned>, most: u32) -> Self {
+    /// Creates a step of at most `max` datagrams that does not respond to an earlier one.
+    pub(crate) const fn unsolicited(to: NodeId, leg: u8, plan: Vec<Planned>, max: u32) -> Self {
         Self {
             to: Receiver::Member(to),
             echo: None,
@@ -232,7 +232,7 @@ impl Answer {
             mode: ModeTag::PushPull,
             plan,
             sent: 0,
-            most,
+            max,
             truncated: false,
         }
     }
@@ -256,7 +256,7 @@ pub(crate) enum Planned {
     /// The digests of the parts of a region.
     Split(Region),
     /// A member tombstone, sent to its member although that is live in this node's view (N11).
-    Burial(NodeId),
+    Tombstone(NodeId),
     /// A list of all origins in a region.
     List(Region),
     /// A filter that requests all logs of a region that this node lacks.
@@ -281,7 +281,7 @@ pub(crate) enum MapOutgoing {
     Pull {
         to: Receiver,
         peer: Origin,
-        told: Vec<VectorItem>,
+        advertised: Vec<VectorItem>,
     },
     /// The version vector from the origin after `after`, optionally with a request for a delta.
     Vector {
@@ -293,17 +293,20 @@ pub(crate) enum MapOutgoing {
     Push {
         tree: u8,
         delegation: Delegation,
-        runs: Arc<[SharedRun]>,
+        batches: Arc<[SharedBatch]>,
         sent: usize,
     },
     /// This node's latest versions for some origins.
-    Told { to: NodeId, told: Vec<VectorItem> },
+    Advertise {
+        to: NodeId,
+        advertised: Vec<VectorItem>,
+    },
     /// A request for missing versions.
     Want { to: Receiver, wanted: Vec<Wanted> },
     /// Requested write batches, each as its origin and last version, in reverse sending order.
-    Runs {
+    Batches {
         to: Receiver,
-        runs: Vec<(Origin, u64)>,
+        batches: Vec<(Origin, u64)>,
     },
 }
 
@@ -316,9 +319,9 @@ impl MapOutgoing {
             | Self::Pull { to, .. }
             | Self::Vector { to, .. }
             | Self::Want { to, .. }
-            | Self::Runs { to, .. } => *to,
+            | Self::Batches { to, .. } => *to,
             Self::Push { delegation, .. } => Receiver::Member(delegation.to),
-            Self::Told { to, .. } => Receiver::Member(*to),
+            Self::Advertise { to, .. } => Receiver::Member(*to),
         }
     }
 }
@@ -332,7 +335,7 @@ pub(crate) enum QueryOutgoing {
     /// The response to a member's request.
     Answer {
         to: SocketAddr,
-        asker: Origin,
+        requester: Origin,
         ticket: Ticket,
     },
 }
@@ -343,7 +346,7 @@ impl QueryOutgoing {
     const fn receiver(&self) -> Receiver {
         match self {
             Self::Ask { to, .. } => Receiver::Member(*to),
-            Self::Answer { to, asker, .. } => Receiver::Peer(*to, *asker),
+            Self::Answer { to, requester, .. } => Receiver::Peer(*to, *requester),
         }
     }
 }
@@ -351,7 +354,7 @@ impl QueryOutgoing {
 /// A write batch that is shared by several messages.
 #[cfg(feature = "map")]
 #[derive(Clone, Debug)]
-pub(crate) struct SharedRun {
+pub(crate) struct SharedBatch {
     origin: Origin,
     after: u64,
     upto: u64,
@@ -359,7 +362,7 @@ pub(crate) struct SharedRun {
 }
 
 #[cfg(feature = "map")]
-impl SharedRun {
+impl SharedBatch {
     pub(crate) const fn new(origin: Origin, after: u64, upto: u64, writes: Arc<[u8]>) -> Self {
         Self {
             origin,
@@ -369,7 +372,7 @@ impl SharedRun {
         }
     }
 
-    pub(crate) fn run(&self) -> Run<'_> {
+    pub(crate) fn batch(&self) -> Run<'_> {
         Run {
             origin: self.origin,
             after: self.after,

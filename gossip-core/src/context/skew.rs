@@ -49,12 +49,12 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_wrong_clocks_is_reported_in_part() {
+    fn skew_reports_are_bounded() {
         let mut reports = SkewReports::default();
         let quiet = Duration::from_secs(60);
-        let told = (0..1000)
+        let reported = (0..1000)
             .filter(|n| reports.take_due(Instant::ORIGIN, NodeId::from_u64(*n), quiet))
             .count();
-        assert_eq!(told, MAX_SKEW_REPORTS);
+        assert_eq!(reported, MAX_SKEW_REPORTS);
     }
 }

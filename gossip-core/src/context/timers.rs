@@ -34,7 +34,7 @@ pub(crate) enum Timer {
     /// A missing chunk of a map delta counts as lost.
     Gap,
     /// No map write batch has arrived for a while, so the latest ones are advertised.
-    TellRuns,
+    AdvertiseBatches,
     /// Repair requests for missing map writes are due.
     Repair,
     /// A ping to the old address of a moved member times out.
@@ -64,7 +64,7 @@ impl Timer {
         Self::Healing,
         Self::Missing,
         Self::Gap,
-        Self::TellRuns,
+        Self::AdvertiseBatches,
         Self::Repair,
         Self::Relocation,
         Self::Query,
@@ -89,8 +89,8 @@ impl Timers {
             self.0.swap_remove(position);
         }
         if let Some(at) = at {
-            let is_kept = self.0.push((timer, at)).is_ok();
-            debug_assert!(is_kept, "there is room for each timer");
+            let inserted = self.0.push((timer, at)).is_ok();
+            debug_assert!(inserted, "there is room for each timer");
         }
     }
 

@@ -21,7 +21,7 @@ pub(super) struct Keys {
     /// The decryption buffer, reused to avoid allocation.
     pub(super) plaintext: Vec<u8>,
     /// The generations of this process that peers may address, oldest first.
-    lives: heapless::Deque<Addressee, MAX_OWN_ADDRESSEES>,
+    addressees: heapless::Deque<Addressee, MAX_OWN_ADDRESSEES>,
     /// The senders that responded from addresses with no known id, oldest first.
     seeds: Bounded<(SocketAddr, Origin), MAX_KNOWN_SEEDS>,
     /// The address and time of the last [`Event::EncryptionMismatch`] since the keys changed.
@@ -30,27 +30,27 @@ pub(super) struct Keys {
 
 impl Keys {
     /// Adds a generation of this node as a valid addressee.
-    pub(super) fn add_generation(&mut self, life: Origin) {
-        if self.lives.is_full() {
-            self.lives.pop_front();
+    pub(super) fn add_generation(&mut self, sender: Origin) {
+        if self.addressees.is_full() {
+            self.addressees.pop_front();
         }
-        let fits = self.lives.push_back(Addressee::of(life)).is_ok();
+        let fits = self.addressees.push_back(Addressee::of(sender)).is_ok();
         debug_assert!(fits, "the eldest has made room");
     }
 
     /// Records the sender that responded from an address.
-    pub(super) fn note_seed(&mut self, address: SocketAddr, life: Origin) {
+    pub(super) fn record_seed(&mut self, address: SocketAddr, sender: Origin) {
         self.seeds.retain(|(known, _)| *known != address);
-        self.seeds.push((address, life));
+        self.seeds.push((address, sender));
     }
 
     /// The sender that last responded from an address.
     pub(super) fn seed_at(&self, address: SocketAddr) -> Option<Origin> {
         let known = self.seeds.iter().find(|(known, _)| *known == address);
-        known.map(|(_, life)| *life)
+        known.map(|(_, sender)| *sender)
     }
 
     pub(super) fn is_for_this_node(&self, to: Addressee) -> bool {
-        self.lives.iter().any(|life| *life == to)
+        self.addressees.iter().any(|sender| *sender == to)
     }
 }

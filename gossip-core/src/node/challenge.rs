@@ -85,7 +85,8 @@ impl Node {
             return StepTrust::Response;
         }
         // An exchange that ends here causes no response, so it needs no validation.
-        if self.ends_here(datagram, head) || self.allows(from, sender, Action::LargeResponse) {
+        if self.needs_no_answer(datagram, head) || self.allows(from, sender, Action::LargeResponse)
+        {
             return StepTrust::Request;
         }
         self.challenge(from, sender);
@@ -110,7 +111,7 @@ impl Node {
     /// Asks a sender to validate its source address.
     pub(super) fn challenge(&mut self, address: SocketAddr, sender: Origin) {
         #[cfg(feature = "encryption")]
-        let to = Receiver::Repeater(address, sender);
+        let to = Receiver::Replayable(address, sender);
         #[cfg(not(feature = "encryption"))]
         let to = Receiver::Peer(address, sender);
         let token = self.challenge_token(address, sender);
@@ -154,7 +155,7 @@ impl Node {
         let Some(contacted) = contacted else { return };
         #[cfg(feature = "encryption")]
         if !self.framing.keyring.is_empty() {
-            self.keys.note_seed(contacted, source.sender);
+            self.keys.record_seed(contacted, source.sender);
         }
         let to = Receiver::Peer(contacted, source.sender);
         self.effects.send(Outgoing::SynWithEcho { to, token });

@@ -58,14 +58,15 @@ impl Node {
             return;
         }
         let limit = env.clock.limit(now);
-        effects.hlc.begin_anew(&env.clock, now);
+        effects.hlc.reset(&env.clock, now);
         self.forget_future(limit);
         if self.env.generation.stamp() > limit {
             self.raise_generation();
             self.env.incarnation_start = self.env.generation;
         }
         #[cfg(feature = "map")]
-        self.shared_map.leave_future(&self.env, &mut self.effects);
+        self.shared_map
+            .recover_from_clock_jump(&self.env, &mut self.effects);
     }
 
     /// Forgets the members whose generations exceed `limit`. Live ones announce themselves again
@@ -76,11 +77,11 @@ impl Node {
         let future = table
             .iter()
             .filter(|record| record.id() != own && is_future(record));
-        let present = future.filter(|record| record.condition() != MemberState::Removed);
+        let present = future.filter(|record| record.state() != MemberState::Removed);
         let present: Vec<NodeId> = present.map(|record| record.id()).collect();
         for id in present {
             self.remove(id);
-            self.removal.sought.forget(id);
+            self.removal.removed_addresses.forget(id);
         }
         self.members.table.prune(is_future);
         let table = &self.members.table;

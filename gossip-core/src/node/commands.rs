@@ -108,7 +108,7 @@ impl Node {
                     payload,
                     timeout,
                 };
-                self.queries.asking.begin(env, members, effects, query)
+                self.queries.requester.begin(env, members, effects, query)
             }
             #[cfg(feature = "queries")]
             Command::Answer { token, payload } => self.answer(token, payload),
@@ -178,12 +178,12 @@ impl Node {
 
     /// Removes a member that is down or has left, and stops contacting it.
     fn forget(&mut self, id: NodeId) -> Result<(), CommandError> {
-        match self.members.table.condition(id) {
+        match self.members.table.state(id) {
             None | Some(MemberState::Removed) => Err(CommandError::UnknownMember(id)),
             Some(MemberState::Live) => Err(CommandError::MemberAlive(id)),
             Some(MemberState::Down | MemberState::Left) => {
                 self.remove(id);
-                self.removal.sought.forget(id);
+                self.removal.removed_addresses.forget(id);
                 Ok(())
             }
         }
@@ -216,7 +216,8 @@ impl Node {
         }
         // In a large cluster, the rounds alone would take minutes to pick a given seed.
         let added = env.config.seeds.iter().copied();
-        let added = added.filter(|seed| !before.contains(seed) && !members.table.lives_at(*seed));
+        let added =
+            added.filter(|seed| !before.contains(seed) && !members.table.has_live_member_at(*seed));
         let added: Vec<_> = added.take(usize::from(env.config.fanout)).collect();
         for seed in added {
             effects.begin_exchange(env, seed);

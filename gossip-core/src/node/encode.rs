@@ -40,19 +40,19 @@ impl Node {
         // A message produces no datagram if its receiver is gone or it has become obsolete.
         loop {
             let message = self.outbox.pop()?;
-            let Some((to, life)) = self.members.locate(message.receiver()) else {
+            let Some((to, sender)) = self.members.locate(message.receiver()) else {
                 continue;
             };
             if matches!(message, Outgoing::Syn { .. }) {
                 self.trust.on_syn_sent(to);
             }
-            let Lengths { fill, most } = self.lengths(to, &message);
-            let most = most.min(buffer.len());
+            let Lengths { fill, max } = self.lengths(to, &message);
+            let max = max.min(buffer.len());
             let is_liveness_proof = message.receiver().proves_liveness();
             let is_liveness = message.is_liveness();
             let is_repeated = message.is_repeated();
-            let body = self.framing.body(buffer.get_mut(..most)?);
-            let frame = most.saturating_sub(body.len());
+            let body = self.framing.body(buffer.get_mut(..max)?);
+            let frame = max.saturating_sub(body.len());
             let fill = fill.saturating_sub(frame);
             let space = Space { buffer: body, fill };
             let Some((len, rest)) = self.write_message(now, message, space) else {
@@ -62,12 +62,12 @@ impl Node {
                 self.outbox.push(message);
             }
             #[cfg(feature = "encryption")]
-            let life = life.or_else(|| self.keys.seed_at(to));
-            let buffer = buffer.get_mut(..most)?;
-            let payload = self.framing.seal(buffer, len, life, is_liveness_proof)?;
+            let sender = sender.or_else(|| self.keys.seed_at(to));
+            let buffer = buffer.get_mut(..max)?;
+            let payload = self.framing.seal(buffer, len, sender, is_liveness_proof)?;
             if is_repeated {
                 let (now, interval) = (self.env.now, self.env.config.interval);
-                self.path_mtu.note_sent(now, interval, to, payload.len());
+                self.path_mtu.record_sent(now, interval, to, payload.len());
             }
             let metrics = &mut self.effects.metrics;
             count(&mut metrics.datagrams_out);
@@ -90,7 +90,7 @@ impl Node {
         match message {
             Outgoing::PathProbe(PathProbe { len, .. }) => Lengths {
                 fill: *len,
-                most: self.max_datagram(),
+                max: self.max_datagram(),
             },
             _ => self.path_mtu.limits(&self.env, to),
         }
@@ -148,7 +148,7 @@ impl Node {
             Outgoing::Push {
                 tree,
                 delegation,
-                mut news,
+                mut updates,
             } => {
                 let segment = delegation.segment;
                 let summaries = match self.uses_single_tree() {
@@ -160,17 +160,17 @@ impl Node {
                     &self.env,
                     &self.members,
                     head,
-                    &mut news,
+                    &mut updates,
                     summaries,
                     space,
                 )?;
-                let is_left = !news.is_empty();
+                let has_more = !updates.is_empty();
                 let rest = Outgoing::Push {
                     tree,
                     delegation,
-                    news,
+                    updates,
                 };
-                return Some((len, is_left.then_some(rest)));
+                return Some((len, has_more.then_some(rest)));
             }
         };
         Some((len, None))

@@ -7,7 +7,7 @@
 //! # Invariants
 //!
 //! - The queue never exceeds its capacity.
-//! - `of_map` is the number of queued map events.
+//! - `map_events` is the number of queued map events.
 
 use alloc::collections::VecDeque;
 
@@ -21,7 +21,7 @@ const RETAINED_QUEUE_CAPACITY: usize = 16;
 #[derive(Debug)]
 pub(crate) struct Events {
     queue: VecDeque<Event>,
-    of_map: usize,
+    map_events: usize,
     capacity: usize,
     lost: u64,
 }
@@ -31,7 +31,7 @@ impl Events {
         debug_assert!(capacity >= 2, "one event and word of those lost");
         Self {
             queue: VecDeque::new(),
-            of_map: 0,
+            map_events: 0,
             capacity,
             lost: 0,
         }
@@ -47,17 +47,17 @@ impl Events {
         if self.queue.len() >= self.capacity {
             add(&mut self.lost, self.queue.len());
             self.queue.clear();
-            self.of_map = 0;
+            self.map_events = 0;
             self.queue.push_back(Event::Lagged);
         }
-        if event.is_of_map() {
-            if self.of_map >= self.capacity.div_euclid(2) {
-                add(&mut self.lost, self.of_map);
-                self.queue.retain(|held| !held.is_of_map());
-                self.of_map = 1;
+        if event.is_map_event() {
+            if self.map_events >= self.capacity.div_euclid(2) {
+                add(&mut self.lost, self.map_events);
+                self.queue.retain(|held| !held.is_map_event());
+                self.map_events = 1;
                 self.queue.push_back(Event::MapLagged);
             }
-            self.of_map = self.of_map.saturating_add(1);
+            self.map_events = self.map_events.saturating_add(1);
         }
         self.queue.push_back(event);
         debug_assert!(self.queue.len() <= self.capacity);
@@ -76,8 +76,8 @@ impl Events {
     /// Takes the next event.
     pub(crate) fn pop(&mut self) -> Option<Event> {
         let event = self.queue.pop_front();
-        let is_of_map = event.as_ref().is_some_and(Event::is_of_map);
-        self.of_map = self.of_map.saturating_sub(usize::from(is_of_map));
+        let is_map_event = event.as_ref().is_some_and(Event::is_map_event);
+        self.map_events = self.map_events.saturating_sub(usize::from(is_map_event));
         if self.queue.is_empty() {
             // A joining node reports all members at once, and never needs that capacity again.
             self.queue.shrink_to(RETAINED_QUEUE_CAPACITY);
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_overflow_is_told_once_and_later_events_are_kept() {
+    fn overflow_emits_lagged_once_and_keeps_later_events() {
         let mut events = Events::new(3);
         for _ in 0..3 {
             events.push(Event::Isolated);
@@ -113,16 +113,16 @@ mod tests {
             events.push(Event::MapLagged);
         }
         events.push(Event::Rejoined);
-        let told: Vec<Event> = core::iter::from_fn(|| events.pop()).collect();
-        let of_members = |event: &&Event| !event.is_of_map();
-        assert_eq!(told.iter().filter(of_members).count(), 2, "{told:?}");
-        assert!(told.contains(&Event::MapLagged));
-        assert!(!told.contains(&Event::Lagged));
-        assert_eq!(events.of_map, 0);
+        let emitted: Vec<Event> = core::iter::from_fn(|| events.pop()).collect();
+        let of_members = |event: &&Event| !event.is_map_event();
+        assert_eq!(emitted.iter().filter(of_members).count(), 2, "{emitted:?}");
+        assert!(emitted.contains(&Event::MapLagged));
+        assert!(!emitted.contains(&Event::Lagged));
+        assert_eq!(events.map_events, 0);
     }
 
     #[test]
-    fn an_empty_queue_gives_its_memory_back() {
+    fn empty_queue_releases_memory() {
         let mut events = Events::new(1000);
         (0..1000).for_each(|_| events.push(Event::Isolated));
         while events.pop().is_some() {}

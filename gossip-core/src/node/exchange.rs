@@ -36,14 +36,14 @@ impl Node {
         source: Source,
         datagram: &Datagram<'_>,
         head: ExchangeHead,
-        room: &mut MemoryBudget,
+        budget: &mut MemoryBudget,
     ) {
         let trust = self.admit_step(source, datagram, &head);
         if trust == StepTrust::Ignored {
             return;
         }
         if head.is_syn() {
-            self.on_map_message(source, datagram, room);
+            self.on_map_message(source, datagram, budget);
         }
         self.raise_prune_time(head.prune_time);
         if self.agrees(source.sender, &head, &datagram.found) {
@@ -53,10 +53,10 @@ impl Node {
         }
         let peer = source.sender.id;
         if head.is_last() {
-            self.push.repair.asking.on_answer(&self.env, peer);
+            self.push.repair.timing.on_answer(&self.env, peer);
         }
         if trust == StepTrust::Response {
-            self.push.note_acquaintance(&self.env, &self.members, peer);
+            self.push.record_announcer(&self.env, &self.members, peer);
         }
         let challenge = self.token_if_unvalidated(source);
         let (env, members, found) = (&self.env, &self.members, &datagram.found);
@@ -66,7 +66,7 @@ impl Node {
             match item {
                 Item::Delta(delta) => {
                     let before = step.before_delta(members, &delta);
-                    let outcome = self.on_delta(&delta, step.sent(), room);
+                    let outcome = self.on_delta(&delta, step.sent(), budget);
                     step.applied(&self.env, &self.members, &delta, before, outcome);
                 }
                 // `Full` is valid only in a response.
@@ -85,9 +85,9 @@ impl Node {
     /// Reports the outcome of a step to the components, and responds to it.
     fn finish_step(&mut self, source: Source, head: &ExchangeHead, mut step: ExchangeStep) {
         let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
-        if step.only_asks() {
+        if step.is_repair_request() {
             // If this peer missed a push, others may have too.
-            self.push.repair.asking.note_missed(env);
+            self.push.repair.timing.record_miss(env);
         }
         let loss = self.failure.measured_loss_share();
         let progress =
@@ -105,7 +105,7 @@ impl Node {
             self.local.on_caught_up(env, members, &self.clocks, effects);
         }
         let votes = self.failure.votes();
-        self.push.serve_early(env, members, effects, votes);
+        self.push.forward_early(env, members, effects, votes);
     }
 
     fn on_join_progress(&mut self, progress: JoinProgress) {
@@ -116,15 +116,15 @@ impl Node {
                 self.local.on_learned(env, members, &self.clocks, effects);
             }
             JoinProgress::Complete => self.local.on_learned(env, members, &self.clocks, effects),
-            JoinProgress::AskAgainAt(at) => self.local.ask_again_at(effects, at),
-            JoinProgress::Advanced => self.local.on_news(env, effects),
+            JoinProgress::RetryAt(at) => self.local.retry_seed_at(effects, at),
+            JoinProgress::Advanced => self.local.on_join_progress(env, effects),
             JoinProgress::Unchanged => {}
         }
     }
 
     /// Whether a step needs no response, because its sender is a member with the same table and
     /// map.
-    pub(super) fn ends_here(&self, datagram: &Datagram<'_>, head: &ExchangeHead) -> bool {
+    pub(super) fn needs_no_answer(&self, datagram: &Datagram<'_>, head: &ExchangeHead) -> bool {
         self.map_agrees(datagram) && self.agrees(datagram.sender, head, &datagram.found)
     }
 
@@ -140,16 +140,16 @@ impl Node {
         source: Source,
         datagram: &Datagram<'_>,
         head: PushHead,
-        room: &mut MemoryBudget,
+        budget: &mut MemoryBudget,
     ) {
         let (from, sender) = (source.address, source.sender);
         let mut arrived = Arrived::default();
-        let may_tell_addresses = self.allows(from, sender, Action::IntroduceAddress);
+        let may_introduce_addresses = self.allows(from, sender, Action::IntroduceAddress);
         for item in datagram.items {
             let Item::Delta(delta) = item else { continue };
             let before = self.members.known(delta.origin);
-            let outcome = if may_tell_addresses || !has_new_address(&self.members, &delta) {
-                self.on_delta(&delta, Sent::Alone, room)
+            let outcome = if may_introduce_addresses || !has_new_address(&self.members, &delta) {
+                self.on_delta(&delta, Sent::Alone, budget)
             } else if delta.origin == sender.id {
                 self.challenge(from, sender);
                 continue;
@@ -169,27 +169,32 @@ impl Node {
             self.anti_entropy
                 .on_pushed_delta(env, members, effects, delta.origin, before);
         }
-        let is_believed = self.allows(from, sender, Action::Respond);
+        let is_trusted = self.allows(from, sender, Action::Respond);
         let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
-        if is_believed {
+        if is_trusted {
             self.push
                 .on_summaries(env, members, effects, sender, datagram.items);
         }
         let votes = self.failure.votes();
-        self.push.serve_early(env, members, effects, votes);
+        self.push.forward_early(env, members, effects, votes);
         self.push
             .on_push(env, members, effects, votes, head, arrived);
-        self.on_map_message(source, datagram, room);
+        self.on_map_message(source, datagram, budget);
     }
 
     /// Handles a delta from an exchange step or a push.
-    fn on_delta(&mut self, delta: &Delta<'_>, sent: Sent, room: &mut MemoryBudget) -> DeltaOutcome {
+    fn on_delta(
+        &mut self,
+        delta: &Delta<'_>,
+        sent: Sent,
+        budget: &mut MemoryBudget,
+    ) -> DeltaOutcome {
         let (env, members, effects) = (&self.env, &mut self.members, &mut self.effects);
         if !is_admitted(env, delta) {
             count(&mut effects.metrics.refused_members);
             #[cfg(feature = "std")]
             if env.admits(delta.origin) {
-                self.note_excluded_advertised(addresses_in(delta));
+                self.record_excluded_advertised(addresses_in(delta));
             }
             return DeltaOutcome::Done;
         }
@@ -201,8 +206,8 @@ impl Node {
         if (delta.generation, delta.frontier) <= known {
             return DeltaOutcome::Done;
         }
-        let is_burial = has_member_tombstone(Entries::new(delta.entries));
-        if is_burial
+        let is_tombstone = has_member_tombstone(Entries::new(delta.entries));
+        if is_tombstone
             && !self
                 .failure
                 .accepts_removal(env, members, effects, delta.origin)
@@ -216,13 +221,13 @@ impl Node {
             sent,
             is_pruned,
         };
-        let (taken, change) = self
+        let (outcome, change) = self
             .anti_entropy
-            .accept(env, members, effects, incoming, room);
+            .accept(env, members, effects, incoming, budget);
         if let Some(change) = change {
             self.on_change(&change);
         }
-        taken
+        outcome
     }
 
     /// Notifies the components of a change to a member, and then emits the events.
@@ -233,7 +238,7 @@ impl Node {
         debug_assert!(members.table.get(id).is_some());
         effects.stale.verdicts |= change.is_new && self.failure.has_silence_reports();
         if let Some(address) = change.address_when_removed {
-            self.removal.sought.note(id, address);
+            self.removal.removed_addresses.record(id, address);
         }
         if change.restarted {
             let (generation, _) = members.known(id);
@@ -265,12 +270,14 @@ impl Node {
             self.failure.on_progress(members, effects, id);
         }
         #[cfg(feature = "queries")]
-        self.queries.asking.review(env, members, effects, Some(id));
+        self.queries
+            .requester
+            .review(env, members, effects, Some(id));
         let record = members.table.get(id);
-        let told = record.map(|record| self.failure.reported_generation(record));
-        let attributes = emit_status(env, members, effects, change, told.unwrap_or_default());
+        let reported = record.map(|record| self.failure.reported_generation(record));
+        let attributes = emit_status(env, members, effects, change, reported.unwrap_or_default());
         self.failure.record_unreported(members, id);
-        self.introduce(Some(id));
+        self.report_up(Some(id));
         if attributes == Attributes::Reported {
             emit_attributes(&self.members, &mut self.effects, id, &change.old);
         }
@@ -283,7 +290,7 @@ impl Node {
                 &change.old,
             );
         }
-        self.local.broadcasts.tell(
+        self.local.broadcasts.on_log_change(
             &self.env,
             &self.members,
             &self.clocks,

@@ -20,7 +20,7 @@ use crate::context::{Outgoing, Receiver, count};
 use crate::model::membership::Record;
 use crate::protocol::trust::Source;
 use crate::wire::datagram::Datagram;
-use crate::wire::encryption::{Addressee, KeyError, Seal};
+use crate::wire::encryption::{Addressee, KeyringError, Seal};
 use crate::wire::message::Message;
 
 /// The minimum number of intervals between two mismatch events.
@@ -33,8 +33,8 @@ impl Node {
     /// reported, at most once per `MISMATCH_REPORT_INTERVALS` intervals.
     pub(super) fn emit_encryption_mismatch(&mut self, address: SocketAddr) {
         let (now, quiet) = (self.env.now, self.env.intervals(MISMATCH_REPORT_INTERVALS));
-        let is_due = self.keys.mismatch.is_none_or(|(told, at)| {
-            told.ip() != address.ip() && now.saturating_since(at) >= quiet
+        let is_due = self.keys.mismatch.is_none_or(|(reported, at)| {
+            reported.ip() != address.ip() && now.saturating_since(at) >= quiet
         });
         if is_due {
             self.keys.mismatch = Some((address, now));
@@ -47,14 +47,14 @@ impl Node {
         &mut self,
         from: SocketAddr,
         datagram: Datagram<'_>,
-        room: MemoryBudget,
+        budget: MemoryBudget,
         Seal { to, sequence }: Seal,
     ) {
         if !self.keys.is_for_this_node(to) {
-            return self.ask_to_repeat(from, &datagram, to);
+            return self.on_misaddressed(from, &datagram, to);
         }
         let sender = datagram.sender;
-        match self.note_arrival(from, &datagram, sequence) {
+        match self.record_arrival(from, &datagram, sequence) {
             None => {
                 let has_echoed = self.echoes(from, &datagram);
                 let weight = match has_echoed {
@@ -62,16 +62,16 @@ impl Node {
                     false => Weight::Repeatable,
                 };
                 let counts = has_echoed || !self.may_be_forgotten(sender);
-                self.take(from, datagram, room, weight);
+                self.take(from, datagram, budget, weight);
                 if counts {
-                    self.count_from(sender, sequence);
+                    self.start_replay_window(sender, sequence);
                 }
             }
-            Some(Arrival::New) => self.take(from, datagram, room, Weight::Full),
+            Some(Arrival::New) => self.take(from, datagram, budget, Weight::Full),
             Some(Arrival::Leap | Arrival::Late) => {
-                self.take(from, datagram, room, Weight::Contents);
+                self.take(from, datagram, budget, Weight::Contents);
             }
-            Some(Arrival::Unnumbered) => self.take(from, datagram, room, Weight::Repeatable),
+            Some(Arrival::Unnumbered) => self.take(from, datagram, budget, Weight::Repeatable),
             Some(Arrival::Replay) => count(&mut self.effects.metrics.dropped.replayed),
         }
     }
@@ -79,9 +79,9 @@ impl Node {
     /// Handles a datagram sealed for any receiver, another generation or another node. It may be a
     /// replay, so its sender is asked to repeat it if it matters. An attacker could store the
     /// response and replay it after this node has died, so that must not prove liveness.
-    fn ask_to_repeat(&mut self, from: SocketAddr, datagram: &Datagram<'_>, to: Addressee) {
-        let says_nothing = match datagram.message {
-            Message::Exchange(head) => self.ends_here(datagram, &head),
+    fn on_misaddressed(&mut self, from: SocketAddr, datagram: &Datagram<'_>, to: Addressee) {
+        let needs_no_response = match datagram.message {
+            Message::Exchange(head) => self.needs_no_answer(datagram, &head),
             _ => false,
         };
         let (env, effects) = (&self.env, &mut self.effects);
@@ -94,10 +94,10 @@ impl Node {
         } else {
             count(&mut effects.metrics.dropped.misdirected);
         }
-        if says_nothing {
+        if needs_no_response {
             return count(&mut effects.metrics.exchanges_in_agreement);
         }
-        let to = Receiver::Repeater(from, sender);
+        let to = Receiver::Replayable(from, sender);
         match datagram.message {
             // The response reveals only this node's generation.
             Message::Ping { token } | Message::PathProbe { token } => {
@@ -137,15 +137,19 @@ impl Node {
 
     /// Whether this node may have known a generation and pruned its replay window. Recorded traffic
     /// would then look new, so the first sequence number must be confirmed.
-    fn may_be_forgotten(&self, life: Origin) -> bool {
-        let began = life.generation.stamp().time().as_millis();
-        began.div_euclid(1000) <= self.removal.prune_time()
+    fn may_be_forgotten(&self, sender: Origin) -> bool {
+        let started_at = sender.generation.stamp().time().as_millis();
+        started_at.div_euclid(1000) <= self.removal.prune_time()
     }
 
     /// Starts a sender's replay window at this sequence number, if it is a member by now.
-    fn count_from(&mut self, sender: Origin, sequence: u64) {
-        if let Some(arrived) = self.members.table.arrived(sender.id, sender.generation) {
-            arrived.confirm(sequence);
+    fn start_replay_window(&mut self, sender: Origin, sequence: u64) {
+        if let Some(replay_window) = self
+            .members
+            .table
+            .replay_window(sender.id, sender.generation)
+        {
+            replay_window.confirm(sequence);
         }
     }
 
@@ -154,7 +158,7 @@ impl Node {
     ///
     /// Only the known generation of each member has a window. Datagrams from other senders are not
     /// evidence of liveness, and replaying their contents changes nothing.
-    fn note_arrival(
+    fn record_arrival(
         &mut self,
         from: SocketAddr,
         datagram: &Datagram<'_>,
@@ -163,24 +167,24 @@ impl Node {
         let may_be_forgotten = self.may_be_forgotten(datagram.sender);
         let sender = datagram.sender;
         let members = &mut self.members;
-        let arrived = members.table.arrived(sender.id, sender.generation)?;
-        let arrival = match arrived.is_new() && may_be_forgotten {
+        let replay_window = members.table.replay_window(sender.id, sender.generation)?;
+        let arrival = match replay_window.is_new() && may_be_forgotten {
             true => Arrival::Leap,
-            false => arrived.note(sequence),
+            false => replay_window.record(sequence),
         };
         if arrival != Arrival::Leap {
             return Some(arrival);
         }
         // The ping goes to the member's published address. Its datagrams, including the response,
         // may come from another one.
-        let home = members.table.get(sender.id).and_then(Record::address);
+        let advertised = members.table.get(sender.id).and_then(Record::address);
         if self.echoes(from, datagram) {
-            self.count_from(sender, sequence);
+            self.start_replay_window(sender, sequence);
             return Some(Arrival::New);
         }
-        if let Some(home) = home {
-            let token = self.trust.token(self.env.now, home);
-            let to = Receiver::Peer(home, sender);
+        if let Some(advertised) = advertised {
+            let token = self.trust.token(self.env.now, advertised);
+            let to = Receiver::Peer(advertised, sender);
             self.effects.send(Outgoing::Challenge { to, token });
         }
         Some(Arrival::Leap)
@@ -207,10 +211,10 @@ impl Node {
 }
 
 /// Converts a keyring error to a command error.
-fn refused(error: KeyError) -> CommandError {
+fn refused(error: KeyringError) -> CommandError {
     match error {
-        KeyError::Unknown => CommandError::UnknownKey,
-        KeyError::InUse => CommandError::KeyInUse,
-        KeyError::TooMany => CommandError::TooManyKeys { limit: MAX_KEYS },
+        KeyringError::Unknown => CommandError::UnknownKey,
+        KeyringError::InUse => CommandError::KeyInUse,
+        KeyringError::TooMany => CommandError::TooManyKeys { limit: MAX_KEYS },
     }
 }

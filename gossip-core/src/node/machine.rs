@@ -208,7 +208,7 @@ impl Node {
         }
         if !self.env.config.admit.admits_address(from) {
             #[cfg(feature = "std")]
-            self.note_excluded_source(from, datagram);
+            self.record_excluded_source(from, datagram);
             return count(&mut self.effects.metrics.dropped.stranger);
         }
         let max = self.max_datagram();
@@ -219,12 +219,12 @@ impl Node {
         }
         #[cfg(feature = "encryption")]
         {
-            let mut room = core::mem::take(&mut self.keys.plaintext);
-            match self.framing.open(max, datagram, &mut room) {
+            let mut buffer = core::mem::take(&mut self.keys.plaintext);
+            match self.framing.open(max, datagram, &mut buffer) {
                 Ok(opened) => self.on_frame(from, opened),
                 Err(refused) => self.on_refused(from, refused, datagram),
             }
-            self.keys.plaintext = room;
+            self.keys.plaintext = buffer;
         }
         self.apply_effects();
     }
@@ -276,9 +276,9 @@ impl Node {
             Timer::Healing => self.anti_entropy.on_healing_due(env, members, effects),
             Timer::Missing => self.push.repair.on_due(env, members, effects),
             Timer::Relocation => self.anti_entropy.relocations.on_due(env, effects),
-            Timer::TellRuns | Timer::Gap | Timer::Repair => self.on_map_timer(timer),
+            Timer::AdvertiseBatches | Timer::Gap | Timer::Repair => self.on_map_timer(timer),
             #[cfg(feature = "queries")]
-            Timer::Query => self.queries.asking.on_due(env, effects),
+            Timer::Query => self.queries.requester.on_due(env, effects),
             #[cfg(not(feature = "queries"))]
             Timer::Query => {}
         }
@@ -361,7 +361,7 @@ impl Node {
             effects.timers.postpone(env.now);
             self.failure.on_pause(env, members, effects, gap);
             #[cfg(feature = "queries")]
-            self.queries.answering.on_pause(gap);
+            self.queries.responder.on_pause(gap);
         }
     }
 }

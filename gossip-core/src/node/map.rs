@@ -47,7 +47,7 @@ impl Node {
 
     /// Whether the map needs exchanges with random members.
     pub(super) fn map_needs_peers(&self) -> bool {
-        self.shared_map.has_news() || self.shared_map.needs_clocks()
+        self.shared_map.has_updates() || self.shared_map.needs_clocks()
     }
 
     /// Adds the map's digest to a SYN.

@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn a_full_queue_drops_the_oldest_answer_first() {
-        let to = Receiver::Anybody("127.0.0.1:1".parse().unwrap());
+        let to = Receiver::Address("127.0.0.1:1".parse().unwrap());
         let answer = || {
             Outgoing::Answer(Answer {
                 to,
@@ -87,7 +87,7 @@ mod tests {
                 mode: ModeTag::Push,
                 plan: Vec::new(),
                 sent: 0,
-                most: 1,
+                max: 1,
                 truncated: false,
             })
         };

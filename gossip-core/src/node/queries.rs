@@ -29,7 +29,9 @@ impl Node {
         while let Some(request) = self.queries.deferred.take(now, source) {
             if self.query_access(source) == Access::Granted {
                 let (env, effects) = (&self.env, &mut self.effects);
-                let next = self.queries.accept(env, effects, source, request.said(now));
+                let next = self
+                    .queries
+                    .accept(env, effects, source, request.incoming(now));
                 self.follow_up(source, next);
                 released = true;
             }
@@ -46,8 +48,8 @@ impl Node {
         token: AnswerToken,
         payload: Value,
     ) -> Result<(), CommandError> {
-        let answering = &mut self.queries.answering;
-        let reply = answering.answer(&self.env, token, payload)?;
+        let responder = &mut self.queries.responder;
+        let reply = responder.answer(&self.env, token, payload)?;
         self.reply(reply);
         Ok(())
     }
@@ -72,11 +74,11 @@ impl Node {
 
     /// Sends a response. One that is larger than its request waits for address validation (Q5).
     fn reply(&mut self, reply: Reply) {
-        if reply.is_short || self.allows(reply.to, reply.asker, Action::LargeResponse) {
+        if reply.is_short || self.allows(reply.to, reply.requester, Action::LargeResponse) {
             reply.send(&mut self.effects);
         } else {
-            self.queries.answering.hold(&reply);
-            self.challenge(reply.to, reply.asker);
+            self.queries.responder.hold(&reply);
+            self.challenge(reply.to, reply.requester);
         }
     }
 }

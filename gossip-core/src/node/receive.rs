@@ -23,7 +23,7 @@ impl Node {
     )]
     pub(super) fn on_refused(&mut self, from: SocketAddr, refused: Refused, datagram: &[u8]) {
         #[cfg(feature = "std")]
-        self.note_refused(from, refused, datagram);
+        self.record_refused(from, refused, datagram);
         #[cfg(feature = "encryption")]
         if matches!(refused, Refused::Key | Refused::Plaintext) {
             self.emit_encryption_mismatch(from);
@@ -51,7 +51,7 @@ impl Node {
         let read = Datagram::read(opened.body, |short| match short {
             Short::Hint(hint) => self.failure.recognise(table, hint),
             #[cfg(feature = "queries")]
-            Short::Ticket(ticket) => self.queries.asking.recognise(table, ticket),
+            Short::Ticket(ticket) => self.queries.requester.recognise(table, ticket),
         });
         let dropped = &mut self.effects.metrics.dropped;
         let datagram = match read {
@@ -62,7 +62,7 @@ impl Node {
         };
         if !self.env.admits(datagram.sender.id) {
             #[cfg(feature = "std")]
-            self.note_rejected(super::rejection_log::RejectReason::NameNotAdmitted, from);
+            self.record_rejection(super::rejection_log::RejectReason::NameNotAdmitted, from);
             return count(&mut self.effects.metrics.dropped.stranger);
         }
         if datagram.sender == self.env.sender() {
@@ -70,12 +70,12 @@ impl Node {
         }
         let skipped = &mut self.effects.metrics.items_skipped;
         *skipped = skipped.saturating_add(datagram.found.skipped);
-        let room = MemoryBudget::of(opened.body.len());
+        let budget = MemoryBudget::of(opened.body.len());
         #[cfg(feature = "encryption")]
         if let Some(seal) = opened.seal {
-            return self.on_sealed(from, datagram, room, seal);
+            return self.on_sealed(from, datagram, budget, seal);
         }
-        self.take(from, datagram, room, Weight::Full);
+        self.take(from, datagram, budget, Weight::Full);
     }
 
     /// Processes a decoded datagram.
@@ -83,7 +83,7 @@ impl Node {
         &mut self,
         from: SocketAddr,
         datagram: Datagram<'_>,
-        room: MemoryBudget,
+        budget: MemoryBudget,
         weight: Weight,
     ) {
         if datagram.sender.id == self.env.own_id {
@@ -92,7 +92,7 @@ impl Node {
         if weight == Weight::Full {
             self.on_liveness(&datagram);
         }
-        self.on_message(from, datagram, room, weight);
+        self.on_message(from, datagram, budget, weight);
         self.settle();
     }
 
@@ -116,12 +116,12 @@ impl Node {
         }
     }
 
-    /// Dispatches a message. `room` is the datagram's memory budget (T13).
+    /// Dispatches a message. `budget` is the datagram's memory budget (T13).
     fn on_message(
         &mut self,
         from: SocketAddr,
         datagram: Datagram<'_>,
-        mut room: MemoryBudget,
+        mut budget: MemoryBudget,
         weight: Weight,
     ) {
         let sender = datagram.sender;
@@ -139,10 +139,10 @@ impl Node {
             Message::Pong { token } => self.on_pong(source, token),
             // A name claim matters only if it carries this node's own id.
             Message::NameClaim { .. } => {}
-            Message::Exchange(head) => self.on_exchange(source, &datagram, head, &mut room),
-            Message::Push(head) => self.on_push(source, &datagram, head, &mut room),
+            Message::Exchange(head) => self.on_exchange(source, &datagram, head, &mut budget),
+            Message::Push(head) => self.on_push(source, &datagram, head, &mut budget),
             Message::MapPull | Message::MapChunk | Message::MapWant | Message::MapRuns => {
-                self.on_map_message(source, &datagram, &mut room)
+                self.on_map_message(source, &datagram, &mut budget)
             }
             #[cfg(feature = "queries")]
             Message::Ask { .. } | Message::Answer { .. } => {
@@ -225,7 +225,7 @@ impl Weight {
     const fn receiver(self, from: SocketAddr, sender: Origin) -> Receiver {
         match self {
             #[cfg(feature = "encryption")]
-            Self::Repeatable => Receiver::Repeater(from, sender),
+            Self::Repeatable => Receiver::Replayable(from, sender),
             _ => Receiver::Peer(from, sender),
         }
     }

@@ -55,7 +55,7 @@ pub struct Rejection {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct RejectionEntry {
     reason: RejectReason,
     address: SocketAddr,
     datagrams: u64,
@@ -66,7 +66,7 @@ struct Entry {
 #[derive(Debug, Default)]
 pub(super) struct Rejections {
     /// Sorted by reason and address.
-    entries: Vec<Entry>,
+    entries: Vec<RejectionEntry>,
 }
 
 impl Rejections {
@@ -81,7 +81,7 @@ impl Rejections {
     }
 
     pub(super) fn record(&mut self, now: Instant, reason: RejectReason, address: SocketAddr) {
-        let key = |entry: &Entry| (entry.reason, entry.address);
+        let key = |entry: &RejectionEntry| (entry.reason, entry.address);
         if let Ok(at) = self.entries.binary_search_by_key(&(reason, address), key)
             && let Some(entry) = self.entries.get_mut(at)
         {
@@ -96,7 +96,7 @@ impl Rejections {
             self.entries.remove(oldest);
         }
         let at = self.entries.partition_point(|e| key(e) < (reason, address));
-        let entry = Entry {
+        let entry = RejectionEntry {
             reason,
             address,
             datagrams: 1,

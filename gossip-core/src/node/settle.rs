@@ -7,7 +7,7 @@ use crate::base::identity::{Generation, NodeId};
 use crate::context::{Stale, Timer};
 use crate::model::member_log::log::Log;
 use crate::protocol::local::{Standing, raise_generation};
-use crate::protocol::member_events::Acquaintance;
+use crate::protocol::member_events::ReportKind;
 use crate::protocol::member_events::emit_attributes;
 
 /// The maximum number of recomputation passes per input.
@@ -22,7 +22,7 @@ impl Node {
     pub(super) fn settle(&mut self) {
         #[cfg(feature = "queries")]
         if matches!(self.local.standing(), Standing::Leaving | Standing::Left) {
-            self.queries.asking.end(&self.env, &mut self.effects);
+            self.queries.requester.end(&self.env, &mut self.effects);
         }
         if self.local.has_left() {
             // Work that was due together with the last step of leaving would set timers again.
@@ -53,7 +53,7 @@ impl Node {
                     .refresh_neighbours(&self.env, &self.members, &mut self.effects);
                 #[cfg(feature = "queries")]
                 self.queries
-                    .asking
+                    .requester
                     .review(&self.env, &self.members, &mut self.effects, None);
             }
             if verdicts {
@@ -79,19 +79,19 @@ impl Node {
         // Deferred verdicts stay stale, so that every later input retries them.
         self.effects.stale.verdicts |= deferred.is_some();
         if deferred.is_none() {
-            self.introduce(None);
+            self.report_up(None);
         }
-        let introduces_at = self.failure.next_introductions();
-        let is_told = deferred.is_none() && introduces_at.is_none();
-        if is_told && self.local.emit_joined(&self.members, &mut self.effects) {
+        let reports_at = self.failure.next_up_reports();
+        let is_reported = deferred.is_none() && reports_at.is_none();
+        if is_reported && self.local.emit_joined(&self.members, &mut self.effects) {
             #[cfg(feature = "map")]
             self.shared_map
                 .on_joined(&self.env, &self.members, &mut self.effects);
         }
         let vote_counts_at = self.failure.next_effective_vote(now);
         let next = deferred.into_iter().chain(vote_counts_at);
-        let introduces_at = introduces_at.filter(|at| *at > now);
-        let next = next.chain(introduces_at).min();
+        let reports_at = reports_at.filter(|at| *at > now);
+        let next = next.chain(reports_at).min();
         self.effects.timers.set(Timer::Verdicts, next);
         self.local
             .review_agreements(&self.env, &mut self.members, &mut self.effects);
@@ -100,7 +100,7 @@ impl Node {
 
     /// Reports members as up, with their attributes: all that are ready, or only `one`. A joining
     /// node defers this (N4).
-    pub(super) fn introduce(&mut self, one: Option<NodeId>) {
+    pub(super) fn report_up(&mut self, one: Option<NodeId>) {
         if self.local.standing() == Standing::Joining {
             return;
         }
@@ -114,7 +114,7 @@ impl Node {
             .failure
             .ready_to_report(env, members, clocks, effects, one)
         {
-            if self.failure.introduce(env, members, effects, id) == Acquaintance::New {
+            if self.failure.report_up(env, members, effects, id) == ReportKind::New {
                 emit_attributes(members, effects, id, &Log::new(Generation::ZERO));
             }
         }
@@ -125,7 +125,7 @@ impl Node {
         raise_generation(&mut self.env, &mut self.members, &mut self.effects);
         #[cfg(feature = "encryption")]
         self.keys.add_generation(self.env.sender());
-        self.push.begin_anew();
+        self.push.reset();
         #[cfg(feature = "map")]
         self.shared_map.reopen(self.env.generation);
     }

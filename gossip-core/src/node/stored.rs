@@ -29,7 +29,7 @@ pub(super) struct Stored {
     pub(super) attributes: Vec<u8>,
     pub(super) addresses: BTreeMap<NodeId, SocketAddr>,
     /// The time of the last address scan, and the member count then.
-    pub(super) looked: Option<(Instant, usize)>,
+    pub(super) scanned: Option<(Instant, usize)>,
 }
 
 /// All records of a store.

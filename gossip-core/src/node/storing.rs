@@ -63,12 +63,12 @@ impl Node {
             .collect();
         let mut attributes = read_attributes(&stored.attributes)?;
         attributes.retain(|(key, _)| !stored.configured.contains(key));
-        let is_sought = |(id, at): &(NodeId, SocketAddr)| {
+        let should_contact = |(id, at): &(NodeId, SocketAddr)| {
             let is_own = *id == identity.id() || *at == identity.address();
             !is_own && config.admit.admits_id(*id) && config.admit.admits_address(*at)
         };
         let known = stored.addresses.iter().map(|(id, at)| (*id, *at));
-        let mut known: Vec<(NodeId, SocketAddr)> = known.filter(is_sought).collect();
+        let mut known: Vec<(NodeId, SocketAddr)> = known.filter(should_contact).collect();
         // While stored members may respond, this node must not assume that it is the first.
         let seeds_to_come = config.seeds_to_come;
         config.seeds_to_come |= !known.is_empty();
@@ -91,7 +91,7 @@ impl Node {
             known.swap(at, other);
         }
         for (id, address) in known {
-            node.removal.sought.note(id, address);
+            node.removal.removed_addresses.record(id, address);
         }
         node.stored = Some(Box::new(stored));
         Ok(node)
@@ -154,7 +154,7 @@ impl Node {
     /// may be the first one back.
     fn store_addresses(&self, stored: &mut Stored, batch: &mut StoreBatch) {
         let (now, table) = (self.env.now, &self.members.table);
-        if let Some((at, members)) = stored.looked {
+        if let Some((at, members)) = stored.scanned {
             // Store new members promptly, because all nodes may be killed just after they have met.
             let wait = match table.len() == members {
                 true => ADDRESS_SCAN_INTERVALS,
@@ -164,24 +164,24 @@ impl Node {
                 return;
             }
         }
-        stored.looked = Some((now, table.len()));
+        stored.scanned = Some((now, table.len()));
         let mut unknown = 0_usize;
-        let most = table.len().saturating_add(MAX_UNSEEN_STORED_MEMBERS);
+        let max = table.len().saturating_add(MAX_UNSEEN_STORED_MEMBERS);
         stored.addresses.retain(|id, _| {
-            let stays = table.get(*id).map_or_else(
+            let keep = table.get(*id).map_or_else(
                 || {
                     unknown = unknown.saturating_add(1);
-                    unknown <= most
+                    unknown <= max
                 },
-                |record| record.condition() != MemberState::Removed,
+                |record| record.state() != MemberState::Removed,
             );
-            if !stays {
+            if !keep {
                 batch.remove(RecordKey::Member(*id));
             }
-            stays
+            keep
         });
         for record in table.iter() {
-            if record.condition() != MemberState::Removed
+            if record.state() != MemberState::Removed
                 && let Some(address) = record.address()
                 && stored.addresses.insert(record.id(), address) != Some(address)
             {

@@ -167,7 +167,8 @@ fn delta(origin: u64, generation: Generation, entries: &[u8]) -> Delta<'_> {
 
 /// A frame of the test cluster around a body.
 fn framed(body: &[u8]) -> Vec<u8> {
-    let mut buffer = std::vec![0; body.len() + frame::HEADER + frame::TRAILER];
+    let mut buffer =
+        std::vec![0; body.len() + frame::FRAME_HEADER_BYTES + frame::FRAME_TRAILER_BYTES];
     frame::body(&mut buffer).copy_from_slice(body);
     frame::seal(ClusterTag::of("test"), &mut buffer, body.len())
         .unwrap()
@@ -195,13 +196,13 @@ fn push_of(delta: Delta<'_>) -> Vec<u8> {
 fn push(node: &mut Node, now: Instant, delta: Delta<'_>) {
     let from = address(9);
     let token = node.trust.token(now, from);
-    let life = Origin {
+    let peer = Origin {
         id: NodeId::from_u64(9),
         generation: Generation::ZERO,
     };
     let source = Source {
         address: from,
-        sender: life,
+        sender: peer,
     };
     let table = &mut node.members.table;
     assert!(node.trust.on_echo(now, table, source, token).is_some());
@@ -221,7 +222,7 @@ fn play_and_watch(
     to: u64,
     mut watch: impl FnMut(&[u8]),
 ) -> Vec<Vec<Event>> {
-    let mut told: Vec<Vec<Event>> = nodes.iter().map(|_| Vec::new()).collect();
+    let mut emitted: Vec<Vec<Event>> = nodes.iter().map(|_| Vec::new()).collect();
     for now in (from..to).map(at) {
         for turn in 0..nodes.len() {
             let node = &mut nodes[turn];
@@ -236,8 +237,8 @@ fn play_and_watch(
                     receiver.handle_datagram(now, source, &datagram);
                 }
             }
-            told[turn].extend(events(&mut nodes[turn]));
+            emitted[turn].extend(events(&mut nodes[turn]));
         }
     }
-    told
+    emitted
 }

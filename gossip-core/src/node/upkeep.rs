@@ -27,9 +27,9 @@ impl Node {
         }
         self.anti_entropy.begin_round();
         self.start_exchanges();
-        let enough = self.failure.loss_now(&self.env).pings();
+        let required_pings = self.failure.loss_now(&self.env).pings();
         self.path_mtu
-            .on_interval(&self.env, &mut self.effects, enough);
+            .on_interval(&self.env, &mut self.effects, required_pings);
         self.local.end_broadcasts(
             &self.env,
             &mut self.members,
@@ -38,14 +38,14 @@ impl Node {
         );
         #[cfg(feature = "queries")]
         self.queries.on_round(&self.env);
-        self.tend();
+        self.maintain();
         #[cfg(feature = "map")]
-        self.shared_map.tend(
+        self.shared_map.maintain(
             &self.env,
             &self.members,
             &self.clocks,
             &mut self.effects,
-            enough,
+            required_pings,
         );
         self.failure
             .sweep(&self.env, &self.members, &mut self.effects);
@@ -98,32 +98,33 @@ impl Node {
 
     /// Sends this interval's heartbeats. If the round contacts no member, one of them is a SYN.
     pub(super) fn on_heartbeat_due(&mut self) {
-        let met = match self.fanout() {
+        let syn_peer = match self.fanout() {
             0 => self.failure.idle_exchange_peer(&self.env, &self.members),
             _ => None,
         };
         self.failure
-            .on_heartbeat_due(&self.env, &self.members, &mut self.effects, met);
+            .on_heartbeat_due(&self.env, &self.members, &mut self.effects, syn_peer);
     }
 
     /// Starts exchanges with this round's peers.
     fn start_exchanges(&mut self) {
         let (fanout, node) = (self.fanout(), self.facts());
         let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
-        let sought = self.removal.sought.len();
-        let sought = contact_peers(env, members, effects, node, fanout, sought);
+        let removed_addresses = self.removal.removed_addresses.len();
+        let removed_addresses =
+            contact_peers(env, members, effects, node, fanout, removed_addresses);
         if node.is_joining() {
             // A joining node keeps asking seeds until it has learned the table.
-            self.local.ask_seeds(env, members, effects);
+            self.local.contact_seeds(env, members, effects);
         }
-        for at in sought {
-            self.removal.look_for(env, members, effects, at);
+        for at in removed_addresses {
+            self.removal.contact_removed(env, members, effects, at);
         }
     }
 
     /// Checks the next few records: removes members that are due, and collects old attribute
     /// tombstones of the others.
-    fn tend(&mut self) {
+    fn maintain(&mut self) {
         for _ in 0..Removal::records_this_round(&self.members) {
             if self.removal.advance(&self.members) && !self.members.table.are_all_live() {
                 self.prune();
@@ -132,7 +133,7 @@ impl Node {
                 continue;
             };
             let id = record.id();
-            let is_due = match record.condition() {
+            let is_due = match record.state() {
                 MemberState::Down => self.failure.is_removable(&self.env, &self.members, record),
                 _ => removal::has_left_for_long(&self.env, record),
             };
@@ -151,10 +152,10 @@ impl Node {
         self.prune_up_to(self.removal.prune_time());
     }
 
-    /// Raises the prune time to `told` if that is greater, and prunes accordingly.
-    pub(super) fn raise_prune_time(&mut self, told: u64) {
-        if self.removal.raise_prune_time(&self.env, told) {
-            self.prune_up_to(told);
+    /// Raises the prune time to `proposed` if that is greater, and prunes accordingly.
+    pub(super) fn raise_prune_time(&mut self, proposed: u64) {
+        if self.removal.raise_prune_time(&self.env, proposed) {
+            self.prune_up_to(proposed);
         }
     }
 

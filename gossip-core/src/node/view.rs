@@ -123,7 +123,7 @@ impl<'a> Member<'a> {
     /// events too. An application that reads it after each member event sees every change.
     #[must_use]
     pub fn status(&self) -> Status {
-        match (self.record.condition(), self.record.declared()) {
+        match (self.record.state(), self.record.declared()) {
             (MemberState::Down, _) => Status::Down,
             (MemberState::Left | MemberState::Removed, _) | (_, Declared::Left) => Status::Left,
             (_, Declared::Up) if self.is_unproven() => Status::Joining,
@@ -260,9 +260,9 @@ impl<'a> Member<'a> {
     #[must_use]
     pub fn written(&self, key: &Key) -> Option<UnixTime> {
         let entry = self.entry(key)?;
-        let began = self.record.log().generation().stamp().time();
+        let started_at = self.record.log().generation().stamp().time();
         Some(UnixTime::from_millis(
-            began.as_millis().saturating_add(entry.age),
+            started_at.as_millis().saturating_add(entry.age),
         ))
     }
 }
@@ -305,7 +305,7 @@ impl Node {
         self.members
             .table
             .iter()
-            .filter(|record| record.condition() != MemberState::Removed)
+            .filter(|record| record.state() != MemberState::Removed)
             .map(|record| Member { node: self, record })
     }
 
@@ -313,7 +313,7 @@ impl Node {
     #[must_use]
     pub fn member(&self, id: NodeId) -> Option<Member<'_>> {
         let record = self.members.table.get(id)?;
-        (record.condition() != MemberState::Removed).then_some(Member { node: self, record })
+        (record.state() != MemberState::Removed).then_some(Member { node: self, record })
     }
 
     /// The current phi of a ring neighbour: `-log10` of the probability that its next message

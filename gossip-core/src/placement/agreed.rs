@@ -17,7 +17,7 @@ use crate::node::Node;
 pub struct AgreedRing {
     attribute: Key,
     /// The ring whose digest this node advertises.
-    shown: Option<Ring>,
+    proposed: Option<Ring>,
     agreed: Ring,
 }
 
@@ -28,7 +28,7 @@ impl AgreedRing {
     pub fn new(attribute: Key) -> Self {
         Self {
             attribute,
-            shown: None,
+            proposed: None,
             agreed: Ring::new([]),
         }
     }
@@ -46,15 +46,15 @@ impl AgreedRing {
     /// and whenever the set of sites changes.
     #[must_use]
     pub fn show(&mut self, ring: Ring) -> Vec<Command> {
-        let shown = self.shown.as_ref().map(Ring::digest);
-        if shown == Some(ring.digest()) {
+        let proposed = self.proposed.as_ref().map(Ring::digest);
+        if proposed == Some(ring.digest()) {
             return Vec::new();
         }
         let key = self.attribute.clone();
         let watch = Command::Watch { key: key.clone() };
         let set = Value::new(ring.digest().to_le_bytes()).map(|value| Command::Set { key, value });
         debug_assert!(set.is_ok(), "eight bytes are a value");
-        self.shown = Some(ring);
+        self.proposed = Some(ring);
         [watch].into_iter().chain(set).collect()
     }
 
@@ -64,15 +64,15 @@ impl AgreedRing {
     /// Call this after each event. It is linear in this node's own state, not in the cluster size.
     #[must_use]
     pub fn settle(&mut self, node: &Node) -> Option<Ring> {
-        let shown = self.shown.as_ref()?;
-        let digest = shown.digest();
+        let proposed = self.proposed.as_ref()?;
+        let digest = proposed.digest();
         if digest == self.agreed.digest() || !node.has_agreement(&self.attribute) {
             return None;
         }
         // The command that advertises this ring may not have been applied yet.
         let own = node.member(node.id())?;
-        let is_told = own.attribute(&self.attribute) == Some(&digest.to_le_bytes()[..]);
-        is_told.then(|| mem::replace(&mut self.agreed, shown.clone()))
+        let is_advertised = own.attribute(&self.attribute) == Some(&digest.to_le_bytes()[..]);
+        is_advertised.then(|| mem::replace(&mut self.agreed, proposed.clone()))
     }
 }
 

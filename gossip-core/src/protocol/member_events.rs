@@ -51,7 +51,7 @@ pub(crate) enum Attributes {
 
 /// Whether the application already knew a member that is reported as up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Acquaintance {
+pub(crate) enum ReportKind {
     /// Reported for the first time. Its attributes are reported next.
     New,
     /// Reported before.
@@ -101,21 +101,21 @@ pub(crate) fn emit_up(
     generations: &mut ReportedGenerations,
     id: NodeId,
     suspicion: Suspicion,
-) -> Acquaintance {
+) -> ReportKind {
     generations.0.retain(|(other, _)| *other != id);
     let Some(record) = members.table.get_mut(id) else {
         debug_assert!(false, "a member that is unknown is up");
-        return Acquaintance::Old;
+        return ReportKind::Old;
     };
-    let (acquaintance, cause) = match record.reported() {
-        Reported::Never => (Acquaintance::New, UpCause::Joined),
-        _ if record.has_unreported_restart() => (Acquaintance::Old, UpCause::Restarted),
-        Reported::Up | Reported::Ended => (Acquaintance::Old, UpCause::Recovered),
+    let (report, cause) = match record.reported() {
+        Reported::Never => (ReportKind::New, UpCause::Joined),
+        _ if record.has_unreported_restart() => (ReportKind::Old, UpCause::Restarted),
+        Reported::Up | Reported::Ended => (ReportKind::Old, UpCause::Recovered),
     };
     record.report_up(ReportKey(()));
     let Some(address) = record.address() else {
         debug_assert!(false, "a member without an address is not reported");
-        return Acquaintance::Old;
+        return ReportKind::Old;
     };
     effects.emit(Event::MemberUp {
         id,
@@ -126,7 +126,7 @@ pub(crate) fn emit_up(
         phi: suspicion.phi,
         votes: suspicion.votes,
     });
-    acquaintance
+    report
 }
 
 /// Emits `MemberDown` if the member was reported as up.
@@ -183,13 +183,13 @@ pub(crate) fn emit_status(
     if change.restarted {
         record.record_restart(ReportKey(()));
     }
-    let took_part = matches!(before, Some(Declared::Up | Declared::Leaving));
-    let begins_wait = record.is_unreported() && (change.restarted || !took_part);
+    let was_up = matches!(before, Some(Declared::Up | Declared::Leaving));
+    let begins_wait = record.is_unreported() && (change.restarted || !was_up);
     let is_known = record.reported() != Reported::Never;
-    let has_left = record.condition() == MemberState::Left && change.was != MemberState::Left;
+    let has_left = record.state() == MemberState::Left && change.was != MemberState::Left;
     // The application considers a member up until another event, even if it has restarted and
     // leaves before rejoining. A member that was marked down may also turn out to have left.
-    let ends = record.reported() == Reported::Up || took_part && !record.has_unreported_restart();
+    let ends = record.reported() == Reported::Up || was_up && !record.has_unreported_restart();
     if is_known && has_left && ends {
         record.report_ended(ReportKey(()));
         let event = Event::MemberLeft {
@@ -224,7 +224,7 @@ pub(crate) fn emit_attributes(members: &Members, effects: &mut Effects, id: Node
 fn changes(old: &Log, new: &Log) -> SmallVec<[(Key, Option<Value>); 2]> {
     let same_generation = old.generation() == new.generation();
     let mut changes = SmallVec::new();
-    let mut note = |key: &[u8], value: Option<&[u8]>| {
+    let mut emit_change = |key: &[u8], value: Option<&[u8]>| {
         let Some(Ok(key)) = user_key(key).map(Key::new) else {
             return;
         };
@@ -242,14 +242,14 @@ fn changes(old: &Log, new: &Log) -> SmallVec<[(Key, Option<Value>); 2]> {
     for entry in old.entries() {
         match find(entry.key).map(|at| before.get_mut(at)) {
             Ok(Some(before)) => *before = entry.value,
-            Err(_) if !complete && entry.value.is_some() => note(entry.key, None),
+            Err(_) if !complete && entry.value.is_some() => emit_change(entry.key, None),
             _ => {}
         }
     }
     for entry in later {
         let before = find(entry.key).ok().and_then(|at| *before.get(at)?);
         if entry.version > known && before != entry.value {
-            note(entry.key, entry.value);
+            emit_change(entry.key, entry.value);
         }
     }
     changes
@@ -294,12 +294,12 @@ mod tests {
                     }
                 }
             }
-            let told = changes(&old, &log);
+            let emitted = changes(&old, &log);
             let mut after: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
             for (key, value) in shown(&old) {
                 after.insert(key.to_vec(), value.to_vec());
             }
-            for (key, value) in told {
+            for (key, value) in emitted {
                 let key = key.as_str().as_bytes().to_vec();
                 let before = match value {
                     Some(value) => after.insert(key, value.as_bytes().to_vec()) != Some(value.as_bytes().to_vec()),

@@ -71,20 +71,20 @@ pub(crate) struct Lengths {
     /// The size up to which datagrams are filled with entries.
     pub(crate) fill: usize,
     /// The maximum size for a single entry.
-    pub(crate) most: usize,
+    pub(crate) max: usize,
 }
 
 impl Lengths {
     pub(crate) fn of(config: &Config) -> Self {
-        let most = usize::from(config.max_datagram);
-        let fill = usize::from(config.safe_datagram).min(most);
-        Self { fill, most }
+        let max = usize::from(config.max_datagram);
+        let fill = usize::from(config.safe_datagram).min(max);
+        Self { fill, max }
     }
 
     fn within(self, limit: usize) -> Self {
         Self {
             fill: self.fill.min(limit),
-            most: self.most.min(limit),
+            max: self.max.min(limit),
         }
     }
 }
@@ -95,7 +95,7 @@ pub(crate) struct PathMtu {
     /// The paths with a low MTU and their limits.
     limits: BTreeMap<SocketAddr, usize>,
     /// The paths that recently carried large datagrams, or any datagram if their MTU is low.
-    suspects: Vec<Suspect>,
+    candidates: Vec<PathCandidate>,
     /// Whether any suspect has ever reached [`MIN_PATH_ACTIVE_INTERVALS`]. Until then, rounds skip the list.
     has_frequent: bool,
     search: Option<Search>,
@@ -105,7 +105,7 @@ pub(crate) struct PathMtu {
 
 /// A candidate for a search.
 #[derive(Debug)]
-struct Suspect {
+struct PathCandidate {
     to: SocketAddr,
     /// When the traffic began, and the number of intervals with traffic. A search resets both.
     since: Instant,
@@ -118,7 +118,7 @@ struct Suspect {
     searched: Option<(Instant, usize)>,
 }
 
-impl Suspect {
+impl PathCandidate {
     const fn new(now: Instant, to: SocketAddr) -> Self {
         Self {
             to,
@@ -133,7 +133,7 @@ impl Suspect {
 
 /// A changed path MTU.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Found {
+struct MtuChange {
     address: SocketAddr,
     /// The largest datagram that arrives. `None` if there is no limit.
     limit: Option<usize>,
@@ -164,7 +164,7 @@ impl PathMtu {
         for probe in probes.into_iter().flatten() {
             effects.send(Outgoing::PathProbe(probe));
         }
-        if let Some(Found { address, limit }) = found {
+        if let Some(MtuChange { address, limit }) = found {
             effects.emit(match limit {
                 Some(longest) => Event::PathNarrowed { address, longest },
                 None => Event::PathWidened { address },
@@ -176,7 +176,7 @@ impl PathMtu {
     fn lengths(&self, to: SocketAddr, usual: Lengths) -> Lengths {
         let limit = self.limit(to);
         let tried = self.search.as_ref().filter(|search| search.to == to);
-        let tried = tried.and_then(Search::below_what_failed);
+        let tried = tried.and_then(Search::reduced_size);
         let limits = limit.into_iter().chain(tried);
         limits.fold(usual, Lengths::within)
     }
@@ -198,7 +198,7 @@ impl PathMtu {
     }
 
     /// Records a request or response of `len` bytes that was sent to an address.
-    pub(crate) fn note_sent(
+    pub(crate) fn record_sent(
         &mut self,
         now: Instant,
         interval: Duration,
@@ -208,30 +208,34 @@ impl PathMtu {
         if len <= MIN_PATH_BYTES && self.limit(to).is_none() {
             return;
         }
-        let mut suspect = self.take_suspect(now, to);
-        suspect.longest = suspect.longest.max(len);
-        let since = now.saturating_since(suspect.counted);
-        if suspect.intervals == 0 || since > interval.saturating_mul(MAX_PATH_GAP_INTERVALS) {
-            (suspect.since, suspect.intervals, suspect.counted) = (now, 1, now);
+        let mut candidate = self.take_candidate(now, to);
+        candidate.longest = candidate.longest.max(len);
+        let since = now.saturating_since(candidate.counted);
+        if candidate.intervals == 0 || since > interval.saturating_mul(MAX_PATH_GAP_INTERVALS) {
+            (candidate.since, candidate.intervals, candidate.counted) = (now, 1, now);
         } else if since >= interval {
-            (suspect.intervals, suspect.counted) = (suspect.intervals.saturating_add(1), now);
+            (candidate.intervals, candidate.counted) = (candidate.intervals.saturating_add(1), now);
         }
-        self.has_frequent |= suspect.intervals >= MIN_PATH_ACTIVE_INTERVALS;
-        self.suspects.push(suspect);
+        self.has_frequent |= candidate.intervals >= MIN_PATH_ACTIVE_INTERVALS;
+        self.candidates.push(candidate);
     }
 
     /// Removes and returns the suspect for an address. If there is none, creates one, evicting the
     /// least recently active if the list is full.
-    fn take_suspect(&mut self, now: Instant, to: SocketAddr) -> Suspect {
-        if let Some(at) = self.suspects.iter().position(|suspect| suspect.to == to) {
-            return self.suspects.swap_remove(at);
+    fn take_candidate(&mut self, now: Instant, to: SocketAddr) -> PathCandidate {
+        if let Some(at) = self
+            .candidates
+            .iter()
+            .position(|candidate| candidate.to == to)
+        {
+            return self.candidates.swap_remove(at);
         }
-        let quiet = self.suspects.iter().enumerate();
-        let quiet = quiet.min_by_key(|(_, suspect)| suspect.counted);
-        if let Some((at, _)) = quiet.filter(|_| self.suspects.len() >= MAX_PATH_CANDIDATES) {
-            self.suspects.swap_remove(at);
+        let quiet = self.candidates.iter().enumerate();
+        let quiet = quiet.min_by_key(|(_, candidate)| candidate.counted);
+        if let Some((at, _)) = quiet.filter(|_| self.candidates.len() >= MAX_PATH_CANDIDATES) {
+            self.candidates.swap_remove(at);
         }
-        Suspect::new(now, to)
+        PathCandidate::new(now, to)
     }
 
     /// Handles a `Pong`, which may answer a probe.
@@ -243,20 +247,20 @@ impl PathMtu {
 
     /// Advances the search by one interval. Returns any changed MTU, and the probes to send.
     ///
-    /// `most` is the maximum datagram size. `enough` is the number of unanswered pings that
+    /// `max` is the maximum datagram size. `required_pings` is the number of unanswered pings that
     /// establishes silence, or `None` if the loss is too high to conclude anything.
     fn on_round(
         &mut self,
         now: Instant,
         interval: Duration,
-        most: usize,
-        enough: Option<u32>,
+        max: usize,
+        required_pings: Option<u32>,
         rng: &mut ChaCha8Rng,
-    ) -> (Option<Found>, Option<[PathProbe; 2]>) {
+    ) -> (Option<MtuChange>, Option<[PathProbe; 2]>) {
         let mut found = None;
         if let Some(mut search) = self.search.take() {
-            match search.step(enough) {
-                SearchStep::GoOn => self.search = Some(search),
+            match search.step(required_pings) {
+                SearchStep::Continue => self.search = Some(search),
                 SearchStep::Over => {
                     found = self.conclude(now, &search);
                     if found.is_none() {
@@ -267,7 +271,7 @@ impl PathMtu {
             }
         }
         if self.has_frequent && self.search.is_none() && self.next <= now {
-            self.search = self.begin(now, interval, most, rng);
+            self.search = self.begin(now, interval, max, rng);
         }
         (found, self.search.as_mut().map(Search::probe))
     }
@@ -277,37 +281,37 @@ impl PathMtu {
         &self,
         now: Instant,
         interval: Duration,
-        most: usize,
+        max: usize,
         rng: &mut ChaCha8Rng,
     ) -> Option<Search> {
-        let is_due = |suspect: &&Suspect| {
-            let sure = if self.limit(suspect.to).is_some() {
+        let is_due = |candidate: &&PathCandidate| {
+            let recheck_intervals = if self.limit(candidate.to).is_some() {
                 LOW_MTU_RECHECK_INTERVALS
             } else {
                 PATH_RECHECK_INTERVALS
             };
-            let is_in_doubt = suspect.searched.is_none_or(|(at, upto)| {
+            let is_in_doubt = candidate.searched.is_none_or(|(at, upto)| {
                 let since = now.saturating_since(at);
-                since >= interval.saturating_mul(sure) || suspect.longest > upto
+                since >= interval.saturating_mul(recheck_intervals) || candidate.longest > upto
             });
-            let lasts = now.saturating_since(suspect.since);
+            let lasts = now.saturating_since(candidate.since);
             let is_lasting = lasts >= interval.saturating_mul(MIN_PATH_SPAN_INTERVALS);
             is_lasting && is_in_doubt
         };
         let frequent = self
-            .suspects
+            .candidates
             .iter()
-            .filter(|suspect| suspect.intervals >= MIN_PATH_ACTIVE_INTERVALS);
+            .filter(|candidate| candidate.intervals >= MIN_PATH_ACTIVE_INTERVALS);
         let due = frequent.filter(is_due);
-        let suspect = due.max_by_key(|suspect| suspect.intervals)?;
-        let limit = self.limit(suspect.to);
+        let candidate = due.max_by_key(|candidate| candidate.intervals)?;
+        let limit = self.limit(candidate.to);
         // If the MTU is low, the sizes sent are already capped, so start from the maximum.
         let length = match limit {
-            Some(_) => most,
-            None => suspect.longest.min(most),
+            Some(_) => max,
+            None => candidate.longest.min(max),
         };
         Some(Search {
-            to: suspect.to,
+            to: candidate.to,
             token: rng.next_u32(),
             length,
             limit,
@@ -319,7 +323,7 @@ impl PathMtu {
     }
 
     /// Stores the result of a finished search, and returns it if it changed.
-    fn conclude(&mut self, now: Instant, search: &Search) -> Option<Found> {
+    fn conclude(&mut self, now: Instant, search: &Search) -> Option<MtuChange> {
         let address = search.to;
         let first = search.sent.first().copied();
         // If nothing arrived, the peer is gone and the previous limit holds.
@@ -329,16 +333,16 @@ impl PathMtu {
         };
         // With a low MTU, larger datagrams are never sent, so the result holds for all sizes.
         let upto = search.arrived.filter(|_| limit.is_none());
-        self.take_suspect(now, address);
-        self.suspects.push(Suspect {
+        self.take_candidate(now, address);
+        self.candidates.push(PathCandidate {
             searched: Some((now, upto.unwrap_or(usize::MAX))),
-            ..Suspect::new(now, address)
+            ..PathCandidate::new(now, address)
         });
         self.set_limit(address, limit);
         if self.limits.len() > MAX_LOW_MTU_PATHS {
             self.limits.pop_first();
         }
-        (search.limit != limit).then_some(Found { address, limit })
+        (search.limit != limit).then_some(MtuChange { address, limit })
     }
 }
 
@@ -366,13 +370,13 @@ struct Search {
 /// Whether a search continues after a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SearchStep {
-    GoOn,
+    Continue,
     Over,
 }
 
 impl Search {
     /// The size being tried, if a larger one has failed.
-    fn below_what_failed(&self) -> Option<usize> {
+    fn reduced_size(&self) -> Option<usize> {
         let first = self.sent.first()?;
         (self.length < *first).then_some(self.length)
     }
@@ -405,17 +409,17 @@ impl Search {
     }
 
     /// Evaluates the last turn.
-    fn step(&mut self, enough: Option<u32>) -> SearchStep {
+    fn step(&mut self, required_pings: Option<u32>) -> SearchStep {
         if self.arrived.is_some() {
             return SearchStep::Over;
         }
         let failed_before = self.limit.is_some_and(|limit| self.length > limit);
         if !failed_before {
-            let Some(enough) = enough else {
+            let Some(required_pings) = required_pings else {
                 return SearchStep::Over;
             };
-            if self.tried < enough {
-                return SearchStep::GoOn;
+            if self.tried < required_pings {
+                return SearchStep::Continue;
             }
             if self.heard < MIN_SMALL_PROBE_RESPONSES {
                 return SearchStep::Over;
@@ -425,7 +429,7 @@ impl Search {
         match PATH_PROBE_SIZES.iter().find(|step| **step < self.length) {
             Some(next) => {
                 self.length = *next;
-                SearchStep::GoOn
+                SearchStep::Continue
             }
             None => {
                 // This is already the minimum size.
@@ -446,7 +450,7 @@ mod tests {
     const INTERVAL: Duration = Duration::from_secs(1);
     const USUAL: Lengths = Lengths {
         fill: 1200,
-        most: 1400,
+        max: 1400,
     };
 
     fn at(interval: u32) -> Instant {
@@ -460,19 +464,19 @@ mod tests {
         intervals: core::ops::Range<u32>,
         len: usize,
         carries: usize,
-        enough: u32,
+        required_pings: u32,
         mut arrives: impl FnMut() -> bool,
     ) -> Vec<(u32, Option<usize>)> {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let mut all = Vec::new();
         for n in intervals {
             let lengths = paths.lengths(address(1), USUAL);
-            paths.note_sent(at(n), INTERVAL, address(1), len.min(lengths.most));
+            paths.record_sent(at(n), INTERVAL, address(1), len.min(lengths.max));
             let (found, probes) =
-                paths.on_round(at(n), INTERVAL, USUAL.most, Some(enough), &mut rng);
+                paths.on_round(at(n), INTERVAL, USUAL.max, Some(required_pings), &mut rng);
             all.extend(found.map(|found| (n, found.limit)));
             for PathProbe { to, token, len } in probes.into_iter().flatten() {
-                assert!(len <= USUAL.most);
+                assert!(len <= USUAL.max);
                 if len <= carries && arrives() {
                     paths.on_pong(to, token);
                 }
@@ -482,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_length_is_the_least_that_may_be_configured() {
+    fn min_path_bytes_equals_the_minimum_max_datagram() {
         let mut config = Config::lan();
         config.max_datagram = u16::try_from(MIN_PATH_BYTES).unwrap();
         assert!(config.check().is_ok());
@@ -491,20 +495,20 @@ mod tests {
     }
 
     #[test]
-    fn a_path_that_carries_everything_is_probed_once() {
+    fn unrestricted_path_is_probed_once() {
         let mut paths = PathMtu::default();
         assert_eq!(play(&mut paths, 0..200, 1200, 1400, 5, || true), []);
         assert_eq!(paths.lengths(address(1), USUAL), USUAL);
-        assert_eq!(paths.suspects[0].searched, Some((at(11), 1200)));
+        assert_eq!(paths.candidates[0].searched, Some((at(11), 1200)));
     }
 
     #[test]
-    fn the_longest_length_that_arrives_is_found_and_found_anew_once_the_path_carries_more() {
+    fn search_finds_a_low_mtu_and_its_recovery() {
         let mut paths = PathMtu::default();
         let found = play(&mut paths, 0..80, 1350, 900, 5, || true);
         assert_eq!(found, [(26, Some(800))]);
         let lengths = paths.lengths(address(1), USUAL);
-        assert_eq!((lengths.fill, lengths.most, paths.narrow()), (800, 800, 1));
+        assert_eq!((lengths.fill, lengths.max, paths.narrow()), (800, 800, 1));
         assert_eq!(paths.lengths(address(2), USUAL), USUAL);
         let found = play(&mut paths, 80..500, 300, 1400, 5, || true);
         assert_eq!(found, [(87, None)]);
@@ -518,11 +522,11 @@ mod tests {
     fn probed_size_applies_during_search() {
         let mut paths = PathMtu::default();
         play(&mut paths, 0..16, 1200, 600, 5, || true);
-        assert_eq!(paths.lengths(address(1), USUAL).most, 1000);
+        assert_eq!(paths.lengths(address(1), USUAL).max, 1000);
     }
 
     #[test]
-    fn what_is_lost_by_chance_is_probed_again() {
+    fn random_loss_does_not_lower_the_mtu() {
         let mut paths = PathMtu::default();
         let mut probes = 0;
         // The large probe of the first four pairs is lost.
@@ -535,14 +539,14 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_found_of_a_peer_that_is_gone() {
+    fn unresponsive_peer_yields_no_result() {
         let mut paths = PathMtu::default();
         assert_eq!(play(&mut paths, 0..100, 1200, 0, 5, || false), []);
         assert_eq!(paths.lengths(address(1), USUAL), USUAL);
     }
 
     #[test]
-    fn a_pong_that_was_not_asked_for_says_nothing() {
+    fn unsolicited_pong_is_ignored() {
         let mut paths = PathMtu::default();
         for token in [0, 1, u32::MAX] {
             paths.on_pong(address(1), token);
@@ -561,10 +565,15 @@ mod tests {
         let mut paths = PathMtu::default();
         let to = |n: u32| SocketAddr::from(([10, 0, 0, 1], u16::try_from(n).unwrap()));
         for n in 0..1000 {
-            paths.note_sent(at(n), INTERVAL, to(n), 1200);
+            paths.record_sent(at(n), INTERVAL, to(n), 1200);
         }
-        assert_eq!(paths.suspects.len(), MAX_PATH_CANDIDATES);
-        let has = |n| paths.suspects.iter().any(|suspect| suspect.to == to(n));
+        assert_eq!(paths.candidates.len(), MAX_PATH_CANDIDATES);
+        let has = |n| {
+            paths
+                .candidates
+                .iter()
+                .any(|candidate| candidate.to == to(n))
+        };
         assert!(has(999) && !has(1));
     }
 
@@ -580,8 +589,8 @@ mod tests {
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
             play(&mut paths, 0..1000, len, carries, 9 + 4 * lost, || rng.next_u32() % 10 >= lost);
             let lengths = paths.lengths(address(1), USUAL);
-            prop_assert!(lengths.fill >= MIN_PATH_BYTES && lengths.most <= USUAL.most);
-            prop_assert!(len <= carries || lengths.most <= carries, "{lengths:?}");
+            prop_assert!(lengths.fill >= MIN_PATH_BYTES && lengths.max <= USUAL.max);
+            prop_assert!(len <= carries || lengths.max <= carries, "{lengths:?}");
             prop_assert_eq!(paths.narrow(), usize::from(lengths != USUAL));
         }
     }

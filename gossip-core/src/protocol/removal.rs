@@ -57,9 +57,9 @@ pub(crate) struct Removal {
     /// Tombstones created at or before this time, in Unix seconds, are pruned.
     prune_time: u64,
     /// The addresses of members that were removed while down, which this node still contacts.
-    pub(crate) sought: RemovedAddresses,
+    pub(crate) removed_addresses: RemovedAddresses,
     /// The table index of the last record checked.
-    tended: usize,
+    cursor: usize,
 }
 
 impl Removal {
@@ -69,36 +69,36 @@ impl Removal {
     }
 
     /// Starts an exchange with the removed address at index `at`, if there is one.
-    pub(crate) fn look_for(
+    pub(crate) fn contact_removed(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         at: usize,
     ) {
-        let Some((id, address)) = self.sought.get(at) else {
+        let Some((id, address)) = self.removed_addresses.get(at) else {
             return;
         };
         if members.table.is_living(id) {
-            self.sought.forget(id);
+            self.removed_addresses.forget(id);
         } else if may_return(env, members, effects, id) {
             effects.begin_exchange(env, address);
         }
     }
 
-    /// Raises the prune time to `told`, a peer's or a locally computed value. Returns whether it
+    /// Raises the prune time to `proposed`, a peer's or a locally computed value. Returns whether it
     /// rose, in which case the caller must call [`prune_up_to`].
     ///
     /// A value in the future comes from a skewed clock and is ignored.
-    pub(crate) fn raise_prune_time(&mut self, env: &Env, told: u64) -> bool {
+    pub(crate) fn raise_prune_time(&mut self, env: &Env, proposed: u64) -> bool {
         let second = second(&env.clock, env.now);
         if self.prune_time > second {
             // This node's clock was ahead when the prune time was set.
             self.prune_time = 0;
         }
-        let is_later = told > self.prune_time && told <= second;
+        let is_later = proposed > self.prune_time && proposed <= second;
         if is_later {
-            self.prune_time = told;
+            self.prune_time = proposed;
         }
         is_later
     }
@@ -106,7 +106,7 @@ impl Removal {
     /// Whether a delta describes a member that left or was removed at or before the prune time.
     pub(crate) fn is_pruned(&self, env: &Env, delta: &Delta<'_>) -> bool {
         let last = Entries::new(delta.entries)
-            .find(|entry| entry.key == MEMBER_TOMBSTONE || says_left(entry));
+            .find(|entry| entry.key == MEMBER_TOMBSTONE || is_left_status(entry));
         last.is_some_and(|last| {
             let gone = unix_seconds_at(delta.generation, last.age);
             gone.min(second(&env.clock, env.now)) <= self.prune_time
@@ -129,17 +129,17 @@ impl Removal {
 
     /// Advances to the next record. Returns whether that starts a new pass over the table.
     pub(crate) fn advance(&mut self, members: &Members) -> bool {
-        self.tended = self.tended.saturating_add(1);
-        let is_first = self.tended >= members.table.len();
+        self.cursor = self.cursor.saturating_add(1);
+        let is_first = self.cursor >= members.table.len();
         if is_first {
-            self.tended = 0;
+            self.cursor = 0;
         }
         is_first
     }
 
     /// The record to check now.
     pub(crate) fn current<'a>(&self, members: &'a Members) -> Option<&'a Record> {
-        members.table.record_at(self.tended)
+        members.table.record_at(self.cursor)
     }
 
     /// Removes a member, leaving a tombstone so that it is not resurrected.
@@ -156,20 +156,20 @@ impl Removal {
         let Some(record) = record else {
             return;
         };
-        debug_assert_ne!(record.condition(), MemberState::Removed, "once is enough");
+        debug_assert_ne!(record.state(), MemberState::Removed, "once is enough");
         let (name, generation) = (record.display_name(), record.log().generation());
-        if record.condition() == MemberState::Down
+        if record.state() == MemberState::Down
             && let Some(address) = record.address()
         {
-            self.sought.note(id, address);
+            self.removed_addresses.record(id, address);
         }
         // All nodes agree on when a member left. For a down member, each uses its own time of
         // removal.
-        let left = record.log().entries().find(says_left);
+        let left = record.log().entries().find(is_left_status);
         let now = env.age_of(generation);
         let age = left.map_or(now, |left| left.age.min(now));
-        members.table.change_log(id, |log| log.bury(age));
-        members.recent_changes.note(id, env.now);
+        members.table.change_log(id, |log| log.make_tombstone(age));
+        members.recent_changes.record(id, env.now);
         members.table.set_state(id, env.now, MemberState::Removed);
         effects.stale.neighbours = true;
         effects.stale.verdicts = true;
@@ -197,7 +197,7 @@ pub(crate) fn may_return(env: &Env, members: &Members, effects: &mut Effects, id
 }
 
 /// Whether an entry says that the member has left.
-fn says_left(entry: &Entry<'_>) -> bool {
+fn is_left_status(entry: &Entry<'_>) -> bool {
     let is_left = |value| Declared::decode(value) == Declared::Left;
     entry.key == STATUS && entry.value.is_some_and(is_left)
 }
@@ -205,7 +205,7 @@ fn says_left(entry: &Entry<'_>) -> bool {
 /// Returns the members that left at or before `prune_time`.
 pub(crate) fn left_up_to(env: &Env, members: &Members, prune_time: u64) -> Vec<NodeId> {
     let has_left =
-        |record: &&Record| record.condition() == MemberState::Left && record.id() != env.own_id;
+        |record: &&Record| record.state() == MemberState::Left && record.id() != env.own_id;
     let left = members.table.iter().filter(has_left);
     let over = left.filter(|record| gone(&env.clock, env.now, record) <= prune_time);
     over.map(|record| record.id()).collect()
@@ -223,7 +223,7 @@ pub(crate) fn prune_up_to(env: &Env, members: &mut Members, prune_time: u64) {
 
 /// Whether a member left at least `remove_after` ago.
 pub(crate) fn has_left_for_long(env: &Env, record: &Record) -> bool {
-    record.condition() == MemberState::Left
+    record.state() == MemberState::Left
         && record.id() != env.own_id
         && env.now.saturating_since(record.since()) >= env.config.remove_after
 }
@@ -243,9 +243,10 @@ pub(crate) fn due_prune_time(env: &Env, members: &Members) -> u64 {
     let kept = env.config.forget_after.as_secs();
     // Wait a sixteenth longer than necessary, so that tombstones are pruned in batches.
     let latest = second.saturating_sub(kept.saturating_add(kept.div_euclid(16)));
-    let is_overdue = members.table.iter().any(|record| {
-        is_removed(record.condition()) && gone(&env.clock, env.now, record) <= latest
-    });
+    let is_overdue = members
+        .table
+        .iter()
+        .any(|record| is_removed(record.state()) && gone(&env.clock, env.now, record) <= latest);
     let overdue = if is_overdue {
         second.saturating_sub(kept)
     } else {
@@ -257,12 +258,12 @@ pub(crate) fn due_prune_time(env: &Env, members: &Members) -> u64 {
     overdue.max(of_removed).max(of_gone).min(lingers)
 }
 
-const fn is_removed(condition: MemberState) -> bool {
-    matches!(condition, MemberState::Removed)
+const fn is_removed(state: MemberState) -> bool {
+    matches!(state, MemberState::Removed)
 }
 
-const fn is_gone(condition: MemberState) -> bool {
-    matches!(condition, MemberState::Left | MemberState::Removed)
+const fn is_gone(state: MemberState) -> bool {
+    matches!(state, MemberState::Left | MemberState::Removed)
 }
 
 /// Returns the prune time that drops the oldest matching records if there are more than `max`, or
@@ -275,7 +276,7 @@ fn excess_prune_time(
 ) -> u64 {
     let max = usize::try_from(max).unwrap_or(usize::MAX);
     let records = members.table.iter();
-    let counted = records.filter(|record| counts(record.condition()));
+    let counted = records.filter(|record| counts(record.state()));
     let count = counted.clone().count();
     if count <= max {
         return 0;
@@ -302,9 +303,10 @@ fn second(clock: &WallClock, now: Instant) -> u64 {
 fn gone(clock: &WallClock, now: Instant, record: &Record) -> u64 {
     let ago = now.saturating_since(record.since()).as_secs();
     let learned = second(clock, now).saturating_sub(ago);
-    let said = record.log().entries().find(says_left);
-    let left = said.map(|said| unix_seconds_at(record.log().generation(), said.age));
-    record.buried().or(left).unwrap_or(learned).min(learned)
+    let left_entry = record.log().entries().find(is_left_status);
+    let left =
+        left_entry.map(|left_entry| unix_seconds_at(record.log().generation(), left_entry.age));
+    record.removed_at().or(left).unwrap_or(learned).min(learned)
 }
 
 #[cfg(test)]
@@ -321,9 +323,9 @@ mod tests {
         WALL.as_millis().div_euclid(1000)
     }
 
-    fn raise(removal: &mut Removal, context: &mut Context, told: u64) {
-        if removal.raise_prune_time(&context.env, told) {
-            prune_up_to(&context.env, &mut context.members, told);
+    fn raise(removal: &mut Removal, context: &mut Context, proposed: u64) {
+        if removal.raise_prune_time(&context.env, proposed) {
+            prune_up_to(&context.env, &mut context.members, proposed);
         }
     }
 
@@ -386,7 +388,7 @@ mod tests {
         context
             .members
             .table
-            .apply(id, context.env.now, &log.claim_after(0));
+            .apply(id, context.env.now, &log.delta_after(0));
         context
             .members
             .table
@@ -398,7 +400,11 @@ mod tests {
         );
         removal.remove(&context.env, &mut context.members, &mut context.effects, id);
         let record = context.members.table.get(id).unwrap();
-        assert_eq!(record.buried(), Some(wall() + 20), "as at all other nodes");
+        assert_eq!(
+            record.removed_at(),
+            Some(wall() + 20),
+            "as at all other nodes"
+        );
         raise(&mut removal, &mut context, wall() + 20);
         assert!(context.members.table.get(id).is_none());
         let delta = Delta {
@@ -490,7 +496,7 @@ mod tests {
                     }
                 }
             }
-            let of = |condition| move |record: &&Record| record.condition() == condition;
+            let of = |state| move |record: &&Record| record.state() == state;
             let left = context
                 .members
                 .table
@@ -507,7 +513,7 @@ mod tests {
         }
     }
     #[test]
-    fn a_member_that_was_removed_while_it_was_down_is_looked_for_until_it_lives() {
+    fn removed_down_member_is_contacted_until_it_returns() {
         let (mut removal, mut context) = (Removal::default(), context(|_| {}));
         let (down, left) = (context.learn(7), context.learn(8));
         context
@@ -537,22 +543,24 @@ mod tests {
             left,
         );
         assert_eq!(
-            removal.sought.len(),
+            removal.removed_addresses.len(),
             1,
             "the other one announced its departure"
         );
-        removal.look_for(&context.env, &context.members, &mut context.effects, 0);
-        let asked: Vec<_> = context.effects.drain_messages().collect();
-        assert!(matches!(asked[..], [Outgoing::Syn { to }] if to.address() == Some(address(7))));
+        removal.contact_removed(&context.env, &context.members, &mut context.effects, 0);
+        let contacted: Vec<_> = context.effects.drain_messages().collect();
+        assert!(
+            matches!(contacted[..], [Outgoing::Syn { to }] if to.address() == Some(address(7)))
+        );
 
         context
             .members
             .table
             .set_state(down, at(0), MemberState::Live);
-        removal.look_for(&context.env, &context.members, &mut context.effects, 0);
+        removal.contact_removed(&context.env, &context.members, &mut context.effects, 0);
         assert_eq!(
             (
-                removal.sought.len(),
+                removal.removed_addresses.len(),
                 context.effects.drain_messages().count()
             ),
             (0, 0)
@@ -560,7 +568,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_changes_the_table_and_is_news() {
+    fn removal_changes_the_hash_and_is_advertised() {
         let (mut removal, mut context) = (Removal::default(), context(|_| {}));
         let id = context.learn(1);
         let hash = context.members.table.hash();
@@ -568,17 +576,17 @@ mod tests {
         removal.remove(&context.env, &mut context.members, &mut context.effects, id);
         let record = context.members.table.get(id).unwrap();
         assert_eq!(
-            (record.condition(), record.address()),
+            (record.state(), record.address()),
             (MemberState::Removed, None)
         );
-        assert_eq!(record.buried(), Some(wall() + 5));
+        assert_eq!(record.removed_at(), Some(wall() + 5));
         assert_ne!(context.members.table.hash(), hash);
-        let news = context
+        let updates = context
             .members
             .recent_changes
             .since(context.env.now, Duration::ZERO);
-        assert_eq!(news.collect::<Vec<_>>(), [id]);
-        let told: Vec<_> = context.effects.drain_events().collect();
-        assert!(matches!(told[..], [Event::MemberRemoved { id: told, .. }] if told == id));
+        assert_eq!(updates.collect::<Vec<_>>(), [id]);
+        let emitted: Vec<_> = context.effects.drain_events().collect();
+        assert!(matches!(emitted[..], [Event::MemberRemoved { id: emitted, .. }] if emitted == id));
     }
 }

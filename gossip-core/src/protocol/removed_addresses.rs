@@ -19,7 +19,7 @@ pub(crate) struct RemovedAddresses(Bounded<(NodeId, SocketAddr), MAX_REMOVED_ADD
 
 impl RemovedAddresses {
     /// Records a member that was removed while down.
-    pub(crate) fn note(&mut self, id: NodeId, address: SocketAddr) {
+    pub(crate) fn record(&mut self, id: NodeId, address: SocketAddr) {
         self.forget(id);
         self.0.push((id, address));
     }
@@ -48,8 +48,8 @@ mod tests {
         let mut addresses = RemovedAddresses::default();
         let at = |port: u16| SocketAddr::from(([10, 0, 0, 1], port));
         for n in 0..100 {
-            addresses.note(NodeId::from_u64(n), at(1));
-            addresses.note(NodeId::from_u64(n), at(2));
+            addresses.record(NodeId::from_u64(n), at(1));
+            addresses.record(NodeId::from_u64(n), at(2));
         }
         assert_eq!(addresses.len(), MAX_REMOVED_ADDRESSES);
         assert_eq!(addresses.get(0), Some((NodeId::from_u64(68), at(2))));

@@ -91,7 +91,7 @@ impl Context {
         let log = log_of(generation(), number, Declared::Up);
         self.members
             .table
-            .apply(id, self.env.now, &log.claim_after(0));
+            .apply(id, self.env.now, &log.delta_after(0));
         self.members
             .table
             .get_mut(id)

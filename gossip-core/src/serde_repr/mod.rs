@@ -76,21 +76,21 @@ impl<'de> Deserialize<'de> for NodeId {
 /// Serialises as the requester's id, a dash, and the ticket in hexadecimal.
 impl Serialize for AnswerToken {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(&format_args!("{}-{}", self.asker, Hex(&self.ticket.0)))
+        serializer.collect_str(&format_args!("{}-{}", self.requester, Hex(&self.ticket.0)))
     }
 }
 
 impl<'de> Deserialize<'de> for AnswerToken {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        let parts = text.split_once('-').and_then(|(asker, ticket)| {
-            let asker = from_hex(asker)?.try_into().ok()?;
-            Some((asker, from_hex(ticket)?.try_into().ok()?))
+        let parts = text.split_once('-').and_then(|(requester, ticket)| {
+            let requester = from_hex(requester)?.try_into().ok()?;
+            Some((requester, from_hex(ticket)?.try_into().ok()?))
         });
-        let (asker, ticket) =
+        let (requester, ticket) =
             parts.ok_or_else(|| D::Error::custom("a token must be copied from the query event"))?;
         Ok(Self {
-            asker: NodeId::from_u64(u64::from_be_bytes(asker)),
+            requester: NodeId::from_u64(u64::from_be_bytes(requester)),
             ticket: Ticket(ticket),
         })
     }

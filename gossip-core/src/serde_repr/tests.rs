@@ -50,7 +50,7 @@ fn stamp() -> Stamp {
 
 fn token() -> AnswerToken {
     AnswerToken {
-        asker: id(),
+        requester: id(),
         ticket: Ticket([1, 2, 3, 4, 5, 255]),
     }
 }
@@ -304,7 +304,7 @@ fn the_form_of_every_event_and_command_is_listed() {
 }
 
 #[test]
-fn what_is_listed_is_read_back() {
+fn listed_events_and_commands_deserialize() {
     let mut lines = LISTING.lines();
     for event in events() {
         assert_eq!(from_str::<Event>(lines.next().unwrap()).unwrap(), event);

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::datagram::{datagram, dump};
 use super::document::{assert_holds, lines, put_block, read};
-use super::examples::{CLUSTER, MILLIS};
+use super::examples::{CLUSTER, START_UNIX_MS};
 use super::trace::hex;
 use crate::api::event::Event;
 use crate::base::key_value::{Key, Policy};
@@ -57,7 +57,7 @@ impl Network {
         config.seeds = seeds.iter().map(|port| address(*port)).collect();
         let identity = Identity::new(name, address(port)).unwrap();
         let seed = [u8::try_from(port).unwrap(); 32];
-        let wall = UnixTime::from_millis(MILLIS + now);
+        let wall = UnixTime::from_millis(START_UNIX_MS + now);
         let node = Node::new(config, identity, seed, at(now), wall).unwrap();
         self.nodes.push(node);
     }
@@ -118,13 +118,13 @@ impl Network {
 }
 
 /// The times of the scripted steps, in milliseconds.
-const JOINS: u64 = 2000;
-const WRITES: u64 = 62_000;
-const THIRD_JOINS: u64 = 64_000;
-const CUT: u64 = 70_000;
-const WHOLE: u64 = 76_000;
-const LEAVES: u64 = 80_000;
-const END: u64 = 81_000;
+const JOIN_AT_MS: u64 = 2000;
+const WRITE_AT_MS: u64 = 62_000;
+const THIRD_JOIN_AT_MS: u64 = 64_000;
+const PARTITION_AT_MS: u64 = 70_000;
+const HEAL_AT_MS: u64 = 76_000;
+const LEAVE_AT_MS: u64 = 80_000;
+const END_AT_MS: u64 = 81_000;
 
 /// The node names, in port order.
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -136,10 +136,10 @@ fn record() -> (Vec<Sent>, Network) {
     let mut network = Network::default();
     let mut sent = Vec::new();
     network.start(0, "a", &[]);
-    for now in 0..END {
+    for now in 0..END_AT_MS {
         match now {
-            JOINS => network.start(now, "b", &[1]),
-            WRITES => {
+            JOIN_AT_MS => network.start(now, "b", &[1]),
+            WRITE_AT_MS => {
                 let put = Command::Put {
                     key: Key::new("color").unwrap(),
                     value: crate::Value::new("red").unwrap(),
@@ -148,10 +148,10 @@ fn record() -> (Vec<Sent>, Network) {
                 };
                 network.command(now, 2, put);
             }
-            THIRD_JOINS => network.start(now, "c", &[1]),
-            CUT => network.cut = Some((2, 1)),
-            WHOLE => network.cut = None,
-            LEAVES => network.command(now, 2, Command::Leave),
+            THIRD_JOIN_AT_MS => network.start(now, "c", &[1]),
+            PARTITION_AT_MS => network.cut = Some((2, 1)),
+            HEAL_AT_MS => network.cut = None,
+            LEAVE_AT_MS => network.command(now, 2, Command::Leave),
             _ => {}
         }
         sent.extend(network.step(now));
@@ -164,7 +164,7 @@ fn name_of(address: SocketAddr) -> &'static str {
 }
 
 /// Renders a datagram as text.
-fn spoken(sent: &Sent) -> String {
+fn transcript(sent: &Sent) -> String {
     let (from, to) = (name_of(sent.from), name_of(sent.to));
     let (at, len) = (sent.at, sent.bytes.len());
     format!(
@@ -173,35 +173,37 @@ fn spoken(sent: &Sent) -> String {
     )
 }
 
-fn says(sent: &Sent) -> Value {
+fn decoded(sent: &Sent) -> Value {
     datagram(&sent.bytes).value
 }
 
 /// Whether a datagram's decoded items contain this text.
-fn brings(sent: &Sent, what: &str) -> bool {
-    says(sent)["items"].to_string().contains(what)
+fn carries(sent: &Sent, what: &str) -> bool {
+    decoded(sent)["items"].to_string().contains(what)
 }
 
 #[test]
-fn the_recorded_conversation_is_what_nodes_say() {
+fn the_recorded_conversation_matches_real_nodes() {
     const PAGE: &str = "docs/MINIMAL.md";
     let (sent, network) = record();
-    let is = |sent: &Sent, kind: &str| says(sent)["message"]["kind"] == kind;
+    let is = |sent: &Sent, kind: &str| decoded(sent)["message"]["kind"] == kind;
     let from = |sent: &Sent, name: &str, since: u64| name_of(sent.from) == name && sent.at >= since;
-    let find = |what: &dyn Fn(&Sent) -> bool| spoken(sent.iter().find(|sent| what(sent)).unwrap());
+    let find =
+        |what: &dyn Fn(&Sent) -> bool| transcript(sent.iter().find(|sent| what(sent)).unwrap());
 
     let joining = sent.iter().filter(|sent| {
-        sent.at >= JOINS
+        sent.at >= JOIN_AT_MS
             && ["Exchange", "Ping", "Push"]
                 .iter()
                 .any(|kind| is(sent, kind))
     });
-    let joining: Vec<String> = joining.take(5).map(spoken).collect();
+    let joining: Vec<String> = joining.take(5).map(transcript).collect();
     let [syn, ping, again, answer, up] = &joining[..] else {
         panic!("five datagrams");
     };
-    let is_vote =
-        |sent: &Sent| from(sent, "a", CUT) && brings(sent, "\"votes\":[{") && sent.to == address(2);
+    let is_vote = |sent: &Sent| {
+        from(sent, "a", PARTITION_AT_MS) && carries(sent, "\"votes\":[{") && sent.to == address(2)
+    };
     let vote = sent.iter().find(|sent| is_vote(sent)).unwrap();
     let mut page = read(PAGE);
     for (name, text) in [
@@ -212,7 +214,7 @@ fn the_recorded_conversation_is_what_nodes_say() {
         ("up", up),
         (
             "heartbeat",
-            &find(&|sent| from(sent, "b", JOINS) && sent.bytes.len() < 20),
+            &find(&|sent| from(sent, "b", JOIN_AT_MS) && sent.bytes.len() < 20),
         ),
         (
             "rest",
@@ -220,20 +222,20 @@ fn the_recorded_conversation_is_what_nodes_say() {
         ),
         (
             "write",
-            &find(&|sent| from(sent, "b", WRITES) && brings(sent, "MapRun")),
+            &find(&|sent| from(sent, "b", WRITE_AT_MS) && carries(sent, "MapRun")),
         ),
-        ("vote", &spoken(vote)),
+        ("vote", &transcript(vote)),
         (
             "refutation",
-            &find(&|sent| from(sent, "b", vote.at) && brings(sent, "\"status\":\"up\"")),
+            &find(&|sent| from(sent, "b", vote.at) && carries(sent, "\"status\":\"up\"")),
         ),
         (
             "leaving",
-            &find(&|sent| from(sent, "b", LEAVES) && brings(sent, "leaving")),
+            &find(&|sent| from(sent, "b", LEAVE_AT_MS) && carries(sent, "leaving")),
         ),
         (
             "left",
-            &find(&|sent| from(sent, "b", LEAVES) && brings(sent, "\"left\"")),
+            &find(&|sent| from(sent, "b", LEAVE_AT_MS) && carries(sent, "\"left\"")),
         ),
     ] {
         put_block(&mut page, name, text);
@@ -249,8 +251,8 @@ fn the_recorded_conversation_is_what_nodes_say() {
             "bytes": hex(&sent.bytes),
         });
         // The idle minute is repetitive, so it is not decoded.
-        if !(4000..WRITES).contains(&sent.at) {
-            step["says"] = says(sent);
+        if !(4000..WRITE_AT_MS).contains(&sent.at) {
+            step["says"] = decoded(sent);
         }
         if sent.is_lost {
             step["lost"] = true.into();

@@ -11,18 +11,18 @@ use super::nested::{number, sequence};
 use super::trace::{Part, trace};
 use crate::base::codec;
 use crate::base::origin::Origin;
-use crate::base::query_id::TICKET;
+use crate::base::query_id::TICKET_BYTES;
 use crate::model::replica::{ChunkHead, DeltaPiece, Pull, VectorItem, Wanted};
-use crate::wire::frame::{HEADER, TRAILER};
-use crate::wire::message::{HINT, Item, Message};
+use crate::wire::frame::{FRAME_HEADER_BYTES, FRAME_TRAILER_BYTES};
+use crate::wire::message::{HINT_BYTES, Item, Message};
 
 /// The encoded size of an [`Origin`]. A body of at most this length uses a short form.
 const SENDER: usize = 16;
 
 /// Splits a plaintext datagram into its parts.
 pub(super) fn datagram(bytes: &[u8]) -> Part {
-    let (header, rest) = bytes.split_at(HEADER);
-    let (body, checksum) = rest.split_at(rest.len() - TRAILER);
+    let (header, rest) = bytes.split_at(FRAME_HEADER_BYTES);
+    let (body, checksum) = rest.split_at(rest.len() - FRAME_TRAILER_BYTES);
     let mut parts = [
         Part::raw("byte", &header[..1]).named("version"),
         Part::raw("byte", &header[1..2]).named("flags"),
@@ -37,11 +37,11 @@ pub(super) fn datagram(bytes: &[u8]) -> Part {
 }
 
 fn body_of(body: &[u8]) -> Vec<Part> {
-    if body.len() == TICKET {
+    if body.len() == TICKET_BYTES {
         return [Part::raw("6 bytes", body).named("ticket")].into();
     }
     if body.len() <= SENDER {
-        let (hint, counter) = body.split_at(HINT);
+        let (hint, counter) = body.split_at(HINT_BYTES);
         let (id, generation) = hint.split_at(2);
         let (counter, rest) = codec::take::<u64>(counter).unwrap();
         assert!(rest.is_empty());
@@ -101,7 +101,7 @@ pub(super) fn dump(part: &Part) -> String {
 }
 
 /// The number of bytes per line.
-const WIDTH: usize = 8;
+const DUMP_BYTES_PER_LINE: usize = 8;
 
 fn append(part: &Part, depth: usize, text: &mut String) {
     let indent = "  ".repeat(depth);
@@ -109,9 +109,9 @@ fn append(part: &Part, depth: usize, text: &mut String) {
         "" => part.encoding.clone(),
         name => name.to_string(),
     };
-    let mut line = |bytes: &[u8], says: &str| {
+    let mut line = |bytes: &[u8], description: &str| {
         let bytes: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        let line = format!("{:<25}{says}", bytes.join(" "));
+        let line = format!("{:<25}{description}", bytes.join(" "));
         text.push_str(line.trim_end());
         text.push('\n');
     };
@@ -145,7 +145,7 @@ fn append(part: &Part, depth: usize, text: &mut String) {
         Some(readable) => format!("{value} \"{readable}\""),
         None => value,
     };
-    let mut lines = part.bytes.chunks(WIDTH);
+    let mut lines = part.bytes.chunks(DUMP_BYTES_PER_LINE);
     line(
         lines.next().unwrap_or_default(),
         &format!("{indent}{name}: {value}"),

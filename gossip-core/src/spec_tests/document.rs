@@ -105,7 +105,7 @@ fn collect(part: &Part, found: &mut BTreeMap<String, BTreeMap<usize, Vec<String>
         return;
     }
     let rows = found.entry(part.encoding.clone()).or_default();
-    let mut note = |at: usize, row: Vec<String>| {
+    let mut record = |at: usize, row: Vec<String>| {
         // An absent field does not show its encoding.
         let is_shown = |row: &Vec<String>| !row.last().is_some_and(|cell| has_gap(cell));
         match rows.get(&at).filter(|row| is_shown(row)) {
@@ -125,10 +125,10 @@ fn collect(part: &Part, found: &mut BTreeMap<String, BTreeMap<usize, Vec<String>
             })
             .collect();
         let row = [number.to_string(), variant.into(), followed_by.join(", ")];
-        return note(number.try_into().unwrap(), row.into());
+        return record(number.try_into().unwrap(), row.into());
     }
     for (at, field) in fields.enumerate() {
-        note(at, [field.name.clone(), field.encoding.clone()].into());
+        record(at, [field.name.clone(), field.encoding.clone()].into());
     }
 }
 

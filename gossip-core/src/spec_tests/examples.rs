@@ -27,7 +27,7 @@ use crate::model::replica::{
     Replaces, Run, VectorItem, Wanted, Write,
 };
 use crate::protocol::anti_entropy::filter::bits_of;
-use crate::wire::frame::{self, ClusterTag, HEADER, TRAILER};
+use crate::wire::frame::{self, ClusterTag, FRAME_HEADER_BYTES, FRAME_TRAILER_BYTES};
 use crate::wire::message::{
     Delta, ExchangeHead, Extent, Hint, Item, MapSummary, Message, ModeTag, PushHead, Resume, Split,
     Summary,
@@ -37,7 +37,7 @@ use crate::{Config, SettingsDigest};
 /// The cluster of all examples.
 pub(super) const CLUSTER: &str = "test";
 /// The time of all examples: the first millisecond of 2026.
-pub(super) const MILLIS: u64 = 1_767_225_600_000;
+pub(super) const START_UNIX_MS: u64 = 1_767_225_600_000;
 
 pub(super) fn id(name: &str) -> NodeId {
     NodeId::of(&Name::new(name).unwrap())
@@ -47,9 +47,9 @@ pub(super) const fn generation(bits: u64) -> Generation {
     Generation::new(crate::Stamp::from_bits(bits))
 }
 
-/// The node `a`, which started at `MILLIS`.
+/// The node `a`, which started at `START_UNIX_MS`.
 pub(super) fn a() -> Origin {
-    let generation = Generation::new(stamp(MILLIS, 0x7178));
+    let generation = Generation::new(stamp(START_UNIX_MS, 0x7178));
     Origin {
         id: id("a"),
         generation,
@@ -58,7 +58,7 @@ pub(super) fn a() -> Origin {
 
 /// The node `b`, which started two seconds later.
 pub(super) fn b() -> Origin {
-    let generation = Generation::new(stamp(MILLIS + 2000, 0x0102));
+    let generation = Generation::new(stamp(START_UNIX_MS + 2000, 0x0102));
     Origin {
         id: id("b"),
         generation,
@@ -67,7 +67,7 @@ pub(super) fn b() -> Origin {
 
 /// Wraps a body in a plaintext frame.
 pub(super) fn framed(body: &[u8]) -> Vec<u8> {
-    let mut buffer = [&[0; HEADER], body, &[0; TRAILER]].concat();
+    let mut buffer = [&[0; FRAME_HEADER_BYTES], body, &[0; FRAME_TRAILER_BYTES]].concat();
     let sealed = frame::seal(ClusterTag::of(CLUSTER), &mut buffer, body.len());
     sealed.unwrap().to_vec()
 }
@@ -90,7 +90,7 @@ pub(super) fn log_of_a() -> Log {
     log.write(0, ADDRESS, Some(&encode_address(address)));
     log.write(0, NAME, Some(b"a"));
     log.write(0, STATUS, Some(&[0]));
-    let up = encode_up(UnixTime::from_millis(MILLIS + 40));
+    let up = encode_up(UnixTime::from_millis(START_UNIX_MS + 40));
     log.write(40, STATUS, Some(&up));
     log.write(1500, b"role", Some(b"web"));
     log
@@ -110,7 +110,7 @@ fn vote() -> PublishedVote {
 fn body() -> broadcast::Body<'static> {
     broadcast::Body {
         incarnation_start: a().generation,
-        until: MILLIS + 60_000,
+        until: START_UNIX_MS + 60_000,
         name: "deploy",
         payload: b"v5",
     }
@@ -134,7 +134,7 @@ fn rare_entries() -> Log {
     log.write(0, SETTINGS, Some(&settings));
     log.write(0, BRIDGE, Some(&[1]));
     log.write(61_000, VOTES, Some(&encode_votes([vote()].iter(), 1024)));
-    log.write(62_000, broadcast::OVER, Some(&over().encode()));
+    log.write(62_000, broadcast::EXPIRY_MARKER, Some(&over().encode()));
     log.write(63_000, &broadcast::key(2), Some(&body().encode()));
     log.write(64_000, b"role", None);
     log
@@ -184,7 +184,7 @@ fn writes() -> [Vec<u8>; 2] {
     let context = CausalContext::encode(&[(b(), 7)]);
     let write = Write {
         key: b"color",
-        stamp: stamp(MILLIS + 5000, 0),
+        stamp: stamp(START_UNIX_MS + 5000, 0),
         version: 1,
         policy: Policy::LastWriteWins,
         replaces: Replaces::Own,
@@ -193,7 +193,7 @@ fn writes() -> [Vec<u8>; 2] {
         context: &[],
     };
     let deleted = Write {
-        stamp: stamp(MILLIS + 6000, 0),
+        stamp: stamp(START_UNIX_MS + 6000, 0),
         version: 2,
         value: None,
         lifetime: Some(1000),
@@ -292,7 +292,9 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
                     encoded(&Item::Prove(&[4, 3, 2, 1])),
                     encoded(&Item::MapSummary(map)),
                     encoded(&Item::MapTold(VectorItem::Frontier(a(), 2))),
-                    encoded(&Item::Clock(&UnixTime::from_millis(MILLIS).to_bytes())),
+                    encoded(&Item::Clock(
+                        &UnixTime::from_millis(START_UNIX_MS).to_bytes(),
+                    )),
                     encoded(&Item::Summary(summary(a(), 5))),
                     encoded(&Item::Complete(Region::ALL)),
                 ],

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::vec::Vec;
 
 use super::conversation::{Network, address};
-use super::examples::{CLUSTER, MILLIS, framed, id};
+use super::examples::{CLUSTER, START_UNIX_MS, framed, id};
 use super::minimal_map::MinimalMap;
 use super::nested::stamp;
 use crate::api::event::Event;
@@ -17,14 +17,14 @@ use crate::model::member_log::attribute::{
     ADDRESS, NAME, SETTINGS, STATUS, VOTES, decode_address, decode_votes, encode_address,
     encode_settings, encode_up,
 };
-use crate::model::member_log::log::{Claim, Log};
+use crate::model::member_log::log::{CompleteDelta, Log};
 use crate::model::member_log::table_hash::{HashKey, Salt};
 use crate::model::membership::Region;
 use crate::model::membership::segment::Segment;
 use crate::model::replica::Pull;
 use crate::node::Status;
 use crate::wire::datagram::Datagram;
-use crate::wire::frame::{HEADER, TRAILER};
+use crate::wire::frame::{FRAME_HEADER_BYTES, FRAME_TRAILER_BYTES};
 use crate::wire::message::{
     Delta, ExchangeHead, Extent, Hint, Item, Message, ModeTag, PushHead, Summary,
 };
@@ -37,7 +37,7 @@ pub(super) struct Minimal {
     /// All known logs, including its own.
     logs: BTreeMap<NodeId, Log>,
     /// The addresses with an unanswered SYN.
-    asked: Vec<SocketAddr>,
+    contacted: Vec<SocketAddr>,
     /// The peers that have replied, most recent last. They know this node, so they accept its
     /// pushes.
     answered: Vec<SocketAddr>,
@@ -63,7 +63,7 @@ impl Minimal {
             own,
             seed,
             logs: [(own, log)].into(),
-            asked: Vec::new(),
+            contacted: Vec::new(),
             answered: Vec::new(),
             proven: Vec::new(),
             heard: BTreeMap::new(),
@@ -116,7 +116,7 @@ impl Minimal {
             items.push(Item::Echo(token));
             items.push(Item::Delta(whole(self.own, &own)));
         } else {
-            self.asked.push(to);
+            self.contacted.push(to);
         }
         let salt = Salt::of(&self.hash());
         items.extend(self.logs.iter().map(|(id, log)| {
@@ -144,7 +144,7 @@ impl Minimal {
     fn declare(&mut self, now: u64, status: &[u8]) {
         let log = self.logs.get_mut(&self.own).unwrap();
         let began = log.generation().stamp().time().as_millis();
-        let age = (MILLIS + now).saturating_sub(began);
+        let age = (START_UNIX_MS + now).saturating_sub(began);
         log.write(age, STATUS, Some(status));
         let log = log.clone();
         let mut to: Vec<SocketAddr> = self.answered.iter().rev().copied().collect();
@@ -160,14 +160,18 @@ impl Minimal {
 
     fn on_datagram(&mut self, now: u64, from: SocketAddr, datagram: &[u8]) {
         self.heard.insert(from, now);
-        let body = &datagram[HEADER..datagram.len() - TRAILER];
+        let body = &datagram[FRAME_HEADER_BYTES..datagram.len() - FRAME_TRAILER_BYTES];
         let Ok(read) = Datagram::read(body, |_| None) else {
             return; // A heartbeat.
         };
         match read.message {
-            Message::Ping { token } => match self.asked.iter().position(|asked| *asked == from) {
+            Message::Ping { token } => match self
+                .contacted
+                .iter()
+                .position(|contacted| *contacted == from)
+            {
                 Some(at) => {
-                    self.asked.remove(at);
+                    self.contacted.remove(at);
                     self.ask(from, Some(token));
                 }
                 None => self.send(from, Message::Pong { token }, &[]),
@@ -175,14 +179,14 @@ impl Minimal {
             Message::PathProbe { token } => self.send(from, Message::Pong { token }, &[]),
             Message::Exchange(head) if head.leg == 1 => self.on_syn(now, from, &read, &head),
             Message::Exchange(head) => {
-                self.asked.retain(|asked| *asked != from);
+                self.contacted.retain(|contacted| *contacted != from);
                 self.answered.retain(|answered| *answered != from);
                 self.answered.push(from);
                 let mut wants = false;
                 for item in read.items {
                     match item {
                         Item::Delta(delta) => self.learn(now, &delta),
-                        Item::Want(told) => wants |= told.prefix == self.own.prefix(),
+                        Item::Want(summary) => wants |= summary.prefix == self.own.prefix(),
                         _ => {}
                     }
                 }
@@ -193,7 +197,7 @@ impl Minimal {
                 }
                 if !self.is_up && matches!(head.extent, Extent::Whole | Extent::Last) {
                     self.is_up = true;
-                    let up = encode_up(UnixTime::from_millis(MILLIS + now));
+                    let up = encode_up(UnixTime::from_millis(START_UNIX_MS + now));
                     self.declare(now, &up);
                 }
             }
@@ -201,7 +205,7 @@ impl Minimal {
                 for item in read.items {
                     match item {
                         Item::Delta(delta) => self.learn(now, &delta),
-                        Item::MapRun(run) => self.map.on_run(&run),
+                        Item::MapRun(run) => self.map.on_batch(&run),
                         _ => {}
                     }
                 }
@@ -209,12 +213,12 @@ impl Minimal {
             Message::MapChunk => {
                 let own = self.sender();
                 let pull = self.map.on_chunk(own, from, read.items.bytes());
-                self.ask_for_map(from, pull);
+                self.request_map(from, pull);
             }
             Message::MapPull | Message::MapWant => {
-                self.give_writes(from, Message::MapRuns);
+                self.send_writes(from, Message::MapRuns);
                 let pull = self.map.on_difference();
-                self.ask_for_map(from, pull.filter(|_| read.message == Message::MapPull));
+                self.request_map(from, pull.filter(|_| read.message == Message::MapPull));
             }
             _ => {}
         }
@@ -238,35 +242,35 @@ impl Minimal {
         for item in read.items {
             match item {
                 Item::Delta(delta) => self.learn(now, &delta),
-                Item::Summary(told) => wants.push(told),
+                Item::Summary(summary) => wants.push(summary),
                 _ => {}
             }
         }
         let salt = Salt::of(&head.hash);
-        wants.retain(|told| {
-            let is_it = |(id, log): (&NodeId, &Log)| {
-                id.prefix() == told.prefix
-                    && salt.check(*id, log.generation()) == told.check
-                    && log.frontier() >= told.frontier
+        wants.retain(|summary| {
+            let is_match = |(id, log): (&NodeId, &Log)| {
+                id.prefix() == summary.prefix
+                    && salt.check(*id, log.generation()) == summary.check
+                    && log.frontier() >= summary.frontier
             };
-            !self.logs.iter().any(is_it)
+            !self.logs.iter().any(is_match)
         });
         let logs = self.logs.clone();
         let mut items: Vec<Item<'_>> = logs
             .iter()
             .map(|(id, log)| Item::Delta(whole(*id, log)))
             .collect();
-        items.extend(wants.into_iter().map(|told| {
+        items.extend(wants.into_iter().map(|summary| {
             Item::Want(Summary {
                 check: 0,
                 frontier: 0,
-                ..told
+                ..summary
             })
         }));
         self.send(from, self.leg(2, head.mode), &items);
     }
 
-    fn ask_for_map(&mut self, to: SocketAddr, pull: Option<Pull>) {
+    fn request_map(&mut self, to: SocketAddr, pull: Option<Pull>) {
         if let Some(pull) = pull {
             let mut body = Vec::new();
             codec::append(&mut body, &(self.sender(), Message::MapPull, pull));
@@ -280,28 +284,28 @@ impl Minimal {
         let (generation, frontier) = known.map_or((Generation::ZERO, 0), |log| {
             (log.generation(), log.frontier())
         });
-        let is_news = (delta.generation, delta.frontier) > (generation, frontier);
-        let is_removed = known.is_some_and(|log| log.buried().is_some());
+        let is_new = (delta.generation, delta.frontier) > (generation, frontier);
+        let is_removed = known.is_some_and(|log| log.removed_at().is_some());
         let continues = delta.after == 0
             || delta.generation == generation
                 && delta.after <= frontier
                 && delta.floor <= frontier
                 && !is_removed;
         let is_whole = delta.upto == delta.frontier;
-        if delta.origin == self.own && is_news {
+        if delta.origin == self.own && is_new {
             return self.outlive(now, delta.generation);
         }
-        if !is_news || !continues || !is_whole {
+        if !is_new || !continues || !is_whole {
             return;
         }
         let log = self.logs.entry(delta.origin);
         let log = log.or_insert_with(|| Log::new(delta.generation));
-        log.apply(&Claim {
+        log.apply(&CompleteDelta {
             generation: delta.generation,
             after: delta.after,
             frontier: delta.frontier,
             floor: delta.floor,
-            run: delta.entries,
+            entries: delta.entries,
         });
         let own = &self.logs[&self.own];
         let votes = self.logs[&delta.origin].get(VOTES).unwrap_or_default();
@@ -317,8 +321,8 @@ impl Minimal {
     }
 
     /// Raises its generation above one that peers remember.
-    fn outlive(&mut self, now: u64, life: Generation) {
-        let next = stamp(MILLIS + now, 0).max(life.stamp().next());
+    fn outlive(&mut self, now: u64, generation: Generation) {
+        let next = stamp(START_UNIX_MS + now, 0).max(generation.stamp().next());
         let log = self.logs.get_mut(&self.own).unwrap();
         log.reissue(Generation::new(next), 0);
         let status = log.get(STATUS).unwrap().to_vec();
@@ -397,14 +401,17 @@ fn a_minimal_node_stays_up_refutes_a_vote_and_leaves() {
     }
     network.run(0, 5000);
     network.events.clear();
-    let mut minimal = Minimal::new("m", address(9), address(1), MILLIS + 5000);
+    let mut minimal = Minimal::new("m", address(9), address(1), START_UNIX_MS + 5000);
     play(&mut network, &mut minimal, 5000, 5100, false);
     assert_eq!(statuses(&network.nodes), [Some(Status::Up); 3], "at once");
     play(&mut network, &mut minimal, 5100, 70_000, false);
     assert_eq!(statuses(&network.nodes), [Some(Status::Up); 3]);
-    let told: Vec<&Event> = network.events.iter().map(|(_, _, event)| event).collect();
+    let summary: Vec<&Event> = network.events.iter().map(|(_, _, event)| event).collect();
     let is_up = |event: &&Event| matches!(event, Event::MemberUp { .. });
-    assert!(told.len() == 3 && told.iter().all(is_up), "{told:?}");
+    assert!(
+        summary.len() == 3 && summary.iter().all(is_up),
+        "{summary:?}"
+    );
     assert_eq!(minimal.logs.len(), 4, "it knows everybody");
     let frontier = minimal.logs[&minimal.own].frontier();
 
@@ -426,9 +433,9 @@ fn a_minimal_node_stays_up_refutes_a_vote_and_leaves() {
 #[test]
 fn a_minimal_node_is_the_first_of_a_cluster() {
     let mut network = Network::default();
-    let mut minimal = Minimal::new("m", address(9), address(9), MILLIS);
+    let mut minimal = Minimal::new("m", address(9), address(9), START_UNIX_MS);
     minimal.is_up = true;
-    minimal.declare(0, &encode_up(UnixTime::from_millis(MILLIS)));
+    minimal.declare(0, &encode_up(UnixTime::from_millis(START_UNIX_MS)));
     network.start(0, "a", &[9]);
     network.start(0, "b", &[9]);
     play(&mut network, &mut minimal, 0, 10_000, false);
@@ -439,12 +446,12 @@ fn a_minimal_node_is_the_first_of_a_cluster() {
 
 #[test]
 fn a_declared_minimal_node_does_not_block_failure_detection() {
-    for (says_so, status) in [(false, Status::Suspect), (true, Status::Down)] {
+    for (is_declared, status) in [(false, Status::Suspect), (true, Status::Down)] {
         let mut network = Network::default();
         network.start(0, "a", &[]);
         network.start(0, "b", &[1]);
-        let mut minimal = Minimal::new("m", address(9), address(1), MILLIS);
-        if says_so {
+        let mut minimal = Minimal::new("m", address(9), address(1), START_UNIX_MS);
+        if is_declared {
             let mut config = Config::lan();
             config.neighbours = 0;
             let settings = encode_settings(0, SettingsDigest::of(&config));
@@ -455,7 +462,7 @@ fn a_declared_minimal_node_does_not_block_failure_detection() {
         network.dead = Some(2);
         play(&mut network, &mut minimal, 20_000, 35_000, false);
         let shown = network.nodes[0].member(id("b")).unwrap().status();
-        assert_eq!(shown, status, "{says_so}");
+        assert_eq!(shown, status, "{is_declared}");
     }
 }
 
@@ -464,9 +471,9 @@ fn a_minimal_node_supersedes_a_future_generation() {
     let mut network = Network::default();
     network.start(0, "a", &[]);
     network.start(0, "b", &[1]);
-    let mut earlier = Minimal::new("m", address(9), address(1), MILLIS + 30_000);
+    let mut earlier = Minimal::new("m", address(9), address(1), START_UNIX_MS + 30_000);
     play(&mut network, &mut earlier, 0, 5000, false);
-    let mut minimal = Minimal::new("m", address(9), address(1), MILLIS + 8000);
+    let mut minimal = Minimal::new("m", address(9), address(1), START_UNIX_MS + 8000);
     play(&mut network, &mut minimal, 8000, 10_000, false);
     assert!(minimal.sender().generation > earlier.sender().generation);
     for node in &network.nodes {

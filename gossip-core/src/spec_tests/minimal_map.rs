@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::vec::Vec;
 
 use super::conversation::{Network, address};
-use super::examples::{CLUSTER, MILLIS};
+use super::examples::{CLUSTER, START_UNIX_MS};
 use super::minimal::{Minimal, play};
 use super::nested::stamp;
 use super::trace::with_length;
@@ -51,14 +51,14 @@ struct Stream {
     cursor: Cursor,
     known: Known,
     /// A partially reassembled write.
-    begun: Vec<u8>,
+    partial: Vec<u8>,
     /// For each origin, the last version that the live set covers, and the live versions.
     live: BTreeMap<Origin, (u64, BTreeSet<u64>)>,
 }
 
 impl MinimalMap {
     /// Applies a batch if it is contiguous with the frontier.
-    pub(super) fn on_run(&mut self, run: &Run<'_>) {
+    pub(super) fn on_batch(&mut self, run: &Run<'_>) {
         let known = self.known.frontiers.entry(run.origin).or_default();
         if run.after > *known {
             return;
@@ -108,13 +108,13 @@ impl MinimalMap {
         let (head, pieces) = read_chunk(chunk).unwrap();
         self.parts += 1;
         let begins = (head.after.segments, head.after.position, head.after.offset) == (0, 0, 0);
-        let goes_on = |stream: &Stream| {
+        let continues = |stream: &Stream| {
             (stream.from, stream.session) == (Some(from), head.session)
                 && (stream.cursor.position, stream.cursor.offset)
                     == (head.after.position, head.after.offset)
         };
         let mut stream = match self.stream.take() {
-            Some(stream) if goes_on(&stream) => stream,
+            Some(stream) if continues(&stream) => stream,
             None if begins => Stream::default(),
             other => {
                 self.stream = other;
@@ -170,7 +170,7 @@ impl MinimalMap {
     }
 
     /// The writes of a key that no other one replaces.
-    fn living(&self, key: &str) -> Vec<(Dot, Write<'_>)> {
+    fn live_writes(&self, key: &str) -> Vec<(Dot, Write<'_>)> {
         let decoded = self.known.writes.iter();
         let decoded = decoded.map(|(dot, bytes)| (*dot, Write::decode(bytes).unwrap()));
         let all: Vec<_> = decoded.filter(|(_, w)| w.key == key.as_bytes()).collect();
@@ -178,26 +178,26 @@ impl MinimalMap {
             let mut others = all.iter();
             others.any(|((other, _), write)| write.replaces(*other, origin, version))
         };
-        let living = all.iter().filter(|(dot, _)| !is_replaced(*dot));
-        living.copied().collect()
+        let live_writes = all.iter().filter(|(dot, _)| !is_replaced(*dot));
+        live_writes.copied().collect()
     }
 
     /// The latest value of a key.
     pub(super) fn read(&self, key: &str) -> Option<&[u8]> {
-        let living = self.living(key).into_iter();
-        let latest = living.max_by_key(|((origin, _), write)| (write.stamp, *origin));
+        let live_writes = self.live_writes(key).into_iter();
+        let latest = live_writes.max_by_key(|((origin, _), write)| (write.stamp, *origin));
         latest.and_then(|(_, write)| write.value)
     }
 
     /// Writes a key locally.
     fn write(&mut self, own: Origin, now: u64, key: &str, value: &str) {
-        let living = self.living(key);
-        let others = living.iter().map(|(dot, _)| *dot);
+        let live_writes = self.live_writes(key);
+        let others = live_writes.iter().map(|(dot, _)| *dot);
         let others: Vec<Dot> = others.filter(|(origin, _)| *origin != own).collect();
         let version = self.known.frontiers.get(&own).copied().unwrap_or(0) + 1;
         let write = Write {
             key: key.as_bytes(),
-            stamp: stamp(MILLIS + now, 0),
+            stamp: stamp(START_UNIX_MS + now, 0),
             version,
             policy: Policy::LastWriteWins,
             replaces: Replaces::Own,
@@ -221,12 +221,12 @@ impl Stream {
                 bytes,
             } => {
                 if *offset == 0 {
-                    self.begun.clear();
+                    self.partial.clear();
                 }
-                self.begun.extend(*bytes);
-                if self.begun.len() == usize::try_from(*total).unwrap() {
-                    let version = Write::decode(&self.begun).unwrap().version;
-                    let write = core::mem::take(&mut self.begun);
+                self.partial.extend(*bytes);
+                if self.partial.len() == usize::try_from(*total).unwrap() {
+                    let version = Write::decode(&self.partial).unwrap().version;
+                    let write = core::mem::take(&mut self.partial);
                     self.known.writes.insert((*origin, version), write);
                 }
             }
@@ -251,10 +251,10 @@ impl Stream {
 /// Decodes the run-length encoded versions of a live set segment.
 fn versions(mut at: u64, mut runs: &[u8]) -> Vec<u64> {
     let mut versions = Vec::new();
-    while let Some(((skipped, meant), rest)) = codec::take::<(u64, u64)>(runs) {
+    while let Some(((skipped, included), rest)) = codec::take::<(u64, u64)>(runs) {
         at += skipped;
-        versions.extend(at + 1..=at + meant);
-        (at, runs) = (at + meant, rest);
+        versions.extend(at + 1..=at + included);
+        (at, runs) = (at + included, rest);
     }
     versions
 }
@@ -276,11 +276,11 @@ impl Minimal {
         let own = self.sender();
         self.map.write(own, now, key, value);
         let segment = Segment::ALL;
-        self.give_writes(to, Message::Push(PushHead { tree: 0, segment }));
+        self.send_writes(to, Message::Push(PushHead { tree: 0, segment }));
     }
 
     /// Sends all writes of this node, if there are any.
-    pub(super) fn give_writes(&mut self, to: SocketAddr, message: Message) {
+    pub(super) fn send_writes(&mut self, to: SocketAddr, message: Message) {
         let own = self.sender();
         let writes: Vec<u8> = self
             .map
@@ -332,7 +332,7 @@ fn a_minimal_node_reads_and_writes_the_map() {
     }
     put(&mut network, 3200, 2, "color", "red");
     network.run(3200, 20_000);
-    let mut minimal = Minimal::new("m", address(9), address(1), MILLIS + 20_000);
+    let mut minimal = Minimal::new("m", address(9), address(1), START_UNIX_MS + 20_000);
     play(&mut network, &mut minimal, 20_000, 25_000, false);
     assert_eq!(minimal.map.read("color"), Some(&b"red"[..]));
     assert_eq!(minimal.map.known.writes.len(), 101);

@@ -30,7 +30,7 @@ use crate::base::codec;
 use crate::base::identity::MAX_NAME;
 use crate::base::key_value::{MAX_KEY, MAX_VALUE};
 use crate::model::member_log::attribute::{MAX_VOTES, decode_address};
-use crate::model::membership::region::PARTS;
+use crate::model::membership::region::REGION_PARTS;
 use crate::model::replica::Write;
 use crate::protocol::anti_entropy::step::{LAST_EXCHANGE_STEP, MAX_STEP_DATAGRAMS};
 
@@ -58,9 +58,11 @@ fn the_tables_of_the_encoding_have_the_fields_that_the_code_writes() {
     let mut wrong = String::new();
     for (name, written) in definitions(parts.iter()) {
         let cells = written[0].len();
-        let said = tables.get(&format!("`{name}`"));
-        let said = said.map(|rows| first(rows, cells)).unwrap_or_default();
-        if said != first(&written, cells) {
+        let documented = tables.get(&format!("`{name}`"));
+        let documented = documented
+            .map(|rows| first(rows, cells))
+            .unwrap_or_default();
+        if documented != first(&written, cells) {
             wrong += &format!("{name} is written as\n");
             for row in &written {
                 wrong += &format!("| {} |\n", row.join(" | "));
@@ -83,7 +85,7 @@ fn the_examples_of_the_encoding_are_what_the_code_writes() {
 #[test]
 fn limits_and_defaults_are_those_of_the_code() {
     let tables = tables(&read(ENCODING));
-    let said = |heading: &str| -> Vec<(String, String)> {
+    let documented = |heading: &str| -> Vec<(String, String)> {
         let rows = tables[heading].iter();
         rows.map(|row| (row[0].clone(), row[1].clone())).collect()
     };
@@ -99,9 +101,13 @@ fn limits_and_defaults_are_those_of_the_code() {
         ("votes in a list", &MAX_VOTES),
         ("steps of an exchange", &LAST_EXCHANGE_STEP),
         ("datagrams of a step", &MAX_STEP_DATAGRAMS),
-        ("parts of a region", &PARTS),
+        ("parts of a region", &REGION_PARTS),
     ]);
-    assert_eq!(said("Limits"), limits, "{ENCODING} says something else");
+    assert_eq!(
+        documented("Limits"),
+        limits,
+        "{ENCODING} says something else"
+    );
     let config = Config::lan();
     let settings = is(&[
         ("cluster", &config.cluster),
@@ -128,7 +134,11 @@ fn limits_and_defaults_are_those_of_the_code() {
         ("min_deviation", &config.min_deviation),
         ("acceptable_pause", &config.acceptable_pause),
     ]);
-    assert_eq!(said("Settings"), settings, "{ENCODING} says something else");
+    assert_eq!(
+        documented("Settings"),
+        settings,
+        "{ENCODING} says something else"
+    );
 }
 
 /// A constant's value in the source, as the specification writes it: `Duration::from_millis(50)` is

@@ -107,12 +107,12 @@ fn holding(part: Part, inside: Vec<Part>) -> Part {
 }
 
 /// The meaning of a log entry, as JSON.
-pub(super) fn says(key: &[u8], value: Option<&[u8]>) -> Value {
+pub(super) fn describe(key: &[u8], value: Option<&[u8]>) -> Value {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).to_string();
     let Some(value) = value else {
         return json!({ "deleted": text(key) });
     };
-    let life = |generation: Generation| hex(&generation.stamp().to_bits().to_be_bytes());
+    let generation_hex = |generation: Generation| hex(&generation.stamp().to_bits().to_be_bytes());
     match key {
         ADDRESS => json!({ "address": decode_address(value).unwrap().to_string() }),
         NAME => json!({ "name": text(value) }),
@@ -134,13 +134,13 @@ pub(super) fn says(key: &[u8], value: Option<&[u8]>) -> Value {
             let (neighbours, digest) = decode_settings(value).unwrap();
             json!({ "neighbours": neighbours, "settings": hex(&digest.to_bytes()) })
         }
-        broadcast::OVER => {
+        broadcast::EXPIRY_MARKER => {
             json!({ "broadcasts_over": sequence::<broadcast::BroadcastNumber>(value)[0].value })
         }
         _ => match (broadcast::number(key), Body::decode(value)) {
             (Some(number), Some(body)) => json!({
                 "broadcast": number,
-                "incarnation_start": life(body.incarnation_start),
+                "incarnation_start": generation_hex(body.incarnation_start),
                 "until": body.until,
                 "name": body.name,
                 "payload": text(body.payload),

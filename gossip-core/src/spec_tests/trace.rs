@@ -15,7 +15,7 @@ use serde::ser::{
 use serde_json::{Map, Value};
 
 use super::datagram::unhex;
-use super::nested::{nested, says};
+use super::nested::{describe, nested};
 
 /// A part of an encoded value.
 #[derive(Clone, Debug, Default)]
@@ -201,7 +201,7 @@ fn meaning(fields: &[Part]) -> Part {
         panic!("an entry has four fields");
     };
     let key = content(key).unwrap();
-    leaf("", Vec::new(), says(&key, content(value).as_deref())).named("says")
+    leaf("", Vec::new(), describe(&key, content(value).as_deref())).named("says")
 }
 
 impl Serializer for Tracer {

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use super::conversation::{Network, address};
 use super::datagram::datagram;
 use super::document::{assert_holds, lines};
-use super::examples::{CLUSTER, MILLIS, a, b, datagrams, from_a, generation, id};
-use super::nested::{says, stamp};
+use super::examples::{CLUSTER, START_UNIX_MS, a, b, datagrams, from_a, generation, id};
+use super::nested::{describe, stamp};
 use super::trace::{hex, trace};
 use crate::SettingsDigest;
 use crate::api::config::Config;
@@ -30,7 +30,7 @@ use crate::protocol::anti_entropy::{AntiEntropy, DeltaOutcome};
 use crate::wire::frame::{self, ClusterTag};
 use crate::wire::message::{Delta, Item, Message};
 
-fn life(generation: Generation) -> String {
+fn generation_hex(generation: Generation) -> String {
     hex(&generation.stamp().to_bits().to_be_bytes())
 }
 
@@ -39,7 +39,7 @@ fn number(number: u128) -> String {
 }
 
 #[test]
-fn datagrams_are_read_as_the_vectors_say() {
+fn datagram_decoding_matches_the_vectors() {
     let known: Vec<Value> = datagrams()
         .iter()
         .map(|(name, bytes)| json!({ "name": name, "bytes": hex(bytes), "says": datagram(bytes).value }))
@@ -106,7 +106,7 @@ fn hashes_are_those_of_the_vectors() {
     let key = HashKey::of(CLUSTER);
     let adds = |of: Origin, frontier| key.contribution(of.id, of.generation, frontier);
     let added = [(a(), 5), (b(), 4), (b(), 0)].map(|(of, frontier)| {
-        let (id, generation) = (of.id.to_string(), life(of.generation));
+        let (id, generation) = (of.id.to_string(), generation_hex(of.generation));
         json!({ "cluster": CLUSTER, "id": id, "generation": generation, "frontier": frontier, "adds": number(adds(of, frontier)) })
     });
     let sum = adds(a(), 5).wrapping_add(adds(b(), 4));
@@ -121,8 +121,8 @@ fn hashes_are_those_of_the_vectors() {
     let checks = salts.map(|(under, value, salt)| {
         let check = salt.check(b().id, b().generation);
         json!({
-            "under": under, under: value, "generation_of_a": life(a().generation),
-            "id": b().id.to_string(), "generation": life(b().generation), "check": hex(&check.to_be_bytes()),
+            "under": under, under: value, "generation_of_a": generation_hex(a().generation),
+            "id": b().id.to_string(), "generation": generation_hex(b().generation), "check": hex(&check.to_be_bytes()),
             "region_sum": number(adds(b(), 4)), "digest": hex(&salt.digest(adds(b(), 4))),
         })
     });
@@ -132,9 +132,14 @@ fn hashes_are_those_of_the_vectors() {
         let under = Salt::of(&sum.to_le_bytes());
         json!({ "holds": "the first logs of table_hash", "logs": logs, "hash": number(sum), "bits": hex(&bits_of(held, under, 99)) })
     });
-    let stamps = [(MILLIS, 0), (MILLIS, 0x7178), (MILLIS + 1, 0xffff)].map(|(millis, counter)| {
+    let stamps = [
+        (START_UNIX_MS, 0),
+        (START_UNIX_MS, 0x7178),
+        (START_UNIX_MS + 1, 0xffff),
+    ]
+    .map(|(millis, counter)| {
         let stamp = Generation::new(stamp(millis, counter));
-        json!({ "millis": millis, "counter": counter, "stamp": life(stamp) })
+        json!({ "millis": millis, "counter": counter, "stamp": generation_hex(stamp) })
     });
     let settings = [8, 0].map(|neighbours| {
         let mut config = Config::lan();
@@ -188,7 +193,7 @@ fn part(of: NodeId, log: &Log, after: u64, upto: u64) -> Delta<'_> {
 }
 
 #[test]
-fn logs_are_merged_as_the_vectors_say() {
+fn log_merging_matches_the_vectors() {
     use crate::protocol::testing::{WALL, context};
     let begun = |millis: u64| Generation::new(Stamp::from_bits((WALL.as_millis() + millis) << 16));
     let mut log = Log::new(begun(0));
@@ -239,22 +244,22 @@ fn logs_are_merged_as_the_vectors_say() {
     let cases = cases.into_iter().map(|(what, deltas)| {
         let (mut context, mut sync) = (context(|_| ()), AntiEntropy::default());
         let steps = deltas.iter().map(|delta| {
-            let is_news = (delta.generation, delta.frontier) > context.members.known(node);
-            let mut room = MemoryBudget::of(1400);
-            let taken = if is_news {
+            let is_new = (delta.generation, delta.frontier) > context.members.known(node);
+            let mut budget = MemoryBudget::of(1400);
+            let outcome = if is_new {
                 let incoming = IncomingDelta { delta, sent: Sent::Alone, is_pruned: false };
-                sync.accept(&context.env, &mut context.members, &mut context.effects, incoming, &mut room).0
+                sync.accept(&context.env, &mut context.members, &mut context.effects, incoming, &mut budget).0
             } else {
                 DeltaOutcome::Done
             };
             let known = context.members.table.get(node).map(|record| {
                 let log = record.log();
-                let entries = log.entries().map(|entry| says(entry.key, entry.value));
+                let entries = log.entries().map(|entry| describe(entry.key, entry.value));
                 let entries: Vec<Value> = entries.collect();
-                json!({ "generation": life(log.generation()), "frontier": log.frontier(), "entries": entries })
+                json!({ "generation": generation_hex(log.generation()), "frontier": log.frontier(), "entries": entries })
             });
             let item = trace(&Item::Delta(*delta));
-            json!({ "item": hex(&item.bytes), "says": item.value, "asks": taken == DeltaOutcome::Lacks, "known": known })
+            json!({ "item": hex(&item.bytes), "says": item.value, "asks": outcome == DeltaOutcome::Lacks, "known": known })
         });
         let steps: Vec<Value> = steps.collect();
         json!({ "what": what, "steps": steps })
@@ -268,7 +273,7 @@ fn logs_are_merged_as_the_vectors_say() {
 }
 
 #[test]
-fn maps_are_merged_as_the_vectors_say() {
+fn map_merging_matches_the_vectors() {
     let origins = [a(), b()];
     let replica = |own: Origin| Map::new(own, CLUSTER, 0);
     // The writer, value and policy, and whether the other node receives the write before its next
@@ -335,7 +340,7 @@ fn maps_are_merged_as_the_vectors_say() {
             } else {
                 (second, first)
             };
-            map.put(stamp(MILLIS + at, 0), &key, put);
+            map.put(stamp(START_UNIX_MS + at, 0), &key, put);
             let run = map.poll_push(900, 900, &mut buffer).unwrap();
             if *is_heard {
                 other.apply_push(&run);
@@ -361,7 +366,7 @@ fn maps_are_merged_as_the_vectors_say() {
 }
 
 #[test]
-fn keys_are_placed_as_the_vectors_say() {
+fn key_placement_matches_the_vectors() {
     let weights = [("a", 1), ("b", 1), ("c", 2), ("d", 1), ("e", 1)];
     let ring = Ring::new(weights.map(|(name, weight)| {
         let mut site = Site::new(id(name));

@@ -11,14 +11,15 @@
 use postcard::take_from_bytes;
 
 use super::message::{
-    HAS_MAP, HINT, Hint, ITEM_KINDS, Item, MapSummary, Message, is_known, read_beat, read_clock,
+    HAS_MAP, HINT_BYTES, Hint, ITEM_KINDS, Item, MapSummary, Message, is_known, read_beat,
+    read_clock,
 };
 use crate::base::codec;
 use crate::base::codec::Writer;
 #[cfg(feature = "queries")]
 use crate::base::key_value::{Key, MAX_VALUE};
 use crate::base::origin::Origin;
-use crate::base::query_id::TICKET;
+use crate::base::query_id::TICKET_BYTES;
 #[cfg(feature = "queries")]
 use crate::base::query_id::Ticket;
 use crate::base::time::UnixTime;
@@ -83,9 +84,9 @@ pub(crate) fn write_heartbeat(buffer: &mut [u8], sender: Origin, counter: u64) -
     *hint = Hint::at(sender.id, sender.generation).0;
     let mut writer = Writer::new(rest);
     let fits = writer.put(&counter);
-    let len = HINT.saturating_add(writer.len());
+    let len = HINT_BYTES.saturating_add(writer.len());
     debug_assert!(
-        !fits || TICKET < len && len <= SENDER,
+        !fits || TICKET_BYTES < len && len <= SENDER,
         "by its length it is told from others"
     );
     fits.then_some(len)
@@ -110,7 +111,7 @@ impl<'a> Datagram<'a> {
             return Self::decode(body);
         }
         #[cfg(feature = "queries")]
-        if let Ok(ticket) = <[u8; TICKET]>::try_from(body) {
+        if let Ok(ticket) = <[u8; TICKET_BYTES]>::try_from(body) {
             let ticket = Ticket(ticket);
             return Ok(Self {
                 sender: recognise(Short::Ticket(ticket)).ok_or(DecodeError::Unrecognised)?,
@@ -152,7 +153,7 @@ impl<'a> Datagram<'a> {
             | Message::NameClaim { .. } => rest.is_empty().then_some(nothing),
             Message::PathProbe { .. } => rest.iter().all(|byte| *byte == 0).then_some(nothing),
             #[cfg(feature = "queries")]
-            Message::Ask { .. } => read_question(rest).map(|_| nothing),
+            Message::Ask { .. } => read_query(rest).map(|_| nothing),
             // An answer without a payload must use the short form.
             #[cfg(feature = "queries")]
             Message::Answer { .. } => (1..=MAX_VALUE).contains(&rest.len()).then_some(nothing),
@@ -168,7 +169,7 @@ impl<'a> Datagram<'a> {
 
 /// Decodes the topic and payload of a query.
 #[cfg(feature = "queries")]
-pub(crate) fn read_question(bytes: &[u8]) -> Option<(Key, &[u8])> {
+pub(crate) fn read_query(bytes: &[u8]) -> Option<(Key, &[u8])> {
     let (name, payload): (&str, _) = codec::take(bytes)?;
     let name = Key::new(name).ok()?;
     (payload.len() <= MAX_VALUE).then_some((name, payload))
@@ -332,13 +333,13 @@ impl<'b> Encoder<'b> {
     }
 
     /// The number of bytes available for further items.
-    pub(crate) const fn room(&self) -> usize {
+    pub(crate) const fn remaining(&self) -> usize {
         self.fill.saturating_sub(self.writer.len())
     }
 
     /// The number of bytes available if the next item is the only one.
-    pub(crate) fn room_for_one(&self) -> usize {
-        self.writer.room()
+    pub(crate) fn max_item_bytes(&self) -> usize {
+        self.writer.remaining()
     }
 
     /// Whether nothing follows the header yet.
@@ -403,7 +404,10 @@ pub(crate) mod tests {
         let len = Encoder::new(Space::all(&mut buffer), SENDER, head)
             .unwrap()
             .len();
-        assert!(len + crate::wire::frame::HEADER + crate::wire::frame::TRAILER <= 64);
+        assert!(
+            len + crate::wire::frame::FRAME_HEADER_BYTES + crate::wire::frame::FRAME_TRAILER_BYTES
+                <= 64
+        );
     }
 
     #[test]
@@ -464,14 +468,14 @@ pub(crate) mod tests {
 
     #[cfg(feature = "queries")]
     #[test]
-    fn a_question_has_a_legal_name_and_a_legal_payload() {
+    fn query_topics_and_payloads_are_validated() {
         assert_eq!(
-            read_question(b"\x03who"),
+            read_query(b"\x03who"),
             Some((Key::new("who").unwrap(), &b""[..]))
         );
         let payload = [&b"\x01a"[..], &[0; MAX_VALUE]].concat();
-        assert!(read_question(&payload).is_some());
-        assert!(read_question(&[&payload[..], &[0]].concat()).is_none());
+        assert!(read_query(&payload).is_some());
+        assert!(read_query(&[&payload[..], &[0]].concat()).is_none());
         for wrong in [
             &b""[..],
             b"\0",
@@ -480,7 +484,7 @@ pub(crate) mod tests {
             b"\x01\xff",
             b"\x81\0a",
         ] {
-            assert_eq!(read_question(wrong), None, "{wrong:?}");
+            assert_eq!(read_query(wrong), None, "{wrong:?}");
         }
     }
 
@@ -547,7 +551,7 @@ pub(crate) mod tests {
             prune_time: 5,
         });
         let mut encoder = Encoder::new(Space::all(&mut buffer), SENDER, head).unwrap();
-        let mut run = std::vec::Vec::new();
+        let mut encoded = std::vec::Vec::new();
         for (version, value) in [(3, None), (300, Some(&b"value"[..]))] {
             let (age, key) = (version * 100, &b"key"[..]);
             crate::model::member_log::entry::Entry {
@@ -556,7 +560,7 @@ pub(crate) mod tests {
                 key,
                 value,
             }
-            .append_to(&mut run);
+            .append_to(&mut encoded);
         }
         let delta = Delta {
             origin: SENDER.id,
@@ -565,7 +569,7 @@ pub(crate) mod tests {
             upto: 300,
             frontier: 70_000,
             floor: 1,
-            entries: &run,
+            entries: &encoded,
         };
         assert!(encoder.item(&Item::Delta(delta)));
         assert!(encoder.item(&Item::Removed(SENDER.generation)));

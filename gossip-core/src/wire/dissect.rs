@@ -9,9 +9,11 @@ mod text;
 use alloc::vec::Vec;
 
 #[cfg(feature = "queries")]
-use super::datagram::read_question;
+use super::datagram::read_query;
 use super::datagram::{Datagram, DecodeError, Short, UnknownItem};
-use super::frame::{self, ClusterTag, HEADER, Refused, SEALED, TRAILER};
+use super::frame::{
+    self, ClusterTag, FRAME_HEADER_BYTES, FRAME_TRAILER_BYTES, Refused, SEALED_FLAG,
+};
 use super::message::{Delta, Hint, ITEM_KINDS, Item, Message};
 use crate::base::codec;
 use crate::base::codec::Bytes;
@@ -83,12 +85,12 @@ impl<'a> Dissection<'a> {
     /// # Errors
     /// [`Unreadable`] says why a node would drop it.
     pub fn of(datagram: &'a [u8]) -> Result<Self, Unreadable> {
-        let tag = ClusterTag::in_(datagram).ok_or(Unreadable::Short)?;
+        let tag = ClusterTag::from_datagram(datagram).ok_or(Unreadable::Short)?;
         let flags = datagram.get(1).copied().unwrap_or_default();
         let body = frame::open(tag, usize::MAX, datagram).map_err(|refused| match refused {
             Refused::Length => Unreadable::Short,
             Refused::Version(version) => Unreadable::Version(version),
-            _ if flags == SEALED => Unreadable::Encrypted,
+            _ if flags == SEALED_FLAG => Unreadable::Encrypted,
             Refused::Flags => Unreadable::Flags,
             _ => Unreadable::Damaged,
         })?;
@@ -150,9 +152,9 @@ impl<'a> Dissection<'a> {
         }
         match message {
             Message::MapPull => {
-                if let Some((pull, told)) = read_pull(items.bytes()) {
+                if let Some((pull, advertised)) = read_pull(items.bytes()) {
                     codec::append(&mut body, &pull);
-                    told.for_each(|told| codec::append(&mut body, &told));
+                    advertised.for_each(|advertised| codec::append(&mut body, &advertised));
                 }
             }
             Message::MapChunk => {
@@ -175,7 +177,7 @@ impl<'a> Dissection<'a> {
             Message::Answer { .. } => body.extend(items.bytes()),
             #[cfg(feature = "queries")]
             Message::Ask { .. } => {
-                if let Some((name, payload)) = read_question(items.bytes()) {
+                if let Some((name, payload)) = read_query(items.bytes()) {
                     codec::append(&mut body, &name.as_str());
                     body.extend(payload);
                 }
@@ -186,7 +188,12 @@ impl<'a> Dissection<'a> {
             | Message::NameClaim { .. } => {}
         }
         let len = body.len();
-        let mut datagram = [&[0; HEADER][..], &body, &[0; TRAILER]].concat();
+        let mut datagram = [
+            &[0; FRAME_HEADER_BYTES][..],
+            &body,
+            &[0; FRAME_TRAILER_BYTES],
+        ]
+        .concat();
         let sealed = frame::seal(self.tag, &mut datagram, len);
         debug_assert!(sealed.is_some(), "there is room for the frame");
         datagram
@@ -198,10 +205,12 @@ impl<'a> Dissection<'a> {
 fn placeholder_sender(short: Short) -> Origin {
     match short {
         Short::Hint(hint) => {
-            let Hint([_, _, life @ ..]) = hint;
+            let Hint([_, _, generation_bits @ ..]) = hint;
             Origin {
                 id: hint.region().first(),
-                generation: Generation::new(Stamp::from_bits(u32::from_le_bytes(life).into())),
+                generation: Generation::new(Stamp::from_bits(
+                    u32::from_le_bytes(generation_bits).into(),
+                )),
             }
         }
         #[cfg(feature = "queries")]
@@ -273,7 +282,12 @@ mod tests {
     const CLUSTER: &str = "c";
 
     fn framed(body: &[u8]) -> Vec<u8> {
-        let mut datagram = [&[0; HEADER][..], body, &[0; TRAILER]].concat();
+        let mut datagram = [
+            &[0; FRAME_HEADER_BYTES][..],
+            body,
+            &[0; FRAME_TRAILER_BYTES],
+        ]
+        .concat();
         frame::seal(ClusterTag::of(CLUSTER), &mut datagram, body.len()).unwrap();
         datagram
     }
@@ -309,29 +323,29 @@ mod tests {
         let pushed = map.poll_push(900, 900, &mut run).map(Item::MapRun);
         let mut push = rich_body();
         codec::append(&mut push, &pushed.unwrap());
-        let mut taker = Map::new(other, CLUSTER, 0);
+        let mut receiver = Map::new(other, CLUSTER, 0);
         let put = Put::delete(Policy::LastWriteWins);
-        taker.put(Stamp::from_bits(1 << 21), &Key::new("b").unwrap(), put);
-        let pull = DeltaReceiver::default().pull(&taker, one);
-        let mut told = vec![VectorItem::Complete(None, None)];
-        told.extend(taker.frontiers_after(None));
-        let request = body(Message::MapPull, |room| {
-            write_pull(&pull, &told, room).unwrap().0
+        receiver.put(Stamp::from_bits(1 << 21), &Key::new("b").unwrap(), put);
+        let pull = DeltaReceiver::default().pull(&receiver, one);
+        let mut advertised = vec![VectorItem::Complete(None, None)];
+        advertised.extend(receiver.frontiers_after(None));
+        let request = body(Message::MapPull, |buffer| {
+            write_pull(&pull, &advertised, buffer).unwrap().0
         });
         let mut serving = DeltaSender::default();
-        let reply = serving.on_pull(&map, other, &pull, told.into_iter());
+        let reply = serving.on_pull(&map, other, &pull, advertised.into_iter());
         let session = (other, reply.serve.unwrap());
-        let delta = body(Message::MapChunk, |room| {
-            serving.write_chunk(&map, session, true, room).unwrap().0
+        let delta = body(Message::MapChunk, |buffer| {
+            serving.write_chunk(&map, session, true, buffer).unwrap().0
         });
         [rich_body(), push, request, delta]
     }
 
     #[test]
     fn all_kinds_are_dissected_and_printed() {
-        let tell = |body: &[u8]| Dissection::of(&framed(body)).unwrap().to_string();
-        let [exchange, push, request, delta] = bodies().map(|body| tell(&body));
-        for (text, says) in [
+        let render = |body: &[u8]| Dissection::of(&framed(body)).unwrap().to_string();
+        let [exchange, push, request, delta] = bodies().map(|body| render(&body));
+        for (text, expected) in [
             (&exchange, "exchange, step 2 (ACK)"),
             (&exchange, "\n     300 \"key\" = \"value\""),
             (&push, "\n  writes of"),
@@ -340,12 +354,12 @@ mod tests {
             (&delta, "\n  write of"),
             (&delta, "\n       2 \"b\" = \"value\""),
         ] {
-            assert!(text.contains(says), "{says} in {text}");
+            assert!(text.contains(expected), "{expected} in {text}");
         }
     }
 
     #[test]
-    fn an_error_says_why_a_datagram_cannot_be_read() {
+    fn unreadable_datagrams_report_the_cause() {
         let [exchange, ..] = bodies();
         let datagram = framed(&exchange);
         let changed = |at: usize, to: u8| {
@@ -355,7 +369,7 @@ mod tests {
         };
         assert_eq!(Dissection::of(b"short").unwrap_err(), Unreadable::Short);
         assert_eq!(changed(0, 9), Unreadable::Version(9));
-        assert_eq!(changed(1, SEALED), Unreadable::Encrypted);
+        assert_eq!(changed(1, SEALED_FLAG), Unreadable::Encrypted);
         assert_eq!(changed(20, 200), Unreadable::Damaged);
         let unread = |body: &[u8]| Dissection::of(&framed(body)).unwrap_err();
         assert_eq!(unread(&exchange[..20]), Unreadable::Malformed);

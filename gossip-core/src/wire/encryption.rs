@@ -26,17 +26,17 @@ use rand_core::{Rng, SeedableRng};
 use siphasher::sip::SipHasher24 as SipHasher;
 use siphasher::sip128::SipHasher24;
 
-use super::frame::{HEADER, MAX_FRAME_OVERHEAD_BYTES};
+use super::frame::{FRAME_HEADER_BYTES, MAX_FRAME_OVERHEAD_BYTES};
 use crate::api::config::secret::{Encryption, MAX_KEYS, SecretKey};
 use crate::base::origin::Origin;
 use crate::base::replay_window::NO_SEQUENCE;
 
-const NONCE: usize = ADDRESSEE + RANDOM;
-const ADDRESSEE: usize = 8;
-const RANDOM: usize = 16;
-const SEQUENCE: usize = 8;
+const NONCE_BYTES: usize = ADDRESSEE_BYTES + RANDOM_NONCE_BYTES;
+const ADDRESSEE_BYTES: usize = 8;
+const RANDOM_NONCE_BYTES: usize = 16;
+const SEQUENCE_BYTES: usize = 8;
 /// The length of a sealed frame before the body.
-pub(crate) const SEALED_HEADER_BYTES: usize = HEADER + NONCE + SEQUENCE;
+pub(crate) const SEALED_HEADER_BYTES: usize = FRAME_HEADER_BYTES + NONCE_BYTES + SEQUENCE_BYTES;
 /// The length of a sealed frame after the body.
 pub(crate) const SEALED_TRAILER_BYTES: usize = 16;
 
@@ -44,17 +44,17 @@ const _: () = assert!(SEALED_HEADER_BYTES + SEALED_TRAILER_BYTES == MAX_FRAME_OV
 
 /// The intended receiver of a sealed datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Addressee([u8; ADDRESSEE]);
+pub(crate) struct Addressee([u8; ADDRESSEE_BYTES]);
 
 impl Addressee {
     /// Any receiver.
-    pub(crate) const ANYBODY: Self = Self([0; ADDRESSEE]);
+    pub(crate) const ANYBODY: Self = Self([0; ADDRESSEE_BYTES]);
 
     /// One incarnation of one node. The hash is not secret; it only has to differ between them.
-    pub(crate) fn of(life: Origin) -> Self {
-        let (id, generation) = (life.id.as_u64(), life.generation.stamp().to_bits());
-        let life = (u128::from(id) << 64) | u128::from(generation);
-        let hash = SipHasher::new_with_keys(0, 2).hash(&life.to_le_bytes());
+    pub(crate) fn of(sender: Origin) -> Self {
+        let (id, generation) = (sender.id.as_u64(), sender.generation.stamp().to_bits());
+        let sender = (u128::from(id) << 64) | u128::from(generation);
+        let hash = SipHasher::new_with_keys(0, 2).hash(&sender.to_le_bytes());
         // Zero is reserved for `ANYBODY`.
         Self(hash.max(1).to_le_bytes())
     }
@@ -92,7 +92,7 @@ impl core::fmt::Debug for Keyring {
 
 /// Why a keyring change failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum KeyError {
+pub(crate) enum KeyringError {
     /// The key is not installed.
     Unknown,
     /// The key is the primary key.
@@ -133,7 +133,7 @@ impl Keyring {
     }
 
     /// Whether this node accepts plaintext.
-    pub(crate) fn takes_plaintext(&self) -> bool {
+    pub(crate) fn accepts_plaintext(&self) -> bool {
         self.keys.is_empty() || self.encryption < Encryption::Require
     }
 
@@ -147,12 +147,12 @@ impl Keyring {
     }
 
     /// Installs a key. Does nothing if it is already installed.
-    pub(crate) fn add(&mut self, key: SecretKey) -> Result<(), KeyError> {
+    pub(crate) fn add(&mut self, key: SecretKey) -> Result<(), KeyringError> {
         if self.position(&key).is_some() {
             return Ok(());
         }
         if self.keys.len() >= MAX_KEYS {
-            return Err(KeyError::TooMany);
+            return Err(KeyringError::TooMany);
         }
         let cipher = XChaCha20Poly1305::new(key.bytes().into());
         self.keys.push((key, cipher));
@@ -160,17 +160,17 @@ impl Keyring {
     }
 
     /// Makes an installed key the one that encrypts.
-    pub(crate) fn make_primary(&mut self, key: &SecretKey) -> Result<(), KeyError> {
-        let at = self.position(key).ok_or(KeyError::Unknown)?;
+    pub(crate) fn make_primary(&mut self, key: &SecretKey) -> Result<(), KeyringError> {
+        let at = self.position(key).ok_or(KeyringError::Unknown)?;
         self.keys.swap(0, at);
         Ok(())
     }
 
     /// Removes a key other than the primary one.
-    pub(crate) fn remove(&mut self, key: &SecretKey) -> Result<(), KeyError> {
+    pub(crate) fn remove(&mut self, key: &SecretKey) -> Result<(), KeyringError> {
         match self.position(key) {
-            None => Err(KeyError::Unknown),
-            Some(0) => Err(KeyError::InUse),
+            None => Err(KeyringError::Unknown),
+            Some(0) => Err(KeyringError::InUse),
             Some(at) => {
                 self.keys.remove(at);
                 Ok(())
@@ -193,9 +193,9 @@ impl Keyring {
         is_liveness_proof: bool,
     ) -> Option<usize> {
         let (_, cipher) = self.keys.first()?;
-        let (header, rest) = buffer.split_first_chunk_mut::<HEADER>()?;
-        let (nonce, rest) = rest.split_first_chunk_mut::<NONCE>()?;
-        let (sealed, rest) = rest.split_at_mut_checked(SEQUENCE.checked_add(len)?)?;
+        let (header, rest) = buffer.split_first_chunk_mut::<FRAME_HEADER_BYTES>()?;
+        let (nonce, rest) = rest.split_first_chunk_mut::<NONCE_BYTES>()?;
+        let (sealed, rest) = rest.split_at_mut_checked(SEQUENCE_BYTES.checked_add(len)?)?;
         let tag = rest.first_chunk_mut::<SEALED_TRAILER_BYTES>()?;
         let sequence = if is_liveness_proof {
             debug_assert!(self.sequence < u64::MAX, "a sequence number is used once");
@@ -204,8 +204,8 @@ impl Keyring {
         } else {
             NO_SEQUENCE
         };
-        *sealed.first_chunk_mut::<SEQUENCE>()? = sequence.to_le_bytes();
-        let (addressee, random) = nonce.split_first_chunk_mut::<ADDRESSEE>()?;
+        *sealed.first_chunk_mut::<SEQUENCE_BYTES>()? = sequence.to_le_bytes();
+        let (addressee, random) = nonce.split_first_chunk_mut::<ADDRESSEE_BYTES>()?;
         *addressee = to.0;
         self.nonces.fill_bytes(random);
         let mixed = SipHasher24::new_with_key(&self.mixing).hash(sealed);
@@ -230,8 +230,8 @@ impl Keyring {
         opened: &'o mut Vec<u8>,
     ) -> Option<(Seal, &'o [u8])> {
         let (covered, tag) = datagram.split_last_chunk::<SEALED_TRAILER_BYTES>()?;
-        let (header, rest) = covered.split_first_chunk::<HEADER>()?;
-        let (nonce, sealed) = rest.split_first_chunk::<NONCE>()?;
+        let (header, rest) = covered.split_first_chunk::<FRAME_HEADER_BYTES>()?;
+        let (nonce, sealed) = rest.split_first_chunk::<NONCE_BYTES>()?;
         let to = Addressee(*nonce.first_chunk()?);
         let (nonce, tag) = (XNonce::from_slice(nonce), Tag::from_slice(tag));
         let fits = self.keys.iter().any(|(_, cipher)| {
@@ -240,7 +240,9 @@ impl Keyring {
             let result = cipher.decrypt_in_place_detached(nonce, header, opened, tag);
             result.is_ok()
         });
-        let (sequence, body) = opened.split_first_chunk::<SEQUENCE>().filter(|_| fits)?;
+        let (sequence, body) = opened
+            .split_first_chunk::<SEQUENCE_BYTES>()
+            .filter(|_| fits)?;
         let sequence = u64::from_le_bytes(*sequence);
         Some((Seal { to, sequence }, body))
     }
@@ -250,7 +252,7 @@ impl Keyring {
 mod tests {
     use super::*;
 
-    const TO: Addressee = Addressee([7; ADDRESSEE]);
+    const TO: Addressee = Addressee([7; ADDRESSEE_BYTES]);
 
     fn key(n: u8) -> SecretKey {
         SecretKey::new([n; 32])
@@ -263,7 +265,7 @@ mod tests {
 
     fn sealed(ring: &mut Keyring, body: &[u8]) -> Vec<u8> {
         let mut buffer = std::vec![0; 200];
-        buffer[..HEADER].copy_from_slice(&[1, 1, 9, 9, 9, 9]);
+        buffer[..FRAME_HEADER_BYTES].copy_from_slice(&[1, 1, 9, 9, 9, 9]);
         buffer[SEALED_HEADER_BYTES..SEALED_HEADER_BYTES + body.len()].copy_from_slice(body);
         let len = ring.seal(&mut buffer, body.len(), TO, true).unwrap();
         buffer.truncate(len);
@@ -305,7 +307,9 @@ mod tests {
     #[test]
     fn nonces_differ_even_between_clones_unless_the_bodies_are_the_same() {
         let (mut one, mut clone) = (ring(&[1], 1), ring(&[1], 1));
-        let nonce = |datagram: &[u8]| datagram[HEADER..HEADER + NONCE].to_vec();
+        let nonce = |datagram: &[u8]| {
+            datagram[FRAME_HEADER_BYTES..FRAME_HEADER_BYTES + NONCE_BYTES].to_vec()
+        };
         let (a, b) = (sealed(&mut one, b"hello"), sealed(&mut clone, b"world"));
         assert_ne!(nonce(&a), nonce(&b));
         let (a, b) = (sealed(&mut one, b"same"), sealed(&mut clone, b"same"));
@@ -316,16 +320,16 @@ mod tests {
     #[test]
     fn keys_are_added_used_and_removed() {
         let mut ring = ring(&[1], 1);
-        assert_eq!(ring.remove(&key(1)), Err(KeyError::InUse));
-        assert_eq!(ring.make_primary(&key(2)), Err(KeyError::Unknown));
+        assert_eq!(ring.remove(&key(1)), Err(KeyringError::InUse));
+        assert_eq!(ring.make_primary(&key(2)), Err(KeyringError::Unknown));
         assert_eq!(ring.add(key(2)), Ok(()));
         assert_eq!(ring.make_primary(&key(2)), Ok(()));
         assert_eq!(ring.remove(&key(1)), Ok(()));
-        assert_eq!(ring.remove(&key(1)), Err(KeyError::Unknown));
+        assert_eq!(ring.remove(&key(1)), Err(KeyringError::Unknown));
         for n in 3..10 {
             assert_eq!(ring.add(key(n)), Ok(()));
         }
-        assert_eq!(ring.add(key(10)), Err(KeyError::TooMany));
+        assert_eq!(ring.add(key(10)), Err(KeyringError::TooMany));
         assert_eq!(ring.add(key(9)), Ok(()), "it is there already");
         assert_eq!(std::format!("{:?}", key(5)), "SecretKey(…)");
     }

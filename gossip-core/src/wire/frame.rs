@@ -4,23 +4,23 @@
 //! - The checksum (CRC-32C, with the polynomial of RFC 3720) covers everything before it. It
 //!   detects corruption, not tampering.
 //! - The cluster tag separates clusters that reach each other by accident. It is not secret.
-//! - If the [`SEALED`] flag is set, a nonce, a ciphertext and an authentication tag replace the
+//! - If the [`SEALED_FLAG`] flag is set, a nonce, a ciphertext and an authentication tag replace the
 //!   body and the checksum.
 
 use crc::{CRC_32_ISCSI, Crc, Table};
 use siphasher::sip::SipHasher24;
 
 /// The protocol version. A node drops datagrams of any other version.
-pub(crate) const VERSION: u8 = 2;
+pub(crate) const PROTOCOL_VERSION: u8 = 2;
 /// The flag of a frame whose body is encrypted.
-pub(crate) const SEALED: u8 = 1;
+pub(crate) const SEALED_FLAG: u8 = 1;
 /// The overhead of the largest kind of frame, in bytes. Every entry must fit in a datagram with
 /// this overhead, or it could not be forwarded once the cluster enables encryption.
 pub(crate) const MAX_FRAME_OVERHEAD_BYTES: usize = 6 + 24 + 8 + 16;
 /// The length of a plaintext frame before the body.
-pub(crate) const HEADER: usize = 6;
+pub(crate) const FRAME_HEADER_BYTES: usize = 6;
 /// The length of a plaintext frame after the body.
-pub(crate) const TRAILER: usize = 4;
+pub(crate) const FRAME_TRAILER_BYTES: usize = 4;
 
 const CRC: Crc<u32, Table<1>> = Crc::<u32, Table<1>>::new(&CRC_32_ISCSI);
 
@@ -38,15 +38,15 @@ impl ClusterTag {
     }
 
     /// The tag in a datagram's header.
-    pub(crate) fn in_(datagram: &[u8]) -> Option<Self> {
-        let [_, _, tag @ ..] = datagram.first_chunk::<HEADER>()?;
+    pub(crate) fn from_datagram(datagram: &[u8]) -> Option<Self> {
+        let [_, _, tag @ ..] = datagram.first_chunk::<FRAME_HEADER_BYTES>()?;
         Some(Self(*tag))
     }
 
     /// The header of a frame with these flags.
-    pub(super) const fn header(self, flags: u8) -> [u8; HEADER] {
+    pub(super) const fn header(self, flags: u8) -> [u8; FRAME_HEADER_BYTES] {
         let [a, b, c, d] = self.0;
-        [VERSION, flags, a, b, c, d]
+        [PROTOCOL_VERSION, flags, a, b, c, d]
     }
 }
 
@@ -69,15 +69,17 @@ pub(crate) enum Refused {
 
 /// Checks length, version and cluster. Returns the flags.
 pub(super) fn check_header(tag: ClusterTag, max: usize, datagram: &[u8]) -> Result<u8, Refused> {
-    if datagram.len() > max || datagram.len() < HEADER + TRAILER {
+    if datagram.len() > max || datagram.len() < FRAME_HEADER_BYTES + FRAME_TRAILER_BYTES {
         return Err(Refused::Length);
     }
-    let [version, flags, cluster @ ..] = datagram.first_chunk::<HEADER>().ok_or(Refused::Length)?;
+    let [version, flags, cluster @ ..] = datagram
+        .first_chunk::<FRAME_HEADER_BYTES>()
+        .ok_or(Refused::Length)?;
     // Check the cluster first: another cluster's version is irrelevant.
     if *cluster != tag.0 {
         return Err(Refused::Cluster);
     }
-    if *version != VERSION {
+    if *version != PROTOCOL_VERSION {
         return Err(Refused::Version(*version));
     }
     Ok(*flags)
@@ -87,9 +89,9 @@ pub(super) fn check_header(tag: ClusterTag, max: usize, datagram: &[u8]) -> Resu
 pub(crate) fn open(tag: ClusterTag, max: usize, datagram: &[u8]) -> Result<&[u8], Refused> {
     let flags = check_header(tag, max, datagram)?;
     let (covered, checksum) = datagram
-        .split_last_chunk::<TRAILER>()
+        .split_last_chunk::<FRAME_TRAILER_BYTES>()
         .ok_or(Refused::Length)?;
-    let body = covered.get(HEADER..).ok_or(Refused::Length)?;
+    let body = covered.get(FRAME_HEADER_BYTES..).ok_or(Refused::Length)?;
     if CRC.checksum(covered) != u32::from_le_bytes(*checksum) {
         return Err(Refused::Checksum);
     }
@@ -101,15 +103,15 @@ pub(crate) fn open(tag: ClusterTag, max: usize, datagram: &[u8]) -> Result<&[u8]
 
 /// The part of `buffer` that is available for the body.
 pub(crate) fn body(buffer: &mut [u8]) -> &mut [u8] {
-    let end = buffer.len().saturating_sub(TRAILER);
-    buffer.get_mut(HEADER..end).unwrap_or_default()
+    let end = buffer.len().saturating_sub(FRAME_TRAILER_BYTES);
+    buffer.get_mut(FRAME_HEADER_BYTES..end).unwrap_or_default()
 }
 
 /// Frames a body of `len` bytes that was written to [`body`]. `None` if the buffer is too small.
 pub(crate) fn seal(tag: ClusterTag, buffer: &mut [u8], len: usize) -> Option<&[u8]> {
-    let covered = HEADER.checked_add(len)?;
-    let total = covered.checked_add(TRAILER)?;
-    *buffer.first_chunk_mut::<HEADER>()? = tag.header(0);
+    let covered = FRAME_HEADER_BYTES.checked_add(len)?;
+    let total = covered.checked_add(FRAME_TRAILER_BYTES)?;
+    *buffer.first_chunk_mut::<FRAME_HEADER_BYTES>()? = tag.header(0);
     let checksum = CRC.checksum(buffer.get(..covered)?);
     buffer
         .get_mut(covered..total)?
@@ -133,7 +135,7 @@ mod tests {
     #[test]
     fn a_sealed_body_opens_again() {
         let frame = sealed(b"hello");
-        assert_eq!(frame.len(), HEADER + 5 + TRAILER);
+        assert_eq!(frame.len(), FRAME_HEADER_BYTES + 5 + FRAME_TRAILER_BYTES);
         assert_eq!(open(ClusterTag::of("c"), 64, &frame), Ok(&b"hello"[..]));
     }
 
@@ -165,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_buffer_too_small_is_no_panic() {
+    fn a_short_buffer_does_not_panic() {
         assert_eq!(body(&mut [0; 3]).len(), 0);
         assert_eq!(seal(ClusterTag::of("c"), &mut [0; 3], 0), None);
         assert_eq!(seal(ClusterTag::of("c"), &mut [0; 12], usize::MAX), None);

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::encryption::{Addressee, Keyring, SEALED_HEADER_BYTES, SEALED_TRAILER_BYTES, Seal};
 use super::frame::{self, ClusterTag, Refused};
 #[cfg(feature = "encryption")]
-use super::frame::{HEADER, SEALED, check_header};
+use super::frame::{FRAME_HEADER_BYTES, SEALED_FLAG, check_header};
 use crate::base::origin::Origin;
 
 /// Adds and removes frames, both plaintext and encrypted.
@@ -28,22 +28,22 @@ pub(crate) struct Opened<'a> {
 }
 
 impl Framing {
-    /// Validates a frame and returns its body. An encrypted body is decrypted into `room`.
+    /// Validates a frame and returns its body. An encrypted body is decrypted into `buffer`.
     #[cfg(feature = "encryption")]
     pub(crate) fn open<'a>(
         &self,
         max: usize,
         datagram: &'a [u8],
-        room: &'a mut Vec<u8>,
+        buffer: &'a mut Vec<u8>,
     ) -> Result<Opened<'a>, Refused> {
         let flags = check_header(self.tag, max, datagram)?;
-        if flags == SEALED && !self.keyring.is_empty() {
-            let (seal, body) = self.keyring.open(datagram, room).ok_or(Refused::Key)?;
+        if flags == SEALED_FLAG && !self.keyring.is_empty() {
+            let (seal, body) = self.keyring.open(datagram, buffer).ok_or(Refused::Key)?;
             let seal = Some(seal);
             return Ok(Opened { body, seal });
         }
         let body = frame::open(self.tag, max, datagram)?;
-        if !self.keyring.takes_plaintext() {
+        if !self.keyring.accepts_plaintext() {
             return Err(Refused::Plaintext);
         }
         Ok(Opened { body, seal: None })
@@ -81,7 +81,7 @@ impl Framing {
     ) -> Option<&'b [u8]> {
         #[cfg(feature = "encryption")]
         if self.keyring.seals() {
-            *buffer.first_chunk_mut::<HEADER>()? = self.tag.header(SEALED);
+            *buffer.first_chunk_mut::<FRAME_HEADER_BYTES>()? = self.tag.header(SEALED_FLAG);
             let to = to.map_or(Addressee::ANYBODY, Addressee::of);
             let total = self.keyring.seal(buffer, len, to, is_liveness_proof)?;
             return buffer.get(..total);

@@ -27,10 +27,10 @@ use crate::model::replica::{Run, VectorItem};
 /// four bytes differ between incarnations: they hold about a minute's range of milliseconds and a
 /// counter that starts at random.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Hint(pub(crate) [u8; HINT]);
+pub(crate) struct Hint(pub(crate) [u8; HINT_BYTES]);
 
 /// The length of a [`Hint`].
-pub(crate) const HINT: usize = 6;
+pub(crate) const HINT_BYTES: usize = 6;
 
 impl Hint {
     /// The hint for a node's id and generation.
@@ -196,9 +196,9 @@ pub(crate) enum Item<'a> {
     /// The sender's member table has no capacity for the receiver. The payload is unused.
     #[serde(borrow, serialize_with = "codec::bytes")]
     Full(&'a [u8]),
-    /// The sender's wall clock: [`CLOCK`] little-endian bytes of Unix milliseconds.
+    /// The sender's wall clock: [`CLOCK_BYTES`] little-endian bytes of Unix milliseconds.
     Clock(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
-    /// An address validation token for the receiver to echo in its reply: [`TOKEN`] little-endian
+    /// An address validation token for the receiver to echo in its reply: [`TOKEN_BYTES`] little-endian
     /// bytes.
     Prove(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
     /// A filter of the logs that the sender holds in a region, requesting all others. See
@@ -224,14 +224,14 @@ pub(crate) fn read_beat(bytes: &[u8]) -> Option<u64> {
 }
 
 /// The length of the token in an [`Item::Prove`].
-pub(crate) const TOKEN: usize = 4;
+pub(crate) const TOKEN_BYTES: usize = 4;
 
 /// The length of the time in an [`Item::Clock`].
-pub(crate) const CLOCK: usize = 6;
+pub(crate) const CLOCK_BYTES: usize = 6;
 
 /// Decodes the time of an [`Item::Clock`].
 pub(crate) fn read_clock(bytes: &[u8]) -> Option<UnixTime> {
-    let bytes = <[u8; CLOCK]>::try_from(bytes).ok()?;
+    let bytes = <[u8; CLOCK_BYTES]>::try_from(bytes).ok()?;
     Some(UnixTime::from_bytes(bytes))
 }
 
@@ -243,8 +243,8 @@ impl Item<'_> {
             Self::Split(split) => split.region.is_valid(),
             Self::Complete(region) => region.is_valid(),
             Self::MapRun(run) => !HAS_MAP || run.is_valid(),
-            Self::Clock(bytes) => bytes.len() == CLOCK,
-            Self::Prove(bytes) => bytes.len() == TOKEN,
+            Self::Clock(bytes) => bytes.len() == CLOCK_BYTES,
+            Self::Prove(bytes) => bytes.len() == TOKEN_BYTES,
             Self::Beat(bytes) => read_beat(bytes).is_some(),
             Self::Summary(_)
             | Self::Want(_)
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_is_known_if_there_is_a_message_of_it() {
+    fn known_kinds_match_the_message_variants() {
         for kind in 0..=u8::MAX {
             // Any existing kind decodes if zeros follow it.
             let mut bytes = [0; 64];

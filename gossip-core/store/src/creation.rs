@@ -1,7 +1,7 @@
 //! Atomic creation of a store.
 //!
 //! A crash while redb initialises a file leaves one that looks the same as a store with a destroyed
-//! header. To distinguish the two, a new file ends in [`MARKER`] until it is complete. Creating the
+//! header. To distinguish the two, a new file ends in [`CREATION_MARKER`] until it is complete. Creating the
 //! store in place, not by renaming, keeps the lock, owner, mode, symlink or bind mount of the file.
 
 use redb::backends::InMemoryBackend;
@@ -9,7 +9,7 @@ use redb::{BackendError, StorageBackend};
 
 use crate::backend::Shared;
 
-const MARKER: &[u8] = b"gossip store: creation in progress\n";
+const CREATION_MARKER: &[u8] = b"gossip store: creation in progress\n";
 
 /// Beyond the end of an empty database. A complete store is a whole number of pages long, so it
 /// never ends within the marker.
@@ -27,11 +27,11 @@ const REGION_HEADER_PAGES: u32 = 130;
 pub(crate) fn is_pending(file: &Shared) -> Result<bool, BackendError> {
     let len = file.len()?;
     let tail_len = len.saturating_sub(MARKER_OFFSET);
-    if !usize::try_from(tail_len).is_ok_and(|len| (1..=MARKER.len()).contains(&len)) {
+    if !usize::try_from(tail_len).is_ok_and(|len| (1..=CREATION_MARKER.len()).contains(&len)) {
         return Ok(len == 0);
     }
     // The marker itself may be torn, but then nothing else has been written.
-    Ok(file.read_vec(MARKER_OFFSET, tail_len)? == MARKER
+    Ok(file.read_vec(MARKER_OFFSET, tail_len)? == CREATION_MARKER
         || file.read_vec(0, MARKER_OFFSET)?.iter().all(|&b| b == 0))
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn create(file: &Shared) -> Result<(), redb::Error> {
     let len = memory.len()? + u64::from(REGION_HEADER_PAGES) * PAGE_SIZE;
     assert!(len <= MARKER_OFFSET, "an empty database has {len} bytes");
 
-    file.write(MARKER_OFFSET, MARKER)?;
+    file.write(MARKER_OFFSET, CREATION_MARKER)?;
     file.sync_data()?;
     file.write(0, &header)?;
     file.sync_data()?;

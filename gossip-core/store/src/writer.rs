@@ -17,11 +17,11 @@ const COMMIT_RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(crate) struct Writer {
     state: Mutex<State>,
     /// Wakes the writer thread when batches are pending or the store is closing.
-    called: Condvar,
+    wake_writer: Condvar,
     /// Wakes the callers of `wait` after each commit attempt.
     written: Condvar,
     /// Wakes the compaction thread when the pending batch has grown or the writer has exited.
-    crowded: Condvar,
+    wake_compactor: Condvar,
 }
 
 #[derive(Debug, Default)]
@@ -54,7 +54,7 @@ struct ShutdownGuard<'a>(&'a Writer);
 impl Drop for ShutdownGuard<'_> {
     fn drop(&mut self) {
         self.0.lock().has_ended = true;
-        self.0.crowded.notify_one();
+        self.0.wake_compactor.notify_one();
     }
 }
 
@@ -75,10 +75,10 @@ impl Writer {
         drop(state);
         // Waking a thread costs more than the rest of this function.
         if is_first {
-            self.called.notify_one();
+            self.wake_writer.notify_one();
         }
         if is_crowded {
-            self.crowded.notify_one();
+            self.wake_compactor.notify_one();
         }
         number
     }
@@ -93,12 +93,14 @@ impl Writer {
 
     pub(crate) fn close(&self) {
         self.lock().is_closing = true;
-        self.called.notify_one();
+        self.wake_writer.notify_one();
     }
 
     pub(crate) fn wait(&self, number: u64, timeout: Duration) -> Result<(), NotStored> {
-        let lacks = |state: &mut State| state.stored < number;
-        let waited = self.written.wait_timeout_while(self.lock(), timeout, lacks);
+        let is_pending = |state: &mut State| state.stored < number;
+        let waited = self
+            .written
+            .wait_timeout_while(self.lock(), timeout, is_pending);
         let (state, waited) = waited.unwrap_or_else(PoisonError::into_inner);
         if waited.timed_out() {
             return Err(NotStored::Late(state.failure.clone()));
@@ -135,7 +137,7 @@ impl Writer {
     fn settle_waiting(&self) {
         loop {
             let is_idle = |state: &mut State| !state.has_ended && !state.waiting.should_settle();
-            let waited = self.crowded.wait_while(self.lock(), is_idle);
+            let waited = self.wake_compactor.wait_while(self.lock(), is_idle);
             let mut state = waited.unwrap_or_else(PoisonError::into_inner);
             if state.has_ended {
                 return;
@@ -148,7 +150,7 @@ impl Writer {
             state.put_back(batch);
             state.is_settling = false;
             drop(state);
-            self.called.notify_one();
+            self.wake_writer.notify_one();
         }
     }
 
@@ -159,7 +161,9 @@ impl Writer {
             let mut state = self.lock();
             if written.is_err() {
                 // The batch that is being compacted follows this one, so it must be put back first.
-                let waited = self.called.wait_while(state, |state| state.is_settling);
+                let waited = self
+                    .wake_writer
+                    .wait_while(state, |state| state.is_settling);
                 state = waited.unwrap_or_else(PoisonError::into_inner);
             }
             let was_last = written.is_err() && state.is_closing;
@@ -188,15 +192,15 @@ impl Writer {
     fn take(&self) -> Option<(StoreBatch, u64)> {
         let mut state = self.lock();
         if state.failure.is_some() {
-            let goes_on = |state: &mut State| !state.is_closing;
+            let is_open = |state: &mut State| !state.is_closing;
             let waited = self
-                .called
-                .wait_timeout_while(state, COMMIT_RETRY_DELAY, goes_on);
+                .wake_writer
+                .wait_timeout_while(state, COMMIT_RETRY_DELAY, is_open);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
-        let has_nothing =
+        let is_idle =
             |state: &mut State| state.is_settling || state.waiting.is_empty() && !state.is_closing;
-        let waited = self.called.wait_while(state, has_nothing);
+        let waited = self.wake_writer.wait_while(state, is_idle);
         let mut state = waited.unwrap_or_else(PoisonError::into_inner);
         let batch = std::mem::take(&mut state.waiting);
         (!batch.is_empty()).then_some((batch, state.latest))
@@ -231,7 +235,7 @@ mod tests {
             scope.spawn(|| writer.settle_waiting());
             let _ending = ShutdownGuard(&writer);
             let is_large = |state: &mut State| state.is_settling || state.waiting.should_settle();
-            drop(writer.called.wait_while(writer.lock(), is_large));
+            drop(writer.wake_writer.wait_while(writer.lock(), is_large));
         });
         let (settled, number) = writer.take().unwrap();
         assert_eq!((settled.len(), number), (batch.len(), 100));

@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_holds_the_addresses_that_begin_alike() {
+    fn a_range_contains_addresses_with_its_prefix() {
         for (text, inside, outside) in [
             ("10.0.0.0/8", "10.255.0.1", "11.0.0.0"),
             ("10.0.0.1", "10.0.0.1", "10.0.0.2"),
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_list_admits_everybody_and_any_other_those_on_it() {
+    fn only_a_nonempty_list_restricts_admission() {
         let name = |text| Name::new(text).unwrap();
         let address = |text: &str| text.parse().unwrap();
         let mut admission = Admission::everybody();

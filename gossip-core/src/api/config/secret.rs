@@ -78,7 +78,7 @@ mod tests {
 
     /// Fingerprints must be stable across versions.
     #[test]
-    fn a_key_has_the_same_fingerprint_for_ever_and_others_have_another() {
+    fn fingerprints_are_stable_and_distinct() {
         let fingerprint = |byte| SecretKey::new([byte; 32]).fingerprint();
         assert_eq!(fingerprint(1), 0x420e_cdd2);
         assert_ne!(fingerprint(1), fingerprint(2));

@@ -39,14 +39,14 @@ struct Decimal(f64);
 
 impl Display for Decimal {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        const WIDTH: usize = 6;
+        const DECIMAL_PLACES: usize = 6;
         let sign = if self.0 < 0.0 { "-" } else { "" };
         // A duration serves as a fixed-point number.
         let Ok(magnitude) = Duration::try_from_secs_f64(libm::fabs(self.0)) else {
             return f.write_str("not a representable number");
         };
         write!(f, "{sign}{}", magnitude.as_secs())?;
-        let (mut fraction, mut width) = (magnitude.subsec_micros(), WIDTH);
+        let (mut fraction, mut width) = (magnitude.subsec_micros(), DECIMAL_PLACES);
         while fraction.is_multiple_of(10) && width > 0 {
             fraction = fraction.div_euclid(10);
             width = width.saturating_sub(1);

@@ -287,7 +287,7 @@ mod tests {
     use std::vec::Vec;
 
     #[test]
-    fn samples_are_named_after_the_customs_of_prometheus_and_each_stands_once() {
+    fn sample_names_are_unique_and_follow_prometheus_conventions() {
         let samples: Vec<_> = Metrics::default().samples().collect();
         let mut series = BTreeSet::new();
         for sample in &samples {
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_a_whole_add_up() {
+    fn labelled_samples_sum_to_their_total() {
         let metrics = Metrics {
             bytes_out: 10,
             liveness_bytes_out: 3,

@@ -137,8 +137,8 @@ pub(crate) fn decode_address(value: &[u8]) -> Option<SocketAddr> {
 
 /// The last address in these encoded entries.
 pub(crate) fn last_address(entries: &[u8]) -> Option<SocketAddr> {
-    let told = Entries::new(entries).filter(|entry| entry.key == ADDRESS);
-    decode_address(told.last()?.value?)
+    let addresses = Entries::new(entries).filter(|entry| entry.key == ADDRESS);
+    decode_address(addresses.last()?.value?)
 }
 
 /// A published vote: its author's statement that a member does not respond.
@@ -161,7 +161,7 @@ pub(crate) struct PublishedVote {
 pub(crate) const MAX_VOTES: usize = 32;
 
 /// The last byte of each vote, which is currently unused.
-const RESERVED: bool = false;
+const VOTE_RESERVED_BYTE: bool = false;
 
 /// The memory overhead of a held vote in bytes, in addition to its entry in the author's log.
 pub(crate) const HELD_VOTE_BYTES: usize = 5 * 8;
@@ -193,7 +193,7 @@ pub(crate) fn encode_votes<'a>(
         let Some(free) = value.get_mut(len..) else {
             break;
         };
-        let Ok(written) = to_slice(&(vote, RESERVED), free) else {
+        let Ok(written) = to_slice(&(vote, VOTE_RESERVED_BYTE), free) else {
             break;
         };
         len = len.saturating_add(written.len());
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_of_the_protocol_is_not_one_of_the_application() {
+    fn protocol_keys_are_not_user_keys() {
         for key in [
             ADDRESS,
             NAME,

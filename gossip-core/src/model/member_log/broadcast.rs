@@ -15,20 +15,20 @@ use crate::base::fixed;
 use crate::base::identity::Generation;
 
 /// The first byte of a broadcast's key. Its number follows.
-const BROADCAST: u8 = 5;
+const BROADCAST_KEY_PREFIX: u8 = 5;
 /// The key of the expiry marker, whose value is the number of the last expired broadcast.
-pub(crate) const OVER: &[u8] = &[6];
+pub(crate) const EXPIRY_MARKER: &[u8] = &[6];
 
 /// The key of the broadcast with this number.
 pub(crate) fn key(number: u64) -> [u8; 9] {
     let [a, b, c, d, e, f, g, h] = number.to_be_bytes();
-    [BROADCAST, a, b, c, d, e, f, g, h]
+    [BROADCAST_KEY_PREFIX, a, b, c, d, e, f, g, h]
 }
 
 /// The broadcast number in a key, or `None` if it is not a broadcast's key.
 pub(crate) fn number(key: &[u8]) -> Option<u64> {
     match key {
-        [BROADCAST, number @ ..] => Some(u64::from_be_bytes(number.try_into().ok()?)),
+        [BROADCAST_KEY_PREFIX, number @ ..] => Some(u64::from_be_bytes(number.try_into().ok()?)),
         _ => None,
     }
 }
@@ -52,13 +52,13 @@ impl BroadcastNumber {
 
 /// The last expired broadcast, if the entry is an expiry marker.
 pub(crate) fn over(entry: &Entry<'_>) -> Option<BroadcastNumber> {
-    let value = entry.value.filter(|_| entry.key == OVER)?;
+    let value = entry.value.filter(|_| entry.key == EXPIRY_MARKER)?;
     from_bytes(value).ok()
 }
 
 /// The latest broadcast that these entries mention, expired or not.
 pub(crate) fn latest(entries: Entries<'_>) -> BroadcastNumber {
-    let told = |entry: Entry<'_>| {
+    let mentioned = |entry: Entry<'_>| {
         over(&entry).or_else(|| {
             let number = number(entry.key)?;
             let incarnation_start = Body::decode(entry.value?)?.incarnation_start;
@@ -69,13 +69,13 @@ pub(crate) fn latest(entries: Entries<'_>) -> BroadcastNumber {
         })
     };
     entries
-        .filter_map(told)
-        .fold(BroadcastNumber::default(), |latest, told| {
-            let same_process = told.incarnation_start == latest.incarnation_start;
-            if same_process && told.number <= latest.number {
+        .filter_map(mentioned)
+        .fold(BroadcastNumber::default(), |latest, mentioned| {
+            let same_process = mentioned.incarnation_start == latest.incarnation_start;
+            if same_process && mentioned.number <= latest.number {
                 latest
             } else {
-                told
+                mentioned
             }
         })
 }
@@ -120,7 +120,13 @@ mod tests {
         for n in [0, 1, 0x1234, u64::MAX] {
             assert_eq!(number(&key(n)), Some(n));
         }
-        for other in [&[BROADCAST][..], &[BROADCAST, 1], b"key", OVER, b""] {
+        for other in [
+            &[BROADCAST_KEY_PREFIX][..],
+            &[BROADCAST_KEY_PREFIX, 1],
+            b"key",
+            EXPIRY_MARKER,
+            b"",
+        ] {
             assert_eq!(number(other), None);
         }
         let body = Body {
@@ -136,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_broadcast_is_found_even_if_it_is_over() {
+    fn the_latest_broadcast_is_found_even_if_expired() {
         let incarnation_start = Generation::new(Stamp::from_bits(9));
         let body = Body {
             incarnation_start,
@@ -144,7 +150,7 @@ mod tests {
             name: "x",
             payload: b"",
         };
-        let mut run = Vec::new();
+        let mut entries = Vec::new();
         let mut append = |version, key: &[u8], value: &[u8]| {
             let value = Some(value);
             Entry {
@@ -153,8 +159,8 @@ mod tests {
                 key,
                 value,
             }
-            .append_to(&mut run);
-            latest(Entries::new(&run))
+            .append_to(&mut entries);
+            latest(Entries::new(&entries))
         };
         assert_eq!(append(1, b"a", b"1"), BroadcastNumber::default());
         let numbered = |number| BroadcastNumber {
@@ -163,8 +169,8 @@ mod tests {
         };
         assert_eq!(append(2, &key(7), &body.encode()), numbered(7));
         assert_eq!(append(3, &key(8), &body.encode()), numbered(8));
-        assert_eq!(append(4, OVER, &numbered(7).encode()), numbered(8));
-        assert_eq!(append(5, OVER, &numbered(9).encode()), numbered(9));
+        assert_eq!(append(4, EXPIRY_MARKER, &numbered(7).encode()), numbered(8));
+        assert_eq!(append(5, EXPIRY_MARKER, &numbered(9).encode()), numbered(9));
         assert_eq!(append(6, &key(10), b"nonsense"), numbered(9));
     }
 }

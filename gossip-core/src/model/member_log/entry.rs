@@ -28,8 +28,8 @@ pub(crate) struct Entry<'a> {
 
 impl Entry<'_> {
     /// Appends the encoded entry.
-    pub(crate) fn append_to(&self, run: &mut Vec<u8>) {
-        codec::append(run, self);
+    pub(crate) fn append_to(&self, encoded: &mut Vec<u8>) {
+        codec::append(encoded, self);
     }
 }
 
@@ -39,18 +39,18 @@ pub(crate) struct Entries<'a>(&'a [u8]);
 
 impl<'a> Entries<'a> {
     /// Wraps entries that [`Entries::check`] has accepted, or that this node wrote.
-    pub(crate) const fn new(run: &'a [u8]) -> Self {
-        Self(run)
+    pub(crate) const fn new(encoded: &'a [u8]) -> Self {
+        Self(encoded)
     }
 
-    /// Whether `run` is a valid sequence of entries with versions in `(after, upto]`:
+    /// Whether `encoded` is a valid sequence of entries with versions in `(after, upto]`:
     ///
     /// - versions strictly increase;
     /// - keys and values are within their size limits;
     /// - there are no trailing bytes.
-    pub(crate) fn check(run: &[u8], after: u64, upto: u64) -> bool {
+    pub(crate) fn check(encoded: &[u8], after: u64, upto: u64) -> bool {
         let mut last = after;
-        let mut entries = Entries::new(run);
+        let mut entries = Entries::new(encoded);
         while !entries.0.is_empty() {
             let Some((entry, rest)) = codec::take::<Entry<'_>>(entries.0) else {
                 return false;
@@ -87,10 +87,10 @@ impl<'a> Entries<'a> {
     /// Iterates over the entries together with their encodings.
     pub(crate) fn with_bytes(mut self) -> impl Iterator<Item = (Entry<'a>, &'a [u8])> {
         core::iter::from_fn(move || {
-            let run = self.0;
+            let encoded = self.0;
             let entry = self.next()?;
-            let len = run.len().saturating_sub(self.0.len());
-            Some((entry, run.get(..len)?))
+            let len = encoded.len().saturating_sub(self.0.len());
+            Some((entry, encoded.get(..len)?))
         })
     }
 
@@ -130,8 +130,8 @@ impl<'a> Iterator for Entries<'a> {
 mod tests {
     use super::*;
 
-    fn run(versions: &[u64]) -> Vec<u8> {
-        let mut run = Vec::new();
+    fn encoded(versions: &[u64]) -> Vec<u8> {
+        let mut encoded = Vec::new();
         for version in versions {
             Entry {
                 version: *version,
@@ -139,9 +139,9 @@ mod tests {
                 key: b"k",
                 value: Some(b"v"),
             }
-            .append_to(&mut run);
+            .append_to(&mut encoded);
         }
-        run
+        encoded
     }
 
     #[test]
@@ -166,20 +166,20 @@ mod tests {
 
     #[test]
     fn entries_must_ascend_within_bounds_without_trailing_bytes() {
-        assert!(Entries::check(&run(&[2, 3, 9]), 1, 9));
+        assert!(Entries::check(&encoded(&[2, 3, 9]), 1, 9));
         assert!(Entries::check(&[], 5, 5));
-        assert!(!Entries::check(&run(&[2, 2]), 1, 9));
-        assert!(!Entries::check(&run(&[1]), 1, 9));
-        assert!(!Entries::check(&run(&[10]), 1, 9));
-        let mut cut = run(&[2, 3]);
+        assert!(!Entries::check(&encoded(&[2, 2]), 1, 9));
+        assert!(!Entries::check(&encoded(&[1]), 1, 9));
+        assert!(!Entries::check(&encoded(&[10]), 1, 9));
+        let mut cut = encoded(&[2, 3]);
         cut.pop();
         assert!(!Entries::check(&cut, 1, 9));
     }
 
     #[test]
     fn suffixes_and_prefixes_end_between_entries() {
-        let all = run(&[2, 3, 9]);
-        let one = run(&[2]).len();
+        let all = encoded(&[2, 3, 9]);
+        let one = encoded(&[2]).len();
         assert_eq!(Entries::new(&all).after(1), all);
         assert_eq!(Entries::new(&all).after(2), &all[one..]);
         assert_eq!(Entries::new(&all).after(9), b"");

@@ -1,6 +1,6 @@
 //! A replica of one origin's log.
 //!
-//! A log holds the newest entry of each key. A replica applies a complete delta ([`Claim`]), which
+//! A log holds the newest entry of each key. A replica applies a complete delta ([`CompleteDelta`]), which
 //! contains every live entry above some version. One delta therefore brings it up to date, however
 //! many writes it missed.
 //!
@@ -68,12 +68,12 @@ impl Log {
 
     /// The size of the encoded entries, in bytes.
     pub(crate) fn size(&self) -> usize {
-        self.content.run().len()
+        self.content.entries().len()
     }
 
     /// All entries in version order, tombstones included.
     pub(crate) fn entries(&self) -> Entries<'_> {
-        Entries::new(self.content.run())
+        Entries::new(self.content.entries())
     }
 
     /// The value of a key, or `None` if it was never written or was deleted. O(size).
@@ -120,18 +120,18 @@ impl Log {
     /// Tombstones are omitted, because a new generation replaces the whole log.
     pub(crate) fn reissue(&mut self, generation: Generation, age: u64) {
         debug_assert_ne!(generation, self.generation, "a generation is issued once");
-        let mut run = Vec::new();
+        let mut entries = Vec::new();
         let mut frontier = 0_u64;
         for mut entry in self.entries().filter(|entry| entry.value.is_some()) {
             frontier = frontier.saturating_add(1);
             entry.version = frontier;
             entry.age = age;
-            entry.append_to(&mut run);
+            entry.append_to(&mut entries);
         }
         *self = Self {
             generation,
             frontier,
-            content: Content::new(run, 0),
+            content: Content::new(entries, 0),
         };
         debug_assert!(self.is_in_order());
     }
@@ -163,21 +163,15 @@ impl Log {
     }
 
     /// The version after which to serve a peer that holds a partial delta: everything up to `upto`
-    /// of this `generation`, from replicas whose frontiers were at least `least_frontier`. It is 0,
+    /// of this `generation`, from replicas whose frontiers were at least `min_frontier`. It is 0,
     /// meaning the whole log, if this replica cannot complete that delta.
     ///
-    /// The GC watermark is compared with `least_frontier`, because a replica that knew a tombstone
+    /// The GC watermark is compared with `min_frontier`, because a replica that knew a tombstone
     /// no longer held the entry that it deleted, even if the tombstone has since been collected
     /// here.
-    pub(crate) fn resume_from(
-        &self,
-        generation: Generation,
-        upto: u64,
-        least_frontier: u64,
-    ) -> u64 {
-        let continues = generation == self.generation
-            && least_frontier >= self.floor()
-            && upto <= self.frontier;
+    pub(crate) fn resume_from(&self, generation: Generation, upto: u64, min_frontier: u64) -> u64 {
+        let continues =
+            generation == self.generation && min_frontier >= self.floor() && upto <= self.frontier;
         if continues { upto } else { 0 }
     }
 
@@ -191,32 +185,32 @@ impl Log {
     /// The caller has checked that the delta is not behind this log, and that a delta from any
     /// other version continues it: same generation, and neither `after` nor `floor` above the
     /// frontier.
-    pub(crate) fn apply(&mut self, claim: &Claim<'_>) {
+    pub(crate) fn apply(&mut self, delta: &CompleteDelta<'_>) {
         debug_assert!(
-            (claim.generation, claim.frontier) >= (self.generation, self.frontier),
+            (delta.generation, delta.frontier) >= (self.generation, self.frontier),
             "a claim that knows less was refused"
         );
-        debug_assert!(claim.after <= claim.frontier && claim.floor <= claim.frontier);
-        if claim.after == 0 {
+        debug_assert!(delta.after <= delta.frontier && delta.floor <= delta.frontier);
+        if delta.after == 0 {
             *self = Self {
-                generation: claim.generation,
-                frontier: claim.frontier,
-                content: Content::new(newest(claim.run, claim.run), claim.floor),
+                generation: delta.generation,
+                frontier: delta.frontier,
+                content: Content::new(newest(delta.entries, delta.entries), delta.floor),
             };
             debug_assert!(self.is_in_order());
             return;
         }
-        debug_assert_eq!(claim.generation, self.generation, "it continues this log");
-        debug_assert!(claim.after <= self.frontier, "nothing is missing between");
-        debug_assert!(claim.floor <= self.frontier, "no tombstone was missed");
-        let (mut run, floor) = self.content.take();
-        let later = Entries::new(claim.run).after(self.frontier);
-        run.extend_from_slice(later);
-        self.content = Content::new(newest(&run, later), floor);
-        self.frontier = self.frontier.max(claim.frontier);
+        debug_assert_eq!(delta.generation, self.generation, "it continues this log");
+        debug_assert!(delta.after <= self.frontier, "nothing is missing between");
+        debug_assert!(delta.floor <= self.frontier, "no tombstone was missed");
+        let (mut entries, floor) = self.content.take();
+        let later = Entries::new(delta.entries).after(self.frontier);
+        entries.extend_from_slice(later);
+        self.content = Content::new(newest(&entries, later), floor);
+        self.frontier = self.frontier.max(delta.frontier);
         // Replicas need not keep what the origin has collected (T4b).
-        self.drop_tombstones(claim.floor);
-        self.content.raise_floor(claim.floor);
+        self.drop_tombstones(delta.floor);
+        self.content.raise_gc_watermark(delta.floor);
         debug_assert!(self.is_in_order());
     }
 
@@ -232,7 +226,7 @@ impl Log {
             return;
         };
         self.retain(&|entry| !dead(entry));
-        self.content.raise_floor(floor);
+        self.content.raise_gc_watermark(floor);
         debug_assert!(self.is_in_order());
     }
 
@@ -246,16 +240,16 @@ impl Log {
     pub(crate) fn collect_earliest(&mut self, bytes: usize) {
         let (floor, _) = self.earliest_tombstones(bytes);
         self.drop_tombstones(floor);
-        self.content.raise_floor(floor);
+        self.content.raise_gc_watermark(floor);
         debug_assert!(self.is_in_order());
     }
 
-    /// The last version and total size of the oldest tombstones that add up to `enough` bytes, or
+    /// The last version and total size of the oldest tombstones that add up to `min_bytes` bytes, or
     /// of all tombstones if they are smaller. The version is 0 if there are none.
-    fn earliest_tombstones(&self, enough: usize) -> (u64, usize) {
+    fn earliest_tombstones(&self, min_bytes: usize) -> (u64, usize) {
         let (mut last, mut size) = (0, 0_usize);
         let mut entries = self.entries().with_bytes();
-        while size < enough
+        while size < min_bytes
             && let Some((entry, bytes)) = entries.next()
         {
             if entry.value.is_none() {
@@ -275,21 +269,21 @@ impl Log {
     }
 
     fn retain(&mut self, stays: &dyn Fn(&Entry<'_>) -> bool) {
-        let mut run = Vec::with_capacity(self.size());
+        let mut entries = Vec::with_capacity(self.size());
         for entry in self.entries().filter(stays) {
-            entry.append_to(&mut run);
+            entry.append_to(&mut entries);
         }
-        self.content = Content::new(run, self.floor());
+        self.content = Content::new(entries, self.floor());
     }
 
     /// Turns the log into a member tombstone: a single entry whose `age` is the time of the
     /// removal. All earlier versions count as collected.
-    pub(crate) fn bury(&mut self, age: u64) {
+    pub(crate) fn make_tombstone(&mut self, age: u64) {
         debug_assert!(
             self.frontier > 0,
             "only a member of which something is known is removed"
         );
-        self.frontier = self.burial();
+        self.frontier = self.tombstone_version();
         self.content = Content::new(Vec::new(), self.frontier);
         self.put(Entry {
             version: self.frontier,
@@ -301,19 +295,19 @@ impl Log {
 
     /// The version that this log's member tombstone would have: the next multiple of [`TOMBSTONE_VERSION_STEP`].
     /// The origin never writes that far, and replicas with different frontiers agree on it.
-    pub(crate) const fn burial(&self) -> u64 {
+    pub(crate) const fn tombstone_version(&self) -> u64 {
         let last = self.frontier | (TOMBSTONE_VERSION_STEP - 1);
         last.saturating_add(1)
     }
 
     /// Skips past the version of the member tombstone that peers wrote for this live origin.
     pub(crate) const fn skip_tombstone_version(&mut self) {
-        self.frontier = self.burial();
+        self.frontier = self.tombstone_version();
     }
 
     /// The time of the member's removal, in milliseconds since its generation began, if this log is
     /// a member tombstone.
-    pub(crate) fn buried(&self) -> Option<u64> {
+    pub(crate) fn removed_at(&self) -> Option<u64> {
         let entry = self.entries().find(|entry| entry.key == MEMBER_TOMBSTONE)?;
         Some(entry.age)
     }
@@ -325,22 +319,22 @@ impl Log {
             "the last version goes to the end"
         );
         let old = self.position(entry.key);
-        let (mut run, floor) = self.content.take();
+        let (mut entries, floor) = self.content.take();
         if let Some(range) = old {
-            run.drain(range);
+            entries.drain(range);
         }
-        entry.append_to(&mut run);
+        entry.append_to(&mut entries);
         if broadcast::over(&entry).is_some() {
-            run = newest(&run, &[]);
+            entries = newest(&entries, &[]);
         }
-        self.content = Content::new(run, floor);
+        self.content = Content::new(entries, floor);
         debug_assert!(self.is_in_order());
     }
 
     /// Whether versions strictly increase, and neither they nor the GC watermark exceed the
     /// frontier. O(size).
     fn is_in_order(&self) -> bool {
-        self.floor() <= self.frontier && Entries::check(self.content.run(), 0, self.frontier)
+        self.floor() <= self.frontier && Entries::check(self.content.entries(), 0, self.frontier)
     }
 
     /// The byte range of a key's entry.
@@ -373,21 +367,21 @@ pub(crate) fn keys(entries: Entries<'_>) -> SmallVec<[(&[u8], u64); 8]> {
     let mut keys = SmallVec::new();
     for entry in entries {
         let key = (entry.key, entry.version);
-        let place = keys.partition_point(|known| *known < key);
-        keys.insert(place, key);
+        let index = keys.partition_point(|known| *known < key);
+        keys.insert(index, key);
     }
     keys
 }
 
-/// The newest entry of each key in `run`, in version order, without expired broadcasts.
+/// The newest entry of each key in `entries`, in version order, without expired broadcasts.
 ///
-/// Only the `later` entries at the end of `run` can overwrite others. O(n log m) for n entries, of
+/// Only the `later` entries at the end of `entries` can overwrite others. O(n log m) for n entries, of
 /// which m are later.
-fn newest(run: &[u8], later: &[u8]) -> Vec<u8> {
+fn newest(entries: &[u8], later: &[u8]) -> Vec<u8> {
     let keys = keys(Entries::new(later));
-    let over = Entries::new(run).filter_map(|entry| broadcast::over(&entry));
+    let over = Entries::new(entries).filter_map(|entry| broadcast::over(&entry));
     let over = over.last();
-    let lives = |entry: &Entry<'_>| {
+    let is_live = |entry: &Entry<'_>| {
         let newer = keys.partition_point(|known| *known <= (entry.key, entry.version));
         let overwritten = keys.get(newer).is_some_and(|(key, _)| *key == entry.key);
         let ended = broadcast::number(entry.key)
@@ -396,9 +390,9 @@ fn newest(run: &[u8], later: &[u8]) -> Vec<u8> {
         !(overwritten || ended)
     };
     // Usually every entry is kept, and one byte for a watermark of 0 follows.
-    let mut kept = Vec::with_capacity(run.len().saturating_add(1));
-    for (entry, bytes) in Entries::new(run).with_bytes() {
-        if lives(&entry) {
+    let mut kept = Vec::with_capacity(entries.len().saturating_add(1));
+    for (entry, bytes) in Entries::new(entries).with_bytes() {
+        if is_live(&entry) {
             kept.extend_from_slice(bytes);
         }
     }
@@ -408,24 +402,24 @@ fn newest(run: &[u8], later: &[u8]) -> Vec<u8> {
 /// A complete delta: every live entry above the version `after`, from a replica that knows the
 /// origin's log up to `frontier`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Claim<'a> {
+pub(crate) struct CompleteDelta<'a> {
     pub(crate) generation: Generation,
     pub(crate) after: u64,
     pub(crate) frontier: u64,
     pub(crate) floor: u64,
-    pub(crate) run: &'a [u8],
+    pub(crate) entries: &'a [u8],
 }
 
 #[cfg(test)]
 impl Log {
     /// The complete delta above a version.
-    pub(crate) fn claim_after(&self, after: u64) -> Claim<'_> {
-        Claim {
+    pub(crate) fn delta_after(&self, after: u64) -> CompleteDelta<'_> {
+        CompleteDelta {
             generation: self.generation(),
             after,
             frontier: self.frontier(),
             floor: self.floor(),
-            run: self.after(after).rest(),
+            entries: self.after(after).rest(),
         }
     }
 

@@ -82,7 +82,7 @@ impl Salt {
     }
 
     /// Truncates a region's hash for the wire.
-    pub(crate) fn digest(&self, hash: u128) -> [u8; DIGEST] {
+    pub(crate) fn digest(&self, hash: u128) -> [u8; REGION_DIGEST_BYTES] {
         let [a, b, c, d, ..] = self.shorten(hash);
         [a, b, c, d]
     }
@@ -93,7 +93,7 @@ impl Salt {
 }
 
 /// The length of a truncated region hash, in bytes.
-pub(crate) const DIGEST: usize = 4;
+pub(crate) const REGION_DIGEST_BYTES: usize = 4;
 
 /// The hash input for a log.
 fn hash_input(origin: NodeId, generation: Generation, frontier: u64) -> [u8; 24] {

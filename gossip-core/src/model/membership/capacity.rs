@@ -11,17 +11,17 @@ use crate::model::member_log::entry::Entries;
 
 /// The capacity pool that a member counts against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Account {
+pub(crate) enum CapacityPool {
     /// Live or down.
     Living,
     /// Left or removed.
     Gone,
 }
 
-impl Account {
+impl CapacityPool {
     /// The pool for a member in this condition.
-    const fn of(condition: MemberState) -> Self {
-        match condition {
+    const fn of(state: MemberState) -> Self {
+        match state {
             MemberState::Live | MemberState::Down => Self::Living,
             MemberState::Left | MemberState::Removed => Self::Gone,
         }
@@ -30,7 +30,7 @@ impl Account {
     /// The pool for a member once `entries` are applied to its log. `is_whole` means that they are
     /// the entire log.
     pub(crate) fn from_entries(entries: &[u8], is_whole: bool) -> Self {
-        let mut account = if is_whole && !entries.is_empty() {
+        let mut pool = if is_whole && !entries.is_empty() {
             Self::Living
         } else {
             Self::Gone
@@ -40,13 +40,13 @@ impl Account {
                 return Self::Gone;
             }
             if entry.key == STATUS {
-                account = match Declared::decode(entry.value.unwrap_or_default()) {
+                pool = match Declared::decode(entry.value.unwrap_or_default()) {
                     Declared::Left => Self::Gone,
                     _ => Self::Living,
                 };
             }
         }
-        account
+        pool
     }
 }
 
@@ -62,31 +62,31 @@ impl Table {
         self.len().saturating_sub(self.living_len())
     }
 
-    /// Whether `account` has capacity for a member. `held` is its current condition, if it is
+    /// Whether `pool` has capacity for a member. `held` is its current condition, if it is
     /// known.
     pub(crate) fn has_capacity_for(
         &self,
         config: &Config,
         held: Option<MemberState>,
-        account: Account,
+        pool: CapacityPool,
     ) -> bool {
-        let places = usize::try_from(config.max_members).unwrap_or(usize::MAX);
-        let is_moving = held.map(Account::of) != Some(account);
+        let capacity = usize::try_from(config.max_members).unwrap_or(usize::MAX);
+        let is_moving = held.map(CapacityPool::of) != Some(pool);
         let is_new = held.is_none();
-        match account {
+        match pool {
             // A departing member always keeps its record, and frees a live slot.
-            Account::Gone => !is_new || self.gone_len() < places,
-            Account::Living => {
-                let is_bounded = !is_new || self.len() < places.saturating_mul(2);
-                !is_moving || self.living_len() < places && is_bounded
+            CapacityPool::Gone => !is_new || self.gone_len() < capacity,
+            CapacityPool::Living => {
+                let is_bounded = !is_new || self.len() < capacity.saturating_mul(2);
+                !is_moving || self.living_len() < capacity && is_bounded
             }
         }
     }
 
     /// Whether there are more down members than free slots for live ones (N9c).
     pub(crate) fn is_crowded(&self, config: &Config) -> bool {
-        let places = usize::try_from(config.max_members).unwrap_or(usize::MAX);
-        self.living_len().saturating_add(self.down_len()) > places
+        let capacity = usize::try_from(config.max_members).unwrap_or(usize::MAX);
+        self.living_len().saturating_add(self.down_len()) > capacity
     }
 }
 
@@ -99,18 +99,18 @@ mod tests {
     #[test]
     fn live_and_departed_members_have_separate_capacity() {
         let mut context = context(|config| config.max_members = 4);
-        let has_capacity_for = |context: &crate::protocol::testing::Context, held, account| {
+        let has_capacity_for = |context: &crate::protocol::testing::Context, held, pool| {
             context
                 .members
                 .table
-                .has_capacity_for(&context.env.config, held, account)
+                .has_capacity_for(&context.env.config, held, pool)
         };
         for number in 1..=3 {
-            assert!(has_capacity_for(&context, None, Account::Living));
+            assert!(has_capacity_for(&context, None, CapacityPool::Living));
             context.learn(number);
         }
         assert!(
-            !has_capacity_for(&context, None, Account::Living),
+            !has_capacity_for(&context, None, CapacityPool::Living),
             "four live"
         );
         for number in 1..=3 {
@@ -119,8 +119,8 @@ mod tests {
                 .members
                 .table
                 .set_state(id, at(0), MemberState::Left);
-            assert!(has_capacity_for(&context, None, Account::Living));
-            assert!(has_capacity_for(&context, None, Account::Gone));
+            assert!(has_capacity_for(&context, None, CapacityPool::Living));
+            assert!(has_capacity_for(&context, None, CapacityPool::Gone));
         }
         for number in 4..=6 {
             context.learn(number);
@@ -134,18 +134,18 @@ mod tests {
         );
         let left = Some(MemberState::Left);
         assert!(
-            !has_capacity_for(&context, left, Account::Living),
+            !has_capacity_for(&context, left, CapacityPool::Living),
             "nor to come back"
         );
         assert!(has_capacity_for(
             &context,
             Some(MemberState::Down),
-            Account::Living
+            CapacityPool::Living
         ));
         assert!(has_capacity_for(
             &context,
             Some(MemberState::Live),
-            Account::Gone
+            CapacityPool::Gone
         ));
         let id = NodeId::from_u64(4);
         context
@@ -153,10 +153,10 @@ mod tests {
             .table
             .set_state(id, at(0), MemberState::Removed);
         assert!(
-            !has_capacity_for(&context, None, Account::Gone),
+            !has_capacity_for(&context, None, CapacityPool::Gone),
             "four are gone"
         );
-        assert!(has_capacity_for(&context, left, Account::Gone));
+        assert!(has_capacity_for(&context, left, CapacityPool::Gone));
         context.learn(7);
         for id in [5, 6, 7].map(NodeId::from_u64) {
             context
@@ -170,24 +170,24 @@ mod tests {
             9,
             "eight places, and more for nobody"
         );
-        assert!(!has_capacity_for(&context, None, Account::Living));
+        assert!(!has_capacity_for(&context, None, CapacityPool::Living));
     }
 
     #[test]
     fn log_determines_capacity_pool() {
-        let told = |log: &crate::model::member_log::log::Log, is_whole| {
-            Account::from_entries(log.entries().rest(), is_whole)
+        let pool_of = |log: &crate::model::member_log::log::Log, is_whole| {
+            CapacityPool::from_entries(log.entries().rest(), is_whole)
         };
         let mut log = log_of(generation(), 1, Declared::Up);
-        assert_eq!(told(&log, true), Account::Living);
+        assert_eq!(pool_of(&log, true), CapacityPool::Living);
         log.write(0, STATUS, Some(Declared::Left.encode()));
         log.write(0, b"role", None);
-        assert_eq!(told(&log, true), Account::Gone);
-        log.bury(0);
-        assert_eq!(told(&log, true), Account::Gone);
+        assert_eq!(pool_of(&log, true), CapacityPool::Gone);
+        log.make_tombstone(0);
+        assert_eq!(pool_of(&log, true), CapacityPool::Gone);
         assert_eq!(
-            Account::from_entries(&[], true),
-            Account::Gone,
+            CapacityPool::from_entries(&[], true),
+            CapacityPool::Gone,
             "it says nothing"
         );
     }

@@ -1,7 +1,7 @@
 //! Datacenters and their bridges. Gossip stays within a datacenter, except between bridges.
 //!
 //! A member publishes the name of its datacenter; those that publish none form one datacenter. Each
-//! datacenter has its own [`Ring`], which determines neighbours, exchange peers and push trees.
+//! datacenter has its own [`IdRing`], which determines neighbours, exchange peers and push trees.
 //!
 //! The **bridges** of a datacenter are its first few live members in id order. Ids are hashes, so
 //! this is rendezvous hashing (Thaler and Ravishankar, *Using Name-Based Mappings to Increase Hit
@@ -30,7 +30,7 @@
 
 use alloc::vec::Vec;
 
-use super::ring::{Liveness, Ring};
+use super::ring::{IdRing, Liveness};
 use crate::base::identity::NodeId;
 
 /// A local identifier of a datacenter: the hash of its name under a secret key. Datacenters whose
@@ -47,14 +47,14 @@ impl DatacenterId {
 #[derive(Debug)]
 struct Datacenter {
     id: DatacenterId,
-    ring: Ring,
+    ring: IdRing,
     /// The members that are configured as bridges.
-    named: Ring,
+    named: IdRing,
 }
 
 impl Datacenter {
     /// The members from which the bridges are selected.
-    fn candidates(&self) -> &Ring {
+    fn candidates(&self) -> &IdRing {
         if self.named.live().is_empty() {
             &self.ring
         } else {
@@ -67,7 +67,7 @@ impl Datacenter {
 #[derive(Debug)]
 pub(crate) struct Datacenters {
     all: Vec<Datacenter>,
-    bridges: Ring,
+    bridges: IdRing,
     /// The target number of bridges per datacenter.
     quota: usize,
     live: usize,
@@ -77,7 +77,7 @@ pub(crate) struct Datacenters {
 }
 
 /// The ring of a datacenter without members.
-static EMPTY_RING: Ring = Ring::new();
+static EMPTY_RING: IdRing = IdRing::new();
 
 impl Datacenters {
     /// Creates an empty set. `quota` is the target number of bridges per datacenter.
@@ -85,7 +85,7 @@ impl Datacenters {
         debug_assert!(quota <= MAX_BRIDGES_PER_DATACENTER);
         Self {
             all: Vec::new(),
-            bridges: Ring::new(),
+            bridges: IdRing::new(),
             quota,
             live: 0,
             down: 0,
@@ -118,7 +118,7 @@ impl Datacenters {
     }
 
     /// The members of a datacenter.
-    pub(crate) fn ring(&self, datacenter: DatacenterId) -> &Ring {
+    pub(crate) fn ring(&self, datacenter: DatacenterId) -> &IdRing {
         self.get(datacenter)
             .map_or(&EMPTY_RING, |datacenter| &datacenter.ring)
     }
@@ -128,7 +128,7 @@ impl Datacenters {
     }
 
     /// The bridges of all datacenters.
-    pub(crate) const fn bridges(&self) -> &Ring {
+    pub(crate) const fn bridges(&self) -> &IdRing {
         &self.bridges
     }
 
@@ -167,7 +167,7 @@ impl Datacenters {
         &self,
         datacenter: DatacenterId,
         start: usize,
-    ) -> impl Iterator<Item = (DatacenterId, &Ring)> + Clone {
+    ) -> impl Iterator<Item = (DatacenterId, &IdRing)> + Clone {
         let start = start.min(self.all.len());
         let (before, after) = self.all.split_at_checked(start).unwrap_or_default();
         let around = after.iter().chain(before);
@@ -192,7 +192,7 @@ impl Datacenters {
         let at = match self.position(datacenter) {
             Ok(at) => at,
             Err(at) => {
-                let (ring, named) = (Ring::new(), Ring::new());
+                let (ring, named) = (IdRing::new(), IdRing::new());
                 self.all.insert(
                     at,
                     Datacenter {
@@ -246,7 +246,7 @@ impl Datacenters {
     }
 
     /// Modifies the ring of a datacenter and updates the bridge ring.
-    fn change(&mut self, at: usize, named: bool, change: impl Fn(&mut Ring)) {
+    fn change(&mut self, at: usize, named: bool, change: impl Fn(&mut IdRing)) {
         let quota = self.quota;
         let several = self.all.len() > 1;
         debug_assert!(at < self.all.len(), "a position that was just found");
@@ -288,7 +288,7 @@ const MAX_BRIDGES_PER_DATACENTER: usize = 8;
 
 /// The bridges of a datacenter, including down members that fill vacant positions.
 fn bridges(
-    ring: &Ring,
+    ring: &IdRing,
     quota: usize,
 ) -> heapless::Vec<(Liveness, NodeId), MAX_BRIDGES_PER_DATACENTER> {
     let live = ring.live().iter().map(|id| (Liveness::Live, *id));
@@ -313,7 +313,7 @@ impl Datacenters {
                 .iter()
                 .all(|datacenter| !datacenter.ring.is_empty())
         );
-        let mut expected = Ring::new();
+        let mut expected = IdRing::new();
         let (mut live, mut down) = (0, 0);
         for datacenter in &self.all {
             let ring = &datacenter.ring;
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bridges_are_the_first_live_members_and_the_next_replaces_one_that_goes() {
+    fn the_lowest_live_ids_are_the_bridges() {
         let mut all = datacenters((0..20).map(|n| (1 + u32::from(n >= 10), n)));
         assert_eq!(all.bridges_of(DatacenterId(1)), [id(0), id(1), id(2)]);
         assert_eq!(all.bridges_of(DatacenterId(2)), [id(10), id(11), id(12)]);
@@ -382,7 +382,7 @@ mod tests {
     #[test]
     fn configured_bridges_replace_default_bridges() {
         let mut all = datacenters((0..20).map(|n| (1 + u32::from(n >= 10), n)));
-        let say = |all: &mut Datacenters, n, named: bool| {
+        let set_bridge = |all: &mut Datacenters, n, named: bool| {
             let datacenter = DatacenterId(1 + u32::from(n >= 10));
             all.move_member(
                 (datacenter, !named),
@@ -392,8 +392,8 @@ mod tests {
             );
             all.check();
         };
-        say(&mut all, 7, true);
-        say(&mut all, 9, true);
+        set_bridge(&mut all, 7, true);
+        set_bridge(&mut all, 9, true);
         assert_eq!(all.bridges_of(DatacenterId(1)), [id(7), id(9)]);
         assert_eq!(all.bridges().live().len(), 5);
         assert!(all.may_cross(DatacenterId(1), id(7)) && !all.may_cross(DatacenterId(1), id(0)));
@@ -401,14 +401,14 @@ mod tests {
             all.may_cross(DatacenterId(2), id(10)),
             "nobody there says so"
         );
-        say(&mut all, 7, false);
+        set_bridge(&mut all, 7, false);
         all.leave(DatacenterId(1), Liveness::Live, id(9), true);
         assert_eq!(all.bridges_of(DatacenterId(1)), [id(0), id(1), id(2)]);
         assert!(all.may_cross(DatacenterId(1), id(0)));
     }
 
     #[test]
-    fn a_small_datacenter_with_a_named_bridge_vouches_for_itself() {
+    fn a_datacenter_with_non_bridge_members_is_not_small() {
         let mut all = datacenters([(1, 1), (1, 2), (1, 3), (2, 9)]);
         assert!(all.is_small(DatacenterId(1)));
         let datacenter = DatacenterId(1);
@@ -444,7 +444,7 @@ mod tests {
     proptest! {
         /// The bridges depend only on the current members, not on the order of changes.
         #[test]
-        fn the_bridges_follow_from_the_members_alone(
+        fn bridges_depend_only_on_current_members(
             steps in proptest::collection::vec((0_u64..40, 0_u32..4, any::<bool>(), 0..4), 1..200),
         ) {
             let mut all = Datacenters::new(3);
@@ -454,11 +454,11 @@ mod tests {
                 let (id, datacenter) = (id(n), DatacenterId(datacenter));
                 let part = if live { Liveness::Live } else { Liveness::Down };
                 match model.remove(&id) {
-                    Some((at, was, said)) if was == part && (at, said) != (datacenter, named) => {
-                        all.move_member((at, said), (datacenter, named), part, id);
+                    Some((at, was, was_named)) if was == part && (at, was_named) != (datacenter, named) => {
+                        all.move_member((at, was_named), (datacenter, named), part, id);
                         model.insert(id, (datacenter, part, named));
                     }
-                    Some((at, was, said)) => all.leave(at, was, id, said),
+                    Some((at, was, was_named)) => all.leave(at, was, id, was_named),
                     None => {
                         all.enter(datacenter, part, id, named);
                         model.insert(id, (datacenter, part, named));
@@ -471,9 +471,9 @@ mod tests {
             for datacenter in (0..4).map(DatacenterId) {
                 let bridges = of(datacenter, Liveness::Live).map(|id| (Liveness::Live, id));
                 let bridges = bridges.chain(of(datacenter, Liveness::Down).map(|id| (Liveness::Down, id)));
-                let says_so = |id: &NodeId| model.get(id).is_some_and(|m| m.2);
-                let is_configured_bridge = of(datacenter, Liveness::Live).any(|id| says_so(&id));
-                let bridges = bridges.filter(|(_, id)| !is_configured_bridge || says_so(id));
+                let is_declared = |id: &NodeId| model.get(id).is_some_and(|m| m.2);
+                let is_configured_bridge = of(datacenter, Liveness::Live).any(|id| is_declared(&id));
+                let bridges = bridges.filter(|(_, id)| !is_configured_bridge || is_declared(id));
                 for (part, id) in bridges.take(3) {
                     if part == Liveness::Live { live.insert(id) } else { down.insert(id) };
                 }

@@ -28,7 +28,7 @@ pub(crate) struct Record {
 
     // `TableFields`
     log: Log,
-    condition: MemberState,
+    state: MemberState,
     since: Instant,
     datacenter_id: DatacenterId,
     is_configured_bridge: bool,
@@ -105,7 +105,7 @@ impl Record {
             contact: Contact::None,
             contact_at: now,
             since: now,
-            condition: MemberState::Live,
+            state: MemberState::Live,
             datacenter_id: DatacenterId::UNNAMED,
             is_configured_bridge: false,
             flaps: 0,
@@ -129,8 +129,8 @@ impl Record {
     }
 
     /// The member's state in this node's view.
-    pub(crate) const fn condition(&self) -> MemberState {
-        self.condition
+    pub(crate) const fn state(&self) -> MemberState {
+        self.state
     }
 
     /// When the member entered its state or, if it is live, when it declared itself up.
@@ -191,7 +191,7 @@ impl Record {
     /// Whether the member declares itself up or leaving but has not been reported as up.
     pub(crate) fn is_unreported(&self) -> bool {
         (self.reported != Reported::Up || self.has_unreported_restart)
-            && self.condition == MemberState::Live
+            && self.state == MemberState::Live
             && matches!(self.declared(), Declared::Up | Declared::Leaving)
             && self.address().is_some()
     }
@@ -244,8 +244,11 @@ impl Record {
     }
 
     /// For a member tombstone, the time of removal in Unix seconds, by the removing node's clock.
-    pub(crate) fn buried(&self) -> Option<u64> {
-        Some(unix_seconds_at(self.log.generation(), self.log.buried()?))
+    pub(crate) fn removed_at(&self) -> Option<u64> {
+        Some(unix_seconds_at(
+            self.log.generation(),
+            self.log.removed_at()?,
+        ))
     }
 
     /// The member's name as reported to the application.
@@ -274,13 +277,8 @@ impl Record {
     }
 
     /// Enters a state, or enters the current one anew. A doubt lapses.
-    pub(super) const fn enter(
-        &mut self,
-        _: Key<TableFields>,
-        now: Instant,
-        condition: MemberState,
-    ) {
-        (self.condition, self.since) = (condition, now);
+    pub(super) const fn enter(&mut self, _: Key<TableFields>, now: Instant, state: MemberState) {
+        (self.state, self.since) = (state, now);
         self.is_doubted = false;
     }
 

@@ -23,20 +23,22 @@ use crate::base::time::Instant;
 ///   nodes may have closed the gap long ago;
 /// - for a bridge, also the remote members among the nearest `k` on the bridge ring.
 pub(crate) fn neighbours(table: &Table, own: NodeId, k: usize) -> Neighbours {
-    let mut found = table.home(own).around(own, k, &[]);
+    let mut found = table.local_ring(own).around(own, k, &[]);
     if found
         .iter()
         .any(|id| table.get(*id).is_some_and(|record| record.is_doubted()))
     {
-        let is_told_up = |id| {
+        let is_reported_up = |id| {
             table
                 .get(id)
                 .is_some_and(|record| record.reported() == Reported::Up)
         };
-        table.home(own).add_around(own, k, is_told_up, &mut found);
+        table
+            .local_ring(own)
+            .add_around(own, k, is_reported_up, &mut found);
     }
     if table.is_bridge(own) {
-        found.extend(abroad(
+        found.extend(remote_only(
             table,
             own,
             table.datacenters().bridges().around(own, k, &[]),
@@ -49,15 +51,15 @@ pub(crate) fn neighbours(table: &Table, own: NodeId, k: usize) -> Neighbours {
 /// Whether a member is among the `k` nearest to `own` in their common datacenter. Conservatively
 /// true if it is not live. O(log n).
 pub(crate) fn is_near(table: &Table, own: NodeId, id: NodeId, k: usize) -> bool {
-    table.share_datacenter(own, id) && table.home(own).is_near(own, id, k)
+    table.share_datacenter(own, id) && table.local_ring(own).is_near(own, id, k)
 }
 
 /// Returns the down members that `own` would observe if they were live, at most the nearest 16 per
 /// ring. Sorted by id.
 pub(crate) fn down_nearby(table: &Table, own: NodeId, k: usize) -> Neighbours {
-    let mut found = table.home(own).down_nearby(own, k);
+    let mut found = table.local_ring(own).down_nearby(own, k);
     if table.is_bridge(own) {
-        found.extend(abroad(
+        found.extend(remote_only(
             table,
             own,
             table.datacenters().bridges().down_nearby(own, k),
@@ -70,18 +72,23 @@ pub(crate) fn down_nearby(table: &Table, own: NodeId, k: usize) -> Neighbours {
 /// Returns the members that went down after `moment`, sorted by id.
 pub(crate) fn down_since(table: &Table, moment: Instant) -> Vec<NodeId> {
     let is_fresh = |id: &NodeId| table.get(*id).is_some_and(|record| record.since() > moment);
-    let mut fallen: Vec<NodeId> = table.down().filter(is_fresh).collect();
-    fallen.sort_unstable();
-    fallen
+    let mut down: Vec<NodeId> = table.down().filter(is_fresh).collect();
+    down.sort_unstable();
+    down
 }
 
 /// Returns the members whose votes against `id` count: the neighbours that observe it. Members in
-/// `just_fallen` are included, because their replacements have no evidence yet (F23).
-pub(crate) fn observers(table: &Table, id: NodeId, k: usize, just_fallen: &[NodeId]) -> Neighbours {
-    let mut found = table.home(id).around(id, k, just_fallen);
+/// `recently_down` are included, because their replacements have no evidence yet (F23).
+pub(crate) fn observers(
+    table: &Table,
+    id: NodeId,
+    k: usize,
+    recently_down: &[NodeId],
+) -> Neighbours {
+    let mut found = table.local_ring(id).around(id, k, recently_down);
     found.retain(|other| observes(table, *other, id, k));
     if table.datacenters().is_small(table.datacenter_of(id)) {
-        found.extend(abroad(
+        found.extend(remote_only(
             table,
             id,
             table.datacenters().bridges().around(id, k, &[]),
@@ -105,11 +112,11 @@ fn observes(table: &Table, other: NodeId, id: NodeId, k: usize) -> bool {
 }
 
 /// Filters `found` to the members outside the datacenter of `id`.
-fn abroad(table: &Table, id: NodeId, found: Neighbours) -> impl Iterator<Item = NodeId> {
-    let home = table.datacenter_of(id);
+fn remote_only(table: &Table, id: NodeId, found: Neighbours) -> impl Iterator<Item = NodeId> {
+    let datacenter = table.datacenter_of(id);
     found
         .into_iter()
-        .filter(move |other| table.datacenter_of(*other) != home)
+        .filter(move |other| table.datacenter_of(*other) != datacenter)
 }
 
 #[cfg(test)]
@@ -133,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_stand_half_on_each_side() {
+    fn half_of_the_neighbours_are_on_each_side() {
         let table = table(0..20);
         assert_eq!(
             ids(&neighbours(&table, NodeId::from_u64(1), 4)),
@@ -180,8 +187,8 @@ mod tests {
         let ten = NodeId::from_u64(10);
         assert_eq!(ids(&neighbours(&table, ten, 4)), [7, 8, 11, 12]);
         let observers = |since| {
-            let fallen = down_since(&table, since);
-            ids(&observers(&table, ten, 4, &fallen))
+            let down = down_since(&table, since);
+            ids(&observers(&table, ten, 4, &down))
         };
         assert_eq!(observers(Instant::from_nanos(99)), [8, 9, 11, 12]);
         assert_eq!(observers(down_at), [7, 8, 11, 12]);
@@ -190,8 +197,8 @@ mod tests {
     #[test]
     fn members_that_are_down_are_observed_by_those_around_them() {
         let mut table = table(0..20);
-        for fallen in [9, 10] {
-            table.set_state(NodeId::from_u64(fallen), Instant::ORIGIN, MemberState::Down);
+        for down in [9, 10] {
+            table.set_state(NodeId::from_u64(down), Instant::ORIGIN, MemberState::Down);
         }
         let observe = |own| ids(&down_nearby(&table, NodeId::from_u64(own), 4));
         assert_eq!(observe(8), [9, 10]);
@@ -199,13 +206,13 @@ mod tests {
         assert_eq!(observe(6), [0; 0]);
         assert_eq!(observe(13), [0; 0]);
         for own in (0..20).filter(|own| ![9, 10].contains(own)) {
-            for fallen in [9, 10] {
-                let around = neighbours(&table, NodeId::from_u64(fallen), 4);
-                let observes = observe(own).contains(&fallen);
+            for down in [9, 10] {
+                let around = neighbours(&table, NodeId::from_u64(down), 4);
+                let observes = observe(own).contains(&down);
                 assert_eq!(
                     observes,
                     around.contains(&NodeId::from_u64(own)),
-                    "{own} {fallen}"
+                    "{own} {down}"
                 );
             }
         }

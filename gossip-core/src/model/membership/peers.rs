@@ -69,8 +69,11 @@ pub(crate) fn choose(
     let (live, down) = if fanout == 0 && table.down_len() == 0 {
         (SmallVec::new(), [].as_slice())
     } else {
-        let home = table.home(own);
-        (sample(home.live(), own, fanout, rng), home.down())
+        let local_ring = table.local_ring(own);
+        (
+            sample(local_ring.live(), own, fanout, rng),
+            local_ring.down(),
+        )
     };
     let others = table.live_len().saturating_sub(1);
     let known = others.saturating_add(table.down_len());
@@ -81,7 +84,7 @@ pub(crate) fn choose(
     };
     let here = table.live_in_datacenter(own).max(1);
     let down = one_of(down.len(), here, rng).and_then(|at| down.get(at).copied());
-    let (live_remote, down_remote) = abroad(table, own, rng);
+    let (live_remote, down_remote) = remote_peers(table, own, rng);
     Peers {
         live,
         down,
@@ -102,21 +105,25 @@ fn one_of(count: usize, of: usize, rng: &mut impl Rng) -> Option<usize> {
 }
 
 /// Selects one live and one down member of other datacenters.
-fn abroad(table: &Table, own: NodeId, rng: &mut impl Rng) -> (Option<NodeId>, Option<NodeId>) {
+fn remote_peers(
+    table: &Table,
+    own: NodeId,
+    rng: &mut impl Rng,
+) -> (Option<NodeId>, Option<NodeId>) {
     if table.datacenters().len() <= 1 || !table.may_cross(own) {
         return (None, None);
     }
-    let home = table.home(own);
+    let local_ring = table.local_ring(own);
     let is_bridge = table.is_bridge(own);
     let live_remote = if is_bridge {
         remote_bridge(table, own, rng)
     } else {
         None
     };
-    let down = table.down_len().saturating_sub(home.down().len());
-    let live = table.live_len().saturating_sub(home.live().len());
+    let down = table.down_len().saturating_sub(local_ring.down().len());
+    let live = table.live_len().saturating_sub(local_ring.live().len());
     let is_due = chance(rng, down, live.saturating_add(1));
-    if is_due && (is_bridge || chance(rng, 1, home.live().len())) {
+    if is_due && (is_bridge || chance(rng, 1, local_ring.live().len())) {
         (live_remote, down_remote(table, own, below(rng, down)))
     } else {
         (live_remote, None)
@@ -151,12 +158,12 @@ pub(crate) fn sample(
 fn remote_bridge(table: &Table, own: NodeId, rng: &mut impl Rng) -> Option<NodeId> {
     let bridges = table.datacenters().bridges().live();
     let local_bridges = table.datacenters().bridges_of(table.datacenter_of(own));
-    let abroad = bridges.len().checked_sub(local_bridges.len())?;
-    let mut at = below(rng, abroad);
+    let remote = bridges.len().checked_sub(local_bridges.len())?;
+    let mut at = below(rng, remote);
     // Both lists are in the order of their ids.
     for local_bridge in local_bridges {
-        let place = bridges.binary_search(local_bridge).ok()?;
-        at = at.saturating_add(usize::from(at >= place));
+        let index = bridges.binary_search(local_bridge).ok()?;
+        at = at.saturating_add(usize::from(at >= index));
     }
     bridges.get(at).copied()
 }
@@ -182,8 +189,8 @@ pub(crate) fn handovers(
     }
     let start = below(rng, datacenters.len());
     let others = datacenters.others(table.datacenter_of(own), start);
-    let inhabited = others.filter(|(_, ring)| !ring.live().is_empty());
-    for (datacenter, _) in inhabited.take(MAX_PUSH_DATACENTERS) {
+    let nonempty = others.filter(|(_, ring)| !ring.live().is_empty());
+    for (datacenter, _) in nonempty.take(MAX_PUSH_DATACENTERS) {
         let bridges = datacenters.bridges_of(datacenter);
         let first = below(rng, bridges.len());
         let picks = bridges.iter().cycle().skip(first);
@@ -222,8 +229,8 @@ mod tests {
             let name = [b'a', u8::try_from(datacenter).unwrap()];
             log.write(0, DATACENTER, (datacenter > 0).then_some(&name));
             for (n, id) in (0..live + down).zip(&mut ids) {
-                let claim = log.claim_after(0);
-                table.apply(id, Instant::ORIGIN, &claim);
+                let delta = log.delta_after(0);
+                table.apply(id, Instant::ORIGIN, &delta);
                 if n >= *live {
                     table.set_state(id, Instant::ORIGIN, MemberState::Down);
                 }
@@ -234,7 +241,7 @@ mod tests {
 
     /// How often each peer was selected, by kind.
     #[derive(Default)]
-    struct Met {
+    struct Selections {
         live: BTreeMap<NodeId, u32>,
         down: BTreeMap<NodeId, u32>,
         live_remote: BTreeMap<NodeId, u32>,
@@ -243,36 +250,42 @@ mod tests {
         removed: BTreeMap<usize, u32>,
     }
 
-    fn meet(
+    fn run_rounds(
         table: &Table,
         own: NodeId,
         (seeds, removed): (usize, usize),
         fanout: usize,
         rounds: u32,
-    ) -> Met {
+    ) -> Selections {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let mut met = Met::default();
+        let mut selected = Selections::default();
         for _ in 0..rounds {
             let peers = choose(table, own, seeds, removed, fanout, &mut rng);
             let distinct: BTreeSet<_> = peers.live.iter().collect();
             assert_eq!(distinct.len(), peers.live.len());
-            let note = |who: &mut BTreeMap<NodeId, u32>, id| *who.entry(id).or_default() += 1;
-            peers.live.iter().for_each(|id| note(&mut met.live, *id));
-            peers.down.iter().for_each(|id| note(&mut met.down, *id));
+            let tally = |who: &mut BTreeMap<NodeId, u32>, id| *who.entry(id).or_default() += 1;
+            peers
+                .live
+                .iter()
+                .for_each(|id| tally(&mut selected.live, *id));
+            peers
+                .down
+                .iter()
+                .for_each(|id| tally(&mut selected.down, *id));
             peers
                 .live_remote
                 .iter()
-                .for_each(|id| note(&mut met.live_remote, *id));
+                .for_each(|id| tally(&mut selected.live_remote, *id));
             peers
                 .down_remote
                 .iter()
-                .for_each(|id| note(&mut met.down_remote, *id));
-            met.seeds += u32::from(peers.seeds != Seeds::None);
+                .for_each(|id| tally(&mut selected.down_remote, *id));
+            selected.seeds += u32::from(peers.seeds != Seeds::None);
             if let Some(removed) = peers.removed {
-                *met.removed.entry(removed).or_default() += 1;
+                *selected.removed.entry(removed).or_default() += 1;
             }
         }
-        met
+        selected
     }
 
     /// Whether `times` successes in `trials` are within six standard deviations of the expectation.
@@ -282,10 +295,10 @@ mod tests {
         libm::fabs(f64::from(times) - expected) <= 6.0 * deviation + 3.0
     }
 
-    fn equally_often(met: &BTreeMap<NodeId, u32>, among: &[NodeId], each: f64, rounds: u32) {
-        assert!(met.keys().all(|id| among.contains(id)), "{met:?}");
+    fn equally_often(selected: &BTreeMap<NodeId, u32>, among: &[NodeId], each: f64, rounds: u32) {
+        assert!(selected.keys().all(|id| among.contains(id)), "{selected:?}");
         for id in among {
-            let times = met.get(id).copied().unwrap_or(0);
+            let times = selected.get(id).copied().unwrap_or(0);
             assert!(
                 is_expected(times, rounds, each),
                 "{id} {times} of {rounds} x {each}"
@@ -293,7 +306,7 @@ mod tests {
         }
     }
 
-    const ROUNDS: u32 = 10_000;
+    const SAMPLED_ROUNDS: u32 = 10_000;
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(24))]
@@ -307,9 +320,9 @@ mod tests {
             let mut sizes = sizes;
             sizes[0].0 += 1;
             let table = table(&sizes);
-            let home = table.datacenters().ring(DatacenterId::UNNAMED);
-            let own = home.live()[own % home.live().len()];
-            let met = meet(&table, own, (seeds, removed), fanout, ROUNDS);
+            let local_ring = table.datacenters().ring(DatacenterId::UNNAMED);
+            let own = local_ring.live()[own % local_ring.live().len()];
+            let selected = run_rounds(&table, own, (seeds, removed), fanout, SAMPLED_ROUNDS);
             let others = |ids: &[NodeId]| -> Vec<NodeId> {
                 ids.iter().copied().filter(|id| *id != own).collect()
             };
@@ -318,40 +331,40 @@ mod tests {
             };
             let promised = |part: usize, whole: usize| share(part, whole).min(1.0);
 
-            let here = others(home.live());
+            let here = others(local_ring.live());
             if !here.is_empty() {
-                equally_often(&met.live, &here, promised(fanout, here.len()), ROUNDS);
+                equally_often(&selected.live, &here, promised(fanout, here.len()), SAMPLED_ROUNDS);
             }
-            let down = home.down();
+            let down = local_ring.down();
             if !down.is_empty() {
                 let each = promised(down.len(), here.len() + 1) / share(down.len(), 1);
-                equally_often(&met.down, down, each, ROUNDS);
+                equally_often(&selected.down, down, each, SAMPLED_ROUNDS);
             }
             let known = table.live_len() - 1 + table.down_len();
             let asked = if table.live_len() == 1 { 1.0 } else { promised(seeds, known) };
-            prop_assert!(is_expected(met.seeds, ROUNDS, asked), "{} {}", met.seeds, asked);
+            prop_assert!(is_expected(selected.seeds, SAMPLED_ROUNDS, asked), "{} {}", selected.seeds, asked);
             for at in 0..removed {
                 let each = promised(removed, table.live_len()) / share(removed, 1);
-                let times = met.removed.get(&at).copied().unwrap_or(0);
-                prop_assert!(is_expected(times, ROUNDS, each), "{times} {each}");
+                let times = selected.removed.get(&at).copied().unwrap_or(0);
+                prop_assert!(is_expected(times, SAMPLED_ROUNDS, each), "{times} {each}");
             }
-            prop_assert!(met.removed.keys().all(|at| *at < removed));
+            prop_assert!(selected.removed.keys().all(|at| *at < removed));
 
             let datacenters = table.datacenters();
             let is_bridge = datacenters.bridges_of(DatacenterId::UNNAMED).contains(&own);
-            let abroad: Vec<NodeId> = datacenters.others(DatacenterId::UNNAMED, 0)
+            let remote: Vec<NodeId> = datacenters.others(DatacenterId::UNNAMED, 0)
                 .flat_map(|(datacenter, _)| datacenters.bridges_of(datacenter)).copied().collect();
-            if is_bridge && !abroad.is_empty() {
-                equally_often(&met.live_remote, &abroad, share(1, abroad.len()), ROUNDS);
+            if is_bridge && !remote.is_empty() {
+                equally_often(&selected.live_remote, &remote, share(1, remote.len()), SAMPLED_ROUNDS);
             } else {
-                prop_assert!(met.live_remote.is_empty());
+                prop_assert!(selected.live_remote.is_empty());
             }
-            let down: Vec<NodeId> = table.down().filter(|id| !home.down().contains(id)).collect();
-            let live = table.live_len() - home.live().len();
+            let down: Vec<NodeId> = table.down().filter(|id| !local_ring.down().contains(id)).collect();
+            let live = table.live_len() - local_ring.live().len();
             if !down.is_empty() {
-                let seldom = if is_bridge { 1.0 } else { share(1, home.live().len()) };
+                let seldom = if is_bridge { 1.0 } else { share(1, local_ring.live().len()) };
                 let each = promised(down.len(), live + 1) * seldom / share(down.len(), 1);
-                equally_often(&met.down_remote, &down, each, ROUNDS);
+                equally_often(&selected.down_remote, &down, each, SAMPLED_ROUNDS);
             }
         }
 
@@ -365,19 +378,19 @@ mod tests {
             sizes[0].0 += 1;
             let table = table(&sizes);
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
-            let home = table.datacenters().ring(DatacenterId::UNNAMED);
-            let handed = handovers(&table, home.live()[0], trees, &mut rng);
-            let inhabited = sizes.iter().skip(1).filter(|(live, _)| *live > 0).count();
-            prop_assert_eq!(handed.len(), inhabited * usize::from(trees));
+            let local_ring = table.datacenters().ring(DatacenterId::UNNAMED);
+            let handed = handovers(&table, local_ring.live()[0], trees, &mut rng);
+            let nonempty = sizes.iter().skip(1).filter(|(live, _)| *live > 0).count();
+            prop_assert_eq!(handed.len(), nonempty * usize::from(trees));
             for (datacenter, ring) in table.datacenters().others(DatacenterId::UNNAMED, 0) {
                 let bridges = table.datacenters().bridges_of(datacenter);
                 let here: Vec<_> = handed.iter().filter(|(_, to)| table.datacenter_of(*to) == datacenter).collect();
                 let given: BTreeSet<u8> = here.iter().map(|(tree, _)| *tree).collect();
-                let takers: BTreeSet<NodeId> = here.iter().map(|(_, to)| *to).collect();
+                let receivers: BTreeSet<NodeId> = here.iter().map(|(_, to)| *to).collect();
                 prop_assert!(here.iter().all(|(_, to)| bridges.contains(to)));
                 if !ring.live().is_empty() {
                     prop_assert_eq!(given.len(), usize::from(trees));
-                    prop_assert_eq!(takers.len(), usize::from(trees).min(bridges.len()));
+                    prop_assert_eq!(receivers.len(), usize::from(trees).min(bridges.len()));
                 }
             }
         }
@@ -396,20 +409,24 @@ mod tests {
         assert_eq!(peers, expected);
         let alone = table(&[(1, 0), (9, 0)]);
         let own = NodeId::from_u64(0);
-        let met = meet(&alone, own, (3, 0), 3, 9_000);
-        assert!(met.live.is_empty());
-        assert_eq!(met.live_remote.values().sum::<u32>(), 9_000);
-        assert!(is_expected(met.seeds, 9_000, 3.0 / 9.0), "{}", met.seeds);
+        let selected = run_rounds(&alone, own, (3, 0), 3, 9_000);
+        assert!(selected.live.is_empty());
+        assert_eq!(selected.live_remote.values().sum::<u32>(), 9_000);
+        assert!(
+            is_expected(selected.seeds, 9_000, 3.0 / 9.0),
+            "{}",
+            selected.seeds
+        );
     }
 
     #[test]
-    fn however_many_datacenters_there_are_a_push_is_handed_to_no_more_than_a_bound() {
+    fn a_push_reaches_a_bounded_number_of_datacenters() {
         let everywhere: Vec<(u64, u64)> = (0..200).map(|_| (1, 0)).collect();
         let table = table(&everywhere);
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let handed = handovers(&table, NodeId::from_u64(0), 2, &mut rng);
         assert_eq!(handed.len(), 2 * MAX_PUSH_DATACENTERS);
-        let takers: BTreeSet<_> = handed.iter().map(|(_, to)| *to).collect();
-        assert_eq!(takers.len(), MAX_PUSH_DATACENTERS);
+        let receivers: BTreeSet<_> = handed.iter().map(|(_, to)| *to).collect();
+        assert_eq!(receivers.len(), MAX_PUSH_DATACENTERS);
     }
 }

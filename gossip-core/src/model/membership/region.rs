@@ -17,7 +17,7 @@ pub(crate) struct Region {
 /// Log2 of the number of parts into which a region is split.
 pub(crate) const SPLIT_BITS: u8 = 5;
 /// How many parts a region is split into.
-pub(crate) const PARTS: usize = 1 << SPLIT_BITS;
+pub(crate) const REGION_PARTS: usize = 1 << SPLIT_BITS;
 
 impl Region {
     /// The whole id space.
@@ -42,9 +42,9 @@ impl Region {
     /// The smallest region that contains both ids and can be split.
     pub(crate) fn around(one: NodeId, other: NodeId) -> Self {
         let apart = one.as_u64() ^ other.as_u64();
-        let most = 64_u8.saturating_sub(SPLIT_BITS);
-        let alike = u8::try_from(apart.leading_zeros()).unwrap_or(most);
-        let bits = alike.min(most);
+        let max_bits = 64_u8.saturating_sub(SPLIT_BITS);
+        let common_bits = u8::try_from(apart.leading_zeros()).unwrap_or(max_bits);
+        let bits = common_bits.min(max_bits);
         let prefix = one.as_u64() & !low_bits(bits);
         Self { prefix, bits }
     }
@@ -83,7 +83,7 @@ impl Region {
         self.split(2)
     }
 
-    /// The `PARTS` equal parts of the region, in id order. Empty if it is too small.
+    /// The `REGION_PARTS` equal parts of the region, in id order. Empty if it is too small.
     pub(crate) fn parts(self) -> impl Iterator<Item = Self> {
         self.split(SPLIT_BITS)
     }
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forged_region_is_no_region() {
+    fn malformed_regions_are_invalid() {
         assert!(
             !Region {
                 prefix: 0,

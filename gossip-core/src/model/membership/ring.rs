@@ -33,7 +33,7 @@ pub(crate) enum Liveness {
 
 /// The live and down members of a ring.
 #[derive(Debug, Default)]
-pub(crate) struct Ring {
+pub(crate) struct IdRing {
     live: Vec<NodeId>,
     down: Vec<NodeId>,
 }
@@ -47,7 +47,7 @@ enum Direction {
     Behind,
 }
 
-impl Ring {
+impl IdRing {
     pub(crate) const fn new() -> Self {
         Self {
             live: Vec::new(),
@@ -117,11 +117,11 @@ impl Ring {
     }
 
     /// Returns the `k` members nearest to `id`, half on each side, or all if there are fewer.
-    /// Considers live members, and down members in the sorted list `fallen`. The result is
+    /// Considers live members, and down members in the sorted list `recently_down`. The result is
     /// unsorted.
-    pub(crate) fn around(&self, id: NodeId, k: usize, fallen: &[NodeId]) -> Neighbours {
+    pub(crate) fn around(&self, id: NodeId, k: usize, recently_down: &[NodeId]) -> Neighbours {
         let half = k.div_euclid(2);
-        let (live, down) = (Side::new(&self.live, id), Side::new(fallen, id));
+        let (live, down) = (Side::new(&self.live, id), Side::new(recently_down, id));
         let side = |direction| {
             let all = Walk {
                 from: id,
@@ -289,7 +289,7 @@ impl Iterator for Walk<'_> {
 }
 
 #[cfg(test)]
-impl Ring {
+impl IdRing {
     /// Asserts the invariants.
     pub(super) fn check(&self) {
         for list in [&self.live, &self.down] {
@@ -317,7 +317,7 @@ mod tests {
             members in proptest::collection::btree_map(any::<u64>(), any::<bool>(), 0..40),
             from in any::<u64>(),
         ) {
-            let mut ring = Ring::new();
+            let mut ring = IdRing::new();
             for (id, live) in &members {
                 let liveness = if *live { Liveness::Live } else { Liveness::Down };
                 ring.insert(liveness, NodeId::from_u64(*id));
@@ -341,15 +341,15 @@ mod tests {
     }
 
     #[test]
-    fn the_nearest_members_stand_around_an_id_whether_it_is_on_the_ring_or_not() {
-        let mut ring = Ring::new();
+    fn nearest_members_are_found_for_any_id() {
+        let mut ring = IdRing::new();
         for id in [10, 20, 30, 40, 50] {
             ring.insert(Liveness::Live, NodeId::from_u64(id));
         }
         ring.remove(Liveness::Live, NodeId::from_u64(20));
         ring.insert(Liveness::Down, NodeId::from_u64(20));
-        let around = |id, fallen: &[NodeId]| {
-            let mut around = ring.around(NodeId::from_u64(id), 2, fallen);
+        let around = |id, recently_down: &[NodeId]| {
+            let mut around = ring.around(NodeId::from_u64(id), 2, recently_down);
             around.sort_unstable();
             around.iter().map(|id| id.as_u64()).collect::<Vec<_>>()
         };

@@ -188,11 +188,11 @@ pub(crate) fn divide(
         let (before, from) = inside.split_at(start.min(inside.len()));
         let mut drawn = from.iter().chain(before);
         let mut left = MAX_DELEGATE_CANDIDATES;
-        let takes = |id: &&NodeId| {
+        let is_acceptable = |id: &&NodeId| {
             left = left.saturating_sub(1);
             left == 0 || !is_doubted(**id)
         };
-        if let Some(to) = drawn.find(takes).or(inside.first()) {
+        if let Some(to) = drawn.find(is_acceptable).or(inside.first()) {
             division.delegations.push(Delegation {
                 to: *to,
                 segment: part,
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parts_tile_the_segment_and_have_as_many_members_each() {
+    fn parts_tile_the_segment_with_balanced_membership() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let members = members((0..100).map(|_| rng.next_u64()));
         for (first, last) in [(0, u64::MAX), (1 << 62, 1 << 63), (u64::MAX / 2, u64::MAX)] {
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn all_nodes_choose_the_same_delegates_and_others_in_the_next_interval() {
+    fn delegates_agree_across_nodes_and_rotate_each_interval() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let members = members((0..100).map(|_| rng.next_u64()));
         let delegates = |own, interval| {
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn if_all_members_are_in_doubt_few_of_them_are_tried() {
+    fn the_delegate_search_is_bounded() {
         let members = members((0..1000_u64).map(|n| n << 54));
         let looks = Cell::new(0);
         let is_doubted = |_| {
@@ -408,7 +408,7 @@ mod tests {
 
         /// Whatever segment a peer forges, it causes no more messages than there are members.
         #[test]
-        fn forged_segments_end(
+        fn forged_segments_cause_bounded_traffic(
             ids in proptest::collection::btree_set(0_u64..64, 1..40),
             own in 0_u64..64, first in 0_u64..64, last in 0_u64..64, seed in any::<u64>(),
         ) {

@@ -33,7 +33,7 @@ use super::datacenter::{DatacenterId, Datacenters};
 use super::member::{MemberState, Record};
 use super::ownership::{Group, TableFields};
 use super::region::{Region, SPLIT_BITS};
-use super::ring::{Liveness, Ring};
+use super::ring::{IdRing, Liveness};
 use crate::api::config::DEFAULT_NEIGHBOURS;
 use crate::base::growth::grow;
 use crate::base::identity::{Generation, NodeId};
@@ -41,7 +41,7 @@ use crate::base::identity::{Generation, NodeId};
 use crate::base::replay_window::ReplayWindow;
 use crate::base::time::Instant;
 use crate::model::member_log::attribute::BRIDGE;
-use crate::model::member_log::log::{Claim, Log};
+use crate::model::member_log::log::{CompleteDelta, Log};
 use crate::model::member_log::table_hash::HashKey;
 use index::{Index, Slot, position};
 
@@ -62,7 +62,7 @@ pub(crate) struct Table {
     /// Each record's replay window and the generation that it applies to. Parallel to `records`,
     /// and grown on demand so that unencrypted clusters pay nothing.
     #[cfg(feature = "encryption")]
-    arrived: Vec<(Generation, ReplayWindow)>,
+    replay_window: Vec<(Generation, ReplayWindow)>,
     index: Index,
     /// The slots of all records, in id order.
     slots: Vec<Slot>,
@@ -84,7 +84,7 @@ impl Table {
         Self {
             records: Vec::new(),
             #[cfg(feature = "encryption")]
-            arrived: Vec::new(),
+            replay_window: Vec::new(),
             index: Index::new(index_key),
             slots: Vec::new(),
             datacenters: Datacenters::new(bridges),
@@ -116,7 +116,7 @@ impl Table {
             .unwrap_or_default()
     }
 
-    fn note_change(&mut self, id: NodeId) {
+    fn record_change(&mut self, id: NodeId) {
         if let Some(changes) = &mut self.changes {
             changes.push(id);
         }
@@ -272,7 +272,7 @@ impl Table {
     }
 
     /// The ring of a member's datacenter.
-    pub(crate) fn home(&self, id: NodeId) -> &Ring {
+    pub(crate) fn local_ring(&self, id: NodeId) -> &IdRing {
         self.datacenters.ring(self.datacenter_of(id))
     }
 
@@ -283,7 +283,7 @@ impl Table {
         if self.datacenters.len() == 1 && self.are_all_live() {
             return self.len();
         }
-        self.home(id).live().len()
+        self.local_ring(id).live().len()
     }
 
     /// The position of an id among all records, or the position that it would take.
@@ -302,41 +302,38 @@ impl Table {
     }
 
     /// A member's condition, if it is known.
-    pub(crate) fn condition(&self, id: NodeId) -> Option<MemberState> {
-        self.get(id).map(|record| record.condition())
+    pub(crate) fn state(&self, id: NodeId) -> Option<MemberState> {
+        self.get(id).map(|record| record.state())
     }
 
     /// Whether a member is known and live.
     pub(crate) fn is_live(&self, id: NodeId) -> bool {
-        self.condition(id) == Some(MemberState::Live)
+        self.state(id) == Some(MemberState::Live)
     }
 
     /// Whether a member is known and down.
     pub(crate) fn is_down(&self, id: NodeId) -> bool {
-        self.condition(id) == Some(MemberState::Down)
+        self.state(id) == Some(MemberState::Down)
     }
 
     /// Whether a member is known, and live or down.
     pub(crate) fn is_living(&self, id: NodeId) -> bool {
-        matches!(
-            self.condition(id),
-            Some(MemberState::Live | MemberState::Down)
-        )
+        matches!(self.state(id), Some(MemberState::Live | MemberState::Down))
     }
 
     /// Whether a member is live under this generation.
     pub(crate) fn is_live_under(&self, id: NodeId, generation: Generation) -> bool {
         self.get(id).is_some_and(|record| {
-            record.condition() == MemberState::Live && record.log().generation() == generation
+            record.state() == MemberState::Live && record.log().generation() == generation
         })
     }
 
     /// Whether a live member has this address. O(members), but fast for seeds, which are usually
     /// among the first records.
-    pub(crate) fn lives_at(&self, address: SocketAddr) -> bool {
-        self.records.iter().any(|record| {
-            record.condition() == MemberState::Live && record.address() == Some(address)
-        })
+    pub(crate) fn has_live_member_at(&self, address: SocketAddr) -> bool {
+        self.records
+            .iter()
+            .any(|record| record.state() == MemberState::Live && record.address() == Some(address))
     }
 
     /// Returns a record for modification. Each write needs the key of its [owner](super::ownership).
@@ -348,7 +345,7 @@ impl Table {
     /// Returns a member's replay window, or `None` if the member is not known under this
     /// generation.
     #[cfg(feature = "encryption")]
-    pub(crate) fn arrived(
+    pub(crate) fn replay_window(
         &mut self,
         id: NodeId,
         generation: Generation,
@@ -357,15 +354,15 @@ impl Table {
         if self.at(slot).log().generation() != generation {
             return None;
         }
-        let more = self.records.len().saturating_sub(self.arrived.len());
-        crate::base::growth::make_room(&mut self.arrived, more);
+        let more = self.records.len().saturating_sub(self.replay_window.len());
+        crate::base::growth::reserve_more(&mut self.replay_window, more);
         let nothing = || (Generation::ZERO, ReplayWindow::new());
-        self.arrived.resize_with(self.records.len(), nothing);
-        let (of, arrived) = self.arrived.get_mut(position(slot))?;
+        self.replay_window.resize_with(self.records.len(), nothing);
+        let (of, replay_window) = self.replay_window.get_mut(position(slot))?;
         if *of != generation {
-            (*of, *arrived) = (generation, ReplayWindow::new());
+            (*of, *replay_window) = (generation, ReplayWindow::new());
         }
-        Some(arrived)
+        Some(replay_window)
     }
 
     /// Adds a live record if the member is unknown.
@@ -439,7 +436,7 @@ impl Table {
         self.state_bytes = self.state_bytes.saturating_sub(size).saturating_add(grown);
         self.add_to_hash(id, after.wrapping_sub(before));
         self.relocate(slot);
-        self.note_change(id);
+        self.record_change(id);
         Some(result)
     }
 
@@ -455,15 +452,17 @@ impl Table {
     }
 
     /// Applies a complete delta to a member's log. An unknown member is added as live.
-    pub(crate) fn apply(&mut self, id: NodeId, now: Instant, claim: &Claim<'_>) {
+    pub(crate) fn apply(&mut self, id: NodeId, now: Instant, delta: &CompleteDelta<'_>) {
         let is_new = self.add(id, now);
-        self.change_log(id, |log| log.apply(claim));
+        self.change_log(id, |log| log.apply(delta));
         if let Some(record) = self.get_mut(id) {
             record.begin_update(TableKey(()));
         }
         if is_new {
             // The datacenter is known only once the log is applied.
-            let (datacenter, named) = self.get(id).map_or((DatacenterId::UNNAMED, false), seat);
+            let (datacenter, named) = self
+                .get(id)
+                .map_or((DatacenterId::UNNAMED, false), placement);
             self.datacenters
                 .enter(datacenter, Liveness::Live, id, named);
         }
@@ -483,14 +482,14 @@ impl Table {
                 DatacenterId(u32::from_le_bytes([a, b, c, d]))
             }
         };
-        let from = seat(record);
+        let from = placement(record);
         let to = (datacenter, record.log().get(BRIDGE).is_some());
         if to == from {
             return;
         }
         record.relocate(TableKey(()), to);
         // A new member is in no datacenter before its first log is applied.
-        if let Some(liveness) = liveness(record.condition())
+        if let Some(liveness) = liveness(record.state())
             && self
                 .datacenters
                 .ring(from.0)
@@ -502,23 +501,23 @@ impl Table {
     }
 
     /// Sets the condition of a known member. Returns whether it changed.
-    pub(crate) fn set_state(&mut self, id: NodeId, now: Instant, condition: MemberState) -> bool {
+    pub(crate) fn set_state(&mut self, id: NodeId, now: Instant, state: MemberState) -> bool {
         let record = self.get_mut(id);
         debug_assert!(record.is_some(), "only a known member has a condition");
         let Some(record) = record else {
             return false;
         };
-        let old = record.condition();
-        if old == condition {
+        let old = record.state();
+        if old == state {
             return false;
         }
-        record.enter(TableKey(()), now, condition);
-        let (datacenter, named) = seat(record);
-        self.note_change(id);
+        record.enter(TableKey(()), now, state);
+        let (datacenter, named) = placement(record);
+        self.record_change(id);
         if let Some(liveness) = liveness(old) {
             self.datacenters.leave(datacenter, liveness, id, named);
         }
-        if let Some(liveness) = liveness(condition) {
+        if let Some(liveness) = liveness(state) {
             self.datacenters.enter(datacenter, liveness, id, named);
         }
         true
@@ -527,7 +526,7 @@ impl Table {
     /// Restarts a member's time in its current state.
     pub(crate) fn reenter_state(&mut self, id: NodeId, now: Instant) {
         if let Some(record) = self.get_mut(id) {
-            record.enter(TableKey(()), now, record.condition());
+            record.enter(TableKey(()), now, record.state());
         }
     }
 
@@ -551,8 +550,7 @@ impl Table {
 
     /// Drops the member tombstones that satisfy `is_over`. O(members).
     pub(crate) fn prune(&mut self, is_over: impl Fn(&Record) -> bool) {
-        let is_over =
-            |record: &Record| record.condition() == MemberState::Removed && is_over(record);
+        let is_over = |record: &Record| record.state() == MemberState::Removed && is_over(record);
         let over: Vec<NodeId> = self.iter().filter(|r| is_over(r)).map(|r| r.id()).collect();
         if over.is_empty() {
             return;
@@ -563,14 +561,14 @@ impl Table {
             debug_assert!(size <= self.state_bytes, "the log was counted");
             self.state_bytes = self.state_bytes.saturating_sub(size);
             self.add_to_hash(*id, change);
-            self.note_change(*id);
+            self.record_change(*id);
         }
         debug_assert!(over.is_sorted(), "iteration follows the ids");
         let stays = |id: &NodeId| over.binary_search(id).is_err();
         #[cfg(feature = "encryption")]
         {
             let mut staying = self.records.iter().map(|record| stays(&record.id()));
-            self.arrived.retain(|_| staying.next() == Some(true));
+            self.replay_window.retain(|_| staying.next() == Some(true));
         }
         let order: Vec<NodeId> = self.iter().map(|record| record.id()).collect();
         self.records.retain(|record| stays(&record.id()));
@@ -608,13 +606,13 @@ fn contribution_of(key: &HashKey, record: &Record) -> u128 {
 }
 
 /// A member's datacenter, and whether it is a configured bridge.
-const fn seat(record: &Record) -> (DatacenterId, bool) {
+const fn placement(record: &Record) -> (DatacenterId, bool) {
     (record.datacenter_id(), record.is_configured_bridge())
 }
 
 /// The ring state for a condition, or `None` if such members are not on a ring.
-const fn liveness(condition: MemberState) -> Option<Liveness> {
-    match condition {
+const fn liveness(state: MemberState) -> Option<Liveness> {
+    match state {
         MemberState::Live => Some(Liveness::Live),
         MemberState::Down => Some(Liveness::Down),
         MemberState::Left | MemberState::Removed => None,

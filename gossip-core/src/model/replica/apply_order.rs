@@ -114,9 +114,9 @@ impl ApplyOrder {
                 Some(_) if self.gaps <= live.saturating_add(64) => return None,
                 Some(_) => {}
             }
-            let taken = self.entries.pop();
+            let popped = self.entries.pop();
             self.base = self.base.saturating_add(1);
-            if let Some(applied) = taken.and_then(Packed::unpack) {
+            if let Some(applied) = popped.and_then(Packed::unpack) {
                 return Some(applied);
             }
         }
@@ -175,7 +175,7 @@ mod tests {
     use std::vec::Vec;
 
     #[test]
-    fn a_reader_misses_nothing_and_gaps_stay_few() {
+    fn compaction_bounds_gaps_without_hiding_entries() {
         let mut order = ApplyOrder::new();
         let mut at = BTreeMap::new();
         let mut reader = 0;

@@ -26,7 +26,7 @@ impl Budget {
         Self(units)
     }
 
-    pub(super) const fn is_left(&self) -> bool {
+    pub(super) const fn has_remaining(&self) -> bool {
         self.0 > 0
     }
 
@@ -37,7 +37,7 @@ impl Budget {
     /// Calls `free_one` until it returns `None` or the budget is spent. Returns whether everything
     /// is freed.
     pub(super) fn free<T>(&mut self, mut free_one: impl FnMut() -> Option<T>) -> bool {
-        while self.is_left() {
+        while self.has_remaining() {
             if free_one().is_none() {
                 return true;
             }

@@ -126,12 +126,12 @@ struct NewestSiblings<'a>(heapless::Vec<Sibling<'a>, MAX_CONFLICT_VERSIONS>);
 
 impl<'a> NewestSiblings<'a> {
     fn add(&mut self, sibling: Sibling<'a>) {
-        let place = self.0.partition_point(|held| held.at() > sibling.at());
-        if self.0.is_full() && place < MAX_CONFLICT_VERSIONS {
+        let index = self.0.partition_point(|held| held.at() > sibling.at());
+        if self.0.is_full() && index < MAX_CONFLICT_VERSIONS {
             self.0.pop();
         }
         // Fails only if the list is full of newer siblings.
-        let _ = self.0.insert(place, sibling);
+        let _ = self.0.insert(index, sibling);
     }
 
     fn versions(&self) -> Vec<Version> {

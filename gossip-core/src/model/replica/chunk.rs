@@ -125,9 +125,9 @@ impl LiveSegment<'_> {
     pub(super) fn runs(&self) -> impl Iterator<Item = (u64, u64)> {
         let (mut read, mut rest) = (self.after, self.runs);
         core::iter::from_fn(move || {
-            let ((skipped, meant), after) = take_from_bytes::<(u64, u64)>(rest).ok()?;
+            let ((skipped, included), after) = take_from_bytes::<(u64, u64)>(rest).ok()?;
             let first = read.saturating_add(skipped).saturating_add(1);
-            read = read.saturating_add(skipped).saturating_add(meant);
+            read = read.saturating_add(skipped).saturating_add(included);
             rest = after;
             Some((first, read))
         })

@@ -19,11 +19,11 @@ use super::apply_order::Applied;
 use super::budget::{Budget, LOOKUP_COST, SCAN_COST, write_cost};
 use super::chunk::ChunkEnd;
 use super::delta_receiver::ChunkOutcome;
-use super::key_index::KeyPlace;
+use super::key_index::KeyPosition;
 use super::live_set::LiveSet;
 use super::logs::OriginLog;
 use super::map::Map;
-use super::merge::{DeltaChanges, DeltaFrontier, Effect, Merge, Phase, ReceivedDelta};
+use super::merge::{DeltaChanges, DeltaFrontier, Effect, Merge, MergePhase, ReceivedDelta};
 use super::own_log::OwnLog;
 use super::slab::WriteSlot;
 use super::write::Write;
@@ -36,8 +36,8 @@ impl Map {
     /// has since gained writes and needs one.
     pub(super) fn has_outgrown(&self, delta: &ReceivedDelta) -> bool {
         let is_below =
-            |(origin, claim): (&Origin, &DeltaFrontier)| self.frontier(*origin) < claim.floor;
-        !delta.has_live_set && self.writes() > 0 && delta.claims.iter().any(is_below)
+            |(origin, received): (&Origin, &DeltaFrontier)| self.frontier(*origin) < received.floor;
+        !delta.has_live_set && self.writes() > 0 && delta.frontiers.iter().any(is_below)
     }
 
     /// Starts merging a delta. [`Map::work`] runs the steps. `limit` is [`ApplyLimits::bytes`].
@@ -52,7 +52,7 @@ impl Map {
     ) {
         debug_assert!(!self.is_busy(), "a busy replica accepts no chunk");
         self.merge = Some(Box::new(Merge {
-            phase: Phase::IndexLiveSet,
+            phase: MergePhase::IndexLiveSet,
             delta,
             end,
             limit,
@@ -61,7 +61,7 @@ impl Map {
             own_known: self.known(self.own),
             position: self.apply_order.latest(),
             rising: BTreeMap::new(),
-            floors: BTreeMap::new(),
+            gc_watermarks: BTreeMap::new(),
             changes: DeltaChanges::default(),
             merged: 0,
             is_contested: false,
@@ -74,20 +74,20 @@ impl Map {
     pub(super) fn continue_merge(&mut self, budget: &mut Budget) -> Option<ChunkOutcome> {
         let mut merge = self.merge.take()?;
         let mut outcome = None;
-        while budget.is_left() {
+        while budget.has_remaining() {
             match merge.phase {
-                Phase::IndexLiveSet => match merge.delta.live_set.pop() {
+                MergePhase::IndexLiveSet => match merge.delta.live_set.pop() {
                     Some(part) if merge.delta.has_live_set => merge.live_set.add(&part, budget),
                     // Only a forged delta has live set parts but no live set number.
                     Some(_) => budget.spend(LOOKUP_COST),
-                    None => self.accept_claims(&mut merge),
+                    None => self.accept_frontiers(&mut merge),
                 },
-                Phase::DoomUnlisted(slot) if slot < self.slab.end() => {
-                    merge.phase = Phase::DoomUnlisted(slot.saturating_add(1));
+                MergePhase::DoomUnlisted(slot) if slot < self.slab.end() => {
+                    merge.phase = MergePhase::DoomUnlisted(slot.saturating_add(1));
                     self.doom_if_unlisted(&mut merge, slot, budget);
                 }
-                Phase::DoomUnlisted(_) => merge.phase = Phase::InsertWrites,
-                Phase::InsertWrites => match merge.delta.writes.pop() {
+                MergePhase::DoomUnlisted(_) => merge.phase = MergePhase::InsertWrites,
+                MergePhase::InsertWrites => match merge.delta.writes.pop() {
                     Some((origin, bytes)) => {
                         budget.spend(write_cost(bytes.len()));
                         self.insert_hidden(&mut merge, origin, bytes);
@@ -98,7 +98,7 @@ impl Map {
                     }
                     None => outcome = Some(self.commit(&mut merge)),
                 },
-                Phase::Sweep => {
+                MergePhase::Sweep => {
                     if self.free_hidden(&mut merge, budget) {
                         return outcome;
                     }
@@ -113,7 +113,7 @@ impl Map {
     /// it was built.
     pub(super) fn abort_merge(&mut self) {
         if let Some(mut merge) = self.merge.take() {
-            if merge.phase != Phase::Sweep {
+            if merge.phase != MergePhase::Sweep {
                 self.abort(&mut merge);
             }
             self.merge = Some(merge);
@@ -121,7 +121,7 @@ impl Map {
     }
 
     fn abort(&mut self, merge: &mut Merge) {
-        merge.phase = Phase::Sweep;
+        merge.phase = MergePhase::Sweep;
         for log in core::mem::take(&mut merge.rising).into_values() {
             self.logs.release(log);
         }
@@ -138,41 +138,41 @@ impl Map {
     }
 
     /// Filters the delta's frontiers, and finds or reserves a log for each one that advances.
-    fn accept_claims(&mut self, merge: &mut Merge) {
+    fn accept_frontiers(&mut self, merge: &mut Merge) {
         let own = self.own;
-        let mut claims = core::mem::take(&mut merge.delta.claims);
+        let mut frontiers = core::mem::take(&mut merge.delta.frontiers);
         // If the peer knows more of the own log than this replica wrote, even as dead versions,
         // another process has written it.
-        let claimed = claims.get(&own).map_or(0, |own| own.frontier);
+        let delta_frontier = frontiers.get(&own).map_or(0, |own| own.frontier);
         let listed = merge.live_set.known(own);
-        merge.is_contested = merge.own_known < claimed.max(listed);
+        merge.is_contested = merge.own_known < delta_frontier.max(listed);
         // Writes replaced by a rejected log are dead at the peer but may be live elsewhere. This
         // replica adopts those deaths without the log, so it owes a prune marker.
         let is_refused = |origin: Origin| self.rejects_origin(origin) || merge.is_forgotten(origin);
-        let owes_marker = claims.keys().any(|origin| is_refused(*origin));
-        claims.retain(|origin, claim| {
+        let owes_marker = frontiers.keys().any(|origin| is_refused(*origin));
+        frontiers.retain(|origin, received| {
             // The sender may have pruned a log after it sent the frontier.
-            let is_gone = merge.is_pruned(*origin, claim.frontier.max(self.frontier(*origin)));
+            let is_gone = merge.is_pruned(*origin, received.frontier.max(self.frontier(*origin)));
             *origin != own
                 && !is_refused(*origin)
-                && !self.is_pruned(*origin, claim.frontier)
+                && !self.is_pruned(*origin, received.frontier)
                 && !is_gone
         });
         merge.owes_marker = owes_marker;
-        for (origin, claim) in &mut claims {
-            if claim.frontier <= self.known(*origin) {
+        for (origin, received) in &mut frontiers {
+            if received.frontier <= self.known(*origin) {
                 continue;
             }
-            claim.floor = claim.floor.max(merge.live_set.pruned_upto(*origin));
+            received.floor = received.floor.max(merge.live_set.pruned_upto(*origin));
             let listed = self.logs.slot(*origin).inspect(|log| self.logs.hold(*log));
             if let Some(log) = listed.or_else(|| self.logs.reserve(*origin)) {
                 merge.rising.insert(*origin, log);
             }
         }
-        merge.delta.claims = claims;
+        merge.delta.frontiers = frontiers;
         merge.phase = match merge.delta.has_live_set {
-            true => Phase::DoomUnlisted(0),
-            false => Phase::InsertWrites,
+            true => MergePhase::DoomUnlisted(0),
+            false => MergePhase::InsertWrites,
         };
     }
 
@@ -198,26 +198,26 @@ impl Map {
         }
         budget.spend(write_cost(0));
         // The record of what the write replaced is lost, so it counts as collected.
-        merge.raise_floor(held.log, held.version);
+        merge.raise_gc_watermark(held.log, held.version);
         merge.dropped_any = true;
-        let Ok(place) = self.key_index.find(&self.slab, held.key()) else {
+        let Ok(key_pos) = self.key_index.find(&self.slab, held.key()) else {
             debug_assert!(false, "the key of a held write is in the index");
             return;
         };
-        let first = self.key_index.first(place);
+        let first = self.key_index.first(key_pos);
         self.record_delta_change(&mut merge.changes, first, slot, Effect::Drops);
-        self.drop_at_commit(place, slot);
+        self.drop_at_commit(key_pos, slot);
         if self.slab.next_siblings(first).next().is_none() {
             self.doomed_keys = self.doomed_keys.saturating_add(1);
         }
-        self.note_if_hiding_next(first);
+        self.record_next_hider(first);
     }
 
     /// Removes a write from the next version.
-    fn drop_at_commit(&mut self, place: KeyPlace, slot: WriteSlot) {
+    fn drop_at_commit(&mut self, key_pos: KeyPosition, slot: WriteSlot) {
         self.stage_removal(slot);
         if self.slab.is_hidden(slot) {
-            self.unlink(place, slot);
+            self.unlink(key_pos, slot);
         } else {
             self.slab.doom(slot);
         }
@@ -228,17 +228,18 @@ impl Map {
         let write = postcard::from_bytes::<Write<'_>>(&bytes).ok();
         debug_assert!(write.is_some(), "the receiver has decoded every write");
         let (write, log) = (write?, *merge.rising.get(&origin)?);
-        let (version, claimed) = (write.version, merge.delta.claims.get(&origin)?.frontier);
-        let is_news = version > self.known(origin) && version <= claimed;
+        let (version, delta_frontier) =
+            (write.version, merge.delta.frontiers.get(&origin)?.frontier);
+        let is_new = version > self.known(origin) && version <= delta_frontier;
         let is_dead = merge.live_set.is_dead(origin, version);
-        if !is_news || is_dead {
+        if !is_new || is_dead {
             return None;
         }
         merge.merged = merge.merged.saturating_add(1);
-        let place = self.key_index.find(&self.slab, write.key);
+        let key_pos = self.key_index.find(&self.slab, write.key);
         let mut replaced = None;
-        if let Ok(place) = place {
-            let first = self.key_index.first(place);
+        if let Ok(key_pos) = key_pos {
+            let first = self.key_index.first(key_pos);
             // The peer's contexts can cover versions written here during the merge only if the own
             // log is contested, and then they refer to different writes.
             let siblings = self.slab.next_siblings(first).filter(|(_, held)| {
@@ -249,18 +250,18 @@ impl Map {
                 self.doomed_keys = self.doomed_keys.saturating_sub(1);
             }
         }
-        let slot = self.hold(place, log, bytes)?;
+        let slot = self.hold(key_pos, log, bytes)?;
         self.slab.hide(slot);
         self.stage_write(slot);
         self.record_delta_change(&mut merge.changes, slot, slot, Effect::Inserts);
-        if let (Ok(place), Some(replaced)) = (place, replaced) {
+        if let (Ok(key_pos), Some(replaced)) = (key_pos, replaced) {
             for slot in replaced.slots {
-                self.drop_at_commit(place, slot);
+                self.drop_at_commit(key_pos, slot);
             }
             for (log, version) in replaced.collected {
-                merge.raise_floor(log, version);
+                merge.raise_gc_watermark(log, version);
             }
-            self.note_if_hiding_next(slot);
+            self.record_next_hider(slot);
         } else {
             self.hidden_keys = self.hidden_keys.saturating_add(1);
         }
@@ -281,7 +282,7 @@ impl Map {
     /// Makes the delta take effect.
     fn commit(&mut self, merge: &mut Merge) -> ChunkOutcome {
         let before = self.summary();
-        merge.phase = Phase::Sweep;
+        merge.phase = MergePhase::Sweep;
         self.commit_staged();
         self.commit_slab(core::mem::take(&mut merge.changes));
         self.hidden_keys = core::mem::take(&mut self.doomed_keys);
@@ -296,18 +297,18 @@ impl Map {
             self.logs.mark(log, merge.position);
             self.logs.release(log);
         }
-        for (log, version) in core::mem::take(&mut merge.floors) {
-            self.note_collected(log, version);
+        for (log, version) in core::mem::take(&mut merge.gc_watermarks) {
+            self.record_collected(log, version);
         }
-        let mut standing = self.remove_unlisted_logs(merge);
+        let mut log_state = self.remove_unlisted_logs(merge);
         if merge.is_contested {
-            standing = OwnLog::Contested;
+            log_state = OwnLog::Contested;
         }
-        self.raise_claimed(&merge.delta.claims, merge.delta.prune_stamp);
+        self.raise_to_delta(&merge.delta.frontiers, merge.delta.prune_stamp);
         self.owes_marker |= merge.owes_marker && (merge.dropped_any || self.summary() != before);
-        if self.owes_marker && standing == OwnLog::Sound {
+        if self.owes_marker && log_state == OwnLog::Sound {
             if self.is_outdated() {
-                standing = OwnLog::Pruned;
+                log_state = OwnLog::Pruned;
             } else {
                 self.write_prune_marker();
             }
@@ -316,15 +317,15 @@ impl Map {
         self.is_synced |= self.has_synced_delta;
         ChunkOutcome::Applied {
             latest: merge.latest,
-            own: standing,
+            own: log_state,
         }
     }
 
     /// Removes the logs that the peer has pruned or forgotten. Returns the state of the own log.
     fn remove_unlisted_logs(&mut self, merge: &mut Merge) -> OwnLog {
-        let mut standing = OwnLog::Sound;
+        let mut log_state = OwnLog::Sound;
         if !merge.delta.has_live_set {
-            return standing;
+            return log_state;
         }
         let (own, is_contested) = (self.own, merge.is_contested);
         let is_spared = |origin: Origin| is_contested && origin == own;
@@ -334,14 +335,14 @@ impl Map {
         let gone: Vec<Origin> = (self.logs.iter())
             .filter(is_gone)
             .map(|log| log.origin)
-            .filter(|origin| !is_spared(*origin) && !merge.delta.claims.contains_key(origin))
+            .filter(|origin| !is_spared(*origin) && !merge.delta.frontiers.contains_key(origin))
             .collect();
         merge.dropped_any |= !gone.is_empty();
         for origin in gone {
             if !merge.is_forgotten(origin) {
                 self.prune_log(origin);
             } else if origin == own {
-                standing = OwnLog::Pruned;
+                log_state = OwnLog::Pruned;
             } else {
                 merge.owes_marker = true;
                 self.remove_log(origin);
@@ -357,17 +358,21 @@ impl Map {
                 self.pruned_origins.insert(origin, upto);
             }
         }
-        standing
+        log_state
     }
 
     /// Raises frontiers, GC watermarks and the prune stamp to the delta's values.
-    fn raise_claimed(&mut self, claims: &BTreeMap<Origin, DeltaFrontier>, prune_stamp: Generation) {
+    fn raise_to_delta(
+        &mut self,
+        frontiers: &BTreeMap<Origin, DeltaFrontier>,
+        prune_stamp: Generation,
+    ) {
         let mut collected = false;
-        for (origin, claim) in claims {
+        for (origin, received) in frontiers {
             if let Some(log) = self.logs.slot(*origin) {
-                self.raise(log, claim.frontier);
-                let floor = claim.floor.min(claim.frontier);
-                collected |= self.logs.raise_floor(log, floor);
+                self.raise(log, received.frontier);
+                let floor = received.floor.min(received.frontier);
+                collected |= self.logs.raise_gc_watermark(log, floor);
             }
         }
         collected |= self.pruned_origins.raise(prune_stamp);
@@ -379,16 +384,16 @@ impl Map {
     /// Frees hidden writes and the rest of the merge. Returns whether everything is freed.
     fn free_hidden(&mut self, merge: &mut Merge, budget: &mut Budget) -> bool {
         while let Some(slot) = self.slab.first_hidden() {
-            if !budget.is_left() {
+            if !budget.has_remaining() {
                 return false;
             }
             budget.spend(write_cost(0));
             let key = self.slab.get(slot).map(|held| held.key());
-            let Some(Ok(place)) = key.map(|key| self.key_index.find(&self.slab, key)) else {
+            let Some(Ok(key_pos)) = key.map(|key| self.key_index.find(&self.slab, key)) else {
                 debug_assert!(false, "the key of a held write is in the index");
                 return true;
             };
-            if self.unlink(place, slot) {
+            if self.unlink(key_pos, slot) {
                 self.hidden_keys = self.hidden_keys.saturating_sub(1);
             }
         }

@@ -27,7 +27,7 @@ impl Map {
         let has_value = |(_, held): (_, &Held)| held.write().value.is_some();
         if changes.has_overflowed
             || !self.slab.linked(first).any(has_value)
-            || !changes.make_room(self.changes.capacity())
+            || !changes.has_capacity(self.changes.capacity())
         {
             return;
         }
@@ -51,7 +51,7 @@ impl Map {
     ) {
         if write.value.is_some()
             && let Ok(key) = Key::new(write.key_text())
-            && changes.make_room(self.changes.capacity())
+            && changes.has_capacity(self.changes.capacity())
         {
             let dropped = Version {
                 writer: origin.id,
@@ -74,20 +74,20 @@ impl Map {
         }
         let mut keys: Vec<_> = (changes.keys.into_iter())
             .filter_map(|(key, (rank, cause))| {
-                let place = self.key_index.find(&self.slab, key.as_str().as_bytes());
-                let place = place.ok()?;
-                Some((rank, key, place, self.first_value(place), cause))
+                let key_pos = self.key_index.find(&self.slab, key.as_str().as_bytes());
+                let key_pos = key_pos.ok()?;
+                Some((rank, key, key_pos, self.first_value(key_pos), cause))
             })
             .collect();
         keys.sort_unstable_by_key(|(rank, ..)| *rank);
         self.slab.commit();
-        for (_, key, place, old, (effect, stamp, origin)) in keys {
+        for (_, key, key_pos, old, (effect, stamp, origin)) in keys {
             if effect == Effect::Inserts {
-                let first = self.key_index.first(place);
+                let first = self.key_index.first(key_pos);
                 let concurrent = self.writes_of(first).any(|(other, _)| other != origin);
                 self.queue_write_events(key, first, old, (origin, stamp), concurrent);
             } else {
-                let new = self.first_value(place);
+                let new = self.first_value(key_pos);
                 self.queue_value_change(key.as_str().as_bytes(), old, new, origin, stamp);
             }
         }

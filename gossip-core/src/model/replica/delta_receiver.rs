@@ -40,7 +40,7 @@ pub enum ChunkOutcome {
         own: OwnLog,
     },
     /// The chunk does not continue the staged delta, which is kept.
-    Elsewhere,
+    Unrelated,
     /// The delta has no live set, but this replica now needs one. The delta is dropped.
     Outdated,
     /// The prune stamp of this sender is too far in the future. The delta is dropped.
@@ -48,7 +48,7 @@ pub enum ChunkOutcome {
     /// The delta exceeds the limits and is dropped.
     TooLarge,
     /// The pieces are inconsistent. The delta is dropped.
-    Broken,
+    Inconsistent,
 }
 
 /// Limits on what a replica accepts from peers.
@@ -86,7 +86,7 @@ struct StagedDelta {
     latest: Stamp,
     fragments: Option<Fragments>,
     /// The size of the live set. `content` counts only the writes.
-    of_live_set: usize,
+    live_set_bytes: usize,
     content: ReceivedDelta,
 }
 
@@ -104,7 +104,7 @@ enum Assembled {
     Whole(Box<[u8]>),
     Part,
     /// The fragment belongs to a different write, or the write has changed since it was started.
-    Another,
+    WrongWrite,
 }
 
 impl DeltaReceiver {
@@ -117,10 +117,10 @@ impl DeltaReceiver {
     /// Whether a chunk belongs to the staged delta but has overtaken earlier chunks.
     #[must_use]
     pub fn is_ahead(&self, peer: Origin, head: &ChunkHead) -> bool {
-        let place = |at: &Cursor| (at.live_set, at.segments, at.position, at.offset);
+        let sort_key = |at: &Cursor| (at.live_set, at.segments, at.position, at.offset);
         self.delta.as_ref().is_some_and(|delta| {
             (delta.peer, delta.session) == (peer, head.session)
-                && place(&delta.cursor) < place(&head.after)
+                && sort_key(&delta.cursor) < sort_key(&head.after)
                 && head.as_of >= delta.as_of
                 && !delta.continues_with(head)
         })
@@ -190,26 +190,26 @@ impl DeltaReceiver {
         limits: ApplyLimits,
     ) -> ChunkOutcome {
         if head.receiver != me {
-            return ChunkOutcome::Elsewhere;
+            return ChunkOutcome::Unrelated;
         }
         if map.is_busy() {
-            return ChunkOutcome::Elsewhere;
+            return ChunkOutcome::Unrelated;
         }
         // Keep freeing ahead of staging, even if the caller is late with `work`.
         self.work();
         // A single-chunk delta does not disturb the staged one.
         let may_begin = self.delta.is_none() || head.end.is_complete();
-        let is_meant =
+        let is_match =
             |delta: &mut StagedDelta| (delta.peer, delta.session) == (peer, head.session);
-        let mut delta = match self.delta.take_if(is_meant) {
+        let mut delta = match self.delta.take_if(is_match) {
             Some(delta) => delta,
             None if may_begin && head.after.is_beginning() => StagedDelta::new(peer, head.session),
-            None => return ChunkOutcome::Elsewhere,
+            None => return ChunkOutcome::Unrelated,
         };
         // A stale chunk may assert versions that a later one omitted as dead (M9).
         if !delta.continues_with(head) || head.as_of < delta.as_of {
             self.delta = Some(delta);
-            return ChunkOutcome::Elsewhere;
+            return ChunkOutcome::Unrelated;
         }
         if delta.has_new_live_set(head) {
             self.free(delta.take_live_set());
@@ -257,7 +257,7 @@ impl StagedDelta {
             as_of: 0,
             latest: Stamp::ZERO,
             fragments: None,
-            of_live_set: 0,
+            live_set_bytes: 0,
             content: ReceivedDelta::default(),
         }
     }
@@ -277,8 +277,8 @@ impl StagedDelta {
 
     /// Removes the live set, which the sender has rebuilt.
     fn take_live_set(&mut self) -> ReceivedDelta {
-        self.of_live_set = 0;
-        self.claim_floors();
+        self.live_set_bytes = 0;
+        self.raise_gc_watermarks();
         ReceivedDelta {
             live_set: core::mem::take(&mut self.content.live_set),
             ..ReceivedDelta::default()
@@ -287,9 +287,9 @@ impl StagedDelta {
 
     /// Raises the staged GC watermarks to their frontiers, because the sender has collected more
     /// since it sent them (M6a, M18).
-    fn claim_floors(&mut self) {
-        for claim in self.content.claims.values_mut() {
-            claim.floor = claim.frontier;
+    fn raise_gc_watermarks(&mut self) {
+        for received in self.content.frontiers.values_mut() {
+            received.floor = received.frontier;
         }
     }
 
@@ -326,7 +326,7 @@ impl StagedDelta {
                 Ok(self.add_part(LiveSetPart::new(&segment, LivePartKind::Live)))
             }
             DeltaPiece::Died(segment) => {
-                self.claim_floors();
+                self.raise_gc_watermarks();
                 Ok(self.add_part(LiveSetPart::new(&segment, LivePartKind::Died)))
             }
             DeltaPiece::Pruned { origin, upto } => {
@@ -337,8 +337,8 @@ impl StagedDelta {
                 frontier,
                 floor,
             }) => {
-                let claim = DeltaFrontier { frontier, floor };
-                self.content.claims.insert(origin, claim);
+                let received = DeltaFrontier { frontier, floor };
+                self.content.frontiers.insert(origin, received);
                 Ok(overhead::LOG_OVERHEAD_BYTES)
             }
             DeltaPiece::Write {
@@ -351,14 +351,14 @@ impl StagedDelta {
                 match self.assemble(origin, total, offset, bytes) {
                     Assembled::Whole(whole) => self.add_write(origin, whole, limit),
                     Assembled::Part => Ok(overhead::of_write(None)),
-                    Assembled::Another => Err(ChunkOutcome::Broken),
+                    Assembled::WrongWrite => Err(ChunkOutcome::Inconsistent),
                 }
             }
         }
     }
 
     fn add_part(&mut self, part: LiveSetPart) -> usize {
-        self.of_live_set = self.of_live_set.saturating_add(part.size());
+        self.live_set_bytes = self.live_set_bytes.saturating_add(part.size());
         self.content.live_set.push(part);
         overhead::LIVE_SET_PART_OVERHEAD_BYTES
     }
@@ -370,7 +370,7 @@ impl StagedDelta {
         limit: Stamp,
     ) -> Result<usize, ChunkOutcome> {
         let Some(write) = Write::decode(&bytes) else {
-            return Err(ChunkOutcome::Broken);
+            return Err(ChunkOutcome::Inconsistent);
         };
         if write.stamp <= limit {
             self.latest = self.latest.max(write.stamp);
@@ -382,27 +382,27 @@ impl StagedDelta {
 
     /// The staged size, excluding the metadata of up to `free_logs` logs.
     fn bytes(&self, free_logs: usize) -> usize {
-        let of_claims = size_of::<Frontier>().saturating_mul(self.content.claims.len());
-        let of_logs = of_claims.saturating_add(self.of_live_set);
+        let frontier_bytes = size_of::<Frontier>().saturating_mul(self.content.frontiers.len());
+        let log_bytes = frontier_bytes.saturating_add(self.live_set_bytes);
         let free = free_logs.saturating_mul(overhead::LOG_OVERHEAD_BYTES);
-        (self.content.bytes).saturating_add(of_logs.saturating_sub(free))
+        (self.content.bytes).saturating_add(log_bytes.saturating_sub(free))
     }
 
     /// Reassembles a fragmented write.
     fn assemble(&mut self, origin: Origin, total: u32, offset: u32, bytes: &[u8]) -> Assembled {
         let total_bytes = usize::try_from(total).unwrap_or(usize::MAX);
-        let begun = self.fragments.take();
+        let partial = self.fragments.take();
         if offset == 0 && bytes.len() >= total_bytes {
             return Assembled::Whole(bytes.into());
         }
-        let mut read = match begun {
-            Some(begun) if offset > 0 && (begun.origin, begun.total) == (origin, total) => {
-                begun.bytes
+        let mut read = match partial {
+            Some(partial) if offset > 0 && (partial.origin, partial.total) == (origin, total) => {
+                partial.bytes
             }
             _ => Vec::new(),
         };
         if u32::try_from(read.len()) != Ok(offset) {
-            return Assembled::Another;
+            return Assembled::WrongWrite;
         }
         read.extend_from_slice(bytes);
         if read.len() >= total_bytes {

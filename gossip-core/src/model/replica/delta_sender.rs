@@ -23,7 +23,7 @@ use super::live_set_builder::LiveSetBuilder;
 use super::map::Map;
 use super::overhead;
 use super::pull::{Ask, Pull, VectorItem};
-use super::recent_runs::Wanted;
+use super::recent_batches::Wanted;
 use super::slab::Held;
 use super::version_vector::VersionVector;
 use crate::base::origin::Origin;
@@ -42,7 +42,7 @@ pub struct PullReply {
     /// Whether the advertised frontiers fail to account for the peer's hash.
     pub unexplained: bool,
     /// Set if the peer is resuming a delta: whether everything sent so far has arrived.
-    pub goes_on: Option<bool>,
+    pub resumed: Option<bool>,
 }
 
 /// The sessions of one replica.
@@ -103,15 +103,15 @@ impl DeltaSender {
         map: &Map,
         peer: Origin,
         pull: &Pull,
-        told: impl Iterator<Item = VectorItem> + Clone,
+        advertised: impl Iterator<Item = VectorItem> + Clone,
     ) -> PullReply {
-        let goes_on = pull.session != 0 && told.clone().next().is_none();
+        let is_resuming = pull.session != 0 && advertised.clone().next().is_none();
         let is_same = |session: &Session| {
             session.peer == peer
                 && session.hash == pull.hash
                 && session.vector.prune_stamp == pull.prune_stamp
         };
-        if goes_on
+        if is_resuming
             && let Some(mut session) =
                 self.take_session(|session| session.serves(peer, pull.session))
         {
@@ -134,11 +134,11 @@ impl DeltaSender {
         }
         // The parts of a version vector may arrive in any order. A peer that names a session
         // accepts no chunks of any other.
-        let is_meant = |session: &Session| pull.session == 0 || pull.session == session.number;
+        let is_match = |session: &Session| pull.session == 0 || pull.session == session.number;
         if let Some(mut session) = self
-            .take_session(|session| is_same(session) && !session.is_known() && is_meant(session))
+            .take_session(|session| is_same(session) && !session.is_known() && is_match(session))
         {
-            session.vector.learn(map, told);
+            session.vector.learn(map, advertised);
             return self.conclude(map, pull, session);
         }
         self.latest = self.latest.wrapping_add(1).max(1);
@@ -162,7 +162,7 @@ impl DeltaSender {
             let nothing = [VectorItem::Complete(None, None)];
             session.vector.learn(map, nothing.into_iter());
         } else {
-            session.vector.learn(map, told);
+            session.vector.learn(map, advertised);
         }
         self.conclude(map, pull, session)
     }
@@ -202,15 +202,15 @@ impl DeltaSender {
         map: &Map,
         pull: &Pull,
         session: Session,
-        goes_on: Option<bool>,
+        resumed: Option<bool>,
         ask: Option<Vec<VectorItem>>,
     ) -> PullReply {
-        let serves = session.has_answer(map, pull.ask);
+        let serves = session.should_serve(map, pull.ask);
         let reply = PullReply {
             serve: serves.then_some(session.number),
             ask,
             unexplained: false,
-            goes_on,
+            resumed,
         };
         self.keep(map, session);
         reply
@@ -223,13 +223,13 @@ impl DeltaSender {
             serve: None,
             ask: None,
             unexplained: !session.is_known(),
-            goes_on: None,
+            resumed: None,
         };
         if session.is_known() {
             if map.is_behind_peer(&session.vector) {
                 reply.ask = Some(map.difference(&session.vector));
             }
-            let serves = session.has_answer(map, pull.ask);
+            let serves = session.should_serve(map, pull.ask);
             reply.serve = serves.then_some(session.number);
         }
         if reply.serve.is_some() || reply.unexplained {
@@ -242,8 +242,8 @@ impl DeltaSender {
     /// needs a delta (M6b).
     #[must_use]
     pub fn lacking(&self, map: &Map, (peer, number): (Origin, u32)) -> Option<Vec<Wanted>> {
-        let is_it = |session: &&Session| session.serves(peer, number);
-        let session = self.sessions.iter().rfind(is_it)?;
+        let is_match = |session: &&Session| session.serves(peer, number);
+        let session = self.sessions.iter().rfind(is_match)?;
         map.lacking(&session.vector, peer)
     }
 
@@ -369,12 +369,12 @@ impl DeltaSender {
 
 impl Session {
     /// Whether the peer gets a delta.
-    fn has_answer(&self, map: &Map, asked: Ask) -> bool {
-        let has_news = || map.has_updates_for(&self.vector);
-        match asked {
+    fn should_serve(&self, map: &Map, request: Ask) -> bool {
+        let has_updates = || map.has_updates_for(&self.vector);
+        match request {
             Ask::Nothing => false,
-            Ask::News => has_news(),
-            Ask::Delta => map.is_synced || has_news(),
+            Ask::News => has_updates(),
+            Ask::Delta => map.is_synced || has_updates(),
         }
     }
 
@@ -487,8 +487,8 @@ impl Session {
 
     /// Writes the rest of the live set. Returns whether all of it fit.
     fn write_live_set(&self, cursor: &mut Cursor, writer: &mut DeltaWriter<'_>) -> bool {
-        let told = usize::try_from(cursor.segments).unwrap_or(usize::MAX);
-        for segment in self.live_set.parts.iter_from(told) {
+        let sent = usize::try_from(cursor.segments).unwrap_or(usize::MAX);
+        for segment in self.live_set.parts.iter_from(sent) {
             if !writer.put_with_overhead(&segment.piece(), overhead::LIVE_SET_PART_OVERHEAD_BYTES) {
                 return false;
             }
@@ -505,10 +505,10 @@ impl Session {
         if start > cursor.position {
             (cursor.position, cursor.offset) = (start, 0);
         }
-        let empty = writer.parts.room();
+        let empty = writer.parts.remaining();
         let mut budget = map.budget();
         for (position, applied) in map.apply_order.after(cursor.position) {
-            if !budget.is_left() {
+            if !budget.has_remaining() {
                 return false;
             }
             budget.spend(SCAN_COST);
@@ -583,13 +583,16 @@ fn write_fragment(
         // The value was erased between two fragments, so send the shorter write from its start.
         cursor.offset = 0;
     }
-    let told = usize::try_from(cursor.offset).unwrap_or(usize::MAX);
-    let rest = bytes.get(told..).unwrap_or_default();
-    let room = writer.parts.room().saturating_sub(MAX_PIECE_HEADER_BYTES);
+    let sent = usize::try_from(cursor.offset).unwrap_or(usize::MAX);
+    let rest = bytes.get(sent..).unwrap_or_default();
+    let remaining = writer
+        .parts
+        .remaining()
+        .saturating_sub(MAX_PIECE_HEADER_BYTES);
     let is_large = bytes.len().saturating_add(MAX_PIECE_HEADER_BYTES) > empty;
-    let part = match rest.get(..room) {
-        Some(part) if rest.len() > room => {
-            if !is_large || room < MIN_FRAGMENT_BYTES {
+    let part = match rest.get(..remaining) {
+        Some(part) if rest.len() > remaining => {
+            if !is_large || remaining < MIN_FRAGMENT_BYTES {
                 return false;
             }
             part

@@ -19,14 +19,14 @@ const MAX_RECORDED_DEATHS: usize = 1024;
 
 /// The dots of the most recently dead writes, oldest first.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Died {
+pub(super) struct RecentDeaths {
     dots: VecDeque<(Origin, u64)>,
     /// The number of deaths before the first recorded one.
     before: u64,
 }
 
-impl Died {
-    pub(super) fn note(&mut self, origin: Origin, version: u64) {
+impl RecentDeaths {
+    pub(super) fn record(&mut self, origin: Origin, version: u64) {
         if self.dots.len() >= MAX_RECORDED_DEATHS && self.dots.pop_front().is_some() {
             self.before = self.before.saturating_add(1);
         }
@@ -60,17 +60,17 @@ mod tests {
             id: NodeId::from_u64(1),
             generation: Generation::new(Stamp::from_bits(1)),
         };
-        let mut died = Died::default();
-        let most = u64::try_from(MAX_RECORDED_DEATHS).unwrap();
-        for version in 1..=most + 10 {
-            died.note(origin, version);
+        let mut died = RecentDeaths::default();
+        let max = u64::try_from(MAX_RECORDED_DEATHS).unwrap();
+        for version in 1..=max + 10 {
+            died.record(origin, version);
         }
-        assert_eq!(died.count(), most + 10);
+        assert_eq!(died.count(), max + 10);
         assert!(died.after(9).is_none());
         let all = died.after(10).map(Iterator::count);
         assert_eq!(all, Some(MAX_RECORDED_DEATHS));
-        let last: Vec<_> = died.after(most + 9).into_iter().flatten().collect();
-        assert_eq!(last, [(origin, most + 10)]);
-        assert_eq!(died.after(most + 10).map(Iterator::count), Some(0));
+        let last: Vec<_> = died.after(max + 9).into_iter().flatten().collect();
+        assert_eq!(last, [(origin, max + 10)]);
+        assert_eq!(died.after(max + 10).map(Iterator::count), Some(0));
     }
 }

@@ -111,7 +111,7 @@ impl Map {
             }
             self.expiries.cursor = (at, slot.saturating_add(1));
             self.expiries.resize((at, slot), 0, bytes);
-            self.note_if_hiding(slot);
+            self.record_hider(slot);
         }
         true
     }
@@ -162,20 +162,20 @@ impl Map {
             return;
         };
         let (key, origin) = (held.key().to_vec(), self.origin_of(held));
-        let Ok(place) = self.key_index.find(&self.slab, &key) else {
+        let Ok(key_pos) = self.key_index.find(&self.slab, &key) else {
             debug_assert!(false, "the key of a held write is in the index");
             return;
         };
         let write = held.write();
         let (stamp, position) = (write.stamp, (write.dies_at().unwrap_or(u64::MAX), slot));
         let (bytes, erased) = (held.bytes.len(), write.encode_expired());
-        let old = self.first_value(place);
+        let old = self.first_value(key_pos);
         self.expiries.remove(position, bytes);
         self.tombstones.insert(position);
         self.slab.rewrite(slot, erased);
-        self.note_unstored(slot);
-        self.note_if_hiding(slot);
-        let new = self.first_value(place);
+        self.mark_unstored(slot);
+        self.record_hider(slot);
+        let new = self.first_value(key_pos);
         if let Some(origin) = origin {
             self.queue_value_change(&key, old, new, origin, stamp);
         }

@@ -55,7 +55,7 @@ impl Map {
         if !self.tombstones.contains(&(at, slot)) {
             return false;
         }
-        if self.hider_beside(slot) == Some(slot) {
+        if self.find_hider(slot) == Some(slot) {
             return self.supersede(slot);
         }
         self.drop_collected(slot);
@@ -79,26 +79,26 @@ impl Map {
             let Some(slot) = self.hiders.pop_first() else {
                 return;
             };
-            if self.hider_beside(slot) == Some(slot) {
+            if self.find_hider(slot) == Some(slot) {
                 self.supersede(slot);
             }
         }
     }
 
     /// Records whether the key of the write in `slot` has a hider, after its siblings changed.
-    pub(super) fn note_if_hiding(&mut self, slot: WriteSlot) {
-        self.hiders.extend(self.hider_beside(slot));
+    pub(super) fn record_hider(&mut self, slot: WriteSlot) {
+        self.hiders.extend(self.find_hider(slot));
     }
 
-    /// Like [`note_if_hiding`](Self::note_if_hiding), for the list at `first` as it will be after
+    /// Like [`record_hider`](Self::record_hider), for the list at `first` as it will be after
     /// the merge commits.
-    pub(super) fn note_if_hiding_next(&mut self, first: WriteSlot) {
+    pub(super) fn record_next_hider(&mut self, first: WriteSlot) {
         let hider = self.hider_among(|| self.slab.next_siblings(first));
         self.hiders.extend(hider);
     }
 
     /// The hider among the write in `slot` and its siblings.
-    fn hider_beside(&self, slot: WriteSlot) -> Option<WriteSlot> {
+    fn find_hider(&self, slot: WriteSlot) -> Option<WriteSlot> {
         let first = self.first_of(self.slab.get(slot)?.key())?;
         self.hider_among(|| self.slab.siblings(first))
     }
@@ -129,10 +129,10 @@ impl Map {
             return false;
         };
         let (key, hider) = (held.key().to_vec(), (self.origin_of(held), held.version));
-        let Ok(place) = self.key_index.find(&self.slab, &key) else {
+        let Ok(key_pos) = self.key_index.find(&self.slab, &key) else {
             return false;
         };
-        let first = self.key_index.first(place);
+        let first = self.key_index.first(key_pos);
         let is_loser = |origin: Origin, write: &Write<'_>| {
             let competes = write.policy == Policy::LastWriteWins && write.value.is_some();
             competes && (Some(origin), write.version) != hider
@@ -150,8 +150,8 @@ impl Map {
             lifetime: Some(age),
             ..Put::delete(Policy::LastWriteWins)
         };
-        let place = (&*key, Ok(place));
-        self.append(stamp, place, put, Replaces::Context, &dots, None);
+        let key_pos = (&*key, Ok(key_pos));
+        self.append(stamp, key_pos, put, Replaces::Context, &dots, None);
         self.hiders.remove(&slot);
         true
     }

@@ -5,7 +5,7 @@ use alloc::boxed::Box;
 use smallvec::SmallVec;
 
 use super::apply_order::Applied;
-use super::key_index::KeyPlace;
+use super::key_index::KeyPosition;
 use super::logs::LogSlot;
 use super::map::Map;
 use super::slab::{Held, WriteSlot};
@@ -34,15 +34,15 @@ impl Map {
     /// replaces, and raises their GC watermarks if their contexts are lost. Queues events if the
     /// key's value changes or the write has a concurrent sibling.
     pub(super) fn insert(&mut self, log: LogSlot, bytes: Box<[u8]>) {
-        let place = self.key_index.find(&self.slab, write::key_of(&bytes));
-        self.insert_at(place, log, bytes, None);
+        let key_pos = self.key_index.find(&self.slab, write::key_of(&bytes));
+        self.insert_at(key_pos, log, bytes, None);
     }
 
-    /// Like [`insert`](Self::insert), with the result of the key lookup in `place`. Drops the
+    /// Like [`insert`](Self::insert), with the result of the key lookup in `key_pos`. Drops the
     /// equivalent write in the slot `moved`. Returns the slot of the new write.
     pub(super) fn insert_at(
         &mut self,
-        place: Result<KeyPlace, KeyPlace>,
+        key_pos: Result<KeyPosition, KeyPosition>,
         log: LogSlot,
         bytes: Box<[u8]>,
         moved: Option<WriteSlot>,
@@ -55,41 +55,41 @@ impl Map {
         debug_assert!(write.version > self.frontier(origin), "the write is new");
         let version = write.version;
         let mut replaced = Replaced::default();
-        if let Ok(place) = place {
-            let first = self.key_index.first(place);
+        if let Ok(key_pos) = key_pos {
+            let first = self.key_index.first(key_pos);
             let siblings = self.slab.siblings(first);
             let Some(found) = self.replaced_by((origin, log), &write, siblings, moved) else {
-                self.died.note(origin, version);
+                self.died.record(origin, version);
                 return None;
             };
             replaced = found;
             self.count_revived_key(first);
         }
-        let told = self.changes.is_open().then(|| {
+        let previous = self.changes.is_open().then(|| {
             let key = Key::new(write.key_text()).ok();
-            let old = place.ok().and_then(|place| self.first_value(place));
+            let old = key_pos.ok().and_then(|key_pos| self.first_value(key_pos));
             (key, old, write.stamp)
         });
-        let slot = self.hold(place, log, bytes)?;
-        self.note_unstored(slot);
-        if let Ok(place) = place {
+        let slot = self.hold(key_pos, log, bytes)?;
+        self.mark_unstored(slot);
+        if let Ok(key_pos) = key_pos {
             for slot in replaced.slots {
-                self.unlink(place, slot);
+                self.unlink(key_pos, slot);
             }
         }
         for (log, version) in replaced.collected {
-            self.note_collected(log, version);
+            self.record_collected(log, version);
         }
         if replaced.has_siblings {
-            self.note_if_hiding(slot);
+            self.record_hider(slot);
         }
         if self.merge.is_some() {
             // A new write is the first of its key.
-            self.note_if_hiding_next(slot);
+            self.record_next_hider(slot);
         }
         self.append_applied(Applied::Write(slot));
-        if let Some((Some(key), old, stamp)) = told {
-            let first = place.map_or(slot, |place| self.key_index.first(place));
+        if let Some((Some(key), old, stamp)) = previous {
+            let first = key_pos.map_or(slot, |key_pos| self.key_index.first(key_pos));
             self.queue_write_events(key, first, old, (origin, stamp), replaced.concurrent);
         }
         Some(slot)
@@ -137,11 +137,11 @@ impl Map {
         Some(replaced)
     }
 
-    /// Adds a write to the slab and all indexes except the apply order. `place` is the result of
+    /// Adds a write to the slab and all indexes except the apply order. `key_pos` is the result of
     /// the key lookup.
     pub(super) fn hold(
         &mut self,
-        place: Result<KeyPlace, KeyPlace>,
+        key_pos: Result<KeyPosition, KeyPosition>,
         log: LogSlot,
         bytes: Box<[u8]>,
     ) -> Option<WriteSlot> {
@@ -149,9 +149,9 @@ impl Map {
         let (version, dies) = (write.version, write.dies_at());
         let (has_value, size) = (write.value.is_some(), bytes.len());
         let slot = self.slab.insert(bytes, log, version)?;
-        match place {
-            Ok(place) => self.key_index.add(&mut self.slab, place, slot),
-            Err(place) => self.key_index.insert(&self.slab, place, slot),
+        match key_pos {
+            Ok(key_pos) => self.key_index.add(&mut self.slab, key_pos, slot),
+            Err(key_pos) => self.key_index.insert(&self.slab, key_pos, slot),
         }
         self.logs.hold(log);
         if let Some(at) = dies {
@@ -199,23 +199,23 @@ impl Map {
         }
     }
 
-    /// Drops a write of the key at `place`. Returns whether it was the key's last write.
-    pub(super) fn unlink(&mut self, place: KeyPlace, slot: WriteSlot) -> bool {
+    /// Drops a write of the key at `key_pos`. Returns whether it was the key's last write.
+    pub(super) fn unlink(&mut self, key_pos: KeyPosition, slot: WriteSlot) -> bool {
         let own = self.logs.slot(self.own);
         if let Some(held) = self.slab.get(slot)
             && Some(held.log) == own
         {
             self.unpushed.keep(held.version, &held.bytes);
         }
-        let gone = self.key_index.take(&mut self.slab, place, slot);
+        let gone = self.key_index.take(&mut self.slab, key_pos, slot);
         self.drop_write(slot);
         gone
     }
 
     /// Raises the GC watermark for a collected write. The record of what it replaced is lost, so a
     /// replica that does not know it needs the live set.
-    pub(super) fn note_collected(&mut self, log: LogSlot, version: u64) {
-        if self.logs.raise_floor(log, version) {
+    pub(super) fn record_collected(&mut self, log: LogSlot, version: u64) {
+        if self.logs.raise_gc_watermark(log, version) {
             // The death itself is recorded when the write is dropped.
             self.epoch = self.epoch.saturating_add(1);
         }
@@ -230,8 +230,8 @@ impl Map {
             return;
         };
         if was_visible && let Some(origin) = self.origin_of(&held) {
-            self.died.note(origin, held.version);
-            self.note_gone(origin, held.version);
+            self.died.record(origin, held.version);
+            self.record_removal(origin, held.version);
         }
         self.apply_order.vacate(held.position);
         self.logs.release(held.log);
@@ -257,7 +257,7 @@ impl Map {
                 .resize((at, slot), held.bytes.len(), bytes.len());
         }
         self.slab.rewrite(slot, bytes);
-        self.note_unstored(slot);
+        self.mark_unstored(slot);
     }
 
     /// Drops the write in a slot and raises the GC watermark, because its context is lost.
@@ -265,7 +265,7 @@ impl Map {
         if let Some(held) = self.slab.get(slot) {
             let (log, version) = (held.log, held.version);
             self.discard(slot);
-            self.note_collected(log, version);
+            self.record_collected(log, version);
         }
     }
 
@@ -274,21 +274,25 @@ impl Map {
         let Some(key) = self.slab.get(slot).map(|held| held.key().to_vec()) else {
             return;
         };
-        let Ok(place) = self.key_index.find(&self.slab, &key) else {
+        let Ok(key_pos) = self.key_index.find(&self.slab, &key) else {
             debug_assert!(false, "the key of a held write is in the index");
             return;
         };
-        let told = self.changes.is_open().then(|| self.first_value(place));
+        let previous = self.changes.is_open().then(|| self.first_value(key_pos));
         let author = self
             .slab
             .get(slot)
             .and_then(|held| Some((self.origin_of(held)?, held.write().stamp)));
-        let gone = self.unlink(place, slot);
+        let gone = self.unlink(key_pos, slot);
         if !gone {
-            self.note_if_hiding(self.key_index.first(place));
+            self.record_hider(self.key_index.first(key_pos));
         }
-        if let (Some(old), Some((origin, stamp))) = (told, author) {
-            let new = if gone { None } else { self.first_value(place) };
+        if let (Some(old), Some((origin, stamp))) = (previous, author) {
+            let new = if gone {
+                None
+            } else {
+                self.first_value(key_pos)
+            };
             self.queue_value_change(&key, old, new, origin, stamp);
         }
     }

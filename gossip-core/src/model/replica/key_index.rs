@@ -13,8 +13,8 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use super::slab::{Held, NONE, Slab, WriteSlot};
-use crate::base::growth::make_room;
+use super::slab::{Held, NO_SLOT, Slab, WriteSlot};
+use crate::base::growth::reserve_more;
 
 /// The maximum number of keys per page. Small pages are cheap to shift; large ones are fewer.
 const MAX_PAGE_KEYS: usize = 256;
@@ -49,7 +49,7 @@ struct Heads {
 
 /// The position of a key, or its insertion point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct KeyPlace {
+pub(super) struct KeyPosition {
     page: usize,
     index: usize,
 }
@@ -77,8 +77,8 @@ impl Heads {
     fn head(&self, key: &[u8]) -> u64 {
         let rest = key.get(self.prefix.len()..).unwrap_or_default();
         let mut head = [0; 8];
-        for (place, byte) in head.iter_mut().zip(rest) {
-            *place = *byte;
+        for (target, byte) in head.iter_mut().zip(rest) {
+            *target = *byte;
         }
         u64::from_be_bytes(head)
     }
@@ -105,7 +105,7 @@ impl Heads {
     fn insert(&mut self, index: usize, key: &[u8]) -> bool {
         let fits = !self.list.is_empty() && key.starts_with(&self.prefix);
         if fits {
-            make_room(&mut self.list, 1);
+            reserve_more(&mut self.list, 1);
             self.list.insert(index, self.head(key));
         }
         fits
@@ -131,7 +131,7 @@ impl Page {
     fn insert(&mut self, slab: &Slab, index: usize, slot: WriteSlot) -> Option<Self> {
         debug_assert!(index <= self.slots.len(), "`find` gave the index");
         let index = index.min(self.slots.len());
-        make_room(&mut self.slots, 1);
+        reserve_more(&mut self.slots, 1);
         self.slots.insert(index, slot);
         if self.slots.len() > MAX_PAGE_KEYS {
             return Some(self.split(slab));
@@ -168,12 +168,12 @@ impl KeyIndex {
     }
 
     /// Returns the position of a key, or its insertion point as an error.
-    pub(super) fn find(&self, slab: &Slab, key: &[u8]) -> Result<KeyPlace, KeyPlace> {
+    pub(super) fn find(&self, slab: &Slab, key: &[u8]) -> Result<KeyPosition, KeyPosition> {
         let page = self.page_of(key);
         let found = self.pages.get(page).map(|page| page.find(slab, key));
         match found.unwrap_or(Err(0)) {
-            Ok(index) => Ok(KeyPlace { page, index }),
-            Err(index) => Err(KeyPlace { page, index }),
+            Ok(index) => Ok(KeyPosition { page, index }),
+            Err(index) => Err(KeyPosition { page, index }),
         }
     }
 
@@ -210,41 +210,41 @@ impl KeyIndex {
         }
     }
 
-    /// The first write of the key at `place`.
-    pub(super) fn first(&self, place: KeyPlace) -> WriteSlot {
-        let page = self.pages.get(place.page);
-        let first = page.and_then(|page| page.slots.get(place.index));
+    /// The first write of the key at `key_pos`.
+    pub(super) fn first(&self, key_pos: KeyPosition) -> WriteSlot {
+        let page = self.pages.get(key_pos.page);
+        let first = page.and_then(|page| page.slots.get(key_pos.index));
         debug_assert!(first.is_some(), "`find` found the key here");
-        first.copied().unwrap_or(NONE)
+        first.copied().unwrap_or(NO_SLOT)
     }
 
-    /// Inserts a new key with its only write at the insertion point `place`.
-    pub(super) fn insert(&mut self, slab: &Slab, place: KeyPlace, slot: WriteSlot) {
+    /// Inserts a new key with its only write at the insertion point `key_pos`.
+    pub(super) fn insert(&mut self, slab: &Slab, key_pos: KeyPosition, slot: WriteSlot) {
         self.len = self.len.saturating_add(1);
         if self.pages.is_empty() {
             self.pages.push(Page::default());
         }
-        let Some(page) = self.pages.get_mut(place.page) else {
+        let Some(page) = self.pages.get_mut(key_pos.page) else {
             debug_assert!(false, "`find` gives one of the pages");
             return;
         };
-        if let Some(upper) = page.insert(slab, place.index, slot) {
-            self.insert_page(place.page.saturating_add(1), upper);
+        if let Some(upper) = page.insert(slab, key_pos.index, slot) {
+            self.insert_page(key_pos.page.saturating_add(1), upper);
         }
     }
 
-    /// Prepends a write to the list of the key at `place`.
-    pub(super) fn add(&mut self, slab: &mut Slab, place: KeyPlace, slot: WriteSlot) {
-        let first = self.first(place);
+    /// Prepends a write to the list of the key at `key_pos`.
+    pub(super) fn add(&mut self, slab: &mut Slab, key_pos: KeyPosition, slot: WriteSlot) {
+        let first = self.first(key_pos);
         slab.link(slot, first);
-        self.set(place, slot);
+        self.set(key_pos, slot);
     }
 
-    /// Unlinks a write from the key at `place`, without removing it from the slab. Returns whether
+    /// Unlinks a write from the key at `key_pos`, without removing it from the slab. Returns whether
     /// it was the last one, in which case the key is removed.
-    pub(super) fn take(&mut self, slab: &mut Slab, place: KeyPlace, slot: WriteSlot) -> bool {
-        let next = slab.get(slot).map_or(NONE, |held| held.next);
-        let first = self.first(place);
+    pub(super) fn take(&mut self, slab: &mut Slab, key_pos: KeyPosition, slot: WriteSlot) -> bool {
+        let next = slab.get(slot).map_or(NO_SLOT, |held| held.next);
+        let first = self.first(key_pos);
         if first != slot {
             let before = slab.linked(first).find(|(_, held)| held.next == slot);
             debug_assert!(before.is_some(), "the write is in the list of its key");
@@ -253,43 +253,43 @@ impl KeyIndex {
             }
             return false;
         }
-        if next != NONE {
-            self.set(place, next);
+        if next != NO_SLOT {
+            self.set(key_pos, next);
             return false;
         }
-        if let Some(page) = self.pages.get_mut(place.page)
-            && place.index < page.slots.len()
+        if let Some(page) = self.pages.get_mut(key_pos.page)
+            && key_pos.index < page.slots.len()
         {
-            page.heads.list.remove(place.index);
-            page.slots.remove(place.index);
+            page.heads.list.remove(key_pos.index);
+            page.slots.remove(key_pos.index);
             debug_assert!(self.len > 0, "every key is counted");
             self.len = self.len.saturating_sub(1);
             debug_assert_eq!(page.heads.list.len(), page.slots.len(), "a head for each");
             if page.slots.is_empty() {
-                self.remove_page(place.page);
+                self.remove_page(key_pos.page);
             }
         }
         true
     }
 
-    fn set(&mut self, place: KeyPlace, slot: WriteSlot) {
+    fn set(&mut self, key_pos: KeyPosition, slot: WriteSlot) {
         if let Some(first) = self
             .pages
-            .get_mut(place.page)
-            .and_then(|page| page.slots.get_mut(place.index))
+            .get_mut(key_pos.page)
+            .and_then(|page| page.slots.get_mut(key_pos.index))
         {
             *first = slot;
         }
     }
 
-    /// The first write of each key from `place` on, in key order.
-    pub(super) fn from(&self, place: KeyPlace) -> impl Iterator<Item = WriteSlot> {
+    /// The first write of each key from `key_pos` on, in key order.
+    pub(super) fn from(&self, key_pos: KeyPosition) -> impl Iterator<Item = WriteSlot> {
         self.pages
             .iter()
-            .skip(place.page)
+            .skip(key_pos.page)
             .enumerate()
             .flat_map(move |(n, page)| {
-                let start = if n == 0 { place.index } else { 0 };
+                let start = if n == 0 { key_pos.index } else { 0 };
                 page.slots.get(start..).unwrap_or_default()
             })
             .copied()
@@ -301,7 +301,7 @@ impl KeyIndex {
         let keys = self.pages.iter().map(|page| page.slots.len());
         assert_eq!(keys.sum::<usize>(), self.len);
         assert_eq!(self.heads.list.len(), self.pages.len().saturating_sub(1));
-        let start = KeyPlace { page: 0, index: 0 };
+        let start = KeyPosition { page: 0, index: 0 };
         let key = |slot| key_at(slab, slot);
         assert!(self.from(start).map(key).is_sorted_by(|a, b| a < b));
         for page in &self.pages {
@@ -346,26 +346,26 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(16))]
 
         #[test]
-        fn it_is_a_sorted_map(acts in keys()) {
+        fn key_index_matches_a_sorted_map(acts in keys()) {
             let (mut slab, mut index) = (Slab::new(), KeyIndex::default());
             let mut model = BTreeMap::new();
             for (key, is_put) in acts {
                 let key = key.into_bytes();
                 match index.find(&slab, &key) {
-                    Ok(place) => {
-                        let slot = index.first(place);
+                    Ok(key_pos) => {
+                        let slot = index.first(key_pos);
                         prop_assert_eq!(model.get(&key), Some(&slot));
                         if !is_put {
-                            prop_assert!(index.take(&mut slab, place, slot));
+                            prop_assert!(index.take(&mut slab, key_pos, slot));
                             slab.remove(slot);
                             model.remove(&key);
                         }
                     }
-                    Err(place) => {
+                    Err(key_pos) => {
                         prop_assert!(!model.contains_key(&key));
                         if is_put {
                             let slot = hold(&mut slab, &key);
-                            index.insert(&slab, place, slot);
+                            index.insert(&slab, key_pos, slot);
                             model.insert(key, slot);
                         }
                     }

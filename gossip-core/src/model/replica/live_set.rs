@@ -27,7 +27,7 @@ pub(super) struct LiveSetPart {
     upto: u64,
     /// As in a [`LiveSegment`].
     runs: Vec<u8>,
-    says: LivePartKind,
+    kind: LivePartKind,
 }
 
 /// What a part asserts about its versions.
@@ -42,13 +42,13 @@ pub(super) enum LivePartKind {
 }
 
 impl LiveSetPart {
-    pub(super) fn new(segment: &LiveSegment<'_>, says: LivePartKind) -> Self {
+    pub(super) fn new(segment: &LiveSegment<'_>, kind: LivePartKind) -> Self {
         Self {
             origin: segment.origin,
             after: segment.after,
             upto: segment.upto,
             runs: segment.runs.to_vec(),
-            says,
+            kind,
         }
     }
 
@@ -58,7 +58,7 @@ impl LiveSetPart {
             after: 0,
             upto,
             runs: Vec::new(),
-            says: LivePartKind::Pruned,
+            kind: LivePartKind::Pruned,
         }
     }
 
@@ -74,7 +74,7 @@ impl LiveSetPart {
     /// The part's wire form.
     pub(super) fn piece(&self) -> DeltaPiece<'_> {
         let (origin, upto) = (self.origin, self.upto);
-        match self.says {
+        match self.kind {
             LivePartKind::Live => DeltaPiece::Live(self.segment()),
             LivePartKind::Died => DeltaPiece::Died(self.segment()),
             LivePartKind::Pruned => DeltaPiece::Pruned { origin, upto },
@@ -111,9 +111,9 @@ fn push_segments(
     origin: Origin,
     versions: impl Iterator<Item = u64>,
     upto: u64,
-    says: LivePartKind,
+    kind: LivePartKind,
 ) {
-    let mut writer = SegmentWriter::new(origin, upto, says);
+    let mut writer = SegmentWriter::new(origin, upto, kind);
     versions.for_each(|version| writer.push(parts, version));
     writer.finish(parts);
 }
@@ -131,10 +131,10 @@ pub(super) struct SegmentWriter {
 
 impl SegmentWriter {
     /// An encoder for versions in `1..=upto`.
-    pub(super) fn new(origin: Origin, upto: u64, says: LivePartKind) -> Self {
+    pub(super) fn new(origin: Origin, upto: u64, kind: LivePartKind) -> Self {
         Self {
             part: LiveSetPart {
-                says,
+                kind,
                 ..LiveSetPart::pruned(origin, upto)
             },
             encoded: 0,
@@ -163,8 +163,8 @@ impl SegmentWriter {
             return;
         };
         let skipped = first.saturating_sub(self.encoded).saturating_sub(1);
-        let meant = last.saturating_sub(first).saturating_add(1);
-        codec::append(&mut self.part.runs, &(skipped, meant));
+        let included = last.saturating_sub(first).saturating_add(1);
+        codec::append(&mut self.part.runs, &(skipped, included));
         self.encoded = last;
         if self.part.runs.len() > MAX_LIVE_SEGMENT_BYTES.saturating_sub(MAX_VERSION_RUN_BYTES) {
             parts.push(LiveSetPart {
@@ -205,7 +205,7 @@ struct LiveVersions {
 struct VersionRuns(BTreeMap<u64, u64>);
 
 impl VersionRuns {
-    fn contain(&self, version: u64) -> bool {
+    fn contains(&self, version: u64) -> bool {
         let run = self.0.range(..=version).next_back();
         run.is_some_and(|(_, last)| version <= *last)
     }
@@ -234,7 +234,7 @@ impl LiveSet {
     /// Indexes one part.
     pub(super) fn add(&mut self, part: &LiveSetPart, budget: &mut Budget) {
         budget.spend(LOOKUP_COST);
-        let runs = match part.says {
+        let runs = match part.kind {
             LivePartKind::Live => {
                 let versions = self.origins.entry(part.origin).or_default();
                 versions.upto = versions.upto.max(part.upto);
@@ -288,11 +288,11 @@ impl LiveSet {
     /// Whether the sender knows this write to be dead.
     pub(super) fn is_dead(&self, origin: Origin, version: u64) -> bool {
         let died = self.died.get(&origin);
-        if died.is_some_and(|died| died.contain(version)) {
+        if died.is_some_and(|died| died.contains(version)) {
             return true;
         }
         match self.origins.get(&origin) {
-            Some(log) => version <= log.upto && !log.live.contain(version),
+            Some(log) => version <= log.upto && !log.live.contains(version),
             None => version <= self.pruned_upto(origin),
         }
     }

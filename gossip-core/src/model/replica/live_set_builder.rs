@@ -51,7 +51,7 @@ impl LiveSetBuilder {
 
     /// Continues the live set.
     pub(super) fn build(&mut self, map: &Map, budget: &mut Budget) {
-        while budget.is_left() && self.is_building() {
+        while budget.has_remaining() && self.is_building() {
             budget.spend(LOOKUP_COST);
             match self.unscanned.next() {
                 Some(slot) => self.scan(map, slot),

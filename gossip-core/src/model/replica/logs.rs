@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use crate::base::growth::make_room;
+use crate::base::growth::reserve_more;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 use crate::base::time::UnixTime;
@@ -134,7 +134,7 @@ impl Logs {
     }
 
     /// Starts tracking changed logs.
-    pub(super) fn note_touched(&mut self) {
+    pub(super) fn start_tracking(&mut self) {
         self.touched = Some(BTreeSet::new());
     }
 
@@ -236,7 +236,7 @@ impl Logs {
             }
             None => {
                 let slot = LogSlot::try_from(self.logs.len()).ok()?;
-                make_room(&mut self.logs, 1);
+                reserve_more(&mut self.logs, 1);
                 self.logs.push(log);
                 slot
             }
@@ -249,12 +249,12 @@ impl Logs {
         let Some(log) = self.at_mut(slot) else { return };
         log.is_listed = true;
         let origin = log.origin;
-        let Err(place) = self.find(origin) else {
+        let Err(index) = self.find(origin) else {
             debug_assert!(false, "an origin has one listed log");
             return;
         };
-        make_room(&mut self.index, 1);
-        self.index.insert(place, slot);
+        reserve_more(&mut self.index, 1);
+        self.index.insert(index, slot);
         self.touch(origin);
     }
 
@@ -288,7 +288,7 @@ impl Logs {
 
     /// Raises a GC watermark. Returns whether it rose. While writes are being applied, the
     /// watermark may exceed the frontier, which rises after them.
-    pub(super) fn raise_floor(&mut self, slot: LogSlot, floor: u64) -> bool {
+    pub(super) fn raise_gc_watermark(&mut self, slot: LogSlot, floor: u64) -> bool {
         let Some(log) = self.at_mut(slot) else {
             return false;
         };
@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_log_leaves_no_trace_in_the_hash_and_its_slot_is_used_again() {
+    fn removing_a_log_restores_the_hash_and_frees_its_slot() {
         let mut logs = Logs::new(HashKey::of("test"));
         let first = logs.ensure(origin(1)).unwrap();
         logs.raise(first, 7);

@@ -7,7 +7,7 @@ use super::apply_order::Applied;
 use super::apply_order::ApplyOrder;
 use super::budget::DEFAULT_STEP_BUDGET;
 use super::change_queue::ChangeQueue;
-use super::died::Died;
+use super::died::RecentDeaths;
 use super::expiry_index::Expiries;
 use super::key_index::KeyIndex;
 use super::logs::{Frontier, LogSlot, Logs, OriginLog};
@@ -51,7 +51,7 @@ pub struct Map {
     /// in an earlier epoch may need one now.
     pub(super) epoch: u64,
     /// The most recent deaths.
-    pub(super) died: Died,
+    pub(super) died: RecentDeaths,
     /// Incremented whenever writes die without being recorded in `died`. This invalidates the live
     /// sets that were built earlier.
     pub(super) unrecorded_deaths: u64,
@@ -99,7 +99,7 @@ impl Map {
             pruned_origins: PrunedOrigins::default(),
             owes_marker: false,
             epoch: 0,
-            died: Died::default(),
+            died: RecentDeaths::default(),
             unrecorded_deaths: 0,
             pruned_since_trim: 0,
             max_context: MAX_CONTEXT_DOTS,
@@ -234,7 +234,7 @@ impl Map {
     pub(super) fn unprune(&mut self, origin: Origin, log: LogSlot) {
         let upto = self.pruned_origins.remove(origin);
         self.logs.raise(log, upto);
-        self.logs.raise_floor(log, upto);
+        self.logs.raise_gc_watermark(log, upto);
     }
 
     /// The frontier of an origin's log, or 0 if it has none.
@@ -291,8 +291,8 @@ impl Map {
             }
             let applied = self.apply_order.at(write.position);
             assert_eq!(applied, Some(Applied::Write(slot)));
-            let place = self.key_index.find(&self.slab, write.key()).unwrap();
-            let siblings = self.slab.linked(self.key_index.first(place));
+            let key_pos = self.key_index.find(&self.slab, write.key()).unwrap();
+            let siblings = self.slab.linked(self.key_index.first(key_pos));
             assert_eq!(siblings.filter(|(other, _)| *other == slot).count(), 1);
             *held.entry(write.log).or_default() += 1;
             if write.write().value.is_none() {

@@ -23,7 +23,7 @@ pub(super) struct ReceivedDelta {
     pub(super) has_live_set: bool,
     pub(super) live_set: Paged<LiveSetPart>,
     pub(super) writes: Paged<(Origin, Box<[u8]>)>,
-    pub(super) claims: BTreeMap<Origin, DeltaFrontier>,
+    pub(super) frontiers: BTreeMap<Origin, DeltaFrontier>,
     pub(super) prune_stamp: Generation,
     /// The total size of `writes`.
     pub(super) bytes: usize,
@@ -45,7 +45,7 @@ pub(super) struct DeltaFrontier {
 
 /// What a merge does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum MergePhase {
     IndexLiveSet,
     /// Dooms the writes that the live set does not list, from this slot on.
     DoomUnlisted(WriteSlot),
@@ -56,7 +56,7 @@ pub(super) enum Phase {
 /// A delta that is being merged.
 #[derive(Clone, Debug)]
 pub(super) struct Merge {
-    pub(super) phase: Phase,
+    pub(super) phase: MergePhase,
     /// The part of the delta that is not merged yet.
     pub(super) delta: ReceivedDelta,
     pub(super) end: ChunkEnd,
@@ -74,7 +74,7 @@ pub(super) struct Merge {
     /// new ones stay unlisted until the commit.
     pub(super) rising: BTreeMap<Origin, LogSlot>,
     /// The GC watermarks that rise because writes are dropped.
-    pub(super) floors: BTreeMap<LogSlot, u64>,
+    pub(super) gc_watermarks: BTreeMap<LogSlot, u64>,
     pub(super) changes: DeltaChanges,
     /// The number of new writes.
     pub(super) merged: u64,
@@ -106,8 +106,8 @@ impl Merge {
         self.rising.contains_key(&origin)
     }
 
-    pub(super) fn raise_floor(&mut self, log: LogSlot, version: u64) {
-        let floor = self.floors.entry(log).or_default();
+    pub(super) fn raise_gc_watermark(&mut self, log: LogSlot, version: u64) {
+        let floor = self.gc_watermarks.entry(log).or_default();
         *floor = version.max(*floor);
     }
 }
@@ -134,7 +134,7 @@ pub(super) struct DeltaChanges {
 
 impl DeltaChanges {
     /// Whether one more event fits. Records an overflow otherwise.
-    pub(super) fn make_room(&mut self, capacity: usize) -> bool {
+    pub(super) fn has_capacity(&mut self, capacity: usize) -> bool {
         if self.keys.len().saturating_add(self.dropped.len()) >= capacity {
             self.has_overflowed = true;
         }

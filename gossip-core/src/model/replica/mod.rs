@@ -51,7 +51,7 @@
 //! # Types
 //!
 //! [`Map`] is the replica. [`DeltaSender`] and [`DeltaReceiver`] are the two ends of a delta. A
-//! [`Run`] is a pushed batch of writes, and [`RecentRuns`] buffers batches that arrived early or
+//! [`Run`] is a pushed batch of writes, and [`RecentBatches`] buffers batches that arrived early or
 //! that peers may request. None of them depends on nodes, clocks or sockets.
 //!
 //! [`LastWriteWins`]: crate::Policy::LastWriteWins
@@ -88,7 +88,7 @@ mod pull;
 mod push;
 mod put;
 mod read;
-mod recent_runs;
+mod recent_batches;
 mod reopen;
 mod slab;
 mod store_tracking;
@@ -119,7 +119,7 @@ pub use pull::{Ask, Pull, VectorItem, read_pull, write_pull};
 pub use push::{Pushed, Run};
 pub use put::Put;
 pub use read::Reading;
-pub use recent_runs::{RecentRuns, Taken, Wanted, read_wanted, write_wanted};
+pub use recent_batches::{BatchOutcome, RecentBatches, Wanted, read_wanted, write_wanted};
 #[cfg(feature = "store")]
 pub use stored::StoredReplica;
 pub use version_vector::ReplicaSummary;

@@ -18,7 +18,7 @@ pub enum OwnLog {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RetiringLog {
     pub(super) origin: Origin,
-    pub(super) standing: OwnLog,
+    pub(super) log_state: OwnLog,
     /// The slot at which the search for its writes continues.
     pub(super) next: WriteSlot,
 }

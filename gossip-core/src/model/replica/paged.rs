@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_a_queue_whose_pages_stay_small() {
+    fn paged_queue_matches_a_deque_with_bounded_pages() {
         let (mut paged, mut model) = (Paged::new(), VecDeque::new());
         let mut next = 0..;
         for (pushes, pops) in [

@@ -60,7 +60,7 @@ impl Map {
     fn prune_empty_logs(&mut self, limits: PruneLimits) -> usize {
         let due = self.wall.as_millis().checked_sub(millis(limits.after));
         let (empty, max) = (self.logs.empty(), limits.empty_logs);
-        let beyond = if self.has_more_empty_logs_than(max) {
+        let excess = if self.has_more_empty_logs_than(max) {
             empty.saturating_sub(max)
         } else {
             0
@@ -76,7 +76,7 @@ impl Map {
         let pruned: Vec<Origin> = logs
             .iter()
             .enumerate()
-            .filter(|(n, (_, since))| *n < beyond || is_due(*since))
+            .filter(|(n, (_, since))| *n < excess || is_due(*since))
             .map(|(_, (origin, _))| *origin)
             .collect();
         let count = pruned.len();
@@ -116,7 +116,7 @@ impl Map {
             return;
         };
         self.raise(log, version);
-        self.note_collected(log, version);
+        self.record_collected(log, version);
         // A pushed batch that spans the marker would deliver it without the live set.
         self.drop_unpushed();
         self.owes_marker = false;
@@ -143,7 +143,7 @@ impl Map {
 
     /// Continues removing the dots of rejected origins from all contexts.
     pub(super) fn trim_contexts(&mut self, budget: &mut Budget) {
-        while budget.is_left()
+        while budget.has_remaining()
             && let Some(slot) = self.trim_from
         {
             budget.spend(LOOKUP_COST);

@@ -73,7 +73,7 @@ impl PrunedOrigins {
     }
 
     /// Resets the prune stamp if it is later than `limit`, which means that a wrong clock set it.
-    pub(super) fn leave_future(&mut self, limit: Stamp) {
+    pub(super) fn recover_from_clock_jump(&mut self, limit: Stamp) {
         if self.prune_stamp.stamp() > limit {
             self.prune_stamp = Generation::ZERO;
             self.revise();
@@ -125,10 +125,10 @@ impl PrunedOrigins {
             .map(|origin| origin.generation)
             .collect();
         generations.sort_unstable();
-        let beyond = generations.len().saturating_sub(max);
+        let excess = generations.len().saturating_sub(max);
         let past = generations.partition_point(|generation| generation.stamp() < now);
         // Future origins do not age, so they may displace at most half of the others.
-        let earliest = beyond.min(past.saturating_sub(max.div_euclid(2)));
+        let earliest = excess.min(past.saturating_sub(max.div_euclid(2)));
         let last = earliest.checked_sub(1).and_then(|at| generations.get(at));
         let too_late = generations.get(earliest.saturating_add(max));
         self.origins.retain(|Origin { generation, .. }, _| {
@@ -159,7 +159,7 @@ mod tests {
         assert!(pruned.limit(4, Stamp::from_bits(5)));
         assert_eq!(pruned.prune_stamp(), origin(2).generation);
         assert!(pruned.iter().map(|(_, upto)| upto).eq(3..=6));
-        pruned.leave_future(Stamp::from_bits(1));
+        pruned.recover_from_clock_jump(Stamp::from_bits(1));
         assert_eq!(pruned.prune_stamp(), Generation::ZERO);
     }
 

@@ -108,7 +108,7 @@ impl Map {
             return None;
         }
         let fitting = writer
-            .room()
+            .remaining()
             .saturating_sub(2 * MAX_FRONTIER_ITEM_BYTES)
             .div_euclid(MAX_FRONTIER_ITEM_BYTES)
             .max(1);

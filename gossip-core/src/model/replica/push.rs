@@ -8,7 +8,7 @@
 //! The replica stops at the first write whose context is not covered. It does not defer the whole
 //! batch, because two batches may each contain a write that depends on the other batch.
 //!
-//! The remainder is *early*, and is buffered among the [recent batches](super::recent_runs).
+//! The remainder is *early*, and is buffered among the [recent batches](super::recent_batches).
 
 use alloc::vec::Vec;
 
@@ -115,13 +115,13 @@ impl Map {
         self.unpushed.writes.clear();
     }
 
-    /// Encodes the next batch into `buffer`: at most `usual` bytes of writes, or a single write of
-    /// at most `most` bytes. `None` if the queue is empty, or if the next write is too large, in
+    /// Encodes the next batch into `buffer`: at most `target_bytes` bytes of writes, or a single write of
+    /// at most `max_bytes` bytes. `None` if the queue is empty, or if the next write is too large, in
     /// which case the queue is left to anti-entropy.
     pub fn poll_push<'b>(
         &mut self,
-        usual: usize,
-        most: usize,
+        target_bytes: usize,
+        max_bytes: usize,
         buffer: &'b mut Vec<u8>,
     ) -> Option<Run<'b>> {
         buffer.clear();
@@ -145,7 +145,7 @@ impl Map {
             codec::append(buffer, &bytes);
             overhead_bytes =
                 overhead_bytes.saturating_add(overhead::of_write(Write::decode(bytes).as_ref()));
-            let limit = if len == 0 { most } else { usual };
+            let limit = if len == 0 { max_bytes } else { target_bytes };
             if buffer.len() > limit || overhead_bytes > MemoryBudget::of(buffer.len()).left() {
                 break;
             }
@@ -171,42 +171,42 @@ impl Map {
     }
 
     /// Applies a valid batch up to the first write with an unknown dependency.
-    pub fn apply_push(&mut self, run: &Run<'_>) -> Pushed {
-        let known = self.known(run.origin);
-        if run.upto <= known {
+    pub fn apply_push(&mut self, batch: &Run<'_>) -> Pushed {
+        let known = self.known(batch.origin);
+        if batch.upto <= known {
             return Pushed::Known;
         }
         if self.is_busy() {
             // Remote frontiers must not advance during a merge. Waiting for its own last version
             // keeps the batch buffered without triggering a repair request.
-            return Pushed::Early(run.origin, run.upto);
+            return Pushed::Early(batch.origin, batch.upto);
         }
-        if self.rejects_origin(run.origin) {
+        if self.rejects_origin(batch.origin) {
             return Pushed::Refused;
         }
-        if run.origin == self.own {
+        if batch.origin == self.own {
             return Pushed::Own;
         }
-        if run.after > known {
-            return Pushed::Early(run.origin, run.after);
+        if batch.after > known {
+            return Pushed::Early(batch.origin, batch.after);
         }
-        let mut writes = run
+        let mut writes = batch
             .writes()
             .filter_map(|bytes| Some((Write::decode(bytes)?, bytes)))
             .skip_while(|(write, _)| write.version <= known)
             .peekable();
         let first = writes.peek();
         if let Some((origin, version)) =
-            first.and_then(|(write, _)| self.lacks_context_of(run.origin, write))
+            first.and_then(|(write, _)| self.lacks_context_of(batch.origin, write))
         {
             return Pushed::Early(origin, version);
         }
-        let Some(log) = self.open(run.origin) else {
+        let Some(log) = self.open(batch.origin) else {
             return Pushed::Refused;
         };
         let (mut applied, mut pushed) = (known, Pushed::Applied);
         for (write, bytes) in writes {
-            if let Some((origin, version)) = self.lacks_context_of(run.origin, &write) {
+            if let Some((origin, version)) = self.lacks_context_of(batch.origin, &write) {
                 pushed = Pushed::Early(origin, version);
                 break;
             }
@@ -214,14 +214,14 @@ impl Map {
             self.insert(log, bytes.into());
             applied = write.version;
         }
-        debug_assert!(pushed != Pushed::Applied || applied == run.upto);
+        debug_assert!(pushed != Pushed::Applied || applied == batch.upto);
         self.raise(log, applied);
         pushed
     }
 
     /// Whether the version vector contains every origin in the batch's contexts.
-    pub(super) fn has_logs_in_contexts(&self, run: &Run<'_>) -> bool {
-        run.writes().filter_map(Write::decode).all(|write| {
+    pub(super) fn has_logs_in_contexts(&self, batch: &Run<'_>) -> bool {
+        batch.writes().filter_map(Write::decode).all(|write| {
             let mut dots = CausalContext(write.context).into_iter();
             dots.all(|(origin, _)| self.logs.slot(origin).is_some())
         })
@@ -230,10 +230,10 @@ impl Map {
     /// Returns an unknown version in a write's context, if any. Earlier versions of the write's own
     /// origin arrive in the same batch and do not count.
     fn lacks_context_of(&self, origin: Origin, write: &Write<'_>) -> Option<(Origin, u64)> {
-        let comes_along = |(other, version)| other == origin && version < write.version;
+        let is_in_batch = |(other, version)| other == origin && version < write.version;
         CausalContext(write.context).into_iter().find(|dot| {
             let (other, version) = *dot;
-            self.known(other) < version && !self.rejects_origin(other) && !comes_along(*dot)
+            self.known(other) < version && !self.rejects_origin(other) && !is_in_batch(*dot)
         })
     }
 }

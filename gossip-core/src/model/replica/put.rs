@@ -4,7 +4,7 @@ use core::cmp::Reverse;
 
 use smallvec::SmallVec;
 
-use super::key_index::KeyPlace;
+use super::key_index::KeyPosition;
 use super::map::Map;
 use super::slab::WriteSlot;
 use super::write::{CausalContext, DotList, Replaces, Write};
@@ -67,7 +67,7 @@ pub(crate) struct Overwrite {
 }
 
 /// Adds a dot to a version vector.
-fn note(dots: &mut DotList, (origin, version): (Origin, u64)) {
+fn add_dot(dots: &mut DotList, (origin, version): (Origin, u64)) {
     match dots.iter_mut().find(|(other, _)| *other == origin) {
         Some((_, upto)) => *upto = version.max(*upto),
         None => dots.push((origin, version)),
@@ -80,24 +80,24 @@ impl Map {
     pub fn put(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
         let key = key.as_str().as_bytes();
         self.move_retiring_key(key);
-        let place = self.key_index.find(&self.slab, key);
-        let dots = match place {
-            Ok(place) => self.context_to_replace(self.key_index.first(place), stamp),
+        let key_pos = self.key_index.find(&self.slab, key);
+        let dots = match key_pos {
+            Ok(key_pos) => self.context_to_replace(self.key_index.first(key_pos), stamp),
             Err(_) => DotList::new(),
         };
-        self.append(stamp, (key, place), put, Replaces::Own, &dots, None)
+        self.append(stamp, (key, key_pos), put, Replaces::Own, &dots, None)
     }
 
     /// Like [`put`](Self::put), but replaces only this replica's own writes of the key.
     pub fn put_beside(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
         let key = key.as_str().as_bytes();
         self.move_retiring_key(key);
-        let place = self.key_index.find(&self.slab, key);
-        let dots = match place {
-            Ok(place) => self.context_beside(self.key_index.first(place)),
+        let key_pos = self.key_index.find(&self.slab, key);
+        let dots = match key_pos {
+            Ok(key_pos) => self.context_beside(self.key_index.first(key_pos)),
             Err(_) => DotList::new(),
         };
-        self.append(stamp, (key, place), put, Replaces::Own, &dots, None)
+        self.append(stamp, (key, key_pos), put, Replaces::Own, &dots, None)
     }
 
     /// The context of [`put_beside`](Self::put_beside): what the last own write replaced.
@@ -157,7 +157,7 @@ impl Map {
     /// Returns the number of readable siblings of a key, and an upper bound on the size of a write
     /// of `value` at `stamp`.
     #[must_use]
-    pub fn weigh(&self, stamp: Stamp, key: &Key, value: Option<&[u8]>) -> (usize, usize) {
+    pub fn estimate_write(&self, stamp: Stamp, key: &Key, value: Option<&[u8]>) -> (usize, usize) {
         let key = key.as_str().as_bytes();
         let (siblings, context) = match self.first_of(key) {
             Some(first) => {
@@ -214,12 +214,12 @@ impl Map {
         {
             let dot = (origin, write.version);
             if is_named(origin) {
-                note(&mut direct, dot);
-                note(&mut whole, dot);
+                add_dot(&mut direct, dot);
+                add_dot(&mut whole, dot);
             }
             let context = CausalContext(write.context).into_iter();
             for dot in context.filter(|(origin, _)| is_named(*origin)) {
-                note(&mut whole, dot);
+                add_dot(&mut whole, dot);
             }
         }
         if whole.len() > self.max_context {
@@ -229,12 +229,12 @@ impl Map {
         }
     }
 
-    /// Appends a write to the own log. `place` is the result of the key lookup. Drops the
+    /// Appends a write to the own log. `key_pos` is the result of the key lookup. Drops the
     /// equivalent write in the slot `moved`.
     pub(super) fn append(
         &mut self,
         stamp: Stamp,
-        (key, place): (&[u8], Result<KeyPlace, KeyPlace>),
+        (key, key_pos): (&[u8], Result<KeyPosition, KeyPosition>),
         put: Put<'_>,
         replaces: Replaces,
         dots: &DotList,
@@ -256,7 +256,7 @@ impl Map {
             debug_assert!(false, "there is room for the own log");
             return version;
         };
-        let slot = self.insert_at(place, log, write.encode(), moved);
+        let slot = self.insert_at(key_pos, log, write.encode(), moved);
         self.raise(log, version);
         debug_assert!(slot.is_some(), "nothing replaces the latest write");
         if let Some(slot) = slot {

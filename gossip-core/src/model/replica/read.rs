@@ -4,7 +4,7 @@ use core::cmp::Reverse;
 
 use smallvec::SmallVec;
 
-use super::key_index::KeyPlace;
+use super::key_index::KeyPosition;
 use super::map::Map;
 use super::slab::WriteSlot;
 use super::write::Write;
@@ -28,7 +28,7 @@ pub struct Reading<'a> {
 
 impl Reading<'_> {
     /// One incarnation's running total, if this value is part of a counter.
-    pub(super) fn counted(&self) -> Option<i64> {
+    pub(super) fn counter_part(&self) -> Option<i64> {
         let text = core::str::from_utf8(self.value).ok();
         let number = text.and_then(|text| text.parse().ok());
         number.filter(|_| self.policy == Policy::Merge)
@@ -44,8 +44,8 @@ impl Map {
 
     /// The first write of a key, if any is held.
     pub(super) fn first_of(&self, key: &[u8]) -> Option<WriteSlot> {
-        let place = self.key_index.find(&self.slab, key).ok()?;
-        let first = self.key_index.first(place);
+        let key_pos = self.key_index.find(&self.slab, key).ok()?;
+        let first = self.key_index.first(key_pos);
         self.slab.siblings(first).next().map(|_| first)
     }
 
@@ -96,20 +96,20 @@ impl Map {
     #[must_use]
     pub fn count(&self, key: &[u8]) -> Option<i64> {
         let siblings = self.siblings(key);
-        let mut parts = siblings.iter().map(Reading::counted);
+        let mut parts = siblings.iter().map(Reading::counter_part);
         let sum = parts.try_fold(0_i128, |sum, part| Some(sum.saturating_add(part?.into())))?;
-        let (least, greatest) = (i128::from(i64::MIN), i128::from(i64::MAX));
-        i64::try_from(sum.clamp(least, greatest)).ok()
+        let (min, max) = (i128::from(i64::MIN), i128::from(i64::MAX));
+        i64::try_from(sum.clamp(min, max)).ok()
     }
 
     /// This incarnation's running total for a counter.
     #[must_use]
-    pub fn counted_here(&self, key: &[u8]) -> i64 {
+    pub fn own_count(&self, key: &[u8]) -> i64 {
         let siblings = self.siblings(key);
         let own = siblings
             .iter()
             .filter(|reading| self.is_own(reading.writer));
-        own.filter_map(Reading::counted)
+        own.filter_map(Reading::counter_part)
             .fold(0, i64::saturating_add)
     }
 
@@ -203,8 +203,8 @@ impl Map {
             .filter_map(|(_, held)| Some((self.origin_of(held)?, held.write())))
     }
 
-    /// The value that `get` returns for the key at `place`.
-    pub(super) fn first_value(&self, place: KeyPlace) -> Option<Value> {
-        Value::new(self.latest_of(self.key_index.first(place))?.value).ok()
+    /// The value that `get` returns for the key at `key_pos`.
+    pub(super) fn first_value(&self, key_pos: KeyPosition) -> Option<Value> {
+        Value::new(self.latest_of(self.key_index.first(key_pos))?.value).ok()
     }
 }

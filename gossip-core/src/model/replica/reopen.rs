@@ -21,26 +21,26 @@ use crate::base::origin::Origin;
 impl Map {
     /// Opens a new own log under a later generation. Unless the old log is [`OwnLog::Sound`], its
     /// writes move to the new one and it leaves the version vector.
-    pub fn reopen(&mut self, generation: Generation, standing: OwnLog) {
+    pub fn reopen(&mut self, generation: Generation, log_state: OwnLog) {
         let old = self.own;
         if generation <= old.generation {
             return;
         }
         self.abort_merge();
-        if standing != OwnLog::Sound {
+        if log_state != OwnLog::Sound {
             // A busy replica accepts no input that could lead here, so this is normally a no-op.
             self.continue_retiring(&mut Budget::new(usize::MAX));
         }
         self.own = Origin { generation, ..old };
         self.drop_unpushed();
-        let log = self.logs.slot(old).filter(|_| standing != OwnLog::Sound);
+        let log = self.logs.slot(old).filter(|_| log_state != OwnLog::Sound);
         if self.owes_marker || log.is_some() {
             self.write_prune_marker();
         }
         if log.is_some() {
             self.retiring = Some(RetiringLog {
                 origin: old,
-                standing,
+                log_state,
                 next: 0,
             });
             self.continue_retiring(&mut self.budget());
@@ -57,7 +57,7 @@ impl Map {
         let Some(mut old) = self.retiring else { return };
         let is_first_step = old.next == 0;
         let mut found: Vec<(u64, Vec<u8>)> = Vec::new();
-        while budget.is_left() && old.next < self.slab.end() {
+        while budget.has_remaining() && old.next < self.slab.end() {
             budget.spend(SCAN_COST);
             if let Some(held) = self.slab.get_visible(old.next)
                 && self.origin_of(held) == Some(old.origin)
@@ -82,7 +82,7 @@ impl Map {
             // restarts from it needs a marker that it does not know yet.
             self.write_prune_marker();
         }
-        if old.standing == OwnLog::Pruned {
+        if old.log_state == OwnLog::Pruned {
             self.prune_log(old.origin);
         } else {
             self.remove_log(old.origin);
@@ -102,12 +102,12 @@ impl Map {
             .collect();
         writes.sort_unstable();
         for (version, slot) in writes {
-            self.move_write((old.origin, version), slot, old.standing);
+            self.move_write((old.origin, version), slot, old.log_state);
         }
     }
 
     /// Moves the write with this dot and slot to the own log.
-    fn move_write(&mut self, dot: (Origin, u64), slot: WriteSlot, standing: OwnLog) {
+    fn move_write(&mut self, dot: (Origin, u64), slot: WriteSlot, log_state: OwnLog) {
         let held = self.slab.get(slot);
         // A previously moved write may have replaced it, and its slot may have been reused.
         let is_there = |held: &&Held| held.version == dot.1 && self.origin_of(held) == Some(dot.0);
@@ -122,7 +122,7 @@ impl Map {
         let mut dots: DotList = CausalContext(write.context).into_iter().collect();
         // In a contested log, the same dot may identify a different write elsewhere, so the context
         // must not include it.
-        let moved = (standing == OwnLog::Contested).then_some(slot);
+        let moved = (log_state == OwnLog::Contested).then_some(slot);
         if moved.is_none() {
             dots.push(dot);
         }
@@ -131,10 +131,10 @@ impl Map {
             policy: write.policy,
             lifetime: write.lifetime,
         };
-        let place = self.key_index.find(&self.slab, write.key);
+        let key_pos = self.key_index.find(&self.slab, write.key);
         self.append(
             write.stamp,
-            (write.key, place),
+            (write.key, key_pos),
             put,
             write.replaces,
             &dots,
@@ -145,13 +145,13 @@ impl Map {
     /// Recovers from a clock that ran ahead of `limit`. If the own log's generation is later,
     /// starts a new log at `now`. Resets a later prune stamp, which would reject all new logs.
     /// Existing writes are unchanged.
-    pub(crate) fn leave_future(&mut self, limit: Stamp, now: Generation) {
+    pub(crate) fn recover_from_clock_jump(&mut self, limit: Stamp, now: Generation) {
         // The delta was checked against the wrong clock, and may carry a future prune stamp.
         self.abort_merge();
         if self.own.generation.stamp() > limit {
             self.own.generation = now;
             self.drop_unpushed();
         }
-        self.pruned_origins.leave_future(limit);
+        self.pruned_origins.recover_from_clock_jump(limit);
     }
 }

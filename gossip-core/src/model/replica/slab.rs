@@ -20,7 +20,7 @@ use crate::base::key_value::Policy;
 pub(super) type WriteSlot = u32;
 
 /// No slot: the end of a list.
-pub(super) const NONE: WriteSlot = WriteSlot::MAX;
+pub(super) const NO_SLOT: WriteSlot = WriteSlot::MAX;
 
 /// The exclusive upper bound on slots. The apply order uses the top bit as a tag.
 const MAX: WriteSlot = 1 << 31;
@@ -85,7 +85,7 @@ impl Slab {
     pub(super) fn new() -> Self {
         Self {
             held: Paged::new(),
-            free: NONE,
+            free: NO_SLOT,
             totals: Totals::default(),
             hidden: Marks::default(),
             doomed: Marks::default(),
@@ -156,14 +156,14 @@ impl Slab {
             version,
             position: 0,
             log,
-            next: NONE,
+            next: NO_SLOT,
         };
         let size = held.size();
         let slot = self.free;
-        let slot = if let Some(place) = self.held.get_mut(usize::try_from(slot).ok()?) {
-            debug_assert!(place.bytes.is_empty(), "a free slot holds nothing");
-            self.free = place.next;
-            *place = held;
+        let slot = if let Some(entry) = self.held.get_mut(usize::try_from(slot).ok()?) {
+            debug_assert!(entry.bytes.is_empty(), "a free slot holds nothing");
+            self.free = entry.next;
+            *entry = held;
             slot
         } else {
             let slot = WriteSlot::try_from(self.held.len())
@@ -197,7 +197,7 @@ impl Slab {
 
     pub(super) fn remove(&mut self, slot: WriteSlot) -> Option<Held> {
         let free = self.free;
-        let place = self.get_mut(slot)?;
+        let entry = self.get_mut(slot)?;
         let vacant = Held {
             bytes: Box::default(),
             version: 0,
@@ -205,7 +205,7 @@ impl Slab {
             log: 0,
             next: free,
         };
-        let held = core::mem::replace(place, vacant);
+        let held = core::mem::replace(entry, vacant);
         self.free = slot;
         let size = held.size();
         self.totals = self.totals.minus(size);
@@ -235,7 +235,7 @@ impl Slab {
         core::iter::from_fn(move || {
             let slot = next;
             let held = self.get(slot);
-            debug_assert!(held.is_some() || slot == NONE, "lists link held writes");
+            debug_assert!(held.is_some() || slot == NO_SLOT, "lists link held writes");
             next = held?.next;
             held.map(|held| (slot, held))
         })
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_are_used_again_and_the_counts_follow() {
+    fn freed_slots_are_reused_and_counted() {
         let mut slab = Slab::new();
         let slots: Vec<_> = (1..=10).map(|n| hold(&mut slab, b"key", n)).collect();
         for slot in &slots[3..6] {
@@ -342,6 +342,6 @@ mod tests {
         slab.link(b, a);
         let versions: Vec<u64> = slab.siblings(c).map(|(_, held)| held.version).collect();
         assert_eq!(versions, [3, 2, 1]);
-        assert_eq!(slab.siblings(NONE).count(), 0);
+        assert_eq!(slab.siblings(NO_SLOT).count(), 0);
     }
 }

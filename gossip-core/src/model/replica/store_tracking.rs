@@ -22,17 +22,17 @@ fn may_hold(frontiers: &BTreeMap<Origin, u64>, origin: Origin, version: u64) -> 
 
 impl Map {
     /// Records that a visible write is new, or has lost its value or part of its context.
-    pub(super) fn note_unstored(&mut self, slot: WriteSlot) {
-        if self.unstored.is_noting() {
+    pub(super) fn mark_unstored(&mut self, slot: WriteSlot) {
+        if self.unstored.is_tracking() {
             self.unstored.slots.push(slot);
             self.limit_unstored();
         }
     }
 
     /// Records that a visible write was dropped.
-    pub(super) fn note_gone(&mut self, origin: Origin, version: u64) {
+    pub(super) fn record_removal(&mut self, origin: Origin, version: u64) {
         let unstored = &mut self.unstored;
-        if unstored.is_noting()
+        if unstored.is_tracking()
             && (may_hold(&unstored.frontiers, origin, version) || unstored.encoded.len() > 0)
         {
             unstored.gone.push((origin, version));
@@ -83,7 +83,7 @@ impl Map {
 
     /// Stages the insertion of a write by the delta that is being merged.
     pub(super) fn stage_write(&mut self, slot: WriteSlot) {
-        if self.unstored.is_noting()
+        if self.unstored.is_tracking()
             && let Some(held) = self.slab.get(slot)
             && let Some(origin) = self.origin_of(held)
         {
@@ -93,7 +93,7 @@ impl Map {
 
     /// Stages the removal of a write by the delta that is being merged.
     pub(super) fn stage_removal(&mut self, slot: WriteSlot) {
-        if self.unstored.is_noting()
+        if self.unstored.is_tracking()
             && let Some(held) = self.slab.get(slot)
             && let Some(origin) = self.origin_of(held)
         {
@@ -113,7 +113,7 @@ impl Map {
 
     /// Frees the changes of an aborted merge. Returns whether all are freed.
     pub(super) fn free_staged(&mut self, budget: &mut Budget) -> bool {
-        while budget.is_left() && self.unstored.staged.drop_segment() {
+        while budget.has_remaining() && self.unstored.staged.drop_segment() {
             budget.spend(write_cost(256 * 1024));
         }
         self.unstored.staged.len() == 0

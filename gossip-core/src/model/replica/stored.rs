@@ -122,7 +122,8 @@ impl Map {
         for (origin, log) in logs {
             let slot = self.logs.slot(origin).ok_or(Damaged)?;
             self.raise(slot, log.frontier);
-            self.logs.raise_floor(slot, log.floor.min(log.frontier));
+            self.logs
+                .raise_gc_watermark(slot, log.floor.min(log.frontier));
             if let Some(since) = log.empty_since {
                 self.logs.close(origin, UnixTime::from_millis(since));
             }
@@ -136,7 +137,7 @@ impl Map {
             self.owes_marker = pruned.owes_marker;
         }
         self.changes = changes;
-        self.logs.note_touched();
+        self.logs.start_tracking();
         let frontiers = self.logs.iter().map(|log| (log.origin, log.frontier));
         let pruned = (self.pruned_origins.revision(), self.owes_marker);
         self.unstored = Unstored::begin(frontiers.collect(), pruned);

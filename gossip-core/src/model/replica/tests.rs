@@ -6,7 +6,7 @@ mod expiry;
 mod failures;
 mod laws;
 mod memory;
-mod recent_runs;
+mod recent_batches;
 #[cfg(feature = "store")]
 mod steps;
 mod streams;
@@ -22,7 +22,7 @@ use core::time::Duration;
 use std::string::{String, ToString};
 use std::{format, vec};
 
-const LIMIT: ApplyLimits = ApplyLimits {
+const NO_LIMITS: ApplyLimits = ApplyLimits {
     stamp: Stamp::from_bits(u64::MAX),
     bytes: usize::MAX,
     logs: 0,
@@ -30,7 +30,7 @@ const LIMIT: ApplyLimits = ApplyLimits {
 };
 
 /// Prunes every empty log.
-const PRUNE: PruneLimits = PruneLimits {
+const PRUNE_ALL: PruneLimits = PruneLimits {
     now: Stamp::from_bits(u64::MAX),
     after: Duration::ZERO,
     empty_logs: 0,
@@ -83,16 +83,21 @@ fn collect(map: &mut Map, time: u64) {
 }
 
 /// Syncs `to` from `from` in datagrams of `room` bytes. Returns the number of datagrams.
-fn learn_in(to: &mut Map, from: &Map, room: usize) -> usize {
+fn sync_in_chunks(to: &mut Map, from: &Map, room: usize) -> usize {
     let (me, it) = (to.own(), from.own());
     let (mut sender, mut receiver) = (DeltaSender::default(), DeltaReceiver::default());
     let mut buffer = vec![0; room];
     let mut pull = receiver.pull(to, it);
-    let mut told: Vec<VectorItem> = vec![VectorItem::Complete(None, None)];
-    told.extend(to.frontiers_after(None));
+    let mut advertised: Vec<VectorItem> = vec![VectorItem::Complete(None, None)];
+    advertised.extend(to.frontiers_after(None));
     let mut chunks = 0;
     loop {
-        let reply = sender.on_pull(from, me, &pull, core::mem::take(&mut told).into_iter());
+        let reply = sender.on_pull(
+            from,
+            me,
+            &pull,
+            core::mem::take(&mut advertised).into_iter(),
+        );
         let Some(number) = reply.serve else {
             return chunks;
         };
@@ -107,7 +112,7 @@ fn learn_in(to: &mut Map, from: &Map, room: usize) -> usize {
         let (head, pieces) = read_chunk(&buffer[..len]).unwrap();
         let limit = ApplyLimits {
             room: MemoryBudget::of(len).left(),
-            ..LIMIT
+            ..NO_LIMITS
         };
         let mut outcome = receiver.accept(to, me, it, &head, pieces, limit);
         while outcome == ChunkOutcome::Merging {
@@ -134,13 +139,13 @@ fn finish_work(map: &mut Map) {
     map.check();
 }
 
-pub(super) fn learn(to: &mut Map, from: &Map) {
-    learn_in(to, from, 1300);
+pub(super) fn sync_from(to: &mut Map, from: &Map) {
+    sync_in_chunks(to, from, 1300);
 }
 
-fn meet(a: &mut Map, b: &mut Map) {
-    learn(a, b);
-    learn(b, a);
+fn sync_both(a: &mut Map, b: &mut Map) {
+    sync_from(a, b);
+    sync_from(b, a);
     assert_eq!(a.summary(), b.summary());
 }
 
@@ -149,7 +154,7 @@ fn the_latest_write_wins_and_the_loser_is_reported() {
     let (mut a, mut b) = (map(1), map(2));
     put(&mut a, 100, "X", "10");
     put(&mut b, 105, "X", "20");
-    meet(&mut a, &mut b);
+    sync_both(&mut a, &mut b);
     for replica in [&mut a, &mut b] {
         assert_eq!(get(replica, "X").unwrap(), "20");
         let mut conflicts = core::iter::from_fn(|| replica.poll_change()).filter_map(|n| match n {
@@ -164,11 +169,11 @@ fn the_latest_write_wins_and_the_loser_is_reported() {
 }
 
 #[test]
-fn replicas_read_the_same_one_of_writes_with_equal_stamps() {
+fn equal_stamps_resolve_identically_on_all_replicas() {
     let (mut a, mut b) = (map(1), map(2));
     put(&mut a, 100, "X", "10");
     put(&mut b, 100, "X", "20");
-    meet(&mut a, &mut b);
+    sync_both(&mut a, &mut b);
     for replica in [&a, &b] {
         assert_eq!(get(replica, "X").unwrap(), "20", "the later origin's");
     }
@@ -179,7 +184,7 @@ fn siblings_are_kept_until_a_write_has_seen_them() {
     let (mut a, mut b) = (map(1), map(2));
     keep(&mut a, 100, "X", "10");
     keep(&mut b, 105, "X", "20");
-    meet(&mut a, &mut b);
+    sync_both(&mut a, &mut b);
     let read = |map: &Map| {
         map.siblings(b"X")
             .iter()
@@ -189,7 +194,7 @@ fn siblings_are_kept_until_a_write_has_seen_them() {
     assert_eq!(read(&a), [b"20", b"10"]);
     assert_eq!(read(&a), read(&b));
     keep(&mut a, 110, "X", "30");
-    meet(&mut a, &mut b);
+    sync_both(&mut a, &mut b);
     assert_eq!(read(&b), [b"30"], "what has seen both replaces both");
 }
 
@@ -197,9 +202,9 @@ fn siblings_are_kept_until_a_write_has_seen_them() {
 fn a_later_write_that_has_seen_the_earlier_is_no_conflict() {
     let (mut a, mut b) = (map(1), map(2));
     put(&mut a, 100, "X", "10");
-    meet(&mut a, &mut b);
+    sync_both(&mut a, &mut b);
     put(&mut b, 105, "X", "20");
-    meet(&mut a, &mut b);
+    sync_both(&mut a, &mut b);
     assert_eq!(get(&a, "X").unwrap(), "20");
     let changes: Vec<_> = core::iter::from_fn(|| a.poll_change()).collect();
     assert!(!changes.iter().any(|n| matches!(n, MapChange::Conflict(_))));
@@ -213,7 +218,7 @@ fn values_expire_on_every_replica_and_stay_dead() {
         ..Put::value(b"v", Policy::LastWriteWins)
     };
     a.put(at(1_000), &key("session"), session);
-    meet(&mut a, &mut b);
+    sync_both(&mut a, &mut b);
     assert_eq!(b.next_death(), Some(UnixTime::from_millis(1_100)));
     b.tick(UnixTime::from_millis(1_099));
     assert_eq!(get(&b, "session").unwrap(), "v");
@@ -224,10 +229,10 @@ fn values_expire_on_every_replica_and_stay_dead() {
     b.erase_expired(UnixTime::from_millis(1_100), 0);
     b.collect(Duration::ZERO);
     assert_eq!(b.writes(), 0);
-    meet(&mut a, &mut b);
+    sync_both(&mut a, &mut b);
     // Each replica expires it independently.
     a.tick(UnixTime::from_millis(1_100));
-    meet(&mut a, &mut b);
+    sync_both(&mut a, &mut b);
     assert_eq!((get(&a, "session"), get(&b, "session")), (None, None));
 }
 
@@ -241,16 +246,16 @@ fn siblings_that_expire_together_emit_one_change_each() {
         };
         map.put(at(time), &key("session"), session);
     }
-    meet(&mut a, &mut b);
+    sync_both(&mut a, &mut b);
     while a.poll_change().is_some() {}
     a.tick(UnixTime::from_millis(2_000));
-    let told: Vec<_> = core::iter::from_fn(|| a.poll_change())
+    let changes: Vec<_> = core::iter::from_fn(|| a.poll_change())
         .map(|notice| match notice {
             MapChange::Value(changed) => (changed.old, changed.new),
             other => panic!("{other:?}"),
         })
         .collect();
-    assert_eq!(told, [(Some(Value::new("2").unwrap()), None)]);
+    assert_eq!(changes, [(Some(Value::new("2").unwrap()), None)]);
 }
 
 #[test]
@@ -264,34 +269,34 @@ fn a_write_larger_than_a_datagram_travels_in_fragments() {
             "k",
             &"v".repeat(1000),
         );
-        learn(&mut first, writer);
+        sync_from(&mut first, writer);
     }
     put(&mut first, 1_000, "k", &"w".repeat(1024));
     assert!(first.bytes() > 2_000, "it knows sixty writers");
     let mut second = map(101);
-    assert!(learn_in(&mut second, &first, 500) > 5);
+    assert!(sync_in_chunks(&mut second, &first, 500) > 5);
     assert_eq!(second.summary(), first.summary());
     assert_eq!(get(&second, "k"), get(&first, "k"));
-    learn(&mut writers[7], &second);
+    sync_from(&mut writers[7], &second);
     assert_eq!(get(&writers[7], "k"), get(&first, "k"));
 }
 
 #[test]
 fn a_stale_chunk_cannot_complete_a_delta() {
     let mut ended = 0;
-    for room in 300..700 {
+    for datagram_bytes in 300..700 {
         let (mut a, mut b) = (map(1), map(2));
         let (me, it) = (b.own(), a.own());
         put(&mut a, 1, "x", &"1".repeat(1000));
         put(&mut a, 2, "y", &"2".repeat(1000));
         let (mut sender, mut receiver) = (DeltaSender::default(), DeltaReceiver::default());
-        let mut ask = |a: &Map, b: &Map, receiver: &DeltaReceiver, told: Vec<VectorItem>| {
+        let mut ask = |a: &Map, b: &Map, receiver: &DeltaReceiver, advertised: Vec<VectorItem>| {
             let pull = receiver.pull(b, it);
-            let reply = sender.on_pull(a, me, &pull, told.into_iter());
+            let reply = sender.on_pull(a, me, &pull, advertised.into_iter());
             let session = (me, reply.serve.unwrap());
             let mut chunks = Vec::new();
             loop {
-                let mut chunk = vec![0; room];
+                let mut chunk = vec![0; datagram_bytes];
                 let (len, end) = sender.write_chunk(a, session, false, &mut chunk).unwrap();
                 chunk.truncate(len);
                 chunks.push(chunk);
@@ -302,7 +307,7 @@ fn a_stale_chunk_cannot_complete_a_delta() {
         };
         let take = |b: &mut Map, receiver: &mut DeltaReceiver, chunk: &[u8]| {
             let (head, pieces) = read_chunk(chunk).unwrap();
-            receiver.accept(b, me, it, &head, pieces, LIMIT)
+            receiver.accept(b, me, it, &head, pieces, NO_LIMITS)
         };
         let late = ask(&a, &b, &receiver, vec![VectorItem::Complete(None, None)]);
         take(&mut b, &mut receiver, &late[0]);
@@ -317,7 +322,7 @@ fn a_stale_chunk_cannot_complete_a_delta() {
         assert_eq!(
             b.frontier(it),
             0,
-            "at {room}: x is not there, in either state"
+            "at {datagram_bytes}: x is not there, in either state"
         );
         for chunk in &again {
             if matches!(
@@ -337,7 +342,7 @@ fn version_vector_parts_may_arrive_in_any_order() {
     for id in 3..60 {
         let mut writer = map(id);
         put(&mut writer, id, &id.to_string(), "v");
-        learn(if id % 3 == 0 { &mut a } else { &mut b }, &writer);
+        sync_from(if id % 3 == 0 { &mut a } else { &mut b }, &writer);
     }
     let pull = b.summary().to_pull(true);
     let (mut parts, mut after) = (Vec::new(), None);
@@ -356,8 +361,8 @@ fn version_vector_parts_may_arrive_in_any_order() {
         parts.rotate_left(1);
         let mut sender = DeltaSender::default();
         for (n, part) in parts.iter().rev().enumerate() {
-            let (pull, told) = read_pull(part).unwrap();
-            let reply = sender.on_pull(&a, b.own(), &pull, told);
+            let (pull, advertised) = read_pull(part).unwrap();
+            let reply = sender.on_pull(&a, b.own(), &pull, advertised);
             let all = n + 1 == parts.len();
             let (serve, asks) = (reply.serve.is_some(), reply.ask.is_some());
             assert_eq!((serve, asks), (all, all), "turn {turn}, part {n}");
@@ -371,7 +376,7 @@ fn a_rebuilt_live_set_resumes_at_the_cursor() {
     for n in 0..40 {
         put(&mut a, n, &format!("k{n}"), &"v".repeat(100));
     }
-    learn(&mut b, &a);
+    sync_from(&mut b, &a);
     let forget = |a: &mut Map, key: &str, time| {
         delete(a, time, key);
         collect(a, time + 1_000);
@@ -383,9 +388,9 @@ fn a_rebuilt_live_set_resumes_at_the_cursor() {
     let (me, it) = (b.own(), a.own());
     let (mut sender, mut receiver) = (DeltaSender::default(), DeltaReceiver::default());
     let pull = receiver.pull(&b, it);
-    let mut told = vec![VectorItem::Complete(None, None)];
-    told.extend(b.frontiers_after(None));
-    let reply = sender.on_pull(&a, me, &pull, told.into_iter());
+    let mut advertised = vec![VectorItem::Complete(None, None)];
+    advertised.extend(b.frontiers_after(None));
+    let reply = sender.on_pull(&a, me, &pull, advertised.into_iter());
     let session = (me, reply.serve.unwrap());
     let (mut buffer, mut live_sets) = ([0; 500], Vec::new());
     for n in 0.. {
@@ -401,7 +406,7 @@ fn a_rebuilt_live_set_resumes_at_the_cursor() {
         live_sets.push(head.upto.live_set);
         assert!(n == 0 || receiver.continues_with(&head));
         assert!(!receiver.is_ahead(it, &head), "chunk {n}");
-        receiver.accept(&mut b, me, it, &head, pieces, LIMIT);
+        receiver.accept(&mut b, me, it, &head, pieces, NO_LIMITS);
         if end.is_complete() {
             break;
         }
@@ -417,20 +422,20 @@ fn a_push_is_applied_only_in_causal_order() {
     put(&mut a, 1, "x", "1");
     put(&mut a, 2, "x", "2");
     put(&mut a, 3, "y", "3");
-    let run = a.poll_push(1000, 1000, &mut buffer).unwrap();
-    assert_eq!((run.after, run.upto, run.writes().count()), (0, 3, 3));
-    assert_eq!(b.apply_push(&run), Pushed::Applied);
-    assert_eq!(b.apply_push(&run), Pushed::Known);
+    let batch = a.poll_push(1000, 1000, &mut buffer).unwrap();
+    assert_eq!((batch.after, batch.upto, batch.writes().count()), (0, 3, 3));
+    assert_eq!(b.apply_push(&batch), Pushed::Applied);
+    assert_eq!(b.apply_push(&batch), Pushed::Known);
     assert_eq!(a.summary(), b.summary());
     // b replaces a write that c does not know.
     put(&mut b, 4, "y", "4");
-    let run = b.poll_push(1000, 1000, &mut buffer).unwrap();
+    let batch = b.poll_push(1000, 1000, &mut buffer).unwrap();
     assert_eq!(
-        c.apply_push(&run),
+        c.apply_push(&batch),
         Pushed::Early(a.own(), 3),
         "c does not know its context"
     );
-    assert_eq!(a.apply_push(&run), Pushed::Applied);
+    assert_eq!(a.apply_push(&batch), Pushed::Applied);
     assert_eq!(get(&a, "y").unwrap(), "4");
     assert!(b.poll_push(1000, 1000, &mut buffer).is_none());
 }
@@ -441,10 +446,10 @@ fn a_batch_satisfies_its_internal_dependencies() {
     keep(&mut a, 1, "k", "first");
     // One batch with two writes, the second of which supersedes another replica's tombstone.
     put(&mut b, 2, "k", "second");
-    learn(&mut a, &b);
+    sync_from(&mut a, &b);
     let text = key("k");
-    let place = a.key_index.find(&a.slab, b"k").unwrap();
-    let dots = a.context_of(a.key_index.first(place), Replaces::Context, |_, _| true);
+    let key_pos = a.key_index.find(&a.slab, b"k").unwrap();
+    let dots = a.context_of(a.key_index.first(key_pos), Replaces::Context, |_, _| true);
     assert!(
         dots.contains(&(a.own(), 1)),
         "the context names the own log"
@@ -452,16 +457,16 @@ fn a_batch_satisfies_its_internal_dependencies() {
     let put = Put::delete(Policy::LastWriteWins);
     a.append(
         at(3),
-        (text.as_str().as_bytes(), Ok(place)),
+        (text.as_str().as_bytes(), Ok(key_pos)),
         put,
         Replaces::Context,
         &dots,
         None,
     );
     let mut buffer = Vec::new();
-    let run = a.poll_push(1000, 1000, &mut buffer).unwrap();
-    assert_eq!((run.after, run.upto), (0, 2));
-    assert_eq!(b.apply_push(&run), Pushed::Applied);
+    let batch = a.poll_push(1000, 1000, &mut buffer).unwrap();
+    assert_eq!((batch.after, batch.upto), (0, 2));
+    assert_eq!(b.apply_push(&batch), Pushed::Applied);
     assert_eq!(b.summary(), a.summary());
 }
 
@@ -481,7 +486,7 @@ fn a_write_replaces_all_siblings_from_the_future() {
     for id in 2..42 {
         let mut other = map(id);
         put(&mut other, 1 << 40, "k", "future");
-        learn(&mut a, &other);
+        sync_from(&mut a, &other);
     }
     put(&mut a, 10, "k", "now");
     assert_eq!(get(&a, "k").as_deref(), Some("now"));
@@ -492,7 +497,7 @@ fn values_hidden_by_a_future_tombstone_are_freed() {
     let (mut a, mut b) = (map(1), map(2));
     put(&mut a, 10, "k", "hidden");
     delete(&mut b, 1 << 40, "k");
-    learn(&mut a, &b);
+    sync_from(&mut a, &b);
     assert!(a.has_hidden_values() && a.bytes() > a.dead_bytes());
     a.supersede_hiders();
     assert_eq!((get(&a, "k"), a.bytes()), (None, a.dead_bytes()));
@@ -509,11 +514,11 @@ fn future_tombstones_are_collected_under_pressure() {
 
 /// The hash covers only the frontiers, so it does not change when a peer forgets pruned origins.
 #[test]
-fn a_peer_whose_prune_stamp_has_risen_is_asked_although_it_has_a_session() {
+fn a_higher_prune_stamp_triggers_a_request_despite_a_session() {
     let (mut a, mut b) = (map(1), map(2));
     let mut writer = Map::new(origin(3, 2_000), "", 1000);
     put(&mut writer, 3_000, "k", "v");
-    learn(&mut a, &writer);
+    sync_from(&mut a, &writer);
     let mut sender = DeltaSender::default();
     let mut reply_to = |b: &Map| {
         let pull = DeltaReceiver::default().pull(b, a.own());
@@ -543,11 +548,17 @@ fn a_delta_beyond_the_limits_is_refused_and_changes_nothing() {
         (
             ApplyLimits {
                 stamp: at(999),
-                ..LIMIT
+                ..NO_LIMITS
             },
             ChunkOutcome::TooFarAhead(a.own(), at(1_000)),
         ),
-        (ApplyLimits { bytes: 10, ..LIMIT }, ChunkOutcome::TooLarge),
+        (
+            ApplyLimits {
+                bytes: 10,
+                ..NO_LIMITS
+            },
+            ChunkOutcome::TooLarge,
+        ),
     ] {
         let outcome = receiver.accept(&mut b, own, a.own(), &head, pieces.clone(), limit);
         assert_eq!(outcome, refused);
@@ -563,7 +574,7 @@ fn a_sender_stays_within_the_receivers_memory_budget() {
         put(&mut other, id, "one", "");
         put(&mut other, id, &format!("{id}"), "");
         delete(&mut other, id, &format!("{id}"));
-        learn(&mut a, &other);
+        sync_from(&mut a, &other);
     }
     for n in 0..100 {
         put(&mut a, 100 + n, &format!("k{n}"), "");
@@ -571,17 +582,20 @@ fn a_sender_stays_within_the_receivers_memory_budget() {
     }
     let mut buffer = Vec::new();
     let mut b = map(1000);
-    while let Some(run) = a.poll_push(1300, 1300, &mut buffer) {
-        let (takes, room) = (run.overhead(), MemoryBudget::of(run.writes.len()).left());
-        assert!(takes <= room, "{takes} bytes beside it, of {room}");
-        assert_eq!(b.apply_push(&run), Pushed::Applied);
+    while let Some(batch) = a.poll_push(1300, 1300, &mut buffer) {
+        let (overhead, room) = (
+            batch.overhead(),
+            MemoryBudget::of(batch.writes.len()).left(),
+        );
+        assert!(overhead <= room, "{overhead} bytes beside it, of {room}");
+        assert_eq!(b.apply_push(&batch), Pushed::Applied);
     }
-    // `learn` panics if the receiver rejects a chunk.
+    // `sync_from` panics if the receiver rejects a chunk.
     let mut c = map(1001);
-    learn(&mut c, &a);
+    sync_from(&mut c, &a);
     assert_eq!(a.summary(), c.summary());
     collect(&mut a, 1_000);
-    learn(&mut b, &a);
+    sync_from(&mut b, &a);
     assert_eq!(a.summary(), b.summary());
 }
 
@@ -600,7 +614,7 @@ fn a_chunk_over_its_memory_budget_is_rejected() {
     let (head, pieces) = read_chunk(&buffer[..len]).unwrap();
     // A log, a write, and a tombstone.
     for (room, expected) in [(112 + 80 + 80 + 47, 0), (112 + 80 + 80 + 48, 1)] {
-        let limit = ApplyLimits { room, ..LIMIT };
+        let limit = ApplyLimits { room, ..NO_LIMITS };
         let own = b.own();
         let outcome = receiver.accept(&mut b, own, a.own(), &head, pieces.clone(), limit);
         assert_eq!(outcome == ChunkOutcome::TooLarge, expected == 0);
@@ -609,12 +623,12 @@ fn a_chunk_over_its_memory_budget_is_rejected() {
 }
 
 #[test]
-fn fragments_of_a_write_without_end_are_refused() {
+fn unbounded_write_fragments_are_rejected() {
     let mut b = map(2);
     let mut receiver = DeltaReceiver::default();
     let limit = ApplyLimits {
         bytes: 10_000,
-        ..LIMIT
+        ..NO_LIMITS
     };
     let bytes = [0; 1000];
     let mut at = Cursor::default();

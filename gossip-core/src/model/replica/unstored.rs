@@ -15,7 +15,7 @@ use records::Records;
 /// The writes to add to or remove from the store. Without a store, nothing is recorded.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Unstored {
-    is_noting: bool,
+    is_tracking: bool,
     /// The changes that are already encoded.
     pub(super) encoded: Records,
     /// The writes dropped since the last encoding that may be in the store or in `encoded`.
@@ -34,7 +34,7 @@ impl Unstored {
     /// Starts tracking changes against an up-to-date store.
     pub(super) fn begin(frontiers: BTreeMap<Origin, u64>, pruned: (u64, bool)) -> Self {
         Self {
-            is_noting: true,
+            is_tracking: true,
             frontiers,
             pruned,
             ..Self::default()
@@ -42,8 +42,8 @@ impl Unstored {
     }
 
     /// Constantly `false` without the feature, so that tracking is compiled out.
-    pub(super) const fn is_noting(&self) -> bool {
-        cfg!(feature = "store") && self.is_noting
+    pub(super) const fn is_tracking(&self) -> bool {
+        cfg!(feature = "store") && self.is_tracking
     }
 
     /// Takes the encoded changes.

@@ -16,7 +16,7 @@ use super::chunk::Cursor;
 use super::logs::OriginLog;
 use super::map::Map;
 use super::pull::{Ask, Pull, VectorItem};
-use super::recent_runs::Wanted;
+use super::recent_batches::Wanted;
 use crate::base::identity::Generation;
 use crate::base::origin::Origin;
 
@@ -106,8 +106,8 @@ impl VersionVector {
                 after.map_or(Bound::Unbounded, Bound::Excluded),
                 upto.map_or(Bound::Unbounded, Bound::Included),
             );
-            let untold: Vec<Origin> = self.frontiers.range(bounds).map(|(o, _)| *o).collect();
-            for origin in untold {
+            let unlisted: Vec<Origin> = self.frontiers.range(bounds).map(|(o, _)| *o).collect();
+            for origin in unlisted {
                 self.set(map, origin, 0);
             }
         }
@@ -165,16 +165,16 @@ impl Map {
 
     /// The frontiers of this replica that differ from a peer's.
     pub(super) fn difference(&self, peer: &VersionVector) -> Vec<VectorItem> {
-        let known_here = self
+        let local = self
             .logs
             .iter()
             .filter(|log| peer.frontier(log.origin) != log.frontier)
             .map(|log| VectorItem::Frontier(log.origin, log.frontier));
-        let unknown_here = peer
+        let remote_only = peer
             .iter()
             .filter(|(origin, _)| self.logs.slot(*origin).is_none())
             .map(|(origin, _)| VectorItem::Frontier(origin, 0));
-        known_here.chain(unknown_here).collect()
+        local.chain(remote_only).collect()
     }
 
     /// Whether a peer with this vector lacks a version, has a lower prune stamp, or does not know
@@ -212,14 +212,14 @@ impl Map {
 
     /// Whether a peer with this vector has something that this replica lacks.
     pub(super) fn is_behind_peer(&self, peer: &VersionVector) -> bool {
-        let is_forgotten_there = |log: &OriginLog| {
+        let is_forgotten_by_peer = |log: &OriginLog| {
             log.origin.generation <= peer.prune_stamp && peer.frontier(log.origin) == 0
         };
         peer.prune_stamp > self.pruned_origins.prune_stamp()
             || peer
                 .iter()
                 .any(|(origin, upto)| upto > self.known(origin) && !self.rejects_origin(origin))
-            || self.logs.iter().any(is_forgotten_there)
+            || self.logs.iter().any(is_forgotten_by_peer)
     }
 
     /// Whether a peer with this vector needs the live set: it is below a GC watermark, or does not

@@ -196,7 +196,7 @@ mod tests {
     use crate::base::identity::{Generation, NodeId};
     use proptest::prelude::*;
 
-    const LEGAL: Write<'_> = Write {
+    const VALID_WRITE: Write<'_> = Write {
         key: b"k",
         stamp: Stamp::ZERO,
         version: 1,
@@ -237,34 +237,37 @@ mod tests {
 
     #[test]
     fn an_illegal_write_is_not_decoded() {
-        assert!(Write::decode(&LEGAL.encode()).is_some());
+        assert!(Write::decode(&VALID_WRITE.encode()).is_some());
         let long = [b'k'; MAX_KEY + 1];
         let large = [0; MAX_VALUE + 1];
         for wrong in [
-            Write { key: b"", ..LEGAL },
+            Write {
+                key: b"",
+                ..VALID_WRITE
+            },
             Write {
                 key: &long,
-                ..LEGAL
+                ..VALID_WRITE
             },
             Write {
                 key: b"\n",
-                ..LEGAL
+                ..VALID_WRITE
             },
             Write {
                 key: b"\xff",
-                ..LEGAL
+                ..VALID_WRITE
             },
             Write {
                 version: 0,
-                ..LEGAL
+                ..VALID_WRITE
             },
             Write {
                 value: Some(&large),
-                ..LEGAL
+                ..VALID_WRITE
             },
             Write {
                 context: &[1, 2, 3],
-                ..LEGAL
+                ..VALID_WRITE
             },
         ] {
             assert_eq!(Write::decode(&wrong.encode()), None, "{wrong:?}");
@@ -273,7 +276,7 @@ mod tests {
 
     #[test]
     fn a_key_length_of_two_bytes_is_refused() {
-        let mut bytes = LEGAL.encode().into_vec();
+        let mut bytes = VALID_WRITE.encode().into_vec();
         bytes.splice(..1, [0x81, 0]);
         assert_eq!(Write::decode(&bytes), None);
     }

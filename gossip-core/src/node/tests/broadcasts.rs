@@ -42,7 +42,7 @@ fn node_that_has_skipped_one() -> Node {
 }
 
 #[test]
-fn a_new_broadcast_of_a_live_writer_is_delivered_whatever_the_clock_shows() {
+fn live_writers_broadcast_is_delivered_despite_clock_skew() {
     let mut node = node_that_has_skipped_one();
     let log = log_with(2);
     let mut update = delta(7, log.generation(), log.after(0).rest());

@@ -1,7 +1,7 @@
 //! How many bytes and datagrams two nodes need to find what differs.
 
 use super::*;
-use crate::context::recent_changes::CAPACITY;
+use crate::context::recent_changes::MAX_RECENT_CHANGES;
 use crate::model::member_log::table_hash::Salt;
 use crate::model::membership::Region;
 use crate::protocol::anti_entropy::filter;
@@ -32,10 +32,10 @@ fn leg(datagram: &[u8]) -> Option<(u8, usize)> {
     let Message::Exchange(head) = read.message else {
         return None;
     };
-    let mut room = [0; 1400];
+    let mut buffer = [0; 1400];
     let deltas = read.items.filter(|item| matches!(item, Item::Delta(_)));
     let bytes: usize = deltas
-        .map(|delta| postcard::to_slice(&delta, &mut room).unwrap().len())
+        .map(|delta| postcard::to_slice(&delta, &mut buffer).unwrap().len())
         .sum();
     Some((head.leg, datagram.len() - bytes))
 }
@@ -166,7 +166,7 @@ fn among_others(name: &str, port: u16, first: u64) -> Node {
 }
 
 #[test]
-fn a_stranger_introduces_itself_in_the_datagram_that_proves_its_address() {
+fn stranger_sends_its_log_with_the_echo() {
     let (mut a, mut b) = (among_others("a", 1, 1), among_others("b", 2, 1000));
     let now = Instant::from_nanos(1);
     set_seeds(&mut a, now, &[2]);
@@ -232,11 +232,11 @@ fn ten_old_differences_among_ten_thousand_origins_are_narrowed_down() {
 
 /// While tables differ, older changes are still advertised.
 #[test]
-fn the_latest_change_is_given_at_once_however_many_came_before() {
+fn latest_change_is_sent_in_the_first_response() {
     let (mut a, mut b) = (idle("a", 1), idle("b", 2));
     introduce(&mut a, &mut b);
     let storm = LONG.saturating_sub(Duration::from_secs(20));
-    for id in (1..).take(CAPACITY) {
+    for id in (1..).take(MAX_RECENT_CHANGES) {
         teach(&mut a, storm, NodeId::from_u64(id << 32), 1);
         teach(&mut b, storm, NodeId::from_u64(id << 32), 1);
     }
@@ -331,7 +331,7 @@ fn syns(nodes: &mut [Node], from: u64, to: u64) -> Vec<usize> {
 
 #[test]
 #[ignore = "long"]
-fn at_rest_a_syn_takes_47_bytes_and_51_once_a_tombstone_was_pruned() {
+fn idle_syn_takes_47_bytes_and_51_after_pruning() {
     for size in [2, 5, 12] {
         let started = |port| {
             node_with(&std::format!("n{port}"), port, |config| {

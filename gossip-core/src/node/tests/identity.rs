@@ -7,7 +7,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
 #[test]
-fn a_node_outlives_a_later_generation_that_peers_remember() {
+fn generation_is_raised_above_the_one_peers_remember() {
     let mut node = node();
     let id = node.id().as_u64();
     set(&mut node, "k", b"v").unwrap();
@@ -74,7 +74,7 @@ fn the_key_of_the_table_index_follows_from_the_seed() {
 }
 
 #[test]
-fn the_elder_of_two_live_nodes_keeps_the_name_and_both_are_told() {
+fn older_node_keeps_a_contested_name_and_both_report_it() {
     let started = |name, port: u16, millis: u64| {
         let config = config(|config| config.seeds = [address(1)].into());
         let identity = Identity::new(name, address(port)).unwrap();
@@ -108,7 +108,7 @@ fn the_elder_of_two_live_nodes_keeps_the_name_and_both_are_told() {
 /// A duplicate process is started repeatedly and fails each time. No node mistakes it for the
 /// original.
 #[test]
-fn a_twin_takes_neither_the_name_nor_the_address_of_a_live_member() {
+fn duplicate_node_cannot_take_over_a_live_member() {
     let mut nodes: Vec<Node> = (1..=6)
         .map(|port| node_with_seed(&std::format!("n{port}"), port, 1))
         .collect();
@@ -198,8 +198,8 @@ fn unechoed_name_claim_stops_no_node() {
     };
     let claim = bare(Message::NameClaim { since });
     nodes[1].handle_datagram(at(5_000), address(9), &claim);
-    let asked = sent(&mut nodes[1], at(5_000));
-    assert!(!asked.is_empty());
+    let contacted = sent(&mut nodes[1], at(5_000));
+    assert!(!contacted.is_empty());
     let pong = bare(Message::Pong { token: 77 });
     nodes[1].handle_datagram(at(5_001), address(9), &pong);
     assert_eq!(nodes[1].standing(), Standing::Up);
@@ -211,7 +211,7 @@ fn unechoed_name_claim_stops_no_node() {
 /// name.
 #[test]
 #[ignore = "long"]
-fn two_nodes_of_one_name_that_start_in_the_same_millisecond_do_not_both_stay() {
+fn name_conflict_is_resolved_for_simultaneous_starts() {
     for round in 0..20_u8 {
         let started = |name, port: u16| {
             let config = config(|config| config.seeds = [address(1)].into());
@@ -235,7 +235,7 @@ fn two_nodes_of_one_name_that_start_in_the_same_millisecond_do_not_both_stay() {
 
 /// It has moved to another address, and its clock is half a minute behind.
 #[test]
-fn a_node_outlives_its_own_earlier_life_at_another_address() {
+fn restart_at_a_new_address_supersedes_the_old_generation() {
     let mut nodes = std::vec![node(), node_with_seed("b", 2, 1)];
     play(&mut nodes, 0, 3_000);
     let id = nodes.remove(1).id();

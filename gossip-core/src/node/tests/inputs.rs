@@ -17,7 +17,7 @@ fn garbage_changes_nothing_and_is_counted_by_reason() {
     let mut node = node();
     let (_, good) = sent(&mut node_with_seed("b", 2, 1), at(0)).remove(0);
     let hash = node.table_hash();
-    let mut give = |datagram: &[u8]| {
+    let mut deliver = |datagram: &[u8]| {
         let before = node.metrics().dropped;
         node.handle_datagram(at(1), address(9), datagram);
         assert_eq!(node.table_hash(), hash);
@@ -38,38 +38,38 @@ fn garbage_changes_nothing_and_is_counted_by_reason() {
         .unwrap()
         .0
     };
-    assert_eq!(give(b""), "length");
-    assert_eq!(give(&[1; 9000]), "length");
-    assert_eq!(give(&[2; 100]), "cluster");
+    assert_eq!(deliver(b""), "length");
+    assert_eq!(deliver(&[1; 9000]), "length");
+    assert_eq!(deliver(&[2; 100]), "cluster");
     let mut older = good.clone();
     older[0] = 1;
-    assert_eq!(give(&older), "version");
-    assert_eq!(give(&good[..good.len() - 1]), "checksum");
+    assert_eq!(deliver(&older), "version");
+    assert_eq!(deliver(&good[..good.len() - 1]), "checksum");
     let mut flipped = good.clone();
     flipped[20] ^= 4;
-    assert_eq!(give(&flipped), "checksum");
+    assert_eq!(deliver(&flipped), "checksum");
     let mut foreign = node_with("c", 3, |config| {
         config.cluster = "other".into();
         config.seeds = [address(1)].into();
     });
-    assert_eq!(give(&sent(&mut foreign, at(0)).remove(0).1), "cluster");
-    assert_eq!(give(&framed(&[0; 3])), "malformed");
-    assert_eq!(give(&framed(&[200; 30])), "unknown");
-    assert_eq!(give(&framed(&[7; 7])), "unrecognised");
+    assert_eq!(deliver(&sent(&mut foreign, at(0)).remove(0).1), "cluster");
+    assert_eq!(deliver(&framed(&[0; 3])), "malformed");
+    assert_eq!(deliver(&framed(&[200; 30])), "unknown");
+    assert_eq!(deliver(&framed(&[7; 7])), "unrecognised");
     let mut namesake = node_with_seed("a", 1, 2);
-    assert_eq!(give(&sent(&mut namesake, at(0)).remove(0).1), "own");
+    assert_eq!(deliver(&sent(&mut namesake, at(0)).remove(0).1), "own");
 
     node.handle_datagram(at(1), address(2), &good);
     assert_eq!(sent(&mut node, at(1)).len(), 1, "the good one is answered");
 }
 
 #[test]
-fn another_version_of_the_protocol_is_told_once_in_a_while() {
+fn version_mismatch_is_rate_limited() {
     let mut node = node();
     events(&mut node);
     let (_, mut older) = sent(&mut node_with_seed("b", 2, 1), at(0)).remove(0);
     older[0] = 1;
-    let mut told_at = |millis| {
+    let mut emitted_at = |millis| {
         node.handle_datagram(at(millis), address(9), &older);
         let told = events(&mut node);
         told.into_iter()
@@ -78,9 +78,9 @@ fn another_version_of_the_protocol_is_told_once_in_a_while() {
     };
     let (address, version) = (address(9), 1);
     let told = [Event::VersionMismatch { address, version }];
-    assert_eq!(told_at(1), told);
-    assert_eq!(told_at(2), []);
-    assert_eq!(told_at(60_001), told);
+    assert_eq!(emitted_at(1), told);
+    assert_eq!(emitted_at(2), []);
+    assert_eq!(emitted_at(60_001), told);
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn an_ipv4_address_mapped_into_ipv6_counts_as_the_ipv4_address() {
 }
 
 #[test]
-fn an_earlier_now_counts_as_the_latest_one() {
+fn time_never_runs_backwards() {
     let mut node = node();
     node.handle_timeout(at(500));
     let due = node.poll_timeout();
@@ -251,7 +251,7 @@ fn a_member_stays_down_when_a_voter_is_removed_but_not_when_it_withdraws_its_vot
         if is_removed {
             log.write(1, STATUS, Some(Declared::Left.encode()));
             publish(250, 2, &log);
-            log.bury(2);
+            log.make_tombstone(2);
         } else {
             log.write(1, VOTES, Some(b""));
         }

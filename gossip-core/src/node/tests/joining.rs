@@ -21,13 +21,13 @@ fn the_first_node_announces_itself_and_the_next_asks_all_its_seeds() {
         config.seeds = [1, 2, 3].map(address).into();
     });
     assert_eq!(second.standing(), Standing::Joining);
-    let asked = receivers(&mut second, at(0));
-    assert_eq!(asked, [address(1), address(3)], "all but itself");
+    let contacted = receivers(&mut second, at(0));
+    assert_eq!(contacted, [address(1), address(3)], "all but itself");
 }
 
 /// Its seeds are still being resolved, so an empty list does not mean that it is the first node.
 #[test]
-fn a_node_waits_for_seeds_that_are_to_come() {
+fn node_waits_for_unresolved_seeds() {
     let waiting = || node_with("b", 2, |config| config.seeds_to_come = true);
     let mut node = waiting();
     assert_eq!(node.standing(), Standing::Joining);
@@ -42,34 +42,34 @@ fn a_node_waits_for_seeds_that_are_to_come() {
 }
 
 #[test]
-fn the_same_seeds_again_change_nothing() {
+fn setting_the_same_seeds_changes_nothing() {
     let mut node = node_with_seed("b", 2, 1);
-    let mut asked_after = |ports: &[u16]| {
+    let mut contacted_after = |ports: &[u16]| {
         sent(&mut node, at(0));
         set_seeds(&mut node, at(1), ports);
         sent(&mut node, at(1)).len()
     };
-    assert_eq!(asked_after(&[1]), 0);
-    assert_eq!(asked_after(&[3, 1]), 2, "a lonely node asks new seeds");
-    assert_eq!(asked_after(&[1, 3, 1]), 0, "the order says nothing");
-    assert_eq!(asked_after(&[3]), 1);
+    assert_eq!(contacted_after(&[1]), 0);
+    assert_eq!(contacted_after(&[3, 1]), 2, "a lonely node asks new seeds");
+    assert_eq!(contacted_after(&[1, 3, 1]), 0, "the order says nothing");
+    assert_eq!(contacted_after(&[3]), 1);
 }
 
 #[test]
-fn a_node_that_starts_before_its_seeds_asks_them_again_soon() {
+fn unanswered_seeds_are_retried_with_backoff() {
     let mut node = node_with_seed("b", 2, 1);
     assert_eq!(sent(&mut node, at(0)).len(), 1);
-    let mut asked = Vec::new();
+    let mut contacted = Vec::new();
     while let Some(due) = node.poll_timeout().filter(|due| *due <= at(2_500)) {
         node.handle_timeout(due);
         if !sent(&mut node, due).is_empty() {
-            asked.push(due);
+            contacted.push(due);
         }
     }
     let by = [125, 375, 875, 1_875].map(|millis| (at(millis * 8 / 10), at(millis * 12 / 10)));
-    assert_eq!(asked.len(), by.len(), "{asked:?}");
-    for (at, (earliest, latest)) in asked.iter().zip(by) {
-        assert!((earliest..latest).contains(at), "{asked:?}");
+    assert_eq!(contacted.len(), by.len(), "{contacted:?}");
+    for (at, (earliest, latest)) in contacted.iter().zip(by) {
+        assert!((earliest..latest).contains(at), "{contacted:?}");
     }
 }
 

@@ -21,7 +21,7 @@ struct Pair {
     now: Instant,
     is_linked: bool,
     step: usize,
-    most: u64,
+    max: u64,
 }
 
 impl Pair {
@@ -32,7 +32,7 @@ impl Pair {
             now: Instant::ORIGIN,
             is_linked: true,
             step,
-            most: 0,
+            max: 0,
         };
         pair.start("a");
         for n in 0..KEYS {
@@ -66,7 +66,7 @@ impl Pair {
     fn call<T>(&mut self, at: usize, call: impl FnOnce(&mut Node, Instant) -> T) -> T {
         let before = accesses();
         let result = call(&mut self.nodes[at], self.now);
-        self.most = self.most.max(accesses() - before);
+        self.max = self.max.max(accesses() - before);
         result
     }
 
@@ -118,7 +118,7 @@ impl Pair {
     }
 
     fn assert_bounded(&self, operation: &str) {
-        assert!(self.most < BOUND, "{operation}: {} accesses", self.most);
+        assert!(self.max < BOUND, "{operation}: {} accesses", self.max);
     }
 }
 
@@ -163,10 +163,10 @@ fn mass_expiry_does_bounded_work_per_call() {
 #[test]
 fn a_catch_up_in_one_step_exceeds_the_bound() {
     let mut pair = Pair::filled(usize::MAX, None);
-    pair.most = 0;
+    pair.max = 0;
     pair.start("b");
     pair.run_for(10);
-    assert!(pair.most > 10 * BOUND, "{}", pair.most);
+    assert!(pair.max > 10 * BOUND, "{}", pair.max);
 }
 
 #[test]

@@ -73,7 +73,7 @@ fn a_push_may_bring_one_new_member_with_all_its_votes() {
 /// A burst is pushed in several steps, each within milliseconds of the one before.
 #[cfg(feature = "map")]
 #[test]
-fn a_burst_of_writes_to_the_map_is_pushed_to_its_end() {
+fn burst_of_map_writes_is_pushed_completely() {
     let mut node = node();
     let entries = entries_at(5);
     push(&mut node, at(1), delta(5, generation_after(0), &entries));

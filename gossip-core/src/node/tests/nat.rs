@@ -121,7 +121,7 @@ fn map_requests_of_a_validated_stranger_are_not_served() {
     assert!(server.on_echo(source, token).is_some());
     sent(stranger, at(1));
     let pull = crate::context::MapOutgoing::Vector {
-        to: crate::context::Receiver::Anybody(address(1)),
+        to: crate::context::Receiver::Address(address(1)),
         after: None,
         ask: true,
     };

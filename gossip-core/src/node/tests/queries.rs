@@ -39,7 +39,7 @@ fn node_with_a_member() -> Node {
 
 #[cfg(feature = "queries")]
 #[test]
-fn only_a_member_at_its_address_is_answered_and_at_length_after_a_proof() {
+fn large_query_response_requires_a_validated_member() {
     for (port, expected) in [(5, 1), (6, 0)] {
         let mut node = node_with_a_member();
         node.handle_datagram(at(2), address(port), &framed(&question()));
@@ -89,7 +89,7 @@ fn a_node_without_queries_refuses_them_and_drops_those_of_others() {
 
 #[cfg(feature = "queries")]
 #[test]
-fn a_query_that_asks_nobody_is_done_at_once_and_a_late_answer_is_counted() {
+fn query_without_targets_completes_at_once() {
     let mut node = node();
     sent(&mut node, at(1));
     events(&mut node);

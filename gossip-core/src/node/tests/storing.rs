@@ -64,7 +64,7 @@ fn stored() -> (Records, Node) {
 }
 
 #[test]
-fn a_node_begins_with_what_it_has_stored() {
+fn restart_restores_the_stored_state() {
     let (records, before) = stored();
     let node = restore("a", 1, WALL, &records, |_| ()).unwrap();
     assert_eq!(read(&node, "kept"), Some(b"1".to_vec()));
@@ -76,7 +76,7 @@ fn a_node_begins_with_what_it_has_stored() {
 }
 
 #[test]
-fn a_node_tells_only_what_has_changed_and_its_clock_once_a_minute() {
+fn stores_only_changes_and_the_stamp_once_a_minute() {
     let (mut records, mut node) = stored();
     assert_eq!(node.poll_store(), None);
     put(&mut node, "kept", "2");
@@ -97,7 +97,7 @@ fn a_node_tells_only_what_has_changed_and_its_clock_once_a_minute() {
 }
 
 #[test]
-fn the_configuration_decides_on_the_attributes_that_it_names() {
+fn configured_attributes_override_stored_ones() {
     let (mut records, _) = stored();
     let role = || Key::new("role").unwrap();
     let named =
@@ -149,7 +149,7 @@ fn the_store_of_another_node_or_of_a_later_version_is_refused() {
 
 /// With any record missing or truncated, restoring either succeeds or returns an error.
 #[test]
-fn a_damaged_store_never_makes_it_panic() {
+fn damaged_store_causes_no_panic() {
     let (records, _) = stored();
     let mut refused = 0;
     for key in records.keys() {
@@ -190,7 +190,7 @@ fn a_store_of_the_first_format_is_read_by_all_later_versions() {
 }
 
 #[test]
-fn a_clock_that_has_gone_back_makes_no_earlier_life() {
+fn generation_increases_although_the_clock_went_back() {
     let (records, before) = stored();
     let earlier = UnixTime::from_millis(WALL.as_millis() - 30_000);
     let mut node = restore("a", 1, earlier, &records, |_| ()).unwrap();
@@ -201,7 +201,7 @@ fn a_clock_that_has_gone_back_makes_no_earlier_life() {
 
 /// A new generation renumbers its entries, so a frontier may repeat.
 #[test]
-fn an_attribute_is_stored_that_is_set_after_the_generation_was_raised() {
+fn attributes_are_stored_after_a_generation_raise() {
     for writes in 1..4 {
         let (mut records, mut node) = stored();
         node.raise_generation();
@@ -216,17 +216,17 @@ fn an_attribute_is_stored_that_is_set_after_the_generation_was_raised() {
 }
 
 #[test]
-fn a_stored_address_is_not_asked_once_it_is_admitted_no_more() {
+fn stored_address_is_skipped_if_not_admitted() {
     let mut records = Records::new();
     let first = restore("a", 1, WALL, &records, |_| ()).unwrap();
     let mut nodes = [first, node_with_seed("b", 2, 1)];
     play(&mut nodes, 0, 3_000);
     keep(&mut records, nodes[0].poll_store());
-    for (range, asked) in [("127.0.0.0/8", 1), ("10.0.0.0/8", 0)] {
+    for (range, contacted) in [("127.0.0.0/8", 1), ("10.0.0.0/8", 0)] {
         let admit = |config: &mut Config| config.admit.allow_range(range.parse().unwrap());
         let mut node = restore("a", 1, WALL, &records, admit).unwrap();
         node.handle_timeout(at(1_200));
-        assert_eq!(receivers(&mut node, at(1_200)).len(), asked, "{range}");
+        assert_eq!(receivers(&mut node, at(1_200)).len(), contacted, "{range}");
     }
     let another = crate::Name::new("c").unwrap();
     let admit = |config: &mut Config| config.admit.allow_name(&another);

@@ -11,8 +11,8 @@ use crate::model::member_log::attribute::{
     HELD_VOTE_BYTES, NAME, VOTES, decode_votes, last_address, max_log_bytes,
 };
 use crate::model::member_log::entry::Entries;
-use crate::model::member_log::log::{Claim, Log};
-use crate::model::membership::capacity::Account;
+use crate::model::member_log::log::{CompleteDelta, Log};
+use crate::model::membership::capacity::CapacityPool;
 use crate::model::membership::change::MemberChange;
 use crate::wire::message::Delta;
 
@@ -37,7 +37,7 @@ impl AntiEntropy {
         members: &mut Members,
         effects: &mut Effects,
         incoming: IncomingDelta<'_>,
-        room: &mut MemoryBudget,
+        budget: &mut MemoryBudget,
     ) -> (DeltaOutcome, Option<MemberChange>) {
         let IncomingDelta {
             delta,
@@ -58,7 +58,7 @@ impl AntiEntropy {
             effects.reject_stamp(env, members, delta.origin, address, refused.ahead);
             return nothing;
         }
-        if self.relocations.holds_back(env, members, effects, delta) {
+        if self.relocations.should_defer(env, members, effects, delta) {
             return nothing;
         }
         let is_unknown = frontier == 0;
@@ -66,33 +66,46 @@ impl AntiEntropy {
             return nothing;
         }
         // The member's capacity pool is certain only once the delta is complete.
-        if !has_capacity_for(env, members, delta.origin, Account::Living)
-            && !has_capacity_for(env, members, delta.origin, Account::Gone)
+        if !has_capacity_for(env, members, delta.origin, CapacityPool::Living)
+            && !has_capacity_for(env, members, delta.origin, CapacityPool::Gone)
         {
-            refuse(env, effects, delta.origin, delta.entries, Account::Living);
+            refuse(
+                env,
+                effects,
+                delta.origin,
+                delta.entries,
+                CapacityPool::Living,
+            );
             return nothing;
         }
         let newcomer = if is_unknown { NEW_MEMBER_BYTES } else { 0 };
-        if !room.take(votes_in(delta.entries).saturating_add(newcomer)) {
+        if !budget.take(vote_bytes(delta.entries).saturating_add(newcomer)) {
             count(&mut effects.metrics.refused_members);
             return (DeltaOutcome::Full, None);
         }
         let held = held(&members.table, delta.origin);
-        let most = max_log_bytes(env.config.max_state);
-        match self.staging.accept(held, delta, sent, most) {
-            Acceptance::Whole(claim) => (
+        let max_bytes = max_log_bytes(env.config.max_state);
+        match self.staging.accept(held, delta, sent, max_bytes) {
+            Acceptance::Whole(complete) => (
                 DeltaOutcome::Done,
-                place_and_apply(env, members, effects, delta.origin, &claim, most),
+                admit_and_apply(env, members, effects, delta.origin, &complete, max_bytes),
             ),
             Acceptance::Completed(staged) => (
                 DeltaOutcome::Done,
-                place_and_apply(env, members, effects, delta.origin, &staged.claim(), most),
+                admit_and_apply(
+                    env,
+                    members,
+                    effects,
+                    delta.origin,
+                    &staged.complete(),
+                    max_bytes,
+                ),
             ),
             Acceptance::Stale => nothing,
             // A node that is far behind expects duplicates from several peers (T8).
-            Acceptance::Again if self.is_behind() => nothing,
-            Acceptance::Again => (DeltaOutcome::Lacks, None),
-            Acceptance::Kept if sent == Sent::InParts => (DeltaOutcome::Waits, None),
+            Acceptance::Duplicate if self.is_behind() => nothing,
+            Acceptance::Duplicate => (DeltaOutcome::Lacks, None),
+            Acceptance::Kept if sent == Sent::InParts => (DeltaOutcome::Staged, None),
             Acceptance::Kept | Acceptance::Gap => (DeltaOutcome::Lacks, None),
             Acceptance::TooLarge => {
                 count(&mut effects.metrics.refused_state);
@@ -104,49 +117,54 @@ impl AntiEntropy {
 }
 
 /// Applies a complete delta if the table has capacity for the member and the log stays within
-/// `most` bytes.
-fn place_and_apply(
+/// `max_bytes` bytes.
+fn admit_and_apply(
     env: &Env,
     members: &mut Members,
     effects: &mut Effects,
     id: NodeId,
-    claim: &Claim<'_>,
-    most: usize,
+    complete: &CompleteDelta<'_>,
+    max_bytes: usize,
 ) -> Option<MemberChange> {
-    let account = Account::from_entries(claim.run, claim.after == 0);
+    let account = CapacityPool::from_entries(complete.entries, complete.after == 0);
     if !has_capacity_for(env, members, id, account) {
-        refuse(env, effects, id, claim.run, account);
+        refuse(env, effects, id, complete.entries, account);
         None
-    } else if outgrows(held(&members.table, id), claim, most) {
+    } else if exceeds_limit(held(&members.table, id), complete, max_bytes) {
         count(&mut effects.metrics.refused_state);
         None
     } else {
-        apply(env, members, effects, id, claim)
+        apply(env, members, effects, id, complete)
     }
 }
 
-/// Whether applying a complete delta would make a log larger than `most`. The delta may overwrite
+/// Whether applying a complete delta would make a log larger than `max_bytes`. The delta may overwrite
 /// entries, so if the sum of the sizes exceeds the limit, it is applied to a copy.
-fn outgrows(held: Option<&Log>, claim: &Claim<'_>, most: usize) -> bool {
+fn exceeds_limit(held: Option<&Log>, complete: &CompleteDelta<'_>, max_bytes: usize) -> bool {
     let size = held.map_or(0, Log::size);
-    if size.saturating_add(claim.run.len()) <= most {
+    if size.saturating_add(complete.entries.len()) <= max_bytes {
         return false;
     }
     let mut log = held.cloned().unwrap_or_default();
-    log.apply(claim);
-    log.size() > most
+    log.apply(complete);
+    log.size() > max_bytes
 }
 
 /// Whether the table has capacity for a member.
-pub(crate) fn has_capacity_for(env: &Env, members: &Members, id: NodeId, account: Account) -> bool {
-    let held = members.table.condition(id);
+pub(crate) fn has_capacity_for(
+    env: &Env,
+    members: &Members,
+    id: NodeId,
+    account: CapacityPool,
+) -> bool {
+    let held = members.table.state(id);
     members.table.has_capacity_for(&env.config, held, account)
 }
 
 /// Counts a member that was rejected for lack of capacity, and reports it if it is live.
-fn refuse(env: &Env, effects: &mut Effects, id: NodeId, entries: &[u8], account: Account) {
+fn refuse(env: &Env, effects: &mut Effects, id: NodeId, entries: &[u8], account: CapacityPool) {
     count(&mut effects.metrics.refused_members);
-    if account == Account::Living {
+    if account == CapacityPool::Living {
         let name = Entries::new(entries).find(|entry| entry.key == NAME);
         let name = name.and_then(|entry| core::str::from_utf8(entry.value?).ok());
         let name = name.and_then(|name| Name::new(name).ok());
@@ -155,8 +173,8 @@ fn refuse(env: &Env, effects: &mut Effects, id: NodeId, entries: &[u8], account:
 }
 
 /// The additional memory, in bytes, for storing the votes in these encoded entries.
-fn votes_in(run: &[u8]) -> usize {
-    let lists = Entries::new(run).filter(|entry| entry.key == VOTES);
+fn vote_bytes(entries: &[u8]) -> usize {
+    let lists = Entries::new(entries).filter(|entry| entry.key == VOTES);
     let ballots = lists.flat_map(|entry| decode_votes(entry.value.unwrap_or_default()));
     ballots.count().saturating_mul(HELD_VOTE_BYTES)
 }
@@ -198,8 +216,8 @@ pub(super) mod tests {
         delta: &Delta<'_>,
         sent: Sent,
     ) -> (DeltaOutcome, bool) {
-        let mut room = MemoryBudget::of(1400);
-        let (taken, change) = sync.accept(
+        let mut budget = MemoryBudget::of(1400);
+        let (outcome, change) = sync.accept(
             &context.env,
             &mut context.members,
             &mut context.effects,
@@ -208,9 +226,9 @@ pub(super) mod tests {
                 sent,
                 is_pruned: false,
             },
-            &mut room,
+            &mut budget,
         );
-        (taken, change.is_some())
+        (outcome, change.is_some())
     }
 
     fn member() -> Log {
@@ -218,12 +236,12 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_whole_delta_takes_effect_at_once() {
+    fn complete_delta_is_applied_at_once() {
         let mut context = context(|_| ());
         let (mut sync, log) = (AntiEntropy::default(), member());
-        let mut room = MemoryBudget::of(1400);
+        let mut budget = MemoryBudget::of(1400);
         let all = delta(&log, 0, 2);
-        let (taken, change) = sync.accept(
+        let (outcome, change) = sync.accept(
             &context.env,
             &mut context.members,
             &mut context.effects,
@@ -232,26 +250,26 @@ pub(super) mod tests {
                 sent: Sent::Alone,
                 is_pruned: false,
             },
-            &mut room,
+            &mut budget,
         );
-        assert_eq!(taken, DeltaOutcome::Done);
+        assert_eq!(outcome, DeltaOutcome::Done);
         assert!(change.unwrap().is_new);
         assert_eq!(context.members.known(ID), (generation(), 2));
         assert_eq!(
-            context.members.table.get(ID).unwrap().condition(),
+            context.members.table.get(ID).unwrap().state(),
             MemberState::Live
         );
     }
 
     #[test]
-    fn parts_wait_for_one_another_and_a_part_alone_is_asked_about() {
+    fn parts_are_staged_and_a_lone_part_triggers_a_request() {
         let mut context = context(|_| ());
         let (mut sync, log) = (AntiEntropy::default(), member());
         let (first, second) = (delta(&log, 0, 1), delta(&log, 1, 2));
         let sent = Sent::InParts;
         assert_eq!(
             accept(&mut context, &mut sync, &second, sent),
-            (DeltaOutcome::Waits, false)
+            (DeltaOutcome::Staged, false)
         );
         assert_eq!(
             accept(&mut context, &mut sync, &first, sent),
@@ -262,7 +280,7 @@ pub(super) mod tests {
         let alone = accept(&mut other, &mut sync, &first, Sent::Alone);
         assert_eq!(alone, (DeltaOutcome::Lacks, false));
         assert_eq!(
-            sync.resume(&other.members, ID).map(|begun| begun.upto),
+            sync.resume(&other.members, ID).map(|prefix| prefix.upto),
             Some(1)
         );
         sync.discard(ID);
@@ -270,14 +288,14 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_part_that_comes_again_is_asked_about_but_by_a_node_that_is_far_behind() {
+    fn duplicate_part_triggers_a_request_except_during_catch_up() {
         for is_behind in [false, true] {
             let mut context = context(|_| ());
             let (mut sync, log) = (AntiEntropy::default(), member());
             if is_behind {
-                let progress = CatchUpProgress::LeavesMore;
+                let progress = CatchUpProgress::Incomplete;
                 context.learn(8);
-                sync.catch_up.on_leg(
+                sync.catch_up.on_step(
                     &context.env,
                     &context.members,
                     &mut context.effects,
@@ -290,7 +308,7 @@ pub(super) mod tests {
             let sent = Sent::InParts;
             assert_eq!(
                 accept(&mut context, &mut sync, &part, sent),
-                (DeltaOutcome::Waits, false)
+                (DeltaOutcome::Staged, false)
             );
             let again = accept(&mut context, &mut sync, &part, sent);
             let expected = if is_behind {
@@ -303,26 +321,26 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_generation_from_the_far_future_is_refused_counted_and_told() {
+    fn future_generation_is_rejected_and_reported() {
         let mut context = context(|_| ());
         let mut sync = AntiEntropy::default();
         let year = UnixTime::from_millis(WALL.as_millis() + 365 * 86_400_000);
         let log = log_of(Generation::new(Stamp::at(year)), 1, Declared::Up);
         let all = delta(&log, 0, 2);
-        let taken = accept(&mut context, &mut sync, &all, Sent::Alone);
-        assert_eq!(taken, (DeltaOutcome::Done, false));
+        let outcome = accept(&mut context, &mut sync, &all, Sent::Alone);
+        assert_eq!(outcome, (DeltaOutcome::Done, false));
         assert_eq!(context.effects.metrics.refused_skew, 1);
-        let told = context.effects.drain_events().next();
-        assert!(matches!(told, Some(Event::ClockSkew { id: ID, .. })));
+        let emitted = context.effects.drain_events().next();
+        assert!(matches!(emitted, Some(Event::ClockSkew { id: ID, .. })));
     }
 
     #[test]
-    fn a_full_table_and_a_pruned_tombstone_keep_out_unknown_members_alone() {
+    fn full_table_and_pruning_reject_only_unknown_members() {
         let mut context = context(|config| config.max_members = 2);
         let mut sync = AntiEntropy::default();
         let log = member();
         let all = delta(&log, 0, 2);
-        let mut room = MemoryBudget::of(1400);
+        let mut budget = MemoryBudget::of(1400);
         let (_, change) = sync.accept(
             &context.env,
             &mut context.members,
@@ -332,7 +350,7 @@ pub(super) mod tests {
                 sent: Sent::Alone,
                 is_pruned: true,
             },
-            &mut room,
+            &mut budget,
         );
         assert!(change.is_none(), "it was pruned");
         context.learn(2);
@@ -340,28 +358,28 @@ pub(super) mod tests {
         assert_eq!(refused, (DeltaOutcome::Done, false));
         assert_eq!(context.effects.metrics.refused_members, 1);
         let known = log_of(generation(), 2, Declared::Leaving);
-        let mut news = known.clone();
-        news.write(0, b"a", None);
-        let news = Delta {
+        let mut updates = known.clone();
+        updates.write(0, b"a", None);
+        let updates = Delta {
             origin: NodeId::from_u64(2),
-            ..delta(&news, 0, 3)
+            ..delta(&updates, 0, 3)
         };
-        let taken = accept(&mut context, &mut sync, &news, Sent::Alone);
-        assert_eq!(taken, (DeltaOutcome::Done, true));
+        let outcome = accept(&mut context, &mut sync, &updates, Sent::Alone);
+        assert_eq!(outcome, (DeltaOutcome::Done, true));
     }
 
     #[test]
-    fn a_datagram_brings_only_as_many_members_as_it_has_room_for() {
+    fn memory_budget_limits_new_members_per_datagram() {
         let mut context = context(|_| ());
         let (mut sync, log) = (AntiEntropy::default(), member());
-        let mut room = MemoryBudget::of(0);
-        let mut brought = 0;
+        let mut budget = MemoryBudget::of(0);
+        let mut received_bytes = 0;
         for n in 1..100 {
             let all = Delta {
                 origin: NodeId::from_u64(n),
                 ..delta(&log, 0, 2)
             };
-            let (taken, change) = sync.accept(
+            let (outcome, change) = sync.accept(
                 &context.env,
                 &mut context.members,
                 &mut context.effects,
@@ -370,12 +388,12 @@ pub(super) mod tests {
                     sent: Sent::Alone,
                     is_pruned: false,
                 },
-                &mut room,
+                &mut budget,
             );
-            assert_eq!(taken == DeltaOutcome::Full, change.is_none());
-            brought += usize::from(change.is_some());
+            assert_eq!(outcome == DeltaOutcome::Full, change.is_none());
+            received_bytes += usize::from(change.is_some());
         }
-        assert_eq!(brought, 1024 / NEW_MEMBER_BYTES);
+        assert_eq!(received_bytes, 1024 / NEW_MEMBER_BYTES);
     }
 
     #[test]
@@ -388,7 +406,7 @@ pub(super) mod tests {
         }
         let frontier = log.frontier();
         let part = accept(&mut context, &mut sync, &delta(&log, 0, 1), Sent::InParts);
-        assert_eq!(part, (DeltaOutcome::Waits, false));
+        assert_eq!(part, (DeltaOutcome::Staged, false));
         let all = accept(
             &mut context,
             &mut sync,

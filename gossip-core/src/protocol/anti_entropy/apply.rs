@@ -7,7 +7,7 @@ use crate::base::identity::{Generation, Name, NodeId};
 use crate::context::{Effects, Env, Members, add};
 use crate::model::member_log::attribute::{ADDRESS, Declared, VOTES};
 use crate::model::member_log::entry::Entries;
-use crate::model::member_log::log::{Claim, Log};
+use crate::model::member_log::log::{CompleteDelta, Log};
 use crate::model::membership::change::MemberChange;
 use crate::model::membership::observers::is_near;
 use crate::model::membership::{MemberState, Record};
@@ -19,40 +19,40 @@ pub(super) fn apply(
     members: &mut Members,
     effects: &mut Effects,
     id: NodeId,
-    claim: &Claim<'_>,
+    delta: &CompleteDelta<'_>,
 ) -> Option<MemberChange> {
     debug_assert_ne!(id, env.own_id, "only this node writes its log");
     let now = env.now;
     let held = members.table.get(id);
     let old = held.map_or_else(|| Log::new(Generation::ZERO), |record| record.log().clone());
-    let was = held.map_or(MemberState::Live, |record| record.condition());
+    let was = held.map_or(MemberState::Live, |record| record.state());
     let name = held.map_or_else(Name::placeholder, Record::display_name);
-    let down = held.filter(|record| record.condition() == MemberState::Down);
+    let down = held.filter(|record| record.state() == MemberState::Down);
     let down_at = down.and_then(Record::address);
-    members.table.apply(id, now, claim);
-    members.recent_changes.note(id, now);
-    count_entries(effects, claim, &old);
+    members.table.apply(id, now, delta);
+    members.recent_changes.record(id, now);
+    count_entries(effects, delta, &old);
 
     let Some(record) = members.table.get(id) else {
         debug_assert!(false, "the table has taken over the claim");
         return None;
     };
     let new = record.log();
-    debug_assert_eq!(new.generation(), claim.generation);
-    debug_assert!(new.frontier() >= claim.frontier);
+    debug_assert_eq!(new.generation(), delta.generation);
+    debug_assert!(new.frontier() >= delta.frontier);
     let restarted = old.frontier() > 0 && new.generation() > old.generation();
     let is_new = old.frontier() == 0;
     // An empty log, without even an address, belongs to no running node.
-    let is_removed = new.size() == 0 || new.buried().is_some();
-    let condition = if is_removed {
+    let is_removed = new.size() == 0 || new.removed_at().is_some();
+    let state = if is_removed {
         MemberState::Removed
     } else {
-        condition_of(record, was, restarted)
+        state_of(record, was, restarted)
     };
     let moved = old.get(ADDRESS) != new.get(ADDRESS);
     let votes = new.get(VOTES).unwrap_or_default().to_vec();
 
-    let changed = members.table.set_state(id, now, condition);
+    let changed = members.table.set_state(id, now, state);
     let k = usize::from(env.config.neighbours);
     effects.stale.neighbours |=
         changed || (is_new || moved) && is_near(&members.table, env.own_id, id, k);
@@ -74,15 +74,15 @@ pub(super) fn apply(
 }
 
 /// Counts the entries of a complete delta that the old log did not hold.
-fn count_entries(effects: &mut Effects, claim: &Claim<'_>, old: &Log) {
-    let after = if claim.after == 0 { 0 } else { old.frontier() };
-    let entries = Entries::new(claim.run).after(after);
+fn count_entries(effects: &mut Effects, delta: &CompleteDelta<'_>, old: &Log) {
+    let after = if delta.after == 0 { 0 } else { old.frontier() };
+    let entries = Entries::new(delta.entries).after(after);
     let n = Entries::new(entries).count();
     add(&mut effects.metrics.entries_applied, n);
 }
 
 /// The condition of a member whose log is not a member tombstone.
-fn condition_of(record: &Record, was: MemberState, restarted: bool) -> MemberState {
+fn state_of(record: &Record, was: MemberState, restarted: bool) -> MemberState {
     if record.declared() == Declared::Left {
         MemberState::Left
     } else if was == MemberState::Down && !restarted {
@@ -112,7 +112,7 @@ mod tests {
             &mut context.members,
             &mut context.effects,
             id,
-            &log.claim_after(0),
+            &log.delta_after(0),
         )
         .unwrap();
         if emit_status(
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn the_attributes_of_a_member_are_held_back_until_it_is_told_to_be_up() {
+    fn attributes_are_deferred_until_member_up() {
         let mut context = context(|_| ());
         let mut log = log_of(generation(), 1, Declared::Joining);
         log.write(0, b"role", Some(b"db"));
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_has_restarted_is_to_be_told_again_once_it_is_up() {
+    fn restarted_member_is_reported_again_once_up() {
         let mut context = context(|_| ());
         learn(&mut context, 1, &log_of(generation(), 1, Declared::Up));
         record(&mut context, 1).assume_reported(Reported::Up);
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn leaving_and_removal_are_told_once() {
+    fn leaving_and_removal_are_reported_once() {
         let mut context = context(|_| ());
         let mut log = log_of(generation(), 1, Declared::Up);
         learn(&mut context, 1, &log);
@@ -181,16 +181,16 @@ mod tests {
         let events = learn(&mut context, 1, &log);
         assert!(matches!(events[..], [Event::MemberLeft { .. }]));
         log.write(0, b"role", Some(b"db"));
-        log.bury(0);
+        log.make_tombstone(0);
         let events = learn(&mut context, 1, &log);
         assert!(matches!(events[..], [Event::MemberRemoved { .. }]));
         log.write(0, b"role", Some(b"db"));
-        log.bury(0);
+        log.make_tombstone(0);
         assert_eq!(learn(&mut context, 1, &log), []);
     }
 
     #[test]
-    fn a_member_that_restarts_and_leaves_before_it_has_joined_again_is_told_to_have_left() {
+    fn member_that_leaves_while_rejoining_is_reported_left() {
         let mut context = context(|_| ());
         learn(&mut context, 1, &log_of(generation(), 1, Declared::Up));
         record(&mut context, 1).assume_reported(Reported::Up);
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_was_held_down_and_restarts_to_leave_is_not_told_again() {
+    fn down_member_that_restarts_to_leave_is_not_reported() {
         let mut context = context(|_| ());
         learn(&mut context, 1, &log_of(generation(), 1, Declared::Up));
         record(&mut context, 1).assume_reported(Reported::Ended);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_told_of_the_end_of_a_member_that_was_never_told_to_be_up() {
+    fn departure_of_an_unreported_member_emits_nothing() {
         let mut context = context(|_| ());
         let mut log = log_of(generation(), 1, Declared::Up);
         learn(&mut context, 1, &log);
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_down_stays_so_whatever_others_tell_of_the_same_generation() {
+    fn new_entries_alone_do_not_revive_a_member() {
         let mut context = context(|_| ());
         let id = context.learn(1);
         let now = context.env.now;
@@ -233,17 +233,17 @@ mod tests {
         log.write(0, b"role", Some(b"db"));
         learn(&mut context, 1, &log);
         assert_eq!(
-            context.members.table.get(id).unwrap().condition(),
+            context.members.table.get(id).unwrap().state(),
             MemberState::Down
         );
-        log.bury(0);
+        log.make_tombstone(0);
         log.write(0, b"role", None);
         let change = apply(
             &context.env,
             &mut context.members,
             &mut context.effects,
             id,
-            &log.claim_after(0),
+            &log.delta_after(0),
         )
         .unwrap();
         assert_eq!(change.address_when_removed, Some(address(1)));

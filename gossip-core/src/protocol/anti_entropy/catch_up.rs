@@ -65,7 +65,7 @@ pub(super) struct CatchUp {
 struct PendingRegion {
     region: Region,
     /// The peer from which it was requested, and when.
-    asked: Option<(SocketAddr, Instant)>,
+    requested: Option<(SocketAddr, Instant)>,
 }
 
 impl Default for CatchUp {
@@ -86,13 +86,13 @@ impl CatchUp {
     }
 
     /// The region that was requested from a peer, if any.
-    pub(super) fn asked_of(&self, peer: SocketAddr) -> Option<Region> {
+    pub(super) fn requested_region(&self, peer: SocketAddr) -> Option<Region> {
         let mut parts = self.parts.iter();
-        Some(parts.find(|part| part.is_asked_of(peer))?.region)
+        Some(parts.find(|part| part.is_requested_from(peer))?.region)
     }
 
     /// Handles an incoming exchange step. Returns whether it completed the catch-up.
-    pub(super) fn on_leg(
+    pub(super) fn on_step(
         &mut self,
         env: &Env,
         members: &Members,
@@ -101,11 +101,11 @@ impl CatchUp {
         progress: CatchUpProgress,
     ) -> bool {
         // In push mode, no peer would respond.
-        if progress == CatchUpProgress::GoesOn || env.config.mode == Mode::Push {
+        if progress == CatchUpProgress::Continues || env.config.mode == Mode::Push {
             return false;
         }
         let mut parts = self.parts.iter();
-        let answered = parts.position(|part| part.is_asked_of(from));
+        let answered = parts.position(|part| part.is_requested_from(from));
         let answered = answered.map(|at| self.parts.swap_remove(at));
         if answered.is_none() && (self.is_behind() || progress == CatchUpProgress::Ends) {
             return false;
@@ -115,43 +115,43 @@ impl CatchUp {
         }
         let region = answered.map_or(Region::ALL, |part| part.region);
         match progress {
-            CatchUpProgress::LeavesMore => self.divide(&members.table, region),
-            CatchUpProgress::BringsMuch if !self.is_behind() => {
+            CatchUpProgress::Incomplete => self.divide(&members.table, region),
+            CatchUpProgress::LargeGain if !self.is_behind() => {
                 self.begin(&members.table, Region::ALL)
             }
             _ => {}
         }
-        self.ask(env, members, effects);
+        self.send_requests(env, members, effects);
         !self.is_behind()
     }
 
     /// Records that new data has arrived.
-    pub(super) const fn note_news(&mut self) {
+    pub(super) const fn record_progress(&mut self) {
         self.fruitless_passes = 0;
     }
 
     /// Starts another pass because tables still differ; parts of responses may have been lost.
     /// Gives up after [`MAX_FRUITLESS_PASSES`] passes without new data.
-    pub(super) fn go_on(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+    pub(super) fn start_pass(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.fruitless_passes = self.fruitless_passes.saturating_add(1);
         if self.fruitless_passes <= MAX_FRUITLESS_PASSES {
             self.begin(&members.table, Region::ALL);
-            self.ask(env, members, effects);
+            self.send_requests(env, members, effects);
         }
     }
 
     /// Starts a catch-up of the whole id space, unless one is in progress or the mode is push.
-    pub(super) fn begin_anew(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+    pub(super) fn restart(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         if !self.is_behind() && env.config.mode != Mode::Push {
             self.fruitless_passes = 0;
-            self.go_on(env, members, effects);
+            self.start_pass(env, members, effects);
         }
     }
 
     /// Updates the duration estimate after a response.
     fn on_answer(&mut self, now: Instant, part: &PendingRegion) {
         self.silent = 0;
-        if let Some((_, since)) = part.asked {
+        if let Some((_, since)) = part.requested {
             self.rtt.update(now.saturating_since(since));
         }
     }
@@ -159,8 +159,8 @@ impl CatchUp {
     /// Queues a region, or its quarters if its filter would be too large.
     fn begin(&mut self, table: &Table, region: Region) {
         if filter::fits(table, region, MAX_FILTER_BYTES) {
-            let asked = None;
-            self.parts.push(PendingRegion { region, asked });
+            let requested = None;
+            self.parts.push(PendingRegion { region, requested });
         } else {
             self.divide(table, region);
         }
@@ -175,26 +175,29 @@ impl CatchUp {
 
     /// Expires overdue exchanges and starts as many new ones as allowed. Also called when the timer
     /// fires.
-    pub(super) fn ask(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        self.give_up_late(env.now);
-        while self.under_way() < MAX_CATCH_UP_EXCHANGES && self.ask_another(env, members, effects) {
+    pub(super) fn send_requests(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        self.expire_requests(env.now);
+        while self.in_flight() < MAX_CATCH_UP_EXCHANGES && self.request_next(env, members, effects)
+        {
         }
-        let asked = self.parts.iter().filter_map(|part| part.asked);
-        let first = asked.map(|(_, since)| since).min();
+        let requested = self.parts.iter().filter_map(|part| part.requested);
+        let first = requested.map(|(_, since)| since).min();
         if first.is_none() {
             // No peer is left to ask. Catching up is rare, so free the list.
             self.parts = Vec::new();
         }
-        let due = first.map(|since| since.saturating_add(self.patience()));
+        let due = first.map(|since| since.saturating_add(self.timeout()));
         effects.timers.set(Timer::CatchUp, due);
     }
 
     /// Abandons the exchanges that have timed out, and backs off.
-    fn give_up_late(&mut self, now: Instant) {
-        let patience = self.patience();
-        let is_late = |(_, since): &mut (_, Instant)| since.saturating_add(patience) <= now;
+    fn expire_requests(&mut self, now: Instant) {
+        let timeout = self.timeout();
+        let is_late = |(_, since): &mut (_, Instant)| since.saturating_add(timeout) <= now;
         let parts = self.parts.iter_mut();
-        let late = parts.filter_map(|part| part.asked.take_if(is_late)).count();
+        let late = parts
+            .filter_map(|part| part.requested.take_if(is_late))
+            .count();
         if late > 0 && self.silent >= TIMEOUTS_BEFORE_BACKOFF {
             // So many consecutive losses are unlikely, so responses are probably slow.
             self.rtt.back_off();
@@ -206,27 +209,27 @@ impl CatchUp {
     }
 
     /// The timeout of an exchange.
-    fn patience(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         let rtt = self.rtt.smoothed();
         rtt.saturating_mul(3).saturating_add(MAX_REORDER_DELAY)
     }
 
-    fn under_way(&self) -> usize {
+    fn in_flight(&self) -> usize {
         let parts = self.parts.iter();
-        parts.filter(|part| part.asked.is_some()).count()
+        parts.filter(|part| part.requested.is_some()).count()
     }
 
     /// Requests an unassigned region from an unused peer. Returns false if there is no such region
     /// or peer.
-    fn ask_another(&mut self, env: &Env, members: &Members, effects: &mut Effects) -> bool {
-        let Some(at) = self.parts.iter().position(|part| part.asked.is_none()) else {
+    fn request_next(&mut self, env: &Env, members: &Members, effects: &mut Effects) -> bool {
+        let Some(at) = self.parts.iter().position(|part| part.requested.is_none()) else {
             return false;
         };
         let Some((address, to)) = self.choose(env, members, effects) else {
             return false;
         };
         if let Some(part) = self.parts.get_mut(at) {
-            part.asked = Some((address, env.now));
+            part.requested = Some((address, env.now));
         }
         effects.begin_exchange_at(to);
         true
@@ -240,15 +243,19 @@ impl CatchUp {
         members: &Members,
         effects: &mut Effects,
     ) -> Option<(SocketAddr, Receiver)> {
-        let is_free =
-            |address: SocketAddr| !self.parts.iter().any(|part| part.is_asked_of(address));
-        let live = members.table.home(env.own_id).live();
+        let is_free = |address: SocketAddr| {
+            !self
+                .parts
+                .iter()
+                .any(|part| part.is_requested_from(address))
+        };
+        let live = members.table.local_ring(env.own_id).live();
         let drawn = sample(live, env.own_id, CATCH_UP_CANDIDATES, &mut effects.rng);
         let start = below(&mut effects.rng, drawn.len().max(1));
         if drawn.is_empty() {
             let seeds = env.config.seeds.iter().copied();
             let mut free = seeds.filter(|seed| *seed != env.address && is_free(*seed));
-            return free.next().map(|seed| (seed, Receiver::Anybody(seed)));
+            return free.next().map(|seed| (seed, Receiver::Address(seed)));
         }
         let turned = drawn.iter().cycle().skip(start).take(drawn.len());
         let known = turned.filter_map(|id| members.table.get(*id));
@@ -262,8 +269,9 @@ impl CatchUp {
 }
 
 impl PendingRegion {
-    fn is_asked_of(&self, peer: SocketAddr) -> bool {
-        self.asked.is_some_and(|(asked, _)| asked == peer)
+    fn is_requested_from(&self, peer: SocketAddr) -> bool {
+        self.requested
+            .is_some_and(|(requested, _)| requested == peer)
     }
 }
 
@@ -284,63 +292,63 @@ mod tests {
     }
 
     /// The peers that the node asks, and the region for each.
-    fn asked(context: &mut Context, catch_up: &CatchUp) -> Vec<(SocketAddr, Region)> {
+    fn requested(context: &mut Context, catch_up: &CatchUp) -> Vec<(SocketAddr, Region)> {
         let messages: Vec<Outgoing> = context.effects.drain_messages().collect();
-        let asked = messages.iter().filter_map(|message| match message {
+        let requested = messages.iter().filter_map(|message| match message {
             Outgoing::Syn { to } => {
                 let (address, _) = context.members.locate(*to)?;
-                Some((address, catch_up.asked_of(address)?))
+                Some((address, catch_up.requested_region(address)?))
             }
             _ => None,
         });
-        asked.collect()
+        requested.collect()
     }
 
     #[test]
     fn truncated_region_is_divided_among_other_peers() {
         let (mut context, mut catch_up) = node(200);
-        assert!(!catch_up.on_leg(
+        assert!(!catch_up.on_step(
             &context.env,
             &context.members,
             &mut context.effects,
             address(2),
             CatchUpProgress::Ends
         ));
-        assert!(!catch_up.is_behind() && asked(&mut context, &catch_up).is_empty());
-        assert!(!catch_up.on_leg(
+        assert!(!catch_up.is_behind() && requested(&mut context, &catch_up).is_empty());
+        assert!(!catch_up.on_step(
             &context.env,
             &context.members,
             &mut context.effects,
             address(2),
-            CatchUpProgress::LeavesMore
+            CatchUpProgress::Incomplete
         ));
-        let mut under_way = asked(&mut context, &catch_up);
-        let regions: Vec<Region> = under_way.iter().map(|(_, region)| *region).collect();
+        let mut in_flight = requested(&mut context, &catch_up);
+        let regions: Vec<Region> = in_flight.iter().map(|(_, region)| *region).collect();
         assert_eq!(regions, Region::ALL.quarters().collect::<Vec<_>>());
         // Each quarter is too large for one response, but its own quarters fit.
         for _ in 0..4 {
-            let (peer, _) = under_way.remove(0);
-            assert!(!catch_up.on_leg(
+            let (peer, _) = in_flight.remove(0);
+            assert!(!catch_up.on_step(
                 &context.env,
                 &context.members,
                 &mut context.effects,
                 peer,
-                CatchUpProgress::GoesOn
+                CatchUpProgress::Continues
             ));
-            assert!(!catch_up.on_leg(
+            assert!(!catch_up.on_step(
                 &context.env,
                 &context.members,
                 &mut context.effects,
                 peer,
-                CatchUpProgress::LeavesMore
+                CatchUpProgress::Incomplete
             ));
-            under_way.extend(asked(&mut context, &catch_up));
-            assert!(under_way.len() <= MAX_CATCH_UP_EXCHANGES);
+            in_flight.extend(requested(&mut context, &catch_up));
+            assert!(in_flight.len() <= MAX_CATCH_UP_EXCHANGES);
         }
-        assert_eq!(under_way.len(), MAX_CATCH_UP_EXCHANGES);
+        assert_eq!(in_flight.len(), MAX_CATCH_UP_EXCHANGES);
         for n in 1..=16 {
-            let (peer, _) = under_way.remove(0);
-            let is_done = catch_up.on_leg(
+            let (peer, _) = in_flight.remove(0);
+            let is_done = catch_up.on_step(
                 &context.env,
                 &context.members,
                 &mut context.effects,
@@ -348,30 +356,30 @@ mod tests {
                 CatchUpProgress::Ends,
             );
             assert_eq!(is_done, n == 16);
-            under_way.extend(asked(&mut context, &catch_up));
+            in_flight.extend(requested(&mut context, &catch_up));
         }
-        assert!(!catch_up.is_behind() && under_way.is_empty());
+        assert!(!catch_up.is_behind() && in_flight.is_empty());
     }
 
     #[test]
-    fn while_peers_bring_much_another_one_is_asked() {
+    fn large_gain_triggers_another_exchange() {
         let (mut context, mut catch_up) = node(20);
         let mut peer = address(2);
         for _ in 0..5 {
-            assert!(!catch_up.on_leg(
+            assert!(!catch_up.on_step(
                 &context.env,
                 &context.members,
                 &mut context.effects,
                 peer,
-                CatchUpProgress::BringsMuch
+                CatchUpProgress::LargeGain
             ));
-            let [(next, region)] = asked(&mut context, &catch_up)[..] else {
+            let [(next, region)] = requested(&mut context, &catch_up)[..] else {
                 panic!("one exchange at a time");
             };
             assert_eq!(region, Region::ALL);
             peer = next;
         }
-        assert!(catch_up.on_leg(
+        assert!(catch_up.on_step(
             &context.env,
             &context.members,
             &mut context.effects,
@@ -381,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_of_a_part_fits_a_datagram() {
+    fn region_filter_fits_a_datagram() {
         let mut context = context(|_| ());
         // Ids from all over the id space.
         for number in 0..2000 {
@@ -390,15 +398,15 @@ mod tests {
             context
                 .members
                 .table
-                .apply(id, context.env.now, &log.claim_after(0));
+                .apply(id, context.env.now, &log.delta_after(0));
         }
         let mut catch_up = CatchUp::default();
-        catch_up.on_leg(
+        catch_up.on_step(
             &context.env,
             &context.members,
             &mut context.effects,
             address(2),
-            CatchUpProgress::BringsMuch,
+            CatchUpProgress::LargeGain,
         );
         assert!(catch_up.parts.len() >= 8);
         let fits = |part: &PendingRegion| {
@@ -408,25 +416,25 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_knows_nobody_asks_each_seed_once_at_a_time() {
+    fn lone_node_has_one_exchange_per_seed_in_flight() {
         let seeds = [address(100), address(101)];
         let mut context = context(|config| config.seeds = seeds.to_vec());
         let mut catch_up = CatchUp::default();
-        catch_up.on_leg(
+        catch_up.on_step(
             &context.env,
             &context.members,
             &mut context.effects,
             seeds[0],
-            CatchUpProgress::LeavesMore,
+            CatchUpProgress::Incomplete,
         );
-        let under_way = asked(&mut context, &catch_up);
+        let in_flight = requested(&mut context, &catch_up);
         assert_eq!(
-            under_way.iter().map(|(seed, _)| *seed).collect::<Vec<_>>(),
+            in_flight.iter().map(|(seed, _)| *seed).collect::<Vec<_>>(),
             seeds
         );
         for seed in seeds.into_iter().cycle().take(4) {
             assert!(catch_up.is_behind());
-            catch_up.on_leg(
+            catch_up.on_step(
                 &context.env,
                 &context.members,
                 &mut context.effects,
@@ -438,20 +446,20 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_hears_nothing_waits_ever_longer_and_stops() {
+    fn timeouts_back_off_and_end_the_catch_up() {
         let (mut context, mut catch_up) = node(100);
-        catch_up.on_leg(
+        catch_up.on_step(
             &context.env,
             &context.members,
             &mut context.effects,
             address(2),
-            CatchUpProgress::BringsMuch,
+            CatchUpProgress::LargeGain,
         );
         let mut times = Vec::new();
         for millis in 0..10_000 {
             context.env.now = at(millis * 10);
-            catch_up.ask(&context.env, &context.members, &mut context.effects);
-            if !asked(&mut context, &catch_up).is_empty() {
+            catch_up.send_requests(&context.env, &context.members, &mut context.effects);
+            if !requested(&mut context, &catch_up).is_empty() {
                 times.push(millis);
             }
         }
@@ -467,18 +475,18 @@ mod tests {
     }
 
     #[test]
-    fn a_node_goes_on_while_something_new_comes_and_for_a_few_times_more() {
+    fn catch_up_stops_after_fruitless_passes() {
         let (mut context, mut catch_up) = node(20);
         let mut times = 0;
         while times < 20 {
             if times < 5 {
-                catch_up.note_news();
+                catch_up.record_progress();
             }
-            catch_up.go_on(&context.env, &context.members, &mut context.effects);
-            let Some((peer, _)) = asked(&mut context, &catch_up).pop() else {
+            catch_up.start_pass(&context.env, &context.members, &mut context.effects);
+            let Some((peer, _)) = requested(&mut context, &catch_up).pop() else {
                 break;
             };
-            assert!(catch_up.on_leg(
+            assert!(catch_up.on_step(
                 &context.env,
                 &context.members,
                 &mut context.effects,
@@ -495,12 +503,12 @@ mod tests {
         let mut context = context(|config| config.mode = Mode::Push);
         context.learn(2);
         let mut catch_up = CatchUp::default();
-        catch_up.on_leg(
+        catch_up.on_step(
             &context.env,
             &context.members,
             &mut context.effects,
             address(2),
-            CatchUpProgress::LeavesMore,
+            CatchUpProgress::Incomplete,
         );
         assert!(!catch_up.is_behind());
     }

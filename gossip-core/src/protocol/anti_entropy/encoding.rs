@@ -8,16 +8,16 @@ use super::items::{
     write_list, write_log,
 };
 use super::machine::AntiEntropy;
-use super::news::{GIVEN, lowest_equivalent_start};
 use super::round::{NodeFacts, is_mass_startup};
 use super::step::FIRST_EXCHANGE_STEP;
+use super::updates::{MAX_UNREQUESTED_DELTAS, lowest_equivalent_start};
 use crate::api::config::Mode;
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::{Answer, Env, Members, Planned, Receiver};
-use crate::model::member_log::table_hash::DIGEST;
+use crate::model::member_log::table_hash::REGION_DIGEST_BYTES;
 use crate::model::membership::Region;
-use crate::model::membership::region::PARTS;
+use crate::model::membership::region::REGION_PARTS;
 use crate::protocol::trust::{Source, Trust};
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::message::{ExchangeHead, Extent, Item, Message, ModeTag, Resume, Split, Summary};
@@ -79,28 +79,28 @@ impl AntiEntropy {
         if matches!(first, Some(Item::Echo(_))) {
             write_delta(members, &mut encoder, env.own_id, 0, Cut::Refused);
         }
-        let learns = node.is_joining() || members.table.len() <= 1;
+        let is_learning = node.is_joining() || members.table.len() <= 1;
         let period = self.advertising_period(env, members, now, node.loss);
         let recents = || members.recent_changes.since(now, period);
-        let may_continue = learns || self.is_behind() || recents().next().is_some();
+        let may_continue = is_learning || self.is_behind() || recents().next().is_some();
         if may_continue
             && let Some(token) = trust.token_for_syn(env.now, &members.table, address, receiver)
         {
             encoder.item(&Item::Prove(&token.to_le_bytes()));
         }
         write_map_digest(&mut encoder);
-        if learns || self.tells_clock() {
+        if is_learning || self.sends_clock() {
             write_clock(env, &mut encoder);
         }
         let source = receiver.map(|sender| Source { address, sender });
         let contacted = source.map_or(address, |source| {
             self.contacted_address(members, trust, source)
         });
-        if let Some(region) = self.asked_of(contacted) {
+        if let Some(region) = self.requested_region(contacted) {
             // Recent changes cannot explain what a node that is far behind lacks.
             let filter = Planned::Filter(region);
             self.write_planned(env, members, &mut encoder, filter, Cut::Refused);
-        } else if learns && list_fits(members, Region::ALL, &encoder) {
+        } else if is_learning && list_fits(members, Region::ALL, &encoder) {
             write_list(members, &mut encoder, Region::ALL);
         } else if is_mass_startup(env, members, node) {
             let filter = Planned::Filter(Region::ALL);
@@ -151,7 +151,7 @@ impl AntiEntropy {
             (true, _) if answer.truncated => (Extent::Truncated, None),
             (true, 1) => (Extent::Whole, None),
             (true, _) => (Extent::Last, None),
-            (false, sent) if sent >= answer.most => (Extent::Truncated, None),
+            (false, sent) if sent >= answer.max => (Extent::Truncated, None),
             (false, _) => (Extent::Part, Some(answer)),
         };
         encoder.rewrite_head(env.sender(), head(members, prune_time, leg, mode, extent));
@@ -178,11 +178,11 @@ impl AntiEntropy {
             Planned::Summary(id) => {
                 written(encoder.item(&Item::Summary(summary_of(members, salt(members), id))))
             }
-            Planned::Burial(id) => {
+            Planned::Tombstone(id) => {
                 let held = members.table.get(id);
                 held.map_or(EncodeProgress::All, |record| {
                     let mut log = record.log().clone();
-                    log.bury(env.age_of(log.generation()));
+                    log.make_tombstone(env.age_of(log.generation()));
                     write_log(encoder, id, &log, 0, cut)
                 })
             }
@@ -200,9 +200,12 @@ impl AntiEntropy {
             }
             Planned::Rest { origin, after } => write_delta(members, encoder, origin, after, cut),
             Planned::Split(region) => {
-                let mut digests = [0; DIGEST * PARTS];
+                let mut digests = [0; REGION_DIGEST_BYTES * REGION_PARTS];
                 let salt = salt(members);
-                for (part, digest) in region.parts().zip(digests.as_chunks_mut::<DIGEST>().0) {
+                for (part, digest) in region
+                    .parts()
+                    .zip(digests.as_chunks_mut::<REGION_DIGEST_BYTES>().0)
+                {
                     *digest = salt.digest(members.table.region_hash(part));
                 }
                 written(encoder.item(&Item::Split(Split {
@@ -211,8 +214,8 @@ impl AntiEntropy {
                 })))
             }
             Planned::Filter(region) => {
-                let room = encoder.room();
-                let bytes = filter::write(&members.table, region, salt(members), room);
+                let remaining = encoder.remaining();
+                let bytes = filter::write(&members.table, region, salt(members), remaining);
                 written(encoder.item(&Item::Filter(&bytes)))
             }
             Planned::List(region) => {
@@ -229,9 +232,9 @@ impl AntiEntropy {
     /// entries above its frontier.
     fn wanted(&self, members: &Members, origin: NodeId) -> Item<'static> {
         match self.resume(members, origin) {
-            Some(begun) => Item::Resume(Resume {
-                told: summary(salt(members), origin, begun.generation, begun.upto),
-                least_frontier: begun.least_frontier,
+            Some(prefix) => Item::Resume(Resume {
+                told: summary(salt(members), origin, prefix.generation, prefix.upto),
+                least_frontier: prefix.least_frontier,
             }),
             None => Item::Want(summary_of(members, salt(members), origin)),
         }
@@ -260,7 +263,7 @@ fn write_changes(
     let pushes = env.config.mode == Mode::Push;
     for (n, id) in changed.take(MAX_CHANGES_IN_SYN).enumerate() {
         // In push mode the peer would not request it.
-        if pushes && n < GIVEN {
+        if pushes && n < MAX_UNREQUESTED_DELTAS {
             let after = members.known(id).1.saturating_sub(1);
             let after = lowest_equivalent_start(members, id, after);
             write_delta(members, encoder, id, after, Cut::Refused);

@@ -8,7 +8,7 @@
 //!
 //! Steps are stateless: a [`ExchangeStep`] determines from one datagram whether it explains the difference
 //! between the tables (E1). If not, the next step advertises this node's [recent
-//! changes](super::news). Later steps [narrow down the difference](super::narrowing) by comparing
+//! changes](super::updates). Later steps [narrow down the difference](super::narrowing) by comparing
 //! hashes of regions, until the regions are small enough to list. The exchange ends at
 //! [`LAST_EXCHANGE_STEP`], and any remaining difference is left to the next one.
 
@@ -20,11 +20,11 @@ use smallvec::SmallVec;
 use super::accept::has_capacity_for;
 use super::machine::AntiEntropy;
 use super::narrowing::{narrow_down, send_logs_not_in_filter, send_unlisted_logs};
-use super::news::delta_size;
 use super::step::{
     ExchangeStep, FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP, Learned, MAX_REORDER_DELAY,
     MAX_STEP_DATAGRAMS, capacity,
 };
+use super::updates::delta_size;
 use crate::base::identity::{Generation, Name, NodeId};
 use crate::base::origin::Origin;
 use crate::base::rng::below;
@@ -32,7 +32,7 @@ use crate::base::time::Instant;
 use crate::context::{Answer, Effects, Env, Members, Outgoing, Planned, Receiver};
 use crate::model::member_log::table_hash::Salt;
 use crate::model::membership::MemberState;
-use crate::model::membership::capacity::Account;
+use crate::model::membership::capacity::CapacityPool;
 use crate::protocol::path_mtu::PathMtu;
 use crate::protocol::trust::{Source, Trust};
 use crate::wire::datagram::Found;
@@ -51,7 +51,7 @@ pub(crate) enum JoinProgress {
     /// The node knows the whole table and the sender's log, which holds the sender's votes.
     CompleteWithVotes,
     /// The rest should have arrived by this time, so the node asks again then.
-    AskAgainAt(Instant),
+    RetryAt(Instant),
     /// The node has learned a part.
     Advanced,
     /// There is nothing to do.
@@ -90,18 +90,18 @@ impl AntiEntropy {
         sender: Origin,
         head: ExchangeHead,
     ) -> ExchangeStep {
-        let mut leg = ExchangeStep::new(members, from, sender, head);
+        let mut step = ExchangeStep::new(members, from, sender, head);
         // The sender has a later generation that it forgot when its clock went back, shares its
         // name with a live member, or was removed here. Its writes are ignored until it learns
         // that, so send it the log in every mode.
         let is_behind = members.known(sender.id).0 > sender.generation;
         let is_unheard =
-            is_behind || is_removed(members, sender) || lives_elsewhere(members, from, sender);
+            is_behind || is_removed(members, sender) || is_live_elsewhere(members, from, sender);
         if head.leg == FIRST_EXCHANGE_STEP && is_unheard {
             let origin = sender.id;
-            leg.plan.push(Planned::Delta { origin, after: 0 });
+            step.plan.push(Planned::Delta { origin, after: 0 });
         }
-        leg
+        step
     }
 
     /// Handles an item other than a delta.
@@ -110,21 +110,21 @@ impl AntiEntropy {
         env: &Env,
         members: &Members,
         effects: &mut Effects,
-        leg: &mut ExchangeStep,
+        step: &mut ExchangeStep,
         item: Item<'_>,
     ) {
         match item {
-            Item::Summary(told) => match leg.recognise(members, told) {
+            Item::Summary(summary) => match step.recognise(members, summary) {
                 Some((origin, generation)) => {
-                    leg.on_known(env, members, origin, generation, told.frontier);
+                    step.on_known(env, members, origin, generation, summary.frontier);
                 }
-                None => self.on_unrecognised(leg, told),
+                None => self.on_unrecognised(step, summary),
             },
-            Item::Want(told) => leg.on_want(members, told),
-            Item::Resume(resume) => leg.on_resume(members, resume),
-            Item::Split(split) => leg.on_split(members, split),
-            Item::Complete(region) => leg.on_complete(region),
-            Item::Filter(bytes) => send_logs_not_in_filter(env, members, effects, leg, bytes),
+            Item::Want(summary) => step.on_want(members, summary),
+            Item::Resume(resume) => step.on_resume(members, resume),
+            Item::Split(split) => step.on_split(members, split),
+            Item::Complete(region) => step.on_complete(region),
+            Item::Filter(bytes) => send_logs_not_in_filter(env, members, effects, step, bytes),
             // `Node` handles deltas, and has already read the items about the shared map, address
             // validation and the sender's clock.
             Item::Delta(_)
@@ -141,23 +141,23 @@ impl AntiEntropy {
     }
 
     /// Requests the log for a summary of an unknown origin or generation.
-    fn on_unrecognised(&self, leg: &mut ExchangeStep, told: Summary) {
-        if !leg.may_ask {
+    fn on_unrecognised(&self, step: &mut ExchangeStep, summary: Summary) {
+        if !step.may_request {
             return;
         }
-        leg.narrows = true;
-        let partial = self.recognise_partial(leg.salt, told);
-        leg.plan.push(match partial {
+        step.narrows = true;
+        let partial = self.recognise_partial(step.salt, summary);
+        step.plan.push(match partial {
             Some(origin) => Planned::Want(origin),
-            None => Planned::WantUnknown(told.prefix),
+            None => Planned::WantUnknown(summary.prefix),
         });
     }
 
     /// Resolves a summary to an origin with a staged partial delta.
-    fn recognise_partial(&self, salt: Salt, told: Summary) -> Option<NodeId> {
+    fn recognise_partial(&self, salt: Salt, summary: Summary) -> Option<NodeId> {
         let mut partials = self.staging.origins();
         let hinted = |(id, generation): &(NodeId, Generation)| {
-            id.prefix() == told.prefix && salt.check(*id, *generation) == told.check
+            id.prefix() == summary.prefix && salt.check(*id, *generation) == summary.check
         };
         let (origin, _) = partials.find(hinted)?;
         Some(origin)
@@ -171,37 +171,37 @@ impl AntiEntropy {
         members: &Members,
         path_mtu: &PathMtu,
         effects: &mut Effects,
-        leg: &mut ExchangeStep,
+        step: &mut ExchangeStep,
         loss: f64,
     ) -> JoinProgress {
-        for region in core::mem::take(&mut leg.complete) {
-            send_unlisted_logs(env, members, effects, leg, region);
+        for region in core::mem::take(&mut step.complete) {
+            send_unlisted_logs(env, members, effects, step, region);
         }
-        if !has_capacity_for(env, members, leg.sender.id, Account::Living) {
-            reject_sender(env, effects, leg);
+        if !has_capacity_for(env, members, step.sender.id, CapacityPool::Living) {
+            reject_sender(env, effects, step);
         } else {
-            request_unknown_sender(members, leg);
+            request_unknown_sender(members, step);
         }
-        if leg.head.extent == Extent::Truncated {
-            self.request_truncated_logs(members, leg);
+        if step.head.extent == Extent::Truncated {
+            self.request_truncated_logs(members, step);
         }
-        if !leg.is_explained() && self.may_explain(members, leg.head.leg) {
-            self.explain(env, members, path_mtu, leg, loss);
+        if !step.is_explained() && self.may_explain(members, step.head.leg) {
+            self.explain(env, members, path_mtu, step, loss);
         }
         // The last step is never answered.
-        if leg.head.leg.saturating_add(1) < LAST_EXCHANGE_STEP && !self.awaits_withdrawals() {
-            narrow_down(env, members, path_mtu, effects, leg);
+        if step.head.leg.saturating_add(1) < LAST_EXCHANGE_STEP && !self.awaits_withdrawals() {
+            narrow_down(env, members, path_mtu, effects, step);
         }
-        match leg.learned(members) {
+        match step.learned(members) {
             // This node may have rejected the sender's log.
-            Learned::All if members.known(leg.sender.id).0 == leg.sender.generation => {
+            Learned::All if members.known(step.sender.id).0 == step.sender.generation => {
                 JoinProgress::CompleteWithVotes
             }
             Learned::All => JoinProgress::Complete,
             // Catch-up already requests the rest from other peers.
             Learned::AllSoon if self.is_behind() => JoinProgress::Unchanged,
-            Learned::AllSoon => JoinProgress::AskAgainAt(env.now.saturating_add(MAX_REORDER_DELAY)),
-            Learned::Part if leg.brings_news() => JoinProgress::Advanced,
+            Learned::AllSoon => JoinProgress::RetryAt(env.now.saturating_add(MAX_REORDER_DELAY)),
+            Learned::Part if step.has_new_data() => JoinProgress::Advanced,
             Learned::Part => JoinProgress::Unchanged,
         }
     }
@@ -209,9 +209,9 @@ impl AntiEntropy {
     /// Whether to look for differences that this step leaves unexplained (E10). In a large, busy
     /// cluster tables always differ, so only the SYN and the ACK qualify, and the ACK not during
     /// catch-up. Other steps cover only part of the table.
-    const fn may_explain(&self, members: &Members, leg: u8) -> bool {
-        let speaks_of_all = leg == FIRST_EXCHANGE_STEP + 1 && !self.catch_up.is_behind();
-        leg == FIRST_EXCHANGE_STEP || speaks_of_all || !members.table.is_large()
+    const fn may_explain(&self, members: &Members, step: u8) -> bool {
+        let covers_all = step == FIRST_EXCHANGE_STEP + 1 && !self.catch_up.is_behind();
+        step == FIRST_EXCHANGE_STEP || covers_all || !members.table.is_large()
     }
 
     /// Queues the response to a step and requests what is still missing. Returns whether the step
@@ -221,63 +221,63 @@ impl AntiEntropy {
         env: &Env,
         members: &Members,
         effects: &mut Effects,
-        mut leg: ExchangeStep,
+        mut step: ExchangeStep,
         contacted: SocketAddr,
     ) -> bool {
-        let head = leg.head;
-        let greet = leg.is_stranger && head.leg == FIRST_EXCHANGE_STEP;
-        if greet && !leg.may_ask {
-            self.meet_stranger(effects, &leg);
+        let head = step.head;
+        let greet = step.is_stranger && head.leg == FIRST_EXCHANGE_STEP;
+        if greet && !step.may_request {
+            self.contact_stranger(effects, &step);
         }
         let answers =
-            head.leg < LAST_EXCHANGE_STEP && (greet || leg.is_filtered || !leg.plan.is_empty());
-        if leg.brings_news() {
-            self.catch_up.note_news();
+            head.leg < LAST_EXCHANGE_STEP && (greet || step.is_filtered || !step.plan.is_empty());
+        if step.has_new_data() {
+            self.catch_up.record_progress();
         }
-        let progress = leg.progress(members);
+        let progress = step.progress(members);
         let is_done = !self.awaits_withdrawals()
             && self
                 .catch_up
-                .on_leg(env, members, effects, contacted, progress);
-        let differs = leg.theirs() != members.table.hash();
-        let insists = members.is_joining(env) && differs && !members.table.is_large();
-        if is_done && (self.healing.take_repeat(differs) || insists) {
-            self.catch_up.go_on(env, members, effects);
+                .on_step(env, members, effects, contacted, progress);
+        let differs = step.theirs() != members.table.hash();
+        let must_retry = members.is_joining(env) && differs && !members.table.is_large();
+        if is_done && (self.healing.take_repeat(differs) || must_retry) {
+            self.catch_up.start_pass(env, members, effects);
         }
-        let most = self.most_for(env, members, &leg);
-        let to = Receiver::Peer(leg.from, leg.sender);
-        if let Some(token) = leg.challenge.filter(|_| answers) {
+        let max = self.max_datagrams_for(env, members, &step);
+        let to = Receiver::Peer(step.from, step.sender);
+        if let Some(token) = step.challenge.filter(|_| answers) {
             effects.send(Outgoing::Challenge { to, token });
             return is_done;
         }
         if answers {
             // The encoder pops items from the end of the plan.
-            leg.plan.reverse();
+            step.plan.reverse();
             if self.catch_up.is_behind() {
                 // Peers that are asked concurrently should deliver different logs.
-                let start = below(&mut effects.rng, leg.plan.len());
-                leg.plan.rotate_left(start);
+                let start = below(&mut effects.rng, step.plan.len());
+                step.plan.rotate_left(start);
             }
             effects.send(Outgoing::Answer(Answer {
                 to,
-                echo: leg.echo,
+                echo: step.echo,
                 leg: head.leg.saturating_add(1),
                 mode: head.mode,
-                plan: leg.plan,
+                plan: step.plan,
                 sent: 0,
-                most,
-                truncated: leg.truncated,
+                max,
+                truncated: step.truncated,
             }));
         }
         is_done
     }
 
     /// Returns the maximum number of datagrams for a response, and charges the response budget.
-    fn most_for(&mut self, env: &Env, members: &Members, leg: &ExchangeStep) -> u32 {
+    fn max_datagrams_for(&mut self, env: &Env, members: &Members, step: &ExchangeStep) -> u32 {
         if self.answered >= RESPONSE_BYTES_PER_ROUND {
             return 1;
         }
-        let sizes = leg.plan.iter().map(|planned| match planned {
+        let sizes = step.plan.iter().map(|planned| match planned {
             Planned::Delta { origin, after } => delta_size(members, *origin, *after),
             _ => 0,
         });
@@ -288,13 +288,13 @@ impl AntiEntropy {
 
     /// Requests the remainder of logs that a truncated step cut off (E12). Repeating the original
     /// request would be cut off at the same point.
-    fn request_truncated_logs(&self, members: &Members, leg: &mut ExchangeStep) {
+    fn request_truncated_logs(&self, members: &Members, step: &mut ExchangeStep) {
         let is_partial = |origin: &NodeId| self.resume(members, *origin).is_some();
-        let named = leg.named.iter().copied();
-        let partial: SmallVec<[NodeId; 4]> = named.filter(is_partial).collect();
+        let mentioned = step.mentioned.iter().copied();
+        let partial: SmallVec<[NodeId; 4]> = mentioned.filter(is_partial).collect();
         for origin in partial {
-            if !leg.plan.contains(&Planned::Want(origin)) {
-                leg.ask(origin);
+            if !step.plan.contains(&Planned::Want(origin)) {
+                step.request(origin);
             }
         }
     }
@@ -311,53 +311,53 @@ impl AntiEntropy {
             return source.address;
         }
         let mut addresses = trust.addresses_of(&members.table, source).into_iter();
-        let contacted = addresses.find(|address| self.asked_of(*address).is_some());
+        let contacted = addresses.find(|address| self.requested_region(*address).is_some());
         contacted.unwrap_or(source.address)
     }
 
     /// Handles the catch-up timer.
     pub(crate) fn on_catch_up_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        self.catch_up.ask(env, members, effects);
+        self.catch_up.send_requests(env, members, effects);
     }
 }
 
 /// Sends a member its tombstone. If it is alive, it refutes the removal (N11).
 pub(crate) fn send_member_tombstone(effects: &mut Effects, id: NodeId) {
-    let burial = Answer::unasked(id, LAST_EXCHANGE_STEP, vec![Planned::Burial(id)], 1);
-    effects.send(Outgoing::Answer(burial));
+    let tombstone = Answer::unsolicited(id, LAST_EXCHANGE_STEP, vec![Planned::Tombstone(id)], 1);
+    effects.send(Outgoing::Answer(tombstone));
 }
 
 /// Answers a SYN with `Full`, since there is no capacity for the sender's log.
-fn reject_sender(env: &Env, effects: &mut Effects, leg: &mut ExchangeStep) {
-    if leg.head.leg == FIRST_EXCHANGE_STEP {
-        leg.plan.push(Planned::Full);
-        effects.emit_table_full(env, leg.sender.id, Name::placeholder());
+fn reject_sender(env: &Env, effects: &mut Effects, step: &mut ExchangeStep) {
+    if step.head.leg == FIRST_EXCHANGE_STEP {
+        step.plan.push(Planned::Full);
+        effects.emit_table_full(env, step.sender.id, Name::placeholder());
     }
 }
 
 /// Requests the log of a SYN's sender if its current generation is unknown (E13). Finding it by
 /// comparing tables would take more steps.
-fn request_unknown_sender(members: &Members, leg: &mut ExchangeStep) {
-    let (head, sender) = (leg.head, leg.sender);
+fn request_unknown_sender(members: &Members, step: &mut ExchangeStep) {
+    let (head, sender) = (step.head, step.sender);
     let known = members.known(sender.id).0 >= sender.generation;
-    if known || head.leg != FIRST_EXCHANGE_STEP || !leg.may_ask {
+    if known || head.leg != FIRST_EXCHANGE_STEP || !step.may_request {
         return;
     }
     let prefix = sender.id.prefix();
-    let asked = leg.plan.iter().any(|planned| match planned {
+    let requested = step.plan.iter().any(|planned| match planned {
         Planned::Want(id) => *id == sender.id,
-        Planned::WantUnknown(asked) => *asked == prefix,
+        Planned::WantUnknown(requested) => *requested == prefix,
         _ => false,
     });
-    if !asked {
-        leg.plan.push(Planned::WantUnknown(prefix));
+    if !requested {
+        step.plan.push(Planned::WantUnknown(prefix));
     }
 }
 
 /// Whether a live member has the sender's id, under another generation and at another address.
-fn lives_elsewhere(members: &Members, from: SocketAddr, sender: Origin) -> bool {
+fn is_live_elsewhere(members: &Members, from: SocketAddr, sender: Origin) -> bool {
     members.table.get(sender.id).is_some_and(|record| {
-        record.condition() == MemberState::Live
+        record.state() == MemberState::Live
             && record.log().generation() != sender.generation
             && record.address().is_some_and(|address| address != from)
     })
@@ -366,7 +366,7 @@ fn lives_elsewhere(members: &Members, from: SocketAddr, sender: Origin) -> bool 
 /// Whether this node has removed the sender's current generation.
 fn is_removed(members: &Members, sender: Origin) -> bool {
     members.table.get(sender.id).is_some_and(|record| {
-        record.condition() == MemberState::Removed && record.log().generation() == sender.generation
+        record.state() == MemberState::Removed && record.log().generation() == sender.generation
     })
 }
 

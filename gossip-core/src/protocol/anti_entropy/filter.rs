@@ -54,24 +54,25 @@ impl<'a> Filter<'a> {
     /// Returns the peer's frontier of a log: the highest of `frontier` and the `FILTER_EARLIER_FRONTIERS` ones
     /// before it that the filter contains, or 0.
     pub(super) fn known(&self, origin: NodeId, generation: Generation, frontier: u64) -> u64 {
-        let least = frontier.saturating_sub(FILTER_EARLIER_FRONTIERS).max(1);
-        let mut frontiers = (least..=frontier).rev();
+        let min = frontier.saturating_sub(FILTER_EARLIER_FRONTIERS).max(1);
+        let mut frontiers = (min..=frontier).rev();
         let is_held = |frontier: &u64| self.holds(origin, generation, *frontier);
         frontiers.find(is_held).unwrap_or(0)
     }
 
     fn holds(&self, origin: NodeId, generation: Generation, frontier: u64) -> bool {
-        let mut places = places(self.salt, (origin, generation, frontier), self.bits.len());
+        let mut bit_positions =
+            bit_positions(self.salt, (origin, generation, frontier), self.bits.len());
         let is_set = |(byte, bit): (usize, u8)| self.bits.get(byte).is_some_and(|b| b & bit != 0);
-        !self.bits.is_empty() && places.all(is_set)
+        !self.bits.is_empty() && bit_positions.all(is_set)
     }
 }
 
 /// A filter element: a log's origin, generation and frontier.
-type Trace = (NodeId, Generation, u64);
+type FilterElement = (NodeId, Generation, u64);
 
-/// Encodes a filter of the table's logs in a region, for a datagram with `room` bytes left.
-pub(crate) fn write(table: &Table, region: Region, salt: Salt, room: usize) -> Vec<u8> {
+/// Encodes a filter of the table's logs in a region, for a datagram with `remaining` bytes left.
+pub(crate) fn write(table: &Table, region: Region, salt: Salt, remaining: usize) -> Vec<u8> {
     let records = table.region(region);
     let logs = records.map(|r| (r.id(), r.log().generation(), r.log().frontier()));
     let mut bytes = Vec::new();
@@ -79,27 +80,27 @@ pub(crate) fn write(table: &Table, region: Region, salt: Salt, room: usize) -> V
     bytes.append(&mut bits_of(
         logs,
         salt,
-        room.saturating_sub(FILTER_HEADER_BYTES),
+        remaining.saturating_sub(FILTER_HEADER_BYTES),
     ));
     bytes
 }
 
 /// The bits of a filter that holds these logs.
 pub(crate) fn bits_of(
-    logs: impl ExactSizeIterator<Item = Trace>,
+    logs: impl ExactSizeIterator<Item = FilterElement>,
     salt: Salt,
-    most: usize,
+    max_bytes: usize,
 ) -> Vec<u8> {
     let len = match logs.len() {
         0 => 0,
         logs => logs
             .saturating_mul(FILTER_BITS_PER_LOG)
             .div_ceil(8)
-            .clamp(MIN_FILTER_BYTES, most.max(MIN_FILTER_BYTES)),
+            .clamp(MIN_FILTER_BYTES, max_bytes.max(MIN_FILTER_BYTES)),
     };
     let mut bits = vec![0; len];
     for log in logs {
-        for (byte, bit) in places(salt, log, len) {
+        for (byte, bit) in bit_positions(salt, log, len) {
             if let Some(byte) = bits.get_mut(byte) {
                 *byte |= bit;
             }
@@ -108,17 +109,17 @@ pub(crate) fn bits_of(
     bits
 }
 
-/// Whether a filter of the table's logs in a region fits in `most` bytes.
-pub(super) fn fits(table: &Table, region: Region, most: usize) -> bool {
+/// Whether a filter of the table's logs in a region fits in `max_bytes` bytes.
+pub(super) fn fits(table: &Table, region: Region, max_bytes: usize) -> bool {
     let logs = table.region(region).len();
-    logs.saturating_mul(MIN_FILTER_BITS_PER_LOG).div_ceil(8) <= most
+    logs.saturating_mul(MIN_FILTER_BITS_PER_LOG).div_ceil(8) <= max_bytes
 }
 
 /// Returns a log's bit positions in a filter of `len` bytes, by double hashing (Kirsch and
 /// Mitzenmacher, *Less Hashing, Same Performance*, 2006).
-fn places(
+fn bit_positions(
     salt: Salt,
-    (origin, generation, frontier): Trace,
+    (origin, generation, frontier): FilterElement,
     len: usize,
 ) -> impl Iterator<Item = (usize, u8)> {
     let [first, step] = salt.traces(origin, generation, frontier);
@@ -126,9 +127,9 @@ fn places(
     (0..FILTER_HASHES).map(move |n| {
         let hash = first.wrapping_add(step.wrapping_mul(n));
         // Scales the hash to the number of bits.
-        let place = u64::from(hash).saturating_mul(len) >> 29;
-        let byte = usize::try_from(place >> 3).unwrap_or(usize::MAX);
-        (byte, 1 << (place & 7))
+        let position = u64::from(hash).saturating_mul(len) >> 29;
+        let byte = usize::try_from(position >> 3).unwrap_or(usize::MAX);
+        (byte, 1 << (position & 7))
     })
 }
 
@@ -160,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_holds_all_logs_and_few_others_and_never_the_same() {
+    fn false_positives_are_rare_and_depend_on_the_salt() {
         let first = mistaken(5000, Salt::of(&SALT));
         assert!((10..90).contains(&first.len()), "{}", first.len());
         let second = mistaken(5000, Salt::of(&[8; 16]));
@@ -169,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_finds_out_how_far_a_log_is_known() {
+    fn filter_reveals_recent_frontiers() {
         let mut context = context(|_| ());
         let id = context.learn(1);
         let (generation, frontier) = context.members.known(id);

@@ -13,7 +13,7 @@ use super::machine::AntiEntropy;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, part};
-use crate::context::recent_changes::CAPACITY;
+use crate::context::recent_changes::MAX_RECENT_CHANGES;
 use crate::context::{Effects, Env, Members, Timer};
 use crate::model::membership::{MemberState, Record};
 
@@ -45,7 +45,7 @@ enum Awaited {
     /// The withdrawal of votes. There is no narrowing in the meantime.
     Withdrawals,
     /// The end of a burst of joins. Holds the number of joins so far.
-    Calm(usize),
+    JoinBurst(usize),
 }
 
 impl Healing {
@@ -79,10 +79,9 @@ impl AntiEntropy {
         sender: Origin,
     ) -> bool {
         let is_down = |record: &Record| {
-            record.condition() == MemberState::Down
-                && record.log().generation() == sender.generation
+            record.state() == MemberState::Down && record.log().generation() == sender.generation
         };
-        let begins = members.table.down_len() > CAPACITY
+        let begins = members.table.down_len() > MAX_RECENT_CHANGES
             && self.may_wait(env)
             && !self.is_behind()
             && members.table.get(sender.id).is_some_and(is_down);
@@ -110,10 +109,10 @@ impl AntiEntropy {
     fn on_newcomer(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         if self.may_wait(env) && members.is_churning(env) {
             let joined = match self.healing.awaited {
-                Some(Awaited::Calm(joined)) => joined.saturating_add(1),
+                Some(Awaited::JoinBurst(joined)) => joined.saturating_add(1),
                 _ => 1,
             };
-            self.healing.wait(env, effects, Awaited::Calm(joined));
+            self.healing.wait(env, effects, Awaited::JoinBurst(joined));
         }
     }
 
@@ -128,9 +127,9 @@ impl AntiEntropy {
 
     /// Ends the wait and starts the catch-up.
     pub(crate) fn on_healing_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        if let Some(Awaited::Calm(joined)) = self.healing.awaited.take() {
+        if let Some(Awaited::JoinBurst(joined)) = self.healing.awaited.take() {
             // Recent changes cover a few joins, and if no table differed, little was missed.
-            if joined <= CAPACITY || !self.differs(env, env.now) {
+            if joined <= MAX_RECENT_CHANGES || !self.differs(env, env.now) {
                 return;
             }
         }
@@ -139,7 +138,7 @@ impl AntiEntropy {
             next: env.in_intervals(HEALING_SPACING_INTERVALS),
             repeats: MAX_HEALING_PASSES,
         };
-        self.catch_up.begin_anew(env, members, effects);
+        self.catch_up.restart(env, members, effects);
     }
 }
 
@@ -149,12 +148,12 @@ mod tests {
     use crate::protocol::testing::{context, generation};
 
     #[test]
-    fn a_few_newcomers_make_no_node_of_a_busy_cluster_catch_up() {
+    fn only_a_mass_join_triggers_catch_up() {
         for (newcomers, catches_up) in [(32, false), (33, true)] {
             let (mut context, mut sync) = (context(|_| ()), AntiEntropy::default());
             for n in 1..300 {
                 let id = context.learn(n);
-                context.members.recent_changes.note(id, context.env.now);
+                context.members.recent_changes.record(id, context.env.now);
             }
             sync.differed = Some(context.env.now);
             (0..newcomers).for_each(|_| {
@@ -166,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn however_often_members_that_are_down_are_heard_a_node_waits_seldom() {
+    fn healing_waits_are_rate_limited() {
         // In push mode, no catch-up can block the next wait.
         let mut context = context(|config| config.mode = crate::Mode::Push);
         let mut sync = AntiEntropy::default();

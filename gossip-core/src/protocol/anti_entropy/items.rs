@@ -1,6 +1,6 @@
 //! Encodes single items: deltas, summaries, lists and the clock. Pushes use the first two as well.
 
-use super::step::SUMMARY;
+use super::step::MAX_SUMMARY_BYTES;
 use crate::base::identity::{Generation, NodeId};
 use crate::context::{Env, Members, Planned};
 use crate::model::member_log::log::Log;
@@ -48,7 +48,10 @@ pub(super) fn write_clock(env: &Env, encoder: &mut Encoder<'_>) -> bool {
 /// Whether the list of all origins of a region fits.
 pub(super) fn list_fits(members: &Members, region: Region, encoder: &Encoder<'_>) -> bool {
     let in_region = members.table.region(region).len();
-    in_region.saturating_add(1).saturating_mul(SUMMARY) <= encoder.room()
+    in_region
+        .saturating_add(1)
+        .saturating_mul(MAX_SUMMARY_BYTES)
+        <= encoder.remaining()
 }
 
 /// Encodes a summary of every origin in a region. The caller has checked that the list fits.
@@ -115,18 +118,18 @@ pub(super) fn write_log(
         return EncodeProgress::All;
     }
     let entries = log.after(after);
-    let room = encoder.room().saturating_sub(MAX_DELTA_HEADER_BYTES);
-    let most = encoder
-        .room_for_one()
+    let remaining = encoder.remaining().saturating_sub(MAX_DELTA_HEADER_BYTES);
+    let max = encoder
+        .max_item_bytes()
         .saturating_sub(MAX_DELTA_HEADER_BYTES);
-    let (part, upto) = if entries.rest().len() <= room {
+    let (part, upto) = if entries.rest().len() <= remaining {
         (entries.rest(), log.frontier())
     } else if cut == Cut::Refused {
         return EncodeProgress::Nothing;
-    } else if let (part, Some(upto)) = entries.fitting(room) {
+    } else if let (part, Some(upto)) = entries.fitting(remaining) {
         (part, upto)
     } else if let Some((entry, part)) = entries.with_bytes().next()
-        && part.len() <= most
+        && part.len() <= max
     {
         // A single entry may exceed the regular fill size.
         (part, entry.version)

@@ -23,7 +23,7 @@ pub(crate) struct AntiEntropy {
     pub(super) catch_up: CatchUp,
     pub(super) healing: Healing,
     /// The unknown pull-mode peers with which this node has started an exchange in this round.
-    pub(super) met: Vec<SocketAddr>,
+    pub(super) contacted: Vec<SocketAddr>,
     /// The live members that appear to have changed their address.
     pub(crate) relocations: Relocations,
     /// The round counter.
@@ -42,22 +42,23 @@ const CLOCK_ROUNDS: u32 = 5;
 impl AntiEntropy {
     /// Resets the per-round state.
     pub(crate) fn begin_round(&mut self) {
-        self.met.clear();
+        self.contacted.clear();
         self.answered = 0;
         self.round = self.round.wrapping_add(1);
     }
 
     /// Whether this round's SYNs carry the local clock, as in one round of [`CLOCK_ROUNDS`].
-    pub(super) const fn tells_clock(&self) -> bool {
+    pub(super) const fn sends_clock(&self) -> bool {
         self.round.is_multiple_of(CLOCK_ROUNDS)
     }
 
     /// Starts an exchange with an unknown pull-mode peer, which this node would otherwise never
     /// learn about (E17). Limited to once per round, or two such nodes would trade SYNs endlessly.
-    pub(super) fn meet_stranger(&mut self, effects: &mut Effects, leg: &ExchangeStep) {
-        if self.met.len() < MAX_PULL_REPLIES_PER_ROUND && !self.met.contains(&leg.from) {
-            self.met.push(leg.from);
-            effects.begin_exchange_at(Receiver::Peer(leg.from, leg.sender));
+    pub(super) fn contact_stranger(&mut self, effects: &mut Effects, step: &ExchangeStep) {
+        if self.contacted.len() < MAX_PULL_REPLIES_PER_ROUND && !self.contacted.contains(&step.from)
+        {
+            self.contacted.push(step.from);
+            effects.begin_exchange_at(Receiver::Peer(step.from, step.sender));
         }
     }
 
@@ -67,8 +68,8 @@ impl AntiEntropy {
     }
 
     /// The region that was requested from a peer during catch-up, if any.
-    pub(super) fn asked_of(&self, peer: SocketAddr) -> Option<Region> {
-        self.catch_up.asked_of(peer)
+    pub(super) fn requested_region(&self, peer: SocketAddr) -> Option<Region> {
+        self.catch_up.requested_region(peer)
     }
 
     /// The number of partial deltas evicted from staging.
@@ -90,6 +91,6 @@ impl AntiEntropy {
 
 /// Returns an origin's log if a delta can extend it. A member tombstone cannot be extended.
 pub(super) fn held(table: &Table, origin: NodeId) -> Option<&Log> {
-    let held = |record: &&Record| record.condition() != MemberState::Removed;
+    let held = |record: &&Record| record.state() != MemberState::Removed;
     table.get(origin).filter(held).map(Record::log)
 }

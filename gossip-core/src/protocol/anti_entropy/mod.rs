@@ -30,13 +30,13 @@ mod healing;
 pub(crate) mod items;
 mod machine;
 mod narrowing;
-pub(crate) mod news;
 mod relocations;
 pub(crate) mod round;
 pub(crate) mod staging;
 pub(crate) mod step;
 #[cfg(test)]
 mod tests;
+pub(crate) mod updates;
 
 pub(crate) use machine::AntiEntropy;
 pub(crate) use step::DeltaOutcome;

@@ -5,12 +5,12 @@
 //! region differs, a [filter](super::filter) replaces the lists.
 
 use super::filter::{self, Filter};
-use super::step::{ExchangeStep, SUMMARY, capacity};
+use super::step::{ExchangeStep, MAX_SUMMARY_BYTES, capacity};
 use crate::base::rng::below;
 use crate::context::{Effects, Env, MAX_MESSAGE_HEADER_BYTES, Members, Planned, count};
-use crate::model::member_log::table_hash::DIGEST;
+use crate::model::member_log::table_hash::REGION_DIGEST_BYTES;
 use crate::model::membership::Region;
-use crate::model::membership::region::PARTS;
+use crate::model::membership::region::REGION_PARTS;
 use crate::protocol::path_mtu::PathMtu;
 use crate::wire::frame::MAX_FRAME_OVERHEAD_BYTES;
 
@@ -30,24 +30,24 @@ pub(super) fn send_unlisted_logs(
     env: &Env,
     members: &Members,
     effects: &mut Effects,
-    leg: &mut ExchangeStep,
+    step: &mut ExchangeStep,
     region: Region,
 ) {
     // If the plan cannot grow, nothing would bound the loop below.
-    if !leg.may_give {
+    if !step.may_send {
         return;
     }
-    leg.named.sort_unstable();
+    step.mentioned.sort_unstable();
     let records = members.table.region(region);
     let start = below(&mut effects.rng, records.len());
     for record in records.clone().skip(start).chain(records.take(start)) {
         // A step cannot carry more. Without this limit, each empty list from a peer would make this
         // node queue its whole table.
-        if leg.plan.len() >= max_planned(env) {
+        if step.plan.len() >= max_planned(env) {
             break;
         }
-        if leg.named.binary_search(&record.id()).is_err() {
-            leg.give(record.id(), 0);
+        if step.mentioned.binary_search(&record.id()).is_err() {
+            step.send_delta(record.id(), 0);
         }
     }
 }
@@ -58,24 +58,24 @@ pub(super) fn send_logs_not_in_filter(
     env: &Env,
     members: &Members,
     effects: &mut Effects,
-    leg: &mut ExchangeStep,
+    step: &mut ExchangeStep,
     bytes: &[u8],
 ) {
-    let is_first = !core::mem::replace(&mut leg.is_filtered, true);
-    leg.narrows = true;
-    let Some(filter) = Filter::read(bytes, leg.salt).filter(|_| is_first && leg.may_give) else {
+    let is_first = !core::mem::replace(&mut step.is_filtered, true);
+    step.narrows = true;
+    let Some(filter) = Filter::read(bytes, step.salt).filter(|_| is_first && step.may_send) else {
         return;
     };
     let records = members.table.region(filter.region);
     let start = below(&mut effects.rng, records.len());
     for record in records.clone().skip(start).chain(records.take(start)) {
-        if leg.plan.len() >= max_planned(env) {
+        if step.plan.len() >= max_planned(env) {
             break;
         }
         let (generation, frontier) = record.log().known();
         let known = filter.known(record.id(), generation, frontier);
         if known < frontier {
-            leg.give(record.id(), record.log().serve_from(generation, known));
+            step.send_delta(record.id(), record.log().serve_from(generation, known));
         }
     }
 }
@@ -90,15 +90,15 @@ pub(super) fn narrow_down(
     members: &Members,
     path_mtu: &PathMtu,
     effects: &mut Effects,
-    leg: &mut ExchangeStep,
+    step: &mut ExchangeStep,
 ) {
     // Where most regions differ, most of their parts would differ as well.
-    let dense = leg.differing.len().saturating_mul(2) > leg.compared;
-    let fill = path_mtu.fill_to(env, leg.from);
-    let start = below(&mut effects.rng, leg.differing.len());
-    leg.differing.rotate_left(start);
-    if dense && leg.compared > 0 && leg.may_ask && !lists_fit(members, leg, fill) {
-        return ask_by_filter(members, leg, fill);
+    let dense = step.differing.len().saturating_mul(2) > step.compared;
+    let fill = path_mtu.fill_to(env, step.from);
+    let start = below(&mut effects.rng, step.differing.len());
+    step.differing.rotate_left(start);
+    if dense && step.compared > 0 && step.may_request && !lists_fit(members, step, fill) {
+        return request_by_filter(members, step, fill);
     }
     let limit = list_limit(fill);
     let listed = if dense {
@@ -106,8 +106,8 @@ pub(super) fn narrow_down(
     } else {
         MAX_LISTED_MEMBERS.min(limit)
     };
-    let mut room = fill;
-    for region in &leg.differing {
+    let mut remaining = fill;
+    for region in &step.differing {
         let in_region = members.table.region(*region).len();
         let (planned, size) = if in_region <= listed {
             (
@@ -119,33 +119,36 @@ pub(super) fn narrow_down(
             if around != *region {
                 count(&mut effects.metrics.regions_crowded);
             }
-            (Planned::Split(around), DIGEST.saturating_mul(PARTS))
+            (
+                Planned::Split(around),
+                REGION_DIGEST_BYTES.saturating_mul(REGION_PARTS),
+            )
         };
-        let Some(rest) = room.checked_sub(size) else {
-            leg.truncated = true;
+        let Some(rest) = remaining.checked_sub(size) else {
+            step.truncated = true;
             break;
         };
-        room = rest;
-        leg.plan.push(planned);
+        remaining = rest;
+        step.plan.push(planned);
     }
 }
 
 /// Whether the lists of all differing regions fit in a datagram of `fill` bytes.
-fn lists_fit(members: &Members, leg: &ExchangeStep, fill: usize) -> bool {
+fn lists_fit(members: &Members, step: &ExchangeStep, fill: usize) -> bool {
     let in_region = |region: &Region| members.table.region(*region).len();
-    let in_region: usize = leg.differing.iter().map(in_region).sum();
+    let in_region: usize = step.differing.iter().map(in_region).sum();
     in_region.saturating_mul(TYPICAL_SUMMARY_BYTES) <= fill
 }
 
 /// Plans a filter of the largest region around a difference that fits in one datagram. The peer
 /// requests what it lacks in its own exchanges, so little is transferred twice when many nodes are
 /// behind.
-fn ask_by_filter(members: &Members, leg: &mut ExchangeStep, fill: usize) {
-    let room = fill.saturating_sub(MAX_FRAME_OVERHEAD_BYTES + MAX_MESSAGE_HEADER_BYTES);
-    let fits = |region: &Region| filter::fits(&members.table, *region, room);
-    let region = leg.differing.first();
+fn request_by_filter(members: &Members, step: &mut ExchangeStep, fill: usize) {
+    let remaining = fill.saturating_sub(MAX_FRAME_OVERHEAD_BYTES + MAX_MESSAGE_HEADER_BYTES);
+    let fits = |region: &Region| filter::fits(&members.table, *region, remaining);
+    let region = step.differing.first();
     let region = region.and_then(|region| region.enclosing().find(fits));
-    leg.plan.extend(region.map(Planned::Filter));
+    step.plan.extend(region.map(Planned::Filter));
 }
 
 /// An upper bound on the number of deltas in one step.
@@ -155,8 +158,8 @@ pub(super) fn max_planned(env: &Env) -> usize {
 
 /// The maximum number of origins that can be listed in a datagram of `fill` bytes.
 fn list_limit(fill: usize) -> usize {
-    let room = fill.saturating_sub(MAX_FRAME_OVERHEAD_BYTES + MAX_MESSAGE_HEADER_BYTES);
-    room.div_euclid(SUMMARY).saturating_sub(1)
+    let remaining = fill.saturating_sub(MAX_FRAME_OVERHEAD_BYTES + MAX_MESSAGE_HEADER_BYTES);
+    remaining.div_euclid(MAX_SUMMARY_BYTES).saturating_sub(1)
 }
 
 #[cfg(test)]
@@ -165,7 +168,7 @@ mod tests {
     use crate::base::identity::NodeId;
     use crate::model::member_log::attribute::Declared;
     use crate::model::member_log::table_hash::Salt;
-    use crate::protocol::anti_entropy::step::testing::leg;
+    use crate::protocol::anti_entropy::step::testing::step;
     use crate::protocol::testing::{context, generation, log_of};
     use crate::wire::message::ModeTag;
     use std::collections::BTreeSet;
@@ -173,21 +176,21 @@ mod tests {
     const MODE: ModeTag = ModeTag::PushPull;
 
     #[test]
-    fn what_a_peer_does_not_name_it_is_given() {
+    fn unlisted_logs_are_sent() {
         let mut context = context(|_| ());
         for member in 1..=5 {
             context.learn(member);
         }
-        let mut leg = leg(&context, 2, MODE, 5);
-        leg.named.extend([5, 2].map(NodeId::from_u64));
+        let mut step = step(&context, 2, MODE, 5);
+        step.mentioned.extend([5, 2].map(NodeId::from_u64));
         send_unlisted_logs(
             &context.env,
             &context.members,
             &mut context.effects,
-            &mut leg,
+            &mut step,
             Region::ALL,
         );
-        let given: BTreeSet<NodeId> = leg
+        let deltas: BTreeSet<NodeId> = step
             .plan
             .iter()
             .map(|planned| match planned {
@@ -196,12 +199,12 @@ mod tests {
             })
             .collect();
         let expected = [1, 3, 4].map(NodeId::from_u64).into_iter();
-        assert_eq!(given, expected.chain([context.env.own_id]).collect());
-        assert_eq!(leg.plan.len(), 4, "each once");
+        assert_eq!(deltas, expected.chain([context.env.own_id]).collect());
+        assert_eq!(step.plan.len(), 4, "each once");
     }
 
     #[test]
-    fn what_a_filter_does_not_hold_is_given() {
+    fn logs_missing_from_a_filter_are_sent() {
         let mut context = context(|_| ());
         let [known, behind] = [1, 2].map(|member| context.learn(member));
         let theirs = filter::write(
@@ -216,28 +219,28 @@ mod tests {
             .table
             .change_log(behind, |log| log.write(0, b"k", None));
         let lacking = context.learn(3);
-        let mut leg = leg(&context, 1, MODE, 5);
+        let mut step = step(&context, 1, MODE, 5);
         send_logs_not_in_filter(
             &context.env,
             &context.members,
             &mut context.effects,
-            &mut leg,
+            &mut step,
             &theirs,
         );
         let origin = behind;
-        let given = [Planned::Delta { origin, after }, whole(lacking)];
-        assert_eq!(leg.plan.len(), 2);
-        assert!(given.iter().all(|planned| leg.plan.contains(planned)));
-        assert!(!leg.plan.contains(&whole(known)));
+        let deltas = [Planned::Delta { origin, after }, whole(lacking)];
+        assert_eq!(step.plan.len(), 2);
+        assert!(deltas.iter().all(|planned| step.plan.contains(planned)));
+        assert!(!step.plan.contains(&whole(known)));
         // A second filter is ignored, since each scans the whole table.
         send_logs_not_in_filter(
             &context.env,
             &context.members,
             &mut context.effects,
-            &mut leg,
+            &mut step,
             &theirs,
         );
-        assert_eq!(leg.plan.len(), 2);
+        assert_eq!(step.plan.len(), 2);
     }
 
     const fn whole(origin: NodeId) -> Planned {
@@ -245,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn where_most_of_a_large_region_differs_a_filter_takes_the_place_of_lists() {
+    fn dense_differences_use_a_filter_instead_of_lists() {
         let mut context = context(|_| ());
         for member in 1..=400_u64 {
             let log = log_of(generation(), 1, Declared::Up);
@@ -253,57 +256,57 @@ mod tests {
             context
                 .members
                 .table
-                .apply(id, context.env.now, &log.claim_after(0));
+                .apply(id, context.env.now, &log.delta_after(0));
         }
         let planned = |differing: usize, mode| {
-            let mut leg = leg(&context, 3, mode, 5);
-            leg.differing.extend(Region::ALL.parts().take(differing));
-            leg.compared = PARTS;
-            leg
+            let mut step = step(&context, 3, mode, 5);
+            step.differing.extend(Region::ALL.parts().take(differing));
+            step.compared = REGION_PARTS;
+            step
         };
-        let mut most = planned(20, MODE);
+        let mut max = planned(20, MODE);
         let mut few = planned(4, MODE);
-        let mut gives = planned(20, ModeTag::Push);
-        gives.may_ask = false;
-        for leg in [&mut most, &mut few, &mut gives] {
+        let mut sends = planned(20, ModeTag::Push);
+        sends.may_request = false;
+        for step in [&mut max, &mut few, &mut sends] {
             narrow_down(
                 &context.env,
                 &context.members,
                 &context.path_mtu,
                 &mut context.effects,
-                leg,
+                step,
             );
         }
-        assert_eq!(most.plan, [Planned::Filter(Region::ALL)]);
-        let lists = |leg: &ExchangeStep| leg.plan.iter().all(|p| matches!(p, Planned::List(_)));
-        assert!(lists(&few) && lists(&gives));
+        assert_eq!(max.plan, [Planned::Filter(Region::ALL)]);
+        let lists = |step: &ExchangeStep| step.plan.iter().all(|p| matches!(p, Planned::List(_)));
+        assert!(lists(&few) && lists(&sends));
     }
 
     #[test]
-    fn a_node_plans_no_more_than_a_leg_can_carry() {
+    fn plan_is_bounded_by_step_capacity() {
         let mut context = context(|config| config.max_datagram = 512);
-        let most = max_planned(&context.env);
-        for member in 1..=u16::try_from(most).unwrap() + 50 {
+        let max = max_planned(&context.env);
+        for member in 1..=u16::try_from(max).unwrap() + 50 {
             context.learn(member);
         }
-        let mut leg = leg(&context, 2, MODE, 5);
+        let mut step = step(&context, 2, MODE, 5);
         send_unlisted_logs(
             &context.env,
             &context.members,
             &mut context.effects,
-            &mut leg,
+            &mut step,
             Region::ALL,
         );
-        assert_eq!(leg.plan.len(), most);
+        assert_eq!(step.plan.len(), max);
     }
 
     #[test]
     fn a_small_region_is_listed_and_a_large_one_is_split() {
         let mut context = context(|_| ());
         context.learn(1);
-        let mut small = leg(&context, 3, MODE, 5);
+        let mut small = step(&context, 3, MODE, 5);
         small.differing.push(Region::ALL);
-        small.compared = PARTS;
+        small.compared = REGION_PARTS;
         narrow_down(
             &context.env,
             &context.members,
@@ -315,9 +318,9 @@ mod tests {
         for member in 2..=40 {
             context.learn(member);
         }
-        let mut large = leg(&context, 3, MODE, 5);
+        let mut large = step(&context, 3, MODE, 5);
         large.differing.push(Region::ALL);
-        large.compared = PARTS;
+        large.compared = REGION_PARTS;
         narrow_down(
             &context.env,
             &context.members,
@@ -328,7 +331,7 @@ mod tests {
         assert!(matches!(large.plan[..], [Planned::Split(_)]));
         // All ids in this test share a prefix, so a smaller region around them is split.
         assert_eq!(context.effects.metrics.regions_crowded, 1);
-        let mut dense = leg(&context, 3, MODE, 5);
+        let mut dense = step(&context, 3, MODE, 5);
         dense.differing.push(Region::ALL);
         dense.compared = 1;
         narrow_down(
@@ -347,17 +350,17 @@ mod tests {
         for member in 1..=40 {
             context.learn(member);
         }
-        let mut leg = leg(&context, 3, MODE, 5);
-        leg.differing.extend([Region::ALL; 10]);
-        leg.compared = PARTS;
+        let mut step = step(&context, 3, MODE, 5);
+        step.differing.extend([Region::ALL; 10]);
+        step.compared = REGION_PARTS;
         narrow_down(
             &context.env,
             &context.members,
             &context.path_mtu,
             &mut context.effects,
-            &mut leg,
+            &mut step,
         );
-        assert_eq!(leg.plan.len(), 512 / (DIGEST * PARTS));
-        assert!(leg.truncated);
+        assert_eq!(step.plan.len(), 512 / (REGION_DIGEST_BYTES * REGION_PARTS));
+        assert!(step.truncated);
     }
 }

@@ -50,7 +50,7 @@ struct Relocation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RelocationState {
     /// The number of unanswered pings to the old address so far.
-    Asked(u8),
+    Pinging(u8),
     /// The member responded.
     Stays,
     /// The member did not respond.
@@ -64,7 +64,7 @@ pub(crate) struct Relocations(Vec<Relocation>);
 impl Relocations {
     /// Whether to reject a delta for now because it would move a live member. Starts a check if
     /// needed.
-    pub(super) fn holds_back(
+    pub(super) fn should_defer(
         &mut self,
         env: &Env,
         members: &Members,
@@ -75,21 +75,22 @@ impl Relocations {
             return false;
         };
         let (id, now) = (delta.origin, env.now);
-        self.0
-            .retain(|known| known.until > now || matches!(known.state, RelocationState::Asked(_)));
+        self.0.retain(|known| {
+            known.until > now || matches!(known.state, RelocationState::Pinging(_))
+        });
         if let Some(known) = self.0.iter().find(|known| known.id == id) {
             return known.state != RelocationState::Moves || known.to != to;
         }
-        let asked = Relocation {
+        let requested = Relocation {
             id,
             to,
-            state: RelocationState::Asked(1),
+            state: RelocationState::Pinging(1),
             until: now.saturating_add(RELOCATION_PING_SPACING),
         };
         if self.0.len() < MAX_RELOCATIONS {
-            self.0.push(asked);
+            self.0.push(requested);
             effects.ping(id);
-            effects.timers.advance(Timer::Relocation, asked.until);
+            effects.timers.advance(Timer::Relocation, requested.until);
         }
         true
     }
@@ -111,13 +112,13 @@ impl Relocations {
         let next = now.saturating_add(RELOCATION_PING_SPACING);
         let mut is_open = false;
         for known in &mut self.0 {
-            let RelocationState::Asked(pings) = known.state else {
+            let RelocationState::Pinging(pings) = known.state else {
                 continue;
             };
             if known.until > now {
                 is_open = true;
             } else if pings < RELOCATION_PINGS {
-                known.state = RelocationState::Asked(pings.saturating_add(1));
+                known.state = RelocationState::Pinging(pings.saturating_add(1));
                 known.until = next;
                 effects.ping(known.id);
                 is_open = true;
@@ -137,9 +138,9 @@ impl Relocations {
 fn moves_to(members: &Members, delta: &Delta<'_>) -> Option<SocketAddr> {
     let record = members.table.get(delta.origin)?;
     let is_later = delta.generation > record.log().generation();
-    let lives_at = Some(record)
-        .filter(|record| is_later && record.condition() == MemberState::Live)
+    let old_address = Some(record)
+        .filter(|record| is_later && record.state() == MemberState::Live)
         .and_then(Record::address)?;
     let to = last_address(delta.entries).filter(is_reachable)?;
-    (to != lives_at).then_some(to)
+    (to != old_address).then_some(to)
 }

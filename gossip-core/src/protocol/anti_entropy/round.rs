@@ -67,7 +67,7 @@ impl AntiEntropy {
         let next = effects.next_interval(env);
         let is_alone = node.is_joining() && members.table.live_len() <= 1;
         let parts = if is_alone {
-            self.haste()
+            self.startup_divisor()
         } else if is_mass_startup(env, members, node) {
             MASS_STARTUP_ROUNDS
         } else {
@@ -78,7 +78,7 @@ impl AntiEntropy {
     }
 
     /// The divisor of the interval for a node that is looking for its first peer: 8, 4, 2, then 1.
-    fn haste(&self) -> u32 {
+    fn startup_divisor(&self) -> u32 {
         FIRST_ROUND_DIVISOR
             .checked_shr(self.round)
             .unwrap_or(0)
@@ -97,12 +97,12 @@ impl AntiEntropy {
         node: NodeFacts,
         demand: Demand,
     ) -> usize {
-        let has_news = self.has_news(env, members) || demand == Demand::Updates;
+        let has_updates = self.has_updates(env, members) || demand == Demand::Updates;
         let is_lossy = node.loss > 0.0;
-        if has_news || is_lossy || env.config.mode != Mode::PushPull {
+        if has_updates || is_lossy || env.config.mode != Mode::PushPull {
             usize::from(env.config.fanout)
         } else {
-            usize::from(!is_ring_enough(env, node, demand))
+            usize::from(!ring_suffices(env, node, demand))
         }
     }
 }
@@ -125,7 +125,7 @@ pub(super) fn is_mass_startup(env: &Env, members: &Members, node: NodeFacts) -> 
 /// - any member is silent, since the ring may be broken;
 /// - updates are not pushed, since they then spread by exchanges;
 /// - there are too few neighbours to check the local clock.
-fn is_ring_enough(env: &Env, node: NodeFacts, demand: Demand) -> bool {
+fn ring_suffices(env: &Env, node: NodeFacts, demand: Demand) -> bool {
     let config = &env.config;
     node.standing == Standing::Up
         && demand == Demand::None
@@ -134,14 +134,14 @@ fn is_ring_enough(env: &Env, node: NodeFacts, demand: Demand) -> bool {
 }
 
 /// Starts exchanges with `fanout` live members, and with a random choice of down members, bridges
-/// and seeds. Returns which of the `sought` addresses of absent members to contact as well.
+/// and seeds. Returns which of the `removed_addresses` addresses of absent members to contact as well.
 pub(crate) fn contact_peers(
     env: &Env,
     members: &Members,
     effects: &mut Effects,
     node: NodeFacts,
     fanout: usize,
-    sought: usize,
+    removed_addresses: usize,
 ) -> Range<usize> {
     let Peers {
         live,
@@ -154,7 +154,7 @@ pub(crate) fn contact_peers(
         &members.table,
         env.own_id,
         env.config.seeds.len(),
-        sought,
+        removed_addresses,
         fanout,
         &mut effects.rng,
     );
@@ -177,8 +177,9 @@ pub(crate) fn contact_peers(
             debug_assert!(index < env.config.seeds.len());
             // Contacting seeds merges separate clusters. A live seed is already in this one,
             // and the ring reaches it.
-            let is_apart = |seed: &&SocketAddr| fanout > 0 || !members.table.lives_at(**seed);
-            if let Some(seed) = env.config.seeds.get(index).filter(is_apart) {
+            let is_outside =
+                |seed: &&SocketAddr| fanout > 0 || !members.table.has_live_member_at(**seed);
+            if let Some(seed) = env.config.seeds.get(index).filter(is_outside) {
                 effects.begin_exchange(env, *seed);
             }
         }
@@ -187,7 +188,7 @@ pub(crate) fn contact_peers(
     // Members that stopped with this node may still be starting, and one that has lost its store
     // can only be found by the others. These addresses come from the store.
     if cfg!(feature = "store") && (node.is_joining() || node.has_just_started()) {
-        return 0..sought;
+        return 0..removed_addresses;
     }
     removed.map_or(0..0, |at| at..at.saturating_add(1))
 }

@@ -24,7 +24,7 @@ use alloc::vec::Vec;
 
 use crate::base::identity::{Generation, NodeId};
 use crate::model::member_log::entry::Entries;
-use crate::model::member_log::log::{Claim, Log};
+use crate::model::member_log::log::{CompleteDelta, Log};
 use crate::wire::message::Delta;
 
 /// The maximum number of partial deltas. The oldest is evicted to admit a new one.
@@ -55,7 +55,7 @@ struct Fragment {
     least_frontier: u64,
     /// The highest GC watermark among the source replicas.
     floor: u64,
-    run: Vec<u8>,
+    entries: Vec<u8>,
 }
 
 /// A complete delta that was reassembled from parts.
@@ -66,13 +66,13 @@ pub(crate) struct AssembledDelta {
 }
 
 impl AssembledDelta {
-    pub(crate) fn claim(&self) -> Claim<'_> {
-        Claim {
+    pub(crate) fn complete(&self) -> CompleteDelta<'_> {
+        CompleteDelta {
             generation: self.generation,
             after: self.fragment.after,
             frontier: self.fragment.frontier,
             floor: self.fragment.floor,
-            run: &self.fragment.run,
+            entries: &self.fragment.entries,
         }
     }
 }
@@ -91,7 +91,7 @@ pub(crate) struct StagedPrefix {
 #[derive(Debug)]
 pub(crate) enum Acceptance<'a> {
     /// It is complete by itself.
-    Whole(Claim<'a>),
+    Whole(CompleteDelta<'a>),
     /// It completes a partial delta.
     Completed(AssembledDelta),
     /// It is staged until the rest arrives.
@@ -99,7 +99,7 @@ pub(crate) enum Acceptance<'a> {
     /// It contains nothing new.
     Stale,
     /// It duplicates a staged part, and the rest is still missing.
-    Again,
+    Duplicate,
     /// It is not contiguous with the local log, and was dropped.
     Gap,
     /// The log would exceed its size limit. The caller should discard all staged parts.
@@ -135,11 +135,13 @@ impl Staging {
         let begins = |fragment: &&Fragment| fragment.attaches(partial.generation, held);
         let fragment = partial.fragments.iter().rfind(begins)?;
         // If the fragment extends the local log, that log is part of the prefix.
-        let beneath = held.filter(|_| fragment.after > 0).map(Log::frontier);
+        let base_frontier = held.filter(|_| fragment.after > 0).map(Log::frontier);
         Some(StagedPrefix {
             generation: partial.generation,
             upto: fragment.upto,
-            least_frontier: fragment.least_frontier.min(beneath.unwrap_or(u64::MAX)),
+            least_frontier: fragment
+                .least_frontier
+                .min(base_frontier.unwrap_or(u64::MAX)),
         })
     }
 
@@ -172,12 +174,12 @@ impl Staging {
         let attaches = follows(delta.after, delta.floor, delta.generation, held);
         if attaches && delta.upto == delta.frontier {
             self.discard(delta.origin);
-            return Acceptance::Whole(Claim {
+            return Acceptance::Whole(CompleteDelta {
                 generation: delta.generation,
                 after: delta.after,
                 frontier: delta.frontier,
                 floor: delta.floor,
-                run: delta.entries,
+                entries: delta.entries,
             });
         }
         let found = self.partials.iter().position(|p| p.origin == delta.origin);
@@ -198,7 +200,7 @@ impl Staging {
             // Parts from an earlier response are still incomplete.
             let lacks = sent == Sent::Alone || !attaches;
             return if lacks {
-                Acceptance::Again
+                Acceptance::Duplicate
             } else {
                 Acceptance::Stale
             };
@@ -249,7 +251,7 @@ impl Partial {
     fn size(&self) -> usize {
         self.fragments
             .iter()
-            .map(|fragment| fragment.run.len())
+            .map(|fragment| fragment.entries.len())
             .sum()
     }
 
@@ -262,7 +264,7 @@ impl Partial {
             frontier: delta.frontier,
             least_frontier: delta.frontier,
             floor: delta.floor,
-            run: delta.entries.to_vec(),
+            entries: delta.entries.to_vec(),
         };
         debug_assert!(new.is_sound(), "decoding has checked it");
         if let Some(at) = self
@@ -350,8 +352,8 @@ impl Fragment {
     /// Appends the entries of `next` above `upto`. `next` must not start earlier.
     fn join(mut self, next: &Self) -> Self {
         debug_assert!(self.after <= next.after && self.joins(next));
-        self.run
-            .extend_from_slice(Entries::new(&next.run).after(self.upto));
+        self.entries
+            .extend_from_slice(Entries::new(&next.entries).after(self.upto));
         self.upto = self.upto.max(next.upto);
         self.frontier = self.frontier.max(next.frontier);
         self.least_frontier = self.least_frontier.min(next.least_frontier);

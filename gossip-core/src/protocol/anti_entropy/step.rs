@@ -5,7 +5,7 @@
 //!
 //! # Invariants
 //!
-//! - `overlay` is the hash of the local table with each origin in `named` at the sender's frontier.
+//! - `overlay` is the hash of the local table with each origin in `mentioned` at the sender's frontier.
 //! - The plan sends and requests data only as the mode allows. There are three exceptions, without
 //!   which the sender's writes would be ignored: this node's own log, a later generation of the
 //!   sender, and the sender's removal.
@@ -21,10 +21,10 @@ use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 use crate::base::time::UnixTime;
 use crate::context::{Env, Members, Planned};
-use crate::model::member_log::table_hash::{DIGEST, Salt};
+use crate::model::member_log::table_hash::{REGION_DIGEST_BYTES, Salt};
 use crate::model::membership::Record;
 use crate::model::membership::Region;
-use crate::model::membership::region::PARTS;
+use crate::model::membership::region::REGION_PARTS;
 use crate::wire::message::{
     Delta, ExchangeHead, Extent, MAX_DELTA_HEADER_BYTES, ModeTag, Resume, Split, Summary,
 };
@@ -44,7 +44,7 @@ pub(crate) const MAX_STEP_DATAGRAMS: u32 = 12;
 const LARGE_GAIN_DIVISOR: usize = 16;
 
 /// The maximum size of a summary in bytes.
-pub(crate) const SUMMARY: usize = 1 + 4 + 2 + 10;
+pub(crate) const MAX_SUMMARY_BYTES: usize = 1 + 4 + 2 + 10;
 
 /// The maximum expected delay of a reordered datagram.
 pub(crate) const MAX_REORDER_DELAY: Duration = Duration::from_millis(50);
@@ -88,7 +88,7 @@ pub(crate) struct ExchangeStep {
     /// The hash of the local table, overlaid with the sender's frontiers.
     overlay: u128,
     /// The origins that the sender mentioned.
-    pub(super) named: SmallVec<[NodeId; 16]>,
+    pub(super) mentioned: SmallVec<[NodeId; 16]>,
     /// The origins that the sender requested as unknown. It may still mention another generation of
     /// them.
     unknown: SmallVec<[NodeId; 8]>,
@@ -100,18 +100,18 @@ pub(crate) struct ExchangeStep {
     /// requested.
     pub(super) narrows: bool,
     /// The bytes of all deltas in the step, and of those that were new.
-    pub(super) brought: usize,
-    pub(super) brought_new: usize,
+    pub(super) received_bytes: usize,
+    pub(super) new_bytes: usize,
     /// Whether the step exceeded the memory budget of a datagram.
     pub(super) full: bool,
     /// The regions that differ.
-    pub(super) differing: SmallVec<[Region; PARTS]>,
+    pub(super) differing: SmallVec<[Region; REGION_PARTS]>,
     /// How many regions the sender compared.
     pub(super) compared: usize,
     /// Whether the plan omits something for lack of space.
     pub(super) truncated: bool,
-    pub(super) may_give: bool,
-    pub(super) may_ask: bool,
+    pub(super) may_send: bool,
+    pub(super) may_request: bool,
     /// The token to echo to the sender.
     pub(super) echo: Option<u32>,
     /// The token that an unvalidated sender must echo before it gets a response.
@@ -126,7 +126,7 @@ pub(crate) enum DeltaOutcome {
     /// It was applied, or needs no further action.
     Done,
     /// It is staged until its other parts, which are in flight, arrive.
-    Waits,
+    Staged,
     /// Other parts are missing and should be requested.
     Lacks,
     /// It was skipped because the datagram's memory budget is exhausted (T13).
@@ -148,13 +148,13 @@ pub(super) enum Learned {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CatchUpProgress {
     /// The exchange continues.
-    GoesOn,
+    Continues,
     /// The exchange ends.
     Ends,
     /// The exchange ends with a large gain, so other peers may have more.
-    BringsMuch,
+    LargeGain,
     /// The exchange ends, but the response was truncated or exceeded this node's memory budget.
-    LeavesMore,
+    Incomplete,
 }
 
 impl ExchangeStep {
@@ -165,11 +165,11 @@ impl ExchangeStep {
         head: ExchangeHead,
     ) -> Self {
         // The initiator sends the odd steps.
-        let i_began = head.leg.is_multiple_of(2);
-        let (may_give, may_ask) = match head.mode {
+        let is_initiator = head.leg.is_multiple_of(2);
+        let (may_send, may_request) = match head.mode {
             ModeTag::PushPull => (true, true),
-            ModeTag::Push => (i_began, !i_began),
-            ModeTag::Pull => (!i_began, i_began),
+            ModeTag::Push => (is_initiator, !is_initiator),
+            ModeTag::Pull => (!is_initiator, is_initiator),
         };
         Self {
             head,
@@ -178,20 +178,20 @@ impl ExchangeStep {
             is_stranger: !members.table.is_live_under(sender.id, sender.generation),
             salt: Salt::of(&head.hash),
             overlay: members.table.hash(),
-            named: SmallVec::new(),
+            mentioned: SmallVec::new(),
             unknown: SmallVec::new(),
             complete: SmallVec::new(),
             is_filtered: false,
             narrows: false,
-            brought: 0,
-            brought_new: 0,
+            received_bytes: 0,
+            new_bytes: 0,
             full: false,
             differing: SmallVec::new(),
             compared: 0,
             // The response to a truncated step is truncated too.
             truncated: head.extent == Extent::Truncated,
-            may_give,
-            may_ask,
+            may_send,
+            may_request,
             echo: None,
             challenge: None,
             plan: Vec::new(),
@@ -219,34 +219,36 @@ impl ExchangeStep {
 
     /// Whether the step is a repair request for missed pushes (P8). A narrowing step may have the
     /// same number.
-    pub(crate) const fn only_asks(&self) -> bool {
-        self.head.leg == LAST_EXCHANGE_STEP.saturating_sub(1) && !self.narrows && self.brought == 0
+    pub(crate) const fn is_repair_request(&self) -> bool {
+        self.head.leg == LAST_EXCHANGE_STEP.saturating_sub(1)
+            && !self.narrows
+            && self.received_bytes == 0
     }
 
     /// Whether the step delivered new data.
-    pub(super) const fn brings_news(&self) -> bool {
-        self.brought_new > 0
+    pub(super) const fn has_new_data(&self) -> bool {
+        self.new_bytes > 0
     }
 
     /// Whether the plan contains anything other than deltas.
-    fn asks(&self) -> bool {
-        let gives = |planned: &Planned| matches!(planned, Planned::Delta { .. });
-        !self.plan.iter().all(gives)
+    fn has_requests(&self) -> bool {
+        let is_delta = |planned: &Planned| matches!(planned, Planned::Delta { .. });
+        !self.plan.iter().all(is_delta)
     }
 
     /// Returns the effect of the step on catch-up.
     pub(super) fn progress(&self, members: &Members) -> CatchUpProgress {
-        let asks = self.head.leg < LAST_EXCHANGE_STEP && self.asks();
-        if self.head.extent == Extent::Part || asks {
-            return CatchUpProgress::GoesOn;
+        let has_requests = self.head.leg < LAST_EXCHANGE_STEP && self.has_requests();
+        if self.head.extent == Extent::Part || has_requests {
+            return CatchUpProgress::Continues;
         }
         let differs = self.overlay != self.theirs();
-        let brings_much =
-            self.brought_new.saturating_mul(LARGE_GAIN_DIVISOR) > members.table.state_bytes();
-        if self.brings_news() && (self.head.extent == Extent::Truncated || self.full) {
-            CatchUpProgress::LeavesMore
-        } else if differs && brings_much {
-            CatchUpProgress::BringsMuch
+        let is_large_gain =
+            self.new_bytes.saturating_mul(LARGE_GAIN_DIVISOR) > members.table.state_bytes();
+        if self.has_new_data() && (self.head.extent == Extent::Truncated || self.full) {
+            CatchUpProgress::Incomplete
+        } else if differs && is_large_gain {
+            CatchUpProgress::LargeGain
         } else {
             CatchUpProgress::Ends
         }
@@ -270,19 +272,19 @@ impl ExchangeStep {
             members.table.own_contribution(origin)
         };
         self.overlay = self.overlay.wrapping_sub(ours).wrapping_add(theirs);
-        self.named.push(origin);
+        self.mentioned.push(origin);
     }
 
     /// Plans to send an origin's entries above `after`, if the mode allows.
-    pub(super) fn give(&mut self, origin: NodeId, after: u64) {
-        if self.may_give {
+    pub(super) fn send_delta(&mut self, origin: NodeId, after: u64) {
+        if self.may_send {
             self.plan.push(Planned::Delta { origin, after });
         }
     }
 
     /// Plans to request an origin's newer entries, if the mode allows.
-    pub(super) fn ask(&mut self, origin: NodeId) {
-        if self.may_ask {
+    pub(super) fn request(&mut self, origin: NodeId) {
+        if self.may_request {
             self.plan.push(Planned::Want(origin));
         }
     }
@@ -305,27 +307,25 @@ impl ExchangeStep {
         members: &Members,
         delta: &Delta<'_>,
         before: (Generation, u64),
-        taken: DeltaOutcome,
+        outcome: DeltaOutcome,
     ) {
         let origin = delta.origin;
-        let told = (delta.generation, delta.frontier);
-        match taken {
-            DeltaOutcome::Lacks => self.ask(origin),
+        let theirs = (delta.generation, delta.frontier);
+        match outcome {
+            DeltaOutcome::Lacks => self.request(origin),
             DeltaOutcome::Full => self.full = true,
             // Only a delta reveals which of two generations is newer.
-            DeltaOutcome::Done if told < before && !self.unknown.contains(&origin) => {
-                self.compare(env, members, origin, told);
+            DeltaOutcome::Done if theirs < before && !self.unknown.contains(&origin) => {
+                self.compare(env, members, origin, theirs);
             }
-            DeltaOutcome::Waits | DeltaOutcome::Done => {}
+            DeltaOutcome::Staged | DeltaOutcome::Done => {}
         }
         let known = members.known(origin);
         debug_assert!(known >= before, "applying a delta forgets nothing");
-        let is_new = known > before || taken == DeltaOutcome::Waits;
+        let is_new = known > before || outcome == DeltaOutcome::Staged;
         let size = delta.entries.len().saturating_add(MAX_DELTA_HEADER_BYTES);
-        self.brought = self.brought.saturating_add(size);
-        self.brought_new = self
-            .brought_new
-            .saturating_add(if is_new { size } else { 0 });
+        self.received_bytes = self.received_bytes.saturating_add(size);
+        self.new_bytes = self.new_bytes.saturating_add(if is_new { size } else { 0 });
     }
 
     /// Handles the sender's summary of a known origin.
@@ -342,17 +342,17 @@ impl ExchangeStep {
     }
 
     /// Handles a request for the entries above the sender's frontier.
-    pub(super) fn on_want(&mut self, members: &Members, told: Summary) {
-        let known = self.recognise(members, told);
-        let Some((origin, generation)) = known.filter(|_| told.frontier > 0) else {
-            return self.send_logs_with_prefix(members, told.prefix);
+    pub(super) fn on_want(&mut self, members: &Members, summary: Summary) {
+        let known = self.recognise(members, summary);
+        let Some((origin, generation)) = known.filter(|_| summary.frontier > 0) else {
+            return self.send_logs_with_prefix(members, summary.prefix);
         };
-        self.name(members, origin, generation, told.frontier);
+        self.name(members, origin, generation, summary.frontier);
         if let Some(record) = members.table.get(origin)
-            && told.frontier < record.log().frontier()
+            && summary.frontier < record.log().frontier()
         {
-            let after = record.log().serve_from(generation, told.frontier);
-            self.give(origin, after);
+            let after = record.log().serve_from(generation, summary.frontier);
+            self.send_delta(origin, after);
         }
     }
 
@@ -370,7 +370,7 @@ impl ExchangeStep {
         };
         let log = record.log();
         let after = log.resume_from(generation, told.frontier, resume.least_frontier);
-        if self.may_give {
+        if self.may_send {
             // The rest of a partial delta may start below the GC watermark.
             self.plan.push(Planned::Rest { origin, after });
         }
@@ -379,11 +379,11 @@ impl ExchangeStep {
     /// Compares the sender's digests of the parts of a region.
     pub(super) fn on_split(&mut self, members: &Members, split: Split<'_>) {
         self.narrows = true;
-        let (digests, _) = split.digests.as_chunks::<DIGEST>();
-        if digests.len() != PARTS {
+        let (digests, _) = split.digests.as_chunks::<REGION_DIGEST_BYTES>();
+        if digests.len() != REGION_PARTS {
             return;
         }
-        self.compared = self.compared.saturating_add(PARTS);
+        self.compared = self.compared.saturating_add(REGION_PARTS);
         for (part, theirs) in split.region.parts().zip(digests) {
             if self.salt.digest(members.table.region_hash(part)) != *theirs {
                 self.differing.push(part);
@@ -406,13 +406,13 @@ impl ExchangeStep {
             // its name.
             self.plan.push(Planned::Want(origin));
         } else if theirs > ours {
-            self.ask(origin);
+            self.request(origin);
         } else if ours > theirs {
             let (generation, frontier) = theirs;
             let log = members.table.get(origin).map(Record::log);
             debug_assert!(log.is_some(), "something is known of the origin");
             let after = log.map_or(0, |log| log.serve_from(generation, frontier));
-            self.give(origin, after);
+            self.send_delta(origin, after);
         }
     }
 
@@ -422,7 +422,7 @@ impl ExchangeStep {
         for record in members.table.region(region).take(MAX_ORIGINS_PER_PREFIX) {
             self.name(members, record.id(), Generation::ZERO, 0);
             self.unknown.push(record.id());
-            self.give(record.id(), 0);
+            self.send_delta(record.id(), 0);
         }
     }
 
@@ -430,9 +430,9 @@ impl ExchangeStep {
     pub(super) fn recognise(
         &self,
         members: &Members,
-        told: Summary,
+        summary: Summary,
     ) -> Option<(NodeId, Generation)> {
-        recognise(members, self.salt, told)
+        recognise(members, self.salt, summary)
     }
 
     /// Whether a joining node has learned the whole table (N2): a member has the same table, or a
@@ -446,11 +446,11 @@ impl ExchangeStep {
         if self.theirs() == members.table.hash() && members.table.is_live_under(id, generation) {
             return Learned::All;
         }
-        let answers_me = self.head.leg.is_multiple_of(2) && self.head.extent != Extent::Part;
-        if !answers_me
-            || !self.may_ask
+        let is_response = self.head.leg.is_multiple_of(2) && self.head.extent != Extent::Part;
+        if !is_response
+            || !self.may_request
             || self.head.extent == Extent::Truncated
-            || self.asks()
+            || self.has_requests()
             || self.full
         {
             Learned::Part
@@ -466,9 +466,9 @@ impl ExchangeStep {
 }
 
 /// Whether a time differs from the local clock by more than half of `max_clock_skew`.
-fn is_skewed(env: &Env, told: UnixTime) -> bool {
+fn is_skewed(env: &Env, theirs: UnixTime) -> bool {
     let own = env.clock.wall(env.now).as_millis();
-    let by = Duration::from_millis(own.abs_diff(told.as_millis()));
+    let by = Duration::from_millis(own.abs_diff(theirs.as_millis()));
     by.saturating_mul(2) > env.config.max_clock_skew
 }
 
@@ -482,13 +482,13 @@ pub(crate) fn capacity(env: &Env) -> usize {
 pub(crate) fn recognise(
     members: &Members,
     salt: Salt,
-    told: Summary,
+    summary: Summary,
 ) -> Option<(NodeId, Generation)> {
-    let alike = members.table.region(Region::with_prefix(told.prefix));
+    let alike = members.table.region(Region::with_prefix(summary.prefix));
     let identities = alike.map(|record| (record.id(), record.log().generation()));
     identities
         .take(MAX_ORIGINS_PER_PREFIX)
-        .find(|(id, generation)| salt.check(*id, *generation) == told.check)
+        .find(|(id, generation)| salt.check(*id, *generation) == summary.check)
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ fn whole(log: &Log) -> Delta<'_> {
 
 fn accept(context: &mut Context, delta: &Delta<'_>) -> (DeltaOutcome, Option<MemberChange>) {
     let mut sync = AntiEntropy::default();
-    let mut room = MemoryBudget::of(delta.entries.len());
+    let mut budget = MemoryBudget::of(delta.entries.len());
     sync.accept(
         &context.env,
         &mut context.members,
@@ -44,13 +44,13 @@ fn accept(context: &mut Context, delta: &Delta<'_>) -> (DeltaOutcome, Option<Mem
             sent: Sent::Alone,
             is_pruned: false,
         },
-        &mut room,
+        &mut budget,
     )
 }
 
 /// A datagram that contains only votes is short, so its memory budget is small.
 #[test]
-fn a_small_datagram_has_room_for_a_new_member_with_all_its_votes() {
+fn memory_budget_admits_a_new_member_with_all_its_votes() {
     let mut context = context(|_| {});
     let votes: Vec<PublishedVote> = (1..)
         .map(|subject| PublishedVote {
@@ -63,8 +63,8 @@ fn a_small_datagram_has_room_for_a_new_member_with_all_its_votes() {
         .collect();
     let mut log = Log::new(generation());
     log.write(0, VOTES, Some(&encode_votes(votes.iter(), usize::MAX)));
-    let (taken, change) = accept(&mut context, &whole(&log));
-    assert_eq!(taken, DeltaOutcome::Done);
+    let (outcome, change) = accept(&mut context, &whole(&log));
+    assert_eq!(outcome, DeltaOutcome::Done);
     let change = change.unwrap();
     assert!(change.is_new);
     assert_eq!(decode_votes(&change.votes).count(), MAX_VOTES);
@@ -77,15 +77,15 @@ fn a_generation_too_far_ahead_is_refused() {
     let millis = WALL.as_millis() + u64::try_from(ahead).unwrap() + 1;
     let absurd = Generation::new(Stamp::at(UnixTime::from_millis(millis)));
     let log = log_of(absurd, 2, Declared::Up);
-    let (taken, change) = accept(&mut context, &whole(&log));
-    assert_eq!((taken, change.is_none()), (DeltaOutcome::Done, true));
+    let (outcome, change) = accept(&mut context, &whole(&log));
+    assert_eq!((outcome, change.is_none()), (DeltaOutcome::Done, true));
     assert_eq!(context.effects.metrics.refused_skew, 1);
     assert!(context.members.table.get(ORIGIN).is_none());
 }
 
 /// Otherwise a node would not forward it in a tree in which it had forwarded the older one.
 #[test]
-fn a_newer_log_has_been_served_in_no_tree() {
+fn newer_log_resets_the_forwarded_trees() {
     let mut context = context(|_| {});
     let mut log = log_of(generation(), 2, Declared::Up);
     accept(&mut context, &whole(&log));
@@ -101,7 +101,7 @@ fn a_newer_log_has_been_served_in_no_tree() {
 }
 
 #[test]
-fn in_push_mode_a_change_is_news_for_as_many_rounds_as_it_takes() {
+fn push_mode_advertising_period_follows_size_and_loss() {
     let rounds = |members: u16, fanout, loss| {
         let mut context = context(|config: &mut Config| {
             config.mode = Mode::Push;

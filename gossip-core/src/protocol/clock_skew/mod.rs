@@ -29,12 +29,12 @@ impl ClockSkew {
         wall: UnixTime,
     ) {
         // A member that is not live cannot replace a skewed sample, so drop it.
-        let condition = |id| members.table.condition(id);
-        let is_gone = |id| condition(id).is_some_and(|condition| condition != MemberState::Live);
+        let state = |id| members.table.state(id);
+        let is_gone = |id| state(id).is_some_and(|state| state != MemberState::Live);
         if !members.table.are_all_live() {
             self.samples.forget(is_gone);
         }
-        self.samples.note(env.now, peer, wall);
+        self.samples.record(env.now, peer, wall);
         self.review_own_clock(env, members, effects);
         let own = env.clock.wall(env.now);
         let by = Duration::from_millis(wall.as_millis().abs_diff(own.as_millis()));
@@ -57,7 +57,7 @@ impl ClockSkew {
     ) {
         let before = env.clock.wall(env.now);
         env.clock.set(env.now, wall);
-        self.samples.note_step(env.now, env.own_id, before, wall);
+        self.samples.record_step(env.now, env.own_id, before, wall);
         self.review_own_clock(env, members, effects);
     }
 
@@ -67,7 +67,7 @@ impl ClockSkew {
         let (wall, peers) = (env.clock.wall(now), members.exchange_peers(env));
         match self.samples.review(now, wall, peers, max_skew) {
             Some(OwnClock::Deviates(by)) => effects.emit(Event::OwnClockDeviates { by }),
-            Some(OwnClock::IsRight) => effects.emit(Event::OwnClockAgrees),
+            Some(OwnClock::Agrees) => effects.emit(Event::OwnClockAgrees),
             None => {}
         }
     }

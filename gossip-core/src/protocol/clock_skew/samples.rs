@@ -48,7 +48,7 @@ pub(super) struct PeerClocks {
     /// The local clock before its last step.
     before: Option<Offset>,
     /// Whether a deviation of the local clock has been reported.
-    is_told: bool,
+    is_reported: bool,
 }
 
 /// A change of the local clock to report to the application.
@@ -57,12 +57,12 @@ pub(super) enum OwnClock {
     /// It deviates from the peers' clocks by this amount.
     Deviates(ClockDeviation),
     /// It agrees with them again.
-    IsRight,
+    Agrees,
 }
 
 impl PeerClocks {
     /// Records a sample of a peer's clock.
-    pub(super) fn note(&mut self, now: Instant, peer: NodeId, wall: UnixTime) {
+    pub(super) fn record(&mut self, now: Instant, peer: NodeId, wall: UnixTime) {
         self.offsets.retain(|known| {
             known.peer != peer && now.saturating_since(known.at) < CLOCK_SAMPLE_TTL
         });
@@ -70,13 +70,13 @@ impl PeerClocks {
             // The oldest sample is first.
             self.offsets.remove(0);
         }
-        let is_kept = self.offsets.push(Offset::of(peer, now, wall)).is_ok();
-        debug_assert!(is_kept, "there is room");
+        let inserted = self.offsets.push(Offset::of(peer, now, wall)).is_ok();
+        debug_assert!(inserted, "there is room");
     }
 
     /// Records that the local clock was set from `before` to `wall`. Ignores the tiny adjustments
     /// that adapters make routinely.
-    pub(super) fn note_step(
+    pub(super) fn record_step(
         &mut self,
         now: Instant,
         own: NodeId,
@@ -156,16 +156,16 @@ impl PeerClocks {
     ) -> Option<OwnClock> {
         let ahead = self.ahead(now, wall, peers);
         let by = Duration::from_millis(ahead.unsigned_abs());
-        let limit = part(max_skew, if self.is_told { 4 } else { 2 });
+        let limit = part(max_skew, if self.is_reported { 4 } else { 2 });
         let deviates = by > limit.max(MAX_NETWORK_DELAY);
-        if deviates == self.is_told {
+        if deviates == self.is_reported {
             return None;
         }
-        self.is_told = deviates;
+        self.is_reported = deviates;
         Some(if deviates {
             OwnClock::Deviates(ClockDeviation::of(ahead))
         } else {
-            OwnClock::IsRight
+            OwnClock::Agrees
         })
     }
 }
@@ -177,9 +177,9 @@ fn each_ahead(
     time: UnixTime,
 ) -> impl Iterator<Item = i64> + Clone + '_ {
     let own = millis(time).saturating_sub(monotonic(now));
-    let is_young = move |known: &&Offset| now.saturating_since(known.at) < CLOCK_SAMPLE_TTL;
-    let young = clocks.iter().filter(is_young);
-    young.map(move |known| own.saturating_sub(known.millis))
+    let is_fresh = move |known: &&Offset| now.saturating_since(known.at) < CLOCK_SAMPLE_TTL;
+    let fresh = clocks.iter().filter(is_fresh);
+    fresh.map(move |known| own.saturating_sub(known.millis))
 }
 
 /// Whether peers reject a stamp that is `ahead` of their clocks by this many milliseconds.
@@ -213,19 +213,19 @@ mod tests {
     fn clocks(ahead: &[i64]) -> PeerClocks {
         let mut clocks = PeerClocks::default();
         for (peer, ahead) in (1..).zip(ahead) {
-            clocks.note(Instant::ORIGIN, NodeId::from_u64(peer), wall(*ahead));
+            clocks.record(Instant::ORIGIN, NodeId::from_u64(peer), wall(*ahead));
         }
         clocks
     }
 
     #[test]
-    fn what_the_own_clock_showed_before_it_was_set_counts_for_a_while() {
+    fn clock_before_a_step_stays_in_range_temporarily() {
         let mut clocks = PeerClocks::default();
         let own = NodeId::from_u64(1);
         let range = |clocks: &PeerClocks, now| clocks.range(now, wall(-9000));
-        clocks.note_step(Instant::ORIGIN, own, wall(0), wall(-9000));
+        clocks.record_step(Instant::ORIGIN, own, wall(0), wall(-9000));
         assert_eq!(range(&clocks, Instant::ORIGIN), [-9000, 0].map(wall));
-        clocks.note_step(Instant::ORIGIN, own, wall(-9000), wall(-9010));
+        clocks.record_step(Instant::ORIGIN, own, wall(-9000), wall(-9010));
         assert_eq!(
             range(&clocks, Instant::ORIGIN),
             [-9000, 0].map(wall),
@@ -233,13 +233,13 @@ mod tests {
         );
         let later = Instant::ORIGIN.saturating_add(CLOCK_SAMPLE_TTL);
         assert_eq!(range(&clocks, later), [-9000; 2].map(wall));
-        clocks.note(Instant::ORIGIN, NodeId::from_u64(2), wall(-8000));
+        clocks.record(Instant::ORIGIN, NodeId::from_u64(2), wall(-8000));
         let known = range(&clocks, Instant::ORIGIN);
         assert_eq!(known, [-9000, -8000].map(wall), "a peer knows better");
     }
 
     #[test]
-    fn the_range_of_clocks_includes_the_own_one() {
+    fn range_includes_the_local_clock() {
         for (known, earliest, latest) in [
             (&[][..], 0, 0),
             (&[5], 0, 5),
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn the_middle_clock_counts_and_unknown_ones_agree() {
+    fn median_counts_unknown_clocks_as_agreeing() {
         let hour = 3_600_000;
         for (known, peers, expected) in [
             (&[][..], 5, 0),
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deviation_and_its_end_are_told_once_each() {
+    fn deviation_and_recovery_are_reported_once() {
         let mut clocks = clocks(&[0, 0, 0]);
         let mut review = |ahead| clocks.review(Instant::ORIGIN, wall(ahead), 3, SKEW);
         assert_eq!(review(29_000), None);
@@ -305,16 +305,16 @@ mod tests {
         assert_eq!(review(-31_000), Some(OwnClock::Deviates(by)));
         assert_eq!(review(-40_000), None);
         assert_eq!(review(20_000), None, "it is not right yet");
-        assert_eq!(review(14_000), Some(OwnClock::IsRight));
+        assert_eq!(review(14_000), Some(OwnClock::Agrees));
         assert_eq!(review(0), None);
     }
 
     #[test]
-    fn a_clock_is_remembered_for_a_while_one_of_each_peer_and_nine_at_most() {
+    fn samples_expire_and_are_bounded() {
         let later = Instant::ORIGIN.saturating_add(CLOCK_SAMPLE_TTL);
         let mut clocks = clocks(&[0; 20]);
         assert_eq!(clocks.offsets.len(), MAX_CLOCK_SAMPLES);
-        clocks.note(Instant::ORIGIN, NodeId::from_u64(20), wall(7));
+        clocks.record(Instant::ORIGIN, NodeId::from_u64(20), wall(7));
         let of = |peer| move |known: &&Offset| known.peer == NodeId::from_u64(peer);
         assert_eq!(clocks.offsets.iter().filter(of(20)).count(), 1);
         assert_eq!(each_ahead(&clocks.offsets, later, wall(0)).count(), 0);

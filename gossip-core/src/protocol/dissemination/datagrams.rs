@@ -2,15 +2,15 @@
 
 use smallvec::SmallVec;
 
-use super::{Arrived, Push, note_served};
+use super::{Arrived, Push, mark_forwarded};
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
-use crate::context::{Effects, Env, Members, News};
+use crate::context::{Effects, Env, Members, Updates};
 use crate::model::member_log::table_hash::Salt;
 use crate::protocol::anti_entropy::DeltaOutcome;
 use crate::protocol::anti_entropy::items::{Cut, EncodeProgress, summary_of, write_delta};
-use crate::protocol::anti_entropy::news::lowest_equivalent_start;
 use crate::protocol::anti_entropy::step::recognise;
+use crate::protocol::anti_entropy::updates::lowest_equivalent_start;
 use crate::wire::datagram::{Encoder, Items, Space};
 use crate::wire::message::{Delta, Item, Message, PushHead};
 
@@ -34,22 +34,22 @@ pub(crate) struct PushedDelta<'a> {
 }
 
 impl Push {
-    /// Encodes as many updates as fit in one datagram and removes them from `news`.
+    /// Encodes as many updates as fit in one datagram and removes them from `updates`.
     pub(crate) fn write_push(
         &mut self,
         env: &Env,
         members: &Members,
         head: PushHead,
-        news: &mut News,
+        updates: &mut Updates,
         summaries: Summaries,
         space: Space<'_>,
     ) -> Option<usize> {
         let advertised = match summaries {
-            Summaries::Attached => self.repair.tell(env, members),
+            Summaries::Attached => self.repair.select_summaries(env, members),
             Summaries::Omitted => SmallVec::new(),
         };
         let mut encoder = Encoder::new(space, env.sender(), Message::Push(head))?;
-        while let Some((origin, after)) = news.last() {
+        while let Some((origin, after)) = updates.last() {
             // A log larger than a datagram is pushed only in part. The receiver requests the rest.
             let cut = Cut::of(&encoder);
             let after = lowest_equivalent_start(members, *origin, *after);
@@ -57,7 +57,7 @@ impl Push {
             if matches!(written, EncodeProgress::Nothing) && cut == Cut::Refused {
                 break;
             }
-            news.pop();
+            updates.pop();
         }
         if encoder.is_empty() {
             return None;
@@ -89,12 +89,12 @@ impl Push {
         if outcome == DeltaOutcome::Lacks {
             let known = (delta.generation, delta.frontier);
             self.repair
-                .note(env, members, effects, delta.origin, known, sender);
-            arrived.serve_later(head, delta);
+                .record(env, members, effects, delta.origin, known, sender);
+            arrived.forward_later(head, delta);
         }
         let is_new = members.known(delta.origin) > before;
-        if note_served(env, members, head.tree, delta, is_new) {
-            arrived.serve(delta);
+        if mark_forwarded(env, members, head.tree, delta, is_new) {
+            arrived.forward(delta);
         }
     }
 
@@ -114,7 +114,7 @@ impl Push {
             {
                 let known = (generation, summary.frontier);
                 self.repair
-                    .note(env, members, effects, origin, known, sender.id);
+                    .record(env, members, effects, origin, known, sender.id);
             }
         }
     }

@@ -12,13 +12,13 @@
 //! The trees span the writer's datacenter. The writer also sends one copy per tree to a bridge of
 //! each other datacenter, which forwards it down the tree there.
 
-pub(crate) mod asking;
 pub(crate) mod datagrams;
 pub(crate) mod relay;
 mod repair;
 pub(crate) mod retries;
 #[cfg(test)]
 mod tests;
+pub(crate) mod timing;
 pub(crate) mod trees;
 
 use alloc::vec::Vec;
@@ -27,14 +27,14 @@ use smallvec::SmallVec;
 
 use crate::base::bounded::Bounded;
 use crate::base::identity::{Generation, NodeId};
-use crate::context::{Effects, Env, Members, News, Outgoing};
+use crate::context::{Effects, Env, Members, Outgoing, Updates};
 use crate::model::membership::ownership::{Group, PushFields};
 use crate::model::membership::segment::{Delegation, Segment};
 use crate::protocol::failure::votes::Votes;
 use crate::wire::message::{Delta, PushHead};
 use relay::{Payload, Relay};
 use repair::PushRepair;
-use trees::{all_of_it, hand_on, hand_over};
+use trees::{bridge_delegations, full_delegation, remote_delegations};
 
 /// The permission to write the push trees in which a member's update was relayed.
 pub(crate) struct PushKey(());
@@ -61,7 +61,7 @@ pub(crate) struct Push {
     pushed: u64,
     /// The last peers that answered this node while it was joining. They know it, and other nodes
     /// know them.
-    acquaintances: SmallVec<[NodeId; 2]>,
+    announcers: SmallVec<[NodeId; 2]>,
 }
 
 /// A pushed delta to forward once the gap before it is repaired (P8).
@@ -77,13 +77,13 @@ struct Early {
 /// The updates to forward from one incoming push.
 #[derive(Debug, Default)]
 pub(crate) struct Arrived {
-    news: News,
+    updates: Updates,
     early: SmallVec<[Early; 2]>,
 }
 
 impl Arrived {
     /// Forwards a delta once the gap before it is repaired.
-    pub(crate) fn serve_later(&mut self, head: PushHead, delta: &Delta<'_>) {
+    pub(crate) fn forward_later(&mut self, head: PushHead, delta: &Delta<'_>) {
         self.early.push(Early {
             head,
             origin: delta.origin,
@@ -93,14 +93,14 @@ impl Arrived {
     }
 
     /// Forwards a delta.
-    pub(crate) fn serve(&mut self, delta: &Delta<'_>) {
-        self.news.push((delta.origin, delta.after));
+    pub(crate) fn forward(&mut self, delta: &Delta<'_>) {
+        self.updates.push((delta.origin, delta.after));
     }
 }
 
 impl Push {
     /// Resets the push position for a new generation, whose whole log is new.
-    pub(crate) const fn begin_anew(&mut self) {
+    pub(crate) const fn reset(&mut self) {
         self.pushed = 0;
     }
 
@@ -128,7 +128,7 @@ impl Push {
                 self.push_after(env, members, effects, after, trees);
             }
         }
-        self.relay.pass_on(env, members, effects, votes);
+        self.relay.forward(env, members, effects, votes);
     }
 
     /// Pushes the latest entry of this node's log, even if it was pushed before.
@@ -143,23 +143,23 @@ impl Push {
         self.pushed = frontier;
         let trees = env.config.push_trees;
         self.push_after(env, members, effects, frontier.saturating_sub(1), trees);
-        self.relay.pass_on(env, members, effects, votes);
+        self.relay.forward(env, members, effects, votes);
     }
 
     /// Records a peer that answered this node while it is joining, and can announce it to others.
-    pub(crate) fn note_acquaintance(&mut self, env: &Env, members: &Members, id: NodeId) {
-        if !members.is_joining(env) || self.acquaintances.contains(&id) {
+    pub(crate) fn record_announcer(&mut self, env: &Env, members: &Members, id: NodeId) {
+        if !members.is_joining(env) || self.announcers.contains(&id) {
             return;
         }
-        if self.acquaintances.len() >= MAX_ANNOUNCERS {
-            self.acquaintances.remove(0);
+        if self.announcers.len() >= MAX_ANNOUNCERS {
+            self.announcers.remove(0);
         }
-        self.acquaintances.push(id);
+        self.announcers.push(id);
     }
 
     /// Forgets a peer that answered with `Full`, since it will not announce this node.
     pub(crate) fn on_refused(&mut self, by: NodeId) {
-        self.acquaintances.retain(|id| *id != by);
+        self.announcers.retain(|id| *id != by);
     }
 
     /// Pushes this node's entries above `after` down `trees` trees. A new node delegates each tree
@@ -173,20 +173,20 @@ impl Push {
         trees: u8,
     ) {
         let own = env.own_id;
-        let mut acquaintances = core::mem::take(&mut self.acquaintances);
-        let here = members.table.home(own).live();
-        acquaintances.retain(|id| here.binary_search(id).is_ok());
-        let mut acquaintances = acquaintances.iter().cycle();
-        let news = [(own, after)];
+        let mut announcers = core::mem::take(&mut self.announcers);
+        let here = members.table.local_ring(own).live();
+        announcers.retain(|id| here.binary_search(id).is_ok());
+        let mut announcers = announcers.iter().cycle();
+        let updates = [(own, after)];
         for tree in 0..trees {
-            let Some(to) = acquaintances.next() else {
-                self.relay.add(env.now, tree, Segment::ALL, news);
+            let Some(to) = announcers.next() else {
+                self.relay.add(env.now, tree, Segment::ALL, updates);
                 continue;
             };
-            LogUpdate::send(effects, tree, [all_of_it(*to)], &news);
+            LogUpdate::send(effects, tree, [full_delegation(*to)], &updates);
         }
-        for (tree, delegation) in hand_over(env, members, effects) {
-            LogUpdate::send(effects, tree, [delegation], &news);
+        for (tree, delegation) in remote_delegations(env, members, effects) {
+            LogUpdate::send(effects, tree, [delegation], &updates);
         }
     }
 
@@ -200,25 +200,25 @@ impl Push {
         head: PushHead,
         arrived: Arrived,
     ) {
-        let Arrived { news, early } = arrived;
-        for (origin, after) in &news {
-            let bridges = hand_on(env, members, effects, *origin, head.tree);
+        let Arrived { updates, early } = arrived;
+        for (origin, after) in &updates {
+            let bridges = bridge_delegations(env, members, effects, *origin, head.tree);
             LogUpdate::send(effects, head.tree, bridges, &[(*origin, *after)]);
         }
-        let live = members.table.home(env.own_id).live();
+        let live = members.table.local_ring(env.own_id).live();
         let served = head.segment.is_empty_but_for(env.own_id, live);
         if served || !env.is_eager() {
             return;
         }
         self.early.extend(early);
 
-        if !news.is_empty() {
-            self.serve(env, members, effects, votes, head, &news);
+        if !updates.is_empty() {
+            self.forward(env, members, effects, votes, head, &updates);
         }
     }
 
     /// Forwards the waiting deltas whose gaps have been repaired.
-    pub(crate) fn serve_early(
+    pub(crate) fn forward_early(
         &mut self,
         env: &Env,
         members: &Members,
@@ -228,24 +228,24 @@ impl Push {
         let is_known = |early: &mut Early| members.known(early.origin) >= early.known;
         let known: SmallVec<[Early; 4]> = self.early.take_all(is_known).collect();
         for early in known {
-            let news = [(early.origin, early.after)];
-            self.serve(env, members, effects, votes, early.head, &news);
+            let updates = [(early.origin, early.after)];
+            self.forward(env, members, effects, votes, early.head, &updates);
         }
     }
 
     /// Queues updates for a segment, and forwards them now or after a short coalescing delay.
-    fn serve(
+    fn forward(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         votes: &Votes,
         head: PushHead,
-        news: &[LogUpdate],
+        updates: &[LogUpdate],
     ) {
-        let news = news.iter().copied();
-        self.relay.hold(env, members, effects, votes, head, news);
-        self.relay.pass_on_when_due(env, members, effects, votes);
+        let updates = updates.iter().copied();
+        self.relay.hold(env, members, effects, votes, head, updates);
+        self.relay.forward_when_due(env, members, effects, votes);
     }
 }
 
@@ -253,9 +253,9 @@ impl Push {
 type LogUpdate = (NodeId, u64);
 
 impl Payload for LogUpdate {
-    type Merged = News;
+    type Merged = Updates;
 
-    fn merge(queued: Vec<Self>) -> News {
+    fn merge(queued: Vec<Self>) -> Updates {
         merged(&queued)
     }
 
@@ -263,22 +263,22 @@ impl Payload for LogUpdate {
         effects: &mut Effects,
         tree: u8,
         delegations: impl IntoIterator<Item = Delegation>,
-        news: &[Self],
+        updates: &[Self],
     ) {
         for delegation in delegations {
             effects.send(Outgoing::Push {
                 tree,
                 delegation,
-                news: News::from_slice(news),
+                updates: Updates::from_slice(updates),
             });
         }
     }
 }
 
 /// Merges the updates of each origin into one that starts at the lowest version.
-fn merged(news: &[LogUpdate]) -> News {
-    let mut merged = News::new();
-    for (origin, after) in news {
+fn merged(updates: &[LogUpdate]) -> Updates {
+    let mut merged = Updates::new();
+    for (origin, after) in updates {
         match merged.iter_mut().find(|(known, _)| known == origin) {
             Some((_, known)) => *known = (*known).min(*after),
             None => merged.push((*origin, *after)),
@@ -290,7 +290,7 @@ fn merged(news: &[LogUpdate]) -> News {
 /// Returns whether to forward a delta in this tree, and records that it was (P7). It is forwarded
 /// if it changed the log, or if it is the origin's latest update and was not yet forwarded in this
 /// tree. An update is thus forwarded once per tree.
-pub(crate) fn note_served(
+pub(crate) fn mark_forwarded(
     env: &Env,
     members: &mut Members,
     tree: u8,

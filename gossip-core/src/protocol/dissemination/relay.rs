@@ -33,12 +33,12 @@ pub(crate) trait Payload: Sized {
     /// Combines the updates that were queued for one segment.
     fn merge(queued: Vec<Self>) -> Self::Merged;
 
-    /// Queues a push of `news` to each delegate.
+    /// Queues a push of `updates` to each delegate.
     fn send(
         effects: &mut Effects,
         tree: u8,
         delegations: impl IntoIterator<Item = Delegation>,
-        news: &[Self],
+        updates: &[Self],
     );
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct Relay<N> {
 struct RelayBatch<N> {
     tree: u8,
     segment: Segment,
-    news: Vec<N>,
+    updates: Vec<N>,
 }
 
 impl<N> Default for Relay<N> {
@@ -77,7 +77,7 @@ impl<N> Relay<N> {
         now: Instant,
         tree: u8,
         segment: Segment,
-        news: impl IntoIterator<Item = N>,
+        updates: impl IntoIterator<Item = N>,
     ) -> usize {
         let is_frequent =
             (self.last).is_some_and(|last| now.saturating_since(last) < COALESCE_IDLE_TIME);
@@ -89,15 +89,15 @@ impl<N> Relay<N> {
         self.due.get_or_insert(now.saturating_add(hold));
         let is_same = |batch: &&mut RelayBatch<N>| (batch.tree, batch.segment) == (tree, segment);
         if let Some(batch) = self.waiting.iter_mut().find(is_same) {
-            batch.news.extend(news);
-            return batch.news.len();
+            batch.updates.extend(updates);
+            return batch.updates.len();
         }
-        let news = Vec::from_iter(news);
-        let number = news.len();
+        let updates = Vec::from_iter(updates);
+        let number = updates.len();
         self.waiting.push(RelayBatch {
             tree,
             segment,
-            news,
+            updates,
         });
         number
     }
@@ -118,7 +118,7 @@ impl<N> Relay<N> {
 
 impl<N: Payload> Relay<N> {
     /// Queues updates for the segment of a push, and forwards everything if that segment has
-    /// [`MAX_COALESCED_UPDATES`]. The caller follows up with [`Self::pass_on_when_due`].
+    /// [`MAX_COALESCED_UPDATES`]. The caller follows up with [`Self::forward_when_due`].
     pub(crate) fn hold(
         &mut self,
         env: &Env,
@@ -126,15 +126,15 @@ impl<N: Payload> Relay<N> {
         effects: &mut Effects,
         votes: &Votes,
         head: PushHead,
-        news: impl IntoIterator<Item = N>,
+        updates: impl IntoIterator<Item = N>,
     ) {
-        if self.add(env.now, head.tree, head.segment, news) >= MAX_COALESCED_UPDATES {
-            self.pass_on(env, members, effects, votes);
+        if self.add(env.now, head.tree, head.segment, updates) >= MAX_COALESCED_UPDATES {
+            self.forward(env, members, effects, votes);
         }
     }
 
     /// Forwards the queued updates if they are due, and otherwise sets the timer.
-    pub(crate) fn pass_on_when_due(
+    pub(crate) fn forward_when_due(
         &mut self,
         env: &Env,
         members: &Members,
@@ -143,14 +143,14 @@ impl<N: Payload> Relay<N> {
     ) {
         match self.due {
             Some(due) if due > env.now => effects.timers.advance(Timer::Flush, due),
-            Some(_) => self.pass_on(env, members, effects, votes),
+            Some(_) => self.forward(env, members, effects, votes),
             None => {}
         }
     }
 
     /// Forwards all queued updates: divides each segment and sends to the delegates of its parts.
     /// The part that falls to this node is queued and divided again.
-    pub(crate) fn pass_on(
+    pub(crate) fn forward(
         &mut self,
         env: &Env,
         members: &Members,
@@ -159,11 +159,11 @@ impl<N: Payload> Relay<N> {
     ) {
         let now = env.now;
         while let Some(batch) = self.take(now) {
-            let (tree, news) = (batch.tree, N::merge(batch.news));
+            let (tree, updates) = (batch.tree, N::merge(batch.updates));
             let Division { delegations, own } = split(env, members, votes, tree, batch.segment);
-            N::send(effects, tree, delegations, &news);
+            N::send(effects, tree, delegations, &updates);
             if let Some(segment) = own {
-                self.add(now, tree, segment, news);
+                self.add(now, tree, segment, updates);
             }
         }
     }
@@ -178,12 +178,12 @@ mod tests {
 
     fn drain(relay: &mut Relay<u8>, now: Instant) -> Vec<Vec<u8>> {
         core::iter::from_fn(|| relay.take(now))
-            .map(|batch| batch.news)
+            .map(|batch| batch.updates)
             .collect()
     }
 
     #[test]
-    fn rare_news_goes_on_at_once_and_frequent_news_waits_for_more() {
+    fn rare_updates_go_at_once_and_frequent_ones_coalesce() {
         let mut relay = Relay::default();
         assert_eq!(relay.due, None);
         relay.add(at(0), 0, Segment::ALL, [1]);
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_wide_segment_leaves_goes_on_with_what_waits_for_the_narrow_one() {
+    fn wide_segment_merges_into_a_waiting_narrow_one() {
         let mut relay = Relay::default();
         let narrow = Segment::only(NodeId::from_u64(7));
         relay.add(at(0), 0, narrow, [1]);
@@ -207,7 +207,7 @@ mod tests {
         relay.add(at(0), 0, Segment::ALL, [3]);
         let widest = relay.take(at(0)).unwrap();
         assert_eq!(
-            (widest.segment, widest.news),
+            (widest.segment, widest.updates),
             (Segment::ALL, Vec::from([3]))
         );
         relay.add(at(0), 0, narrow, [3]);

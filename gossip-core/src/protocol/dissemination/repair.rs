@@ -4,8 +4,11 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
-use super::asking::{ADVERTISED_NEWEST, ADVERTISED_ROTATING, Asking, GRACE, MESSAGES, any_other};
 use super::retries::RetryTable;
+use super::timing::{
+    ADVERTISED_NEWEST, ADVERTISED_ROTATING, MAX_REPAIR_REQUESTS, REPAIR_GRACE, RepairTiming,
+    any_other,
+};
 use crate::base::identity::{Generation, NodeId};
 use crate::context::{Answer, Effects, Env, Members, Outgoing, Planned, Timer};
 use crate::protocol::anti_entropy::step::{LAST_EXCHANGE_STEP, MAX_STEP_DATAGRAMS};
@@ -24,7 +27,7 @@ const PUSH_SUMMARY_INTERVALS: u32 = 4;
 pub(crate) struct PushRepair {
     /// The logs of which a peer has more than this node, with its generation and frontier.
     missing: RetryTable<NodeId, (Generation, u64)>,
-    pub(crate) asking: Asking,
+    pub(crate) timing: RepairTiming,
     /// The position in the rotation of advertised changes.
     turn: usize,
 }
@@ -32,14 +35,14 @@ pub(crate) struct PushRepair {
 impl PushRepair {
     /// Records a peer's generation and frontier of a log, and schedules a request if this node is
     /// behind.
-    pub(crate) fn note(
+    pub(crate) fn record(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         origin: NodeId,
         known: (Generation, u64),
-        shown_by: NodeId,
+        source: NodeId,
     ) {
         if origin == env.own_id || members.known(origin) >= known {
             return;
@@ -51,25 +54,29 @@ impl PushRepair {
         if self.missing.len() >= MAX_MISSING_LOGS {
             return;
         }
-        let next = env.now.saturating_add(GRACE);
-        self.missing.insert(origin, known, shown_by, next);
+        let next = env.now.saturating_add(REPAIR_GRACE);
+        self.missing.insert(origin, known, source, next);
         effects.timers.advance(Timer::Missing, next);
     }
 
     /// Selects the logs whose summaries a push carries (P8b).
-    pub(crate) fn tell(&mut self, env: &Env, members: &Members) -> SmallVec<[NodeId; 4]> {
-        let mut told = SmallVec::new();
-        if !self.asking.has_missed(env.now) {
-            return told;
+    pub(crate) fn select_summaries(
+        &mut self,
+        env: &Env,
+        members: &Members,
+    ) -> SmallVec<[NodeId; 4]> {
+        let mut advertised = SmallVec::new();
+        if !self.timing.has_recent_miss(env.now) {
+            return advertised;
         }
         let fresh = || members.changed_within(env, PUSH_SUMMARY_INTERVALS);
-        told.extend(fresh().take(ADVERTISED_NEWEST));
+        advertised.extend(fresh().take(ADVERTISED_NEWEST));
         let others = fresh().count().saturating_sub(ADVERTISED_NEWEST);
         for _ in 0..ADVERTISED_ROTATING.min(others) {
             self.turn = self.turn.saturating_add(1).checked_rem(others).unwrap_or(0);
-            told.extend(fresh().nth(ADVERTISED_NEWEST.saturating_add(self.turn)));
+            advertised.extend(fresh().nth(ADVERTISED_NEWEST.saturating_add(self.turn)));
         }
-        told
+        advertised
     }
 
     /// Sends the requests that are due.
@@ -82,19 +89,19 @@ impl PushRepair {
         let mut requests: Vec<(NodeId, Vec<Planned>)> = Vec::new();
         for log in self.missing.due(now) {
             let origin = log.key();
-            let to = log.attempt(env, members, &self.asking, origin, other);
+            let to = log.attempt(env, members, &self.timing, origin, other);
             let Some(to) = to else { continue };
             let want = Planned::Want(origin);
-            let is_room = requests.len() < MESSAGES;
-            match requests.iter_mut().find(|(asked, _)| *asked == to) {
+            let has_capacity = requests.len() < MAX_REPAIR_REQUESTS;
+            match requests.iter_mut().find(|(requested, _)| *requested == to) {
                 Some((_, plan)) => plan.push(want),
-                None if is_room => requests.push((to, Vec::from([want]))),
+                None if has_capacity => requests.push((to, Vec::from([want]))),
                 None => {}
             }
         }
         for (to, plan) in requests {
-            self.asking.note_asked(env, to);
-            let request = Answer::unasked(
+            self.timing.record_request(env, to);
+            let request = Answer::unsolicited(
                 to,
                 LAST_EXCHANGE_STEP.saturating_sub(1),
                 plan,
@@ -115,23 +122,23 @@ mod tests {
     use crate::protocol::testing::{Context, at, context, generation, log_of};
 
     /// The receivers and plans of the queued requests.
-    fn asked(context: &mut Context) -> Vec<(Receiver, Vec<Planned>)> {
-        let asked = context
+    fn requested(context: &mut Context) -> Vec<(Receiver, Vec<Planned>)> {
+        let requested = context
             .effects
             .drain_messages()
             .filter_map(|message| match message {
                 Outgoing::Answer(answer) => Some((answer.to, answer.plan)),
                 _ => None,
             });
-        asked.collect()
+        requested.collect()
     }
 
     #[test]
-    fn what_is_missing_is_asked_for_once_others_had_time_to_bring_it() {
+    fn missing_data_is_requested_after_a_grace_period() {
         let mut context = context(|_| ());
         let (by, origin, other) = (context.learn(2), context.learn(3), context.learn(4));
         let mut repair = PushRepair::default();
-        repair.note(
+        repair.record(
             &context.env,
             &context.members,
             &mut context.effects,
@@ -140,7 +147,7 @@ mod tests {
             by,
         );
         let own = context.env.own_id;
-        repair.note(
+        repair.record(
             &context.env,
             &context.members,
             &mut context.effects,
@@ -149,7 +156,7 @@ mod tests {
             by,
         );
         assert_eq!(repair.missing.len(), 0, "nothing is missing");
-        repair.note(
+        repair.record(
             &context.env,
             &context.members,
             &mut context.effects,
@@ -157,7 +164,7 @@ mod tests {
             (generation(), 3),
             by,
         );
-        repair.note(
+        repair.record(
             &context.env,
             &context.members,
             &mut context.effects,
@@ -167,27 +174,27 @@ mod tests {
         );
         context.env.now = at(14);
         repair.on_due(&context.env, &context.members, &mut context.effects);
-        assert_eq!(asked(&mut context), []);
+        assert_eq!(requested(&mut context), []);
         let mut log = log_of(generation(), 4, Declared::Up);
         log.write(1, b"k", Some(b"v"));
         context
             .members
             .table
-            .apply(other, context.env.now, &log.claim_after(0));
+            .apply(other, context.env.now, &log.delta_after(0));
         context.env.now = at(15);
         repair.on_due(&context.env, &context.members, &mut context.effects);
         let want = Vec::from([Planned::Want(origin)]);
-        assert_eq!(asked(&mut context), [(Receiver::Member(by), want)]);
+        assert_eq!(requested(&mut context), [(Receiver::Member(by), want)]);
     }
 
     #[test]
-    fn what_nobody_can_give_is_asked_for_a_bounded_number_of_times() {
+    fn repair_attempts_are_bounded() {
         let mut context = context(|_| ());
         let by = context.learn(2);
         let mut repair = PushRepair::default();
         for member in 10..200 {
             let origin = context.learn(member);
-            repair.note(
+            repair.record(
                 &context.env,
                 &context.members,
                 &mut context.effects,
@@ -202,35 +209,43 @@ mod tests {
             context.env.now = next;
             context.effects.timers.clear();
             repair.on_due(&context.env, &context.members, &mut context.effects);
-            let asked = asked(&mut context).len();
-            assert!(asked <= MESSAGES);
-            messages += asked;
+            let requested = requested(&mut context).len();
+            assert!(requested <= MAX_REPAIR_REQUESTS);
+            messages += requested;
         }
         assert_eq!(repair.missing.len(), 0);
         // All logs are requested from one member, except on every third attempt.
-        assert_eq!(messages, 17 + 7 * MESSAGES);
+        assert_eq!(messages, 17 + 7 * MAX_REPAIR_REQUESTS);
     }
 
     #[test]
-    fn pushes_tell_of_other_logs_while_something_is_missing() {
+    fn pushes_carry_summaries_after_a_miss() {
         let mut context = context(|_| ());
         for member in 2..8 {
             let id = context.learn(member);
-            context.members.recent_changes.note(id, context.env.now);
+            context.members.recent_changes.record(id, context.env.now);
         }
         let mut repair = PushRepair::default();
-        assert!(repair.tell(&context.env, &context.members).is_empty());
-        repair.asking.note_missed(&context.env);
-        let mut told: Vec<NodeId> = Vec::new();
+        assert!(
+            repair
+                .select_summaries(&context.env, &context.members)
+                .is_empty()
+        );
+        repair.timing.record_miss(&context.env);
+        let mut advertised: Vec<NodeId> = Vec::new();
         for _ in 0..4 {
-            let now = repair.tell(&context.env, &context.members);
+            let now = repair.select_summaries(&context.env, &context.members);
             assert_eq!(now.len(), ADVERTISED_NEWEST + ADVERTISED_ROTATING);
-            told.extend(now);
+            advertised.extend(now);
         }
-        told.sort_unstable();
-        told.dedup();
-        assert_eq!(told.len(), 6, "each in its turn");
+        advertised.sort_unstable();
+        advertised.dedup();
+        assert_eq!(advertised.len(), 6, "each in its turn");
         context.env.now = context.env.in_intervals(3);
-        assert!(repair.tell(&context.env, &context.members).is_empty());
+        assert!(
+            repair
+                .select_summaries(&context.env, &context.members)
+                .is_empty()
+        );
     }
 }

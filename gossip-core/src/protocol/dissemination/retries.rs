@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
-use super::asking::{Asking, earliest, whom};
+use super::timing::{RepairTiming, earliest, pick_peer};
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::{Env, Members};
@@ -24,7 +24,7 @@ pub(crate) struct Retry<K, V> {
     key: K,
     pub(crate) wanted: V,
     /// The node that revealed the gap.
-    pub(crate) shown_by: NodeId,
+    pub(crate) source: NodeId,
     /// The number of attempts so far.
     pub(crate) tries: u32,
     /// When the next attempt is due.
@@ -53,12 +53,12 @@ impl<K: Copy + Ord, V> RetryTable<K, V> {
     }
 
     /// Adds a repair whose first attempt is due at `first`, unless the key already has one.
-    pub(crate) fn insert(&mut self, key: K, wanted: V, shown_by: NodeId, first: Instant) {
+    pub(crate) fn insert(&mut self, key: K, wanted: V, source: NodeId, first: Instant) {
         if let Err(at) = self.position(key) {
             let retry = Retry {
                 key,
                 wanted,
-                shown_by,
+                source,
                 tries: 0,
                 next: first,
                 sequence: self.inserted,
@@ -101,17 +101,17 @@ impl<K: Copy, V> Retry<K, V> {
         self.next <= now
     }
 
-    /// Counts an attempt and schedules the next. Returns the peer to ask, as chosen by [`whom`].
+    /// Counts an attempt and schedules the next. Returns the peer to ask, as chosen by [`pick_peer`].
     pub(crate) fn attempt(
         &mut self,
         env: &Env,
         members: &Members,
-        asking: &Asking,
+        timing: &RepairTiming,
         writer: NodeId,
         other: Option<NodeId>,
     ) -> Option<NodeId> {
-        let to = whom(env, members, self.tries, self.shown_by, writer, other);
-        self.next = asking.next(env, self.tries);
+        let to = pick_peer(env, members, self.tries, self.source, writer, other);
+        self.next = timing.next(env, self.tries);
         self.tries = self.tries.saturating_add(1);
         to
     }
@@ -151,14 +151,14 @@ mod tests {
     fn an_attempt_schedules_the_next_and_postponing_never_advances_it() {
         let mut context = context(|_| ());
         let (by, writer) = (context.learn(2), context.learn(3));
-        let (env, asking) = (&context.env, Asking::default());
+        let (env, timing) = (&context.env, RepairTiming::default());
         let mut table = RetryTable::default();
         table.insert(1_u8, (), by, env.now);
         let retry = table.get_mut(1).unwrap();
-        let to = retry.attempt(env, &context.members, &asking, writer, None);
+        let to = retry.attempt(env, &context.members, &timing, writer, None);
         assert_eq!((to, retry.tries), (Some(by), 1));
         retry.postpone(env.now);
-        assert_eq!(retry.next, asking.next(env, 0));
+        assert_eq!(retry.next, timing.next(env, 0));
         retry.postpone(at(900));
         assert_eq!(table.deadline(env.now), Some(at(900)));
     }

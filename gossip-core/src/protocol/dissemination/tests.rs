@@ -18,43 +18,43 @@ fn whole(log: &Log, origin: NodeId) -> Delta<'_> {
 }
 
 #[test]
-fn a_push_is_passed_on_once_in_each_tree() {
+fn push_is_forwarded_once_per_tree() {
     let mut context = context(|_| {});
     let origin = context.learn(9);
     let mut log = log_of(generation(), 9, Declared::Up);
     let earlier = log.clone();
-    let news = whole(&earlier, origin);
-    assert!(note_served(
+    let updates = whole(&earlier, origin);
+    assert!(mark_forwarded(
         &context.env,
         &mut context.members,
         0,
-        &news,
+        &updates,
         false
     ));
     assert!(
-        !note_served(&context.env, &mut context.members, 0, &news, false),
+        !mark_forwarded(&context.env, &mut context.members, 0, &updates, false),
         "repeated"
     );
     assert!(
-        note_served(&context.env, &mut context.members, 1, &news, false),
+        mark_forwarded(&context.env, &mut context.members, 1, &updates, false),
         "another tree"
     );
     assert!(
-        !note_served(&context.env, &mut context.members, 200, &news, false),
+        !mark_forwarded(&context.env, &mut context.members, 200, &updates, false),
         "no tree"
     );
 
     log.write(1, b"k", Some(b"v"));
     let later = whole(&log, origin);
     assert!(
-        !note_served(&context.env, &mut context.members, 0, &later, false),
+        !mark_forwarded(&context.env, &mut context.members, 0, &later, false),
         "not held"
     );
     context
         .members
         .table
-        .apply(origin, context.env.now, &log.claim_after(0));
-    assert!(note_served(
+        .apply(origin, context.env.now, &log.delta_after(0));
+    assert!(mark_forwarded(
         &context.env,
         &mut context.members,
         0,
@@ -62,13 +62,13 @@ fn a_push_is_passed_on_once_in_each_tree() {
         false
     ));
     assert!(
-        !note_served(&context.env, &mut context.members, 1, &news, false),
+        !mark_forwarded(&context.env, &mut context.members, 1, &updates, false),
         "no longer news"
     );
 }
 
 #[test]
-fn what_changes_a_log_is_passed_on_even_if_more_of_it_is_known_already() {
+fn applied_delta_is_forwarded_even_if_outdated() {
     let mut context = context(|_| {});
     let origin = context.learn(9);
     let mut log = log_of(generation(), 9, Declared::Joining);
@@ -77,20 +77,20 @@ fn what_changes_a_log_is_passed_on_even_if_more_of_it_is_known_already() {
     context
         .members
         .table
-        .apply(origin, context.env.now, &log.claim_after(0));
-    let news = whole(&earlier, origin);
-    assert!(!note_served(
+        .apply(origin, context.env.now, &log.delta_after(0));
+    let updates = whole(&earlier, origin);
+    assert!(!mark_forwarded(
         &context.env,
         &mut context.members,
         0,
-        &news,
+        &updates,
         false
     ));
-    assert!(note_served(
+    assert!(mark_forwarded(
         &context.env,
         &mut context.members,
         0,
-        &news,
+        &updates,
         true
     ));
 }
@@ -101,7 +101,7 @@ fn pushed(context: &mut Context) -> Vec<(NodeId, u64)> {
         .effects
         .drain_messages()
         .filter_map(|message| match message {
-            Outgoing::Push { news, .. } => Some(news),
+            Outgoing::Push { updates, .. } => Some(updates),
             _ => None,
         });
     pushed.flatten().collect()
@@ -113,7 +113,7 @@ const HEAD: PushHead = PushHead {
 };
 
 #[test]
-fn a_write_is_pushed_whatever_passes_through() {
+fn forwarding_does_not_suppress_local_writes() {
     let mut context = context(|_| {});
     let (own, origin) = (context.env.own_id, context.learn(9));
     let (mut push, votes) = (Push::default(), Votes::default());
@@ -128,7 +128,7 @@ fn a_write_is_pushed_whatever_passes_through() {
     );
     let log = log_of(generation(), 9, Declared::Up);
     let mut arrived = Arrived::default();
-    arrived.serve(&whole(&log, origin));
+    arrived.forward(&whole(&log, origin));
     push.on_push(
         &context.env,
         &context.members,
@@ -151,7 +151,7 @@ fn a_write_is_pushed_whatever_passes_through() {
 }
 
 #[test]
-fn what_came_too_early_is_passed_on_once_the_rest_is_known() {
+fn early_delta_is_forwarded_after_repair() {
     let mut context = context(|_| {});
     let origin = context.learn(9);
     let (mut push, votes) = (Push::default(), Votes::default());
@@ -164,7 +164,7 @@ fn what_came_too_early_is_passed_on_once_the_rest_is_known() {
         ..whole(&log, origin)
     };
     let mut arrived = Arrived::default();
-    arrived.serve_later(HEAD, &early);
+    arrived.forward_later(HEAD, &early);
     push.on_push(
         &context.env,
         &context.members,
@@ -173,19 +173,19 @@ fn what_came_too_early_is_passed_on_once_the_rest_is_known() {
         HEAD,
         arrived,
     );
-    push.serve_early(&context.env, &context.members, &mut context.effects, &votes);
+    push.forward_early(&context.env, &context.members, &mut context.effects, &votes);
     assert_eq!(pushed(&mut context), []);
     context
         .members
         .table
-        .apply(origin, context.env.now, &log.claim_after(0));
-    push.serve_early(&context.env, &context.members, &mut context.effects, &votes);
+        .apply(origin, context.env.now, &log.delta_after(0));
+    push.forward_early(&context.env, &context.members, &mut context.effects, &votes);
     assert!(pushed(&mut context).contains(&(origin, 3)));
-    push.serve_early(&context.env, &context.members, &mut context.effects, &votes);
+    push.forward_early(&context.env, &context.members, &mut context.effects, &votes);
     assert_eq!(pushed(&mut context), [], "once");
     for _ in 0..200 {
         let mut arrived = Arrived::default();
-        arrived.serve_later(HEAD, &early);
+        arrived.forward_later(HEAD, &early);
         push.on_push(
             &context.env,
             &context.members,
@@ -214,7 +214,7 @@ fn trees(context: &mut Context) -> usize {
 }
 
 #[test]
-fn a_node_that_joins_pushes_its_log_once_and_down_one_tree_where_it_spares_datagrams() {
+fn joining_node_pushes_its_log_once_it_is_up() {
     for (uses_single_tree, up) in [(false, 2), (true, 1)] {
         let mut context = context(|_| {});
         for member in 2..10 {
@@ -248,7 +248,7 @@ fn a_large_cluster_churns_while_more_logs_change_than_a_node_remembers() {
         for number in 2..=members {
             let id = context.learn(number);
             if number <= changes + 1 {
-                context.members.recent_changes.note(id, context.env.now);
+                context.members.recent_changes.record(id, context.env.now);
             }
         }
         let churned = context.members.is_churning(&context.env);
@@ -266,7 +266,7 @@ fn a_large_cluster_churns_while_more_logs_change_than_a_node_remembers() {
 }
 
 #[test]
-fn a_newcomer_is_made_known_by_members_that_it_has_met() {
+fn new_node_is_announced_by_peers_that_answered_it() {
     let mut context = context(|_| {});
     let met = [7, 3, 5].map(|member| context.learn(member));
     for member in 10..60 {
@@ -280,7 +280,7 @@ fn a_newcomer_is_made_known_by_members_that_it_has_met() {
         Some(Declared::Joining.encode()),
     );
     for id in met {
-        push.note_acquaintance(&context.env, &context.members, id);
+        push.record_announcer(&context.env, &context.members, id);
     }
     let mut receivers = |context: &mut Context, key, value| {
         context
@@ -303,7 +303,11 @@ fn a_newcomer_is_made_known_by_members_that_it_has_met() {
         pushed.collect::<Vec<Delegation>>()
     };
     let first = receivers(&mut context, STATUS, Declared::Up.encode());
-    assert_eq!(first, [met[1], met[2]].map(all_of_it), "the latest two");
+    assert_eq!(
+        first,
+        [met[1], met[2]].map(full_delegation),
+        "the latest two"
+    );
     let later = receivers(&mut context, b"key", b"value");
     assert!(later.len() > 10, "the members know it now");
 }

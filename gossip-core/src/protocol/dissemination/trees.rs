@@ -11,7 +11,7 @@ use crate::model::membership::segment::{Delegation, Division, Segment, Tree, div
 use crate::protocol::failure::votes::Votes;
 
 /// Selects the bridges of other datacenters that forward this node's writes down their own trees.
-pub(crate) fn hand_over(
+pub(crate) fn remote_delegations(
     env: &Env,
     members: &Members,
     effects: &mut Effects,
@@ -20,11 +20,11 @@ pub(crate) fn hand_over(
     let handovers = handovers(&members.table, env.own_id, trees, &mut effects.rng);
     handovers
         .into_iter()
-        .map(move |(tree, to)| (tree, all_of_it(to)))
+        .map(move |(tree, to)| (tree, full_delegation(to)))
 }
 
 /// A delegation of the whole id space.
-pub(super) const fn all_of_it(to: NodeId) -> Delegation {
+pub(super) const fn full_delegation(to: NodeId) -> Delegation {
     Delegation {
         to,
         segment: Segment::ALL,
@@ -33,7 +33,7 @@ pub(super) const fn all_of_it(to: NodeId) -> Delegation {
 
 /// Selects the remote bridges to which this node forwards the write of a local member that does not
 /// cross datacenters. The configured bridges divide the trees among themselves (D1a).
-pub(crate) fn hand_on(
+pub(crate) fn bridge_delegations(
     env: &Env,
     members: &Members,
     effects: &mut Effects,
@@ -50,7 +50,7 @@ pub(crate) fn hand_on(
     if turn.and_then(|turn| bridges.get(turn)) != Some(&own) {
         return SmallVec::new();
     }
-    let all = hand_over(env, members, effects).filter(|(of, _)| *of == tree);
+    let all = remote_delegations(env, members, effects).filter(|(of, _)| *of == tree);
     all.map(|(_, delegation)| delegation).collect()
 }
 
@@ -64,7 +64,7 @@ pub(super) fn split(
     segment: Segment,
 ) -> Division {
     let fanout = usize::from(env.config.push_fanout);
-    let live = members.table.home(env.own_id).live();
+    let live = members.table.local_ring(env.own_id).live();
     divide(
         live,
         env.own_id,
@@ -91,7 +91,7 @@ fn tree_of(env: &Env, number: u8) -> Tree {
 /// The segment that this node serves in a tree, whichever node starts the push.
 #[cfg(feature = "map")]
 pub(crate) fn served(env: &Env, members: &Members, tree: u8) -> Option<Segment> {
-    let live = members.table.home(env.own_id).live();
+    let live = members.table.local_ring(env.own_id).live();
     let fanout = usize::from(env.config.push_fanout);
     segment::served(live, env.own_id, fanout, tree_of(env, tree))
 }
@@ -100,7 +100,7 @@ pub(crate) fn served(env: &Env, members: &Members, tree: u8) -> Option<Segment> 
 /// member hears from exactly one other as far as tables and clocks agree.
 #[cfg(feature = "map")]
 pub(crate) fn listener(env: &Env, members: &Members) -> Option<NodeId> {
-    let live = members.table.home(env.own_id).live();
+    let live = members.table.local_ring(env.own_id).live();
     let others = live.len().checked_sub(1).filter(|others| *others > 0)?;
     let own = live.partition_point(|id| *id < env.own_id);
     let at = own.saturating_add(tree_of(env, 0).distance(others));

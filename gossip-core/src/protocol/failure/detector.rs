@@ -76,7 +76,7 @@ pub(super) struct Detector {
     model: PhiModel,
     prior: Prior,
     /// The minimum standard deviation, in seconds.
-    floor: f64,
+    deviation_floor: f64,
     /// The acceptable pause, in seconds.
     pause: f64,
     /// The heartbeat interval, in seconds.
@@ -156,18 +156,18 @@ impl Detector {
             PhiModel::StudentT => Duration::ZERO,
             PhiModel::Normal | PhiModel::Exponential => interval / 2,
         };
-        let most = window.max(MIN_PHI_SAMPLES);
+        let max = window.max(MIN_PHI_SAMPLES);
         Self {
             model,
             prior: Prior {
                 mean: micros(interval),
                 deviation: micros(deviation),
             },
-            floor: min_deviation * interval.as_secs_f64(),
+            deviation_floor: min_deviation * interval.as_secs_f64(),
             pause: acceptable_pause * interval.as_secs_f64(),
             interval: interval.as_secs_f64(),
-            suspect: Quantiles::new(model, MIN_PHI_SAMPLES, most, suspect),
-            convict: Quantiles::new(model, MIN_PHI_SAMPLES, most, convict),
+            suspect: Quantiles::new(model, MIN_PHI_SAMPLES, max, suspect),
+            convict: Quantiles::new(model, MIN_PHI_SAMPLES, max, convict),
         }
     }
 
@@ -243,7 +243,7 @@ impl Detector {
         ArrivalEstimate {
             n: moments.count(),
             mean: moments.mean(),
-            s: moments.deviation().max(self.floor),
+            s: moments.deviation().max(self.deviation_floor),
         }
     }
 }

@@ -52,7 +52,7 @@ impl Failure {
         sender: Origin,
         sign: Sign,
     ) {
-        self.introductions.note_heard(env);
+        self.up_reports.record_heard(env);
         if sign != Sign::Hearing && self.must_prove_hearing(members, sender) {
             match sign {
                 Sign::Answer => effects.confirm_pong(sender.id),
@@ -66,23 +66,24 @@ impl Failure {
         if let Some(observation) = observed {
             let is_first = observation.heard().is_none();
             if sign == Sign::ReciprocalPing {
-                observation.gets_no_heartbeats();
+                observation.suspend_sampling();
             }
-            let relief = if hears {
+            let change = if hears {
                 observation.shows_hearing(env.now)
             } else {
                 observation.sends(env.now, env.intervals_ago(HEARING_INTERVALS))
             };
-            self.on_liveness_change(members, effects, sender.id, relief);
+            self.on_liveness_change(members, effects, sender.id, change);
             // Fast path for neighbours: skip the table lookup unless a member is down, probed or
             // unreported. The first contact must be recorded, because it proves that the member
             // exists (N12a).
-            let is_awaited = !self.probes.is_empty() || self.introductions.are_due();
+            let is_awaited = !self.probes.is_empty() || self.up_reports.are_due();
             if members.table.down_len() == 0 && !is_awaited && !is_first {
                 return;
             }
         }
-        self.introductions.note_heard_near(env, members, sender.id);
+        self.up_reports
+            .record_heard_locally(env, members, sender.id);
         let lately = env.intervals_ago(1);
         let Some(record) = members.table.get_mut(sender.id) else {
             return;
@@ -98,10 +99,10 @@ impl Failure {
             record.record_contact(ContactKey(()), env.now, Contact::Sends);
         }
         // This node now hears the member, so it stays down only if a majority is still against it.
-        let down = record.condition() == MemberState::Down;
-        let answer = probe_timeout(env.config.interval);
-        if let Some(lost) = self.probes.unanswered(sender.id, answer) {
-            self.answers.note(lost);
+        let down = record.state() == MemberState::Down;
+        let timeout = probe_timeout(env.config.interval);
+        if let Some(lost) = self.probes.unanswered(sender.id, timeout) {
+            self.answers.record(lost);
         }
         if self.probes.heard(sender.id) || down {
             self.revivable.push(sender.id);
@@ -116,42 +117,42 @@ impl Failure {
         if members.table.down_len() == 0 && is_calm {
             return false;
         }
-        let is_asked = || match self.observation(sender.id) {
+        let is_probing = || match self.observation(sender.id) {
             Some(observation) => observation.is_silent() || self.probes.is_silent(sender.id),
             None => self.probes.awaits(sender.id),
         };
         let record = members.table.get(sender.id);
         record.is_some_and(|record| {
             record.log().generation() == sender.generation
-                && (record.condition() == MemberState::Down || is_asked())
+                && (record.state() == MemberState::Down || is_probing())
         })
     }
 
     /// Resolves a heartbeat's hint to a member and its known generation.
     pub(crate) fn recognise(&self, table: &Table, hint: Hint) -> Option<Origin> {
-        let is_meant = |(id, generation): &(NodeId, Generation)| Hint::at(*id, *generation) == hint;
+        let is_match = |(id, generation): &(NodeId, Generation)| Hint::at(*id, *generation) == hint;
         // The sender is usually a neighbour.
         let mut observed = self.observations.iter().map(|o| (o.id, o.generation));
-        let found = observed.find(is_meant).or_else(|| {
+        let found = observed.find(is_match).or_else(|| {
             let alike = table.region(hint.region());
             alike
                 .map(|record| (record.id(), record.log().generation()))
-                .find(is_meant)
+                .find(is_match)
         });
         found.map(|(id, generation)| Origin { id, generation })
     }
 
     /// Whether a member is live under this generation. In steady state it is a neighbour, which
     /// saves the table lookup.
-    pub(crate) fn is_live(&self, members: &Members, effects: &Effects, life: Origin) -> bool {
+    pub(crate) fn is_live(&self, members: &Members, effects: &Effects, sender: Origin) -> bool {
         let table = &members.table;
-        let is_observed = |observed: &Observation| observed.generation == life.generation;
-        let is_at_rest = table.are_all_live() && !effects.stale.neighbours;
-        if is_at_rest && self.observation(life.id).is_some_and(is_observed) {
-            debug_assert!(table.is_live_under(life.id, life.generation));
+        let is_observed = |observed: &Observation| observed.generation == sender.generation;
+        let is_steady = table.are_all_live() && !effects.stale.neighbours;
+        if is_steady && self.observation(sender.id).is_some_and(is_observed) {
+            debug_assert!(table.is_live_under(sender.id, sender.generation));
             return true;
         }
-        table.is_live_under(life.id, life.generation)
+        table.is_live_under(sender.id, sender.generation)
     }
 
     /// Handles a heartbeat. The caller has already recorded it as evidence of liveness.
@@ -186,9 +187,9 @@ impl Failure {
         members: &Members,
         effects: &mut Effects,
         id: NodeId,
-        relief: LivenessChange,
+        change: LivenessChange,
     ) {
-        match relief {
+        match change {
             LivenessChange::None => {}
             LivenessChange::Cleared => self.end_suspicion(members, effects, id),
             LivenessChange::Revived => {
@@ -209,7 +210,7 @@ impl Failure {
         }
     }
 
-    /// Sends this interval's heartbeats. The one to the neighbour `met` is a SYN (E18b).
+    /// Sends this interval's heartbeats. The one to the neighbour `syn_peer` is a SYN (E18b).
     ///
     /// A heartbeat implies that this node hears the receiver, so a live member that is silent gets
     /// a reciprocal ping instead until it responds (F16).
@@ -218,7 +219,7 @@ impl Failure {
         env: &Env,
         members: &Members,
         effects: &mut Effects,
-        met: Option<NodeId>,
+        syn_peer: Option<NodeId>,
     ) {
         let next = effects.next_interval(env);
         effects.timers.set(Timer::Heartbeat, Some(next));
@@ -234,7 +235,7 @@ impl Failure {
                     members.locate(Receiver::Member(*id)),
                     "it has moved"
                 );
-                if met == Some(*id) {
+                if syn_peer == Some(*id) {
                     count(&mut effects.metrics.exchanges);
                     effects.send(Outgoing::SynWithBeat { to });
                 } else {
@@ -254,7 +255,7 @@ impl Failure {
     /// neighbour comes first, since it may have restarted and know no members.
     pub(crate) fn idle_exchange_peer(&self, env: &Env, members: &Members) -> Option<NodeId> {
         let table = &members.table;
-        let is_here =
+        let is_local =
             |id: &NodeId| table.datacenters().len() <= 1 || table.share_datacenter(*id, env.own_id);
         let overdue = self.observations.iter().filter(|o| o.is_overdue());
         let neighbours = self.neighbours.iter().copied();
@@ -263,7 +264,7 @@ impl Failure {
         let turn = turn.checked_rem(u64::try_from(neighbours.len()).ok()?)?;
         let in_turn = neighbours.clone().skip(usize::try_from(turn).ok()?);
         let mut all = overdue.map(|o| o.id).chain(in_turn).chain(neighbours);
-        all.find(is_here)
+        all.find(is_local)
     }
 
     /// Pings all silent observed members when a partition appears to heal, so that the votes
@@ -334,12 +335,12 @@ impl Failure {
 
     /// Emits `MemberSuspected` if the member was reported as up.
     fn emit_suspected(&mut self, env: &Env, members: &Members, effects: &mut Effects, id: NodeId) {
-        let is_told_up = |record: &Record| {
-            record.condition() == MemberState::Live
+        let is_reported_up = |record: &Record| {
+            record.state() == MemberState::Live
                 && record.reported() == Reported::Up
                 && !record.has_unreported_restart()
         };
-        if !members.table.get(id).is_some_and(is_told_up) {
+        if !members.table.get(id).is_some_and(is_reported_up) {
             return;
         }
         let Some(phi) = self.phi(env.now, id) else {
@@ -364,7 +365,7 @@ impl Failure {
             reason,
         });
         if let Some(observation) = self.observation_mut(id) {
-            observation.note_suspicion();
+            observation.record_suspicion();
         }
     }
 
@@ -441,7 +442,7 @@ impl Failure {
         new: &Neighbours,
     ) {
         let k = usize::from(env.config.neighbours);
-        let fallen = down_nearby(&members.table, env.own_id, k);
+        let down = down_nearby(&members.table, env.own_id, k);
         self.observations.retain_mut(|observation| {
             let id = observation.id;
             // A forgotten member may be learned again under an earlier generation.
@@ -450,20 +451,20 @@ impl Failure {
             }
             // A down member stays observed: others may still need this node's vote, and this node
             // may be the first to hear it again. A vote stands until its subject is heard.
-            let is_open = match members.table.condition(id) {
+            let is_open = match members.table.state(id) {
                 Some(MemberState::Down) => true,
                 Some(MemberState::Live) => observation.is_silent(),
                 _ => false,
             };
-            let stays = is_open || new.contains(&id);
+            let keep = is_open || new.contains(&id);
             let is_live = members.table.is_live(id);
-            if !stays && observation.end_suspicion() && is_live {
+            if !keep && observation.end_suspicion() && is_live {
                 effects.emit_cleared(members, id);
             }
-            stays
+            keep
         });
-        let room = MAX_OBSERVED.saturating_sub(self.observations.len());
-        for id in new.iter().chain(fallen.iter().take(room)) {
+        let free_slots = MAX_OBSERVED.saturating_sub(self.observations.len());
+        for id in new.iter().chain(down.iter().take(free_slots)) {
             if let Err(at) = position(&self.observations, *id) {
                 let (generation, _) = members.known(*id);
                 let window = env.config.window;
@@ -548,8 +549,11 @@ mod tests {
             generation: Generation::new(Stamp::from_bits(bits)),
         });
         let failure = Failure::new(&context.env.config);
-        let recognised = |context: &Context, life: Origin| {
-            failure.recognise(&context.members.table, Hint::at(life.id, life.generation))
+        let recognised = |context: &Context, sender: Origin| {
+            failure.recognise(
+                &context.members.table,
+                Hint::at(sender.id, sender.generation),
+            )
         };
         assert_eq!(recognised(&context, later), None);
         context

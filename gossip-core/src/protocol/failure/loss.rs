@@ -99,11 +99,11 @@ impl Loss {
 /// `unanswered`.
 fn required_pings(unanswered: f64) -> Option<u32> {
     let mut chance = 1.0;
-    let is_enough = |n: &u32| {
+    let suffices = |n: &u32| {
         chance *= unanswered;
         *n >= MIN_PROBE_PINGS && chance <= MAX_FALSE_SILENCE_PROBABILITY
     };
-    (1..=MAX_PROBE_PINGS).find(is_enough)
+    (1..=MAX_PROBE_PINGS).find(suffices)
 }
 
 /// Recent ping loss, measured on probed members that eventually responded (F32).
@@ -118,7 +118,7 @@ pub(super) struct ProbeLoss {
 
 impl ProbeLoss {
     /// Records a response that followed `lost` unanswered pings.
-    pub(super) const fn note(&mut self, lost: u32) {
+    pub(super) const fn record(&mut self, lost: u32) {
         self.lost = self.lost.saturating_add(lost);
         self.answered = self.answered.saturating_add(1);
     }
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn more_loss_takes_more_pings_until_no_number_is_enough() {
+    fn required_pings_grow_with_loss_up_to_a_limit() {
         let lossy = |share: u64| {
             let mut loss = Loss::default();
             (0..300).for_each(|_| loss.heartbeat(share));
@@ -158,18 +158,18 @@ mod tests {
     }
 
     #[test]
-    fn late_answers_ask_for_more_pings_and_are_forgotten_in_a_few_rounds() {
+    fn probe_loss_raises_required_pings_and_decays() {
         let mut answers = ProbeLoss::default();
-        (0..10).for_each(|_| answers.note(0));
+        (0..10).for_each(|_| answers.record(0));
         assert_eq!(answers.pings(), Some(5));
-        (0..20).for_each(|_| answers.note(30));
+        (0..20).for_each(|_| answers.record(30));
         assert_eq!(answers.pings(), None);
         (0..10).for_each(|_| answers.decay());
         assert_eq!(answers.pings(), Some(5));
     }
 
     #[test]
-    fn a_node_that_has_heard_little_expects_much_loss() {
+    fn few_samples_give_a_pessimistic_loss_estimate() {
         let after = |heartbeats: u32| {
             let mut loss = Loss::default();
             (0..heartbeats).for_each(|_| loss.heartbeat(1));

@@ -53,7 +53,7 @@ pub(crate) struct Failure {
     pub(super) next_verdicts: Instant,
     /// Whether all other members are down.
     pub(super) isolated: bool,
-    pub(super) introductions: UpReports,
+    pub(super) up_reports: UpReports,
     /// Held here because a verdict emits `MemberDown` at once.
     pub(super) reported_generations: ReportedGenerations,
 }
@@ -98,7 +98,7 @@ impl Failure {
             revivable: SmallVec::new(),
             next_verdicts: Instant::ORIGIN,
             isolated: false,
-            introductions: UpReports::default(),
+            up_reports: UpReports::default(),
             reported_generations: ReportedGenerations::default(),
         }
     }

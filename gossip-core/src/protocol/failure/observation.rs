@@ -77,7 +77,7 @@ pub struct Heartbeats {
 pub(crate) struct Observation {
     pub(super) id: NodeId,
     pub(super) generation: Generation,
-    state: State,
+    state: ObservationState,
     /// The start of the current silence: the last evidence of liveness, or the start of the
     /// observation.
     silent_from: Instant,
@@ -123,7 +123,7 @@ pub(super) struct Damping {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum ObservationState {
     Alive,
     Overdue,
     /// `pinged` pings of the burst have been sent, and the next step is due at `next`.
@@ -218,7 +218,7 @@ impl Observation {
             silent_from: now,
             heard: None,
             last_hearing: now,
-            state: State::Alive,
+            state: ObservationState::Alive,
             is_suspected: false,
             damping: Damping::default(),
         }
@@ -240,7 +240,11 @@ impl Observation {
 
     /// Records a heartbeat. The caller has already recorded it as evidence of liveness.
     pub(super) fn heartbeat(&mut self, now: Instant, counter: u64, detector: &Detector) -> Beat {
-        debug_assert_eq!(self.state, State::Alive, "a heartbeat is a sign of life");
+        debug_assert_eq!(
+            self.state,
+            ObservationState::Alive,
+            "a heartbeat is a sign of life"
+        );
         debug_assert!(self.silent_from >= now, "a heartbeat is a sign of life");
         let expected = match self.counter {
             None => 1,
@@ -273,7 +277,7 @@ impl Observation {
     /// Records a message that proves that the member hears this node.
     pub(super) fn shows_hearing(&mut self, now: Instant) -> LivenessChange {
         self.last_hearing = self.last_hearing.max(now);
-        self.sign_of_life(now)
+        self.mark_alive(now)
     }
 
     /// Records any other message. It is evidence of liveness only if the member has proved since
@@ -283,16 +287,16 @@ impl Observation {
         if self.last_hearing < since {
             return LivenessChange::None;
         }
-        self.sign_of_life(now)
+        self.mark_alive(now)
     }
 
-    fn sign_of_life(&mut self, now: Instant) -> LivenessChange {
+    fn mark_alive(&mut self, now: Instant) -> LivenessChange {
         self.silent_from = self.silent_from.max(now);
         self.heard = Some(self.silent_from);
-        match core::mem::replace(&mut self.state, State::Alive) {
-            State::Alive | State::Overdue => LivenessChange::None,
-            State::Suspect { .. } => LivenessChange::Cleared,
-            State::Silent { .. } => {
+        match core::mem::replace(&mut self.state, ObservationState::Alive) {
+            ObservationState::Alive | ObservationState::Overdue => LivenessChange::None,
+            ObservationState::Suspect { .. } => LivenessChange::Cleared,
+            ObservationState::Silent { .. } => {
                 // The silence was an outage: it is not a sample, and the missing heartbeats are not
                 // packet loss. Counting half a minute of them as lost would raise the loss
                 // tolerance by many intervals.
@@ -325,26 +329,26 @@ impl Observation {
             .max(now.saturating_sub(grace))
             .min(now);
         if self.is_suspect() {
-            self.state = State::Alive;
+            self.state = ObservationState::Alive;
         }
     }
 
     /// Starts or speeds up the ping burst when the member goes down, because this node appears to
     /// vouch for it until it votes (F15). Does nothing if heartbeats arrive on time. The ping for
     /// an overdue heartbeat counts as the first of the burst.
-    pub(super) fn hasten(&mut self, now: Instant) {
+    pub(super) fn expedite(&mut self, now: Instant) {
         let answered = now.saturating_add(BURST_TIMEOUT);
         let (pinged, next) = match self.state {
-            State::Alive if self.heard.is_none() => (0, now),
-            State::Overdue => (1, now),
-            State::Suspect { pinged, next } => (pinged, next.min(answered)),
-            State::Alive | State::Silent { .. } => return,
+            ObservationState::Alive if self.heard.is_none() => (0, now),
+            ObservationState::Overdue => (1, now),
+            ObservationState::Suspect { pinged, next } => (pinged, next.min(answered)),
+            ObservationState::Alive | ObservationState::Silent { .. } => return,
         };
-        self.state = State::Suspect { pinged, next };
+        self.state = ObservationState::Suspect { pinged, next };
     }
 
     /// Records that the suspicion was reported to the application.
-    pub(super) const fn note_suspicion(&mut self) {
+    pub(super) const fn record_suspicion(&mut self) {
         self.is_suspected = true;
     }
 
@@ -368,7 +372,7 @@ impl Observation {
         self.silent_from = now;
         self.heard = None;
         self.last_hearing = now;
-        self.state = State::Alive;
+        self.state = ObservationState::Alive;
         self.is_suspected = false;
         self.damping = Damping::default();
     }
@@ -395,11 +399,14 @@ impl Observation {
 
     /// Whether a heartbeat is late and the resulting ping is still unanswered.
     pub(super) const fn is_overdue(&self) -> bool {
-        matches!(self.state, State::Overdue | State::Suspect { .. })
+        matches!(
+            self.state,
+            ObservationState::Overdue | ObservationState::Suspect { .. }
+        )
     }
 
     pub(crate) fn is_suspect(&self) -> bool {
-        matches!(self.state, State::Suspect { .. })
+        matches!(self.state, ObservationState::Suspect { .. })
     }
 
     pub(crate) const fn is_silent(&self) -> bool {
@@ -408,7 +415,7 @@ impl Observation {
 
     /// Records that the member finds this node silent. It sends no heartbeats meanwhile, so the gap
     /// is not loss.
-    pub(super) const fn gets_no_heartbeats(&mut self) {
+    pub(super) const fn suspend_sampling(&mut self) {
         self.last_beat = None;
         self.counter = None;
     }
@@ -416,8 +423,10 @@ impl Observation {
     /// When this node found the member silent, if it is.
     pub(super) const fn silent_since(&self) -> Option<Instant> {
         match self.state {
-            State::Silent { since } => Some(since),
-            State::Alive | State::Overdue | State::Suspect { .. } => None,
+            ObservationState::Silent { since } => Some(since),
+            ObservationState::Alive
+            | ObservationState::Overdue
+            | ObservationState::Suspect { .. } => None,
         }
     }
 
@@ -446,10 +455,10 @@ impl Observation {
     /// When [`Observation::take_step`] is next due.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self.state {
-            State::Alive => Some(self.overdue_at()),
-            State::Overdue => Some(self.crosses(self.thresholds.suspect)),
-            State::Suspect { next, .. } => Some(next),
-            State::Silent { .. } => None,
+            ObservationState::Alive => Some(self.overdue_at()),
+            ObservationState::Overdue => Some(self.crosses(self.thresholds.suspect)),
+            ObservationState::Suspect { next, .. } => Some(next),
+            ObservationState::Silent { .. } => None,
         }
     }
 
@@ -462,24 +471,24 @@ impl Observation {
     pub(super) fn take_step(&mut self, now: Instant, pings: u32, is_down: bool) -> Due {
         let spacing = BURST_TIME.checked_div(pings).unwrap_or(BURST_TIME);
         match self.state {
-            State::Alive if now >= self.overdue_at() => {
-                self.state = State::Overdue;
+            ObservationState::Alive if now >= self.overdue_at() => {
+                self.state = ObservationState::Overdue;
                 Due::Ping
             }
-            State::Overdue if now >= self.crosses(self.thresholds.suspect) => {
-                self.state = State::Suspect {
+            ObservationState::Overdue if now >= self.crosses(self.thresholds.suspect) => {
+                self.state = ObservationState::Suspect {
                     pinged: 1,
                     next: now.saturating_add(spacing),
                 };
                 Due::Suspected
             }
-            State::Suspect { pinged, next } if now >= next => {
+            ObservationState::Suspect { pinged, next } if now >= next => {
                 if pinged < pings {
                     let pinged = pinged.saturating_add(1);
                     let is_last = pinged == pings;
                     let wait = if is_last { BURST_TIMEOUT } else { spacing };
                     let from = if is_down && !is_last { next } else { now };
-                    self.state = State::Suspect {
+                    self.state = ObservationState::Suspect {
                         pinged,
                         next: from.saturating_add(wait),
                     };
@@ -487,10 +496,10 @@ impl Observation {
                 }
                 let convict_at = self.crosses(self.thresholds.convict);
                 if is_down || now >= convict_at {
-                    self.state = State::Silent { since: now };
+                    self.state = ObservationState::Silent { since: now };
                     return Due::Silent;
                 }
-                self.state = State::Suspect {
+                self.state = ObservationState::Suspect {
                     pinged,
                     next: convict_at,
                 };
@@ -527,12 +536,12 @@ impl Observation {
     fn crosses(&self, threshold: Duration) -> Instant {
         let is_damped = self.silent_from < self.damping.until;
         let doublings = if is_damped { self.damping.doublings } else { 0 };
-        let patience = 1_u32
+        let factor = 1_u32
             .checked_shl(doublings.min(MAX_FLAP_DOUBLINGS))
             .unwrap_or(1);
         let silence = threshold.saturating_add(self.loss_tolerance);
         self.silent_from
-            .saturating_add(silence.saturating_mul(patience))
+            .saturating_add(silence.saturating_mul(factor))
     }
 }
 

@@ -60,7 +60,7 @@ impl Failure {
         effects: &mut Effects,
     ) {
         let lapsing = self.votes.own.iter().filter(|vote| {
-            !self.observes_silence(vote.subject) && self.is_kept_for_now(env, members, vote)
+            !self.observes_silence(vote.subject) && self.is_retained(env, members, vote)
         });
         let mut list: List = lapsing.copied().collect();
         self.add_votes_against_silent(env, members, &mut list);
@@ -73,20 +73,20 @@ impl Failure {
     /// In a small minority, more members fall silent than a list can hold. Existing votes take
     /// priority, because peers would interpret an eviction as a withdrawal.
     fn add_votes_against_silent(&self, env: &Env, members: &Members, list: &mut List) {
-        let standing = |record: &Record| {
+        let existing = |record: &Record| {
             self.votes.own.iter().find(|vote| {
                 vote.subject == record.id() && vote.generation == record.log().generation()
             })
         };
         let silent = silent(&self.observations).filter_map(|id| members.table.get(id));
-        let stand = silent.clone().filter(|record| standing(record).is_some());
-        let taken = list.len().saturating_add(stand.count());
-        let mut room = max_votes(env).saturating_sub(taken);
+        let stand = silent.clone().filter(|record| existing(record).is_some());
+        let used = list.len().saturating_add(stand.count());
+        let mut free_slots = max_votes(env).saturating_sub(used);
         for record in silent {
-            if let Some(vote) = standing(record) {
+            if let Some(vote) = existing(record) {
                 list.push(*vote);
-            } else if let Some(less) = room.checked_sub(1) {
-                room = less;
+            } else if let Some(less) = free_slots.checked_sub(1) {
+                free_slots = less;
                 list.push(vote_against(env, record));
             }
         }
@@ -100,7 +100,7 @@ impl Failure {
     /// - This node recently removed the subject, and others may not know that yet.
     /// - The subject is down or has restarted, and this node no longer observes it because other
     ///   members have come up between them. The new observers need time to find it silent.
-    fn is_kept_for_now(&self, env: &Env, members: &Members, vote: &PublishedVote) -> bool {
+    fn is_retained(&self, env: &Env, members: &Members, vote: &PublishedVote) -> bool {
         let lately = |since| env.now.saturating_since(since) < env.intervals(SETTLING_INTERVALS);
         match self.observation(vote.subject) {
             Some(observation) => {
@@ -108,10 +108,8 @@ impl Failure {
             }
             None => members.table.get(vote.subject).is_some_and(|record| {
                 let generation = record.log().generation();
-                let is_down =
-                    record.condition() == MemberState::Down && generation == vote.generation;
-                let is_removed =
-                    record.condition() == MemberState::Removed && lately(record.since());
+                let is_down = record.state() == MemberState::Down && generation == vote.generation;
+                let is_removed = record.state() == MemberState::Removed && lately(record.since());
                 is_removed
                     || (is_down || generation > vote.generation) && lately(self.neighbours_since)
             }),
@@ -125,20 +123,20 @@ impl Failure {
     ///
     /// A refuted vote does not shorten it: the member is alive, and only unreachable from this
     /// node.
-    pub(crate) fn kept_for(&self, env: &Env, members: &Members, down: &Record) -> Duration {
+    pub(crate) fn removal_delay(&self, env: &Env, members: &Members, down: &Record) -> Duration {
         let own = &self.votes.own;
-        let places = max_votes(env).saturating_mul(3);
-        let is_crowded = own.len().saturating_mul(4) >= places;
-        let takes_a_place = is_crowded
+        let capacity = max_votes(env).saturating_mul(3);
+        let is_crowded = own.len().saturating_mul(4) >= capacity;
+        let occupies_slot = is_crowded
             && own
                 .iter()
                 .any(|vote| vote.subject == down.id() && vote.frontier >= down.log().frontier());
-        let patience = env.config.remove_after;
+        let retention = env.config.remove_after;
         let is_table_full = members.table.is_crowded(&env.config);
-        if takes_a_place || is_table_full {
-            patience.min(env.intervals(STEADY_INTERVALS))
+        if occupies_slot || is_table_full {
+            retention.min(env.intervals(STEADY_INTERVALS))
         } else {
-            patience
+            retention
         }
     }
 
@@ -203,12 +201,12 @@ impl Failure {
         if old == new {
             return against_own;
         }
-        let (now, most) = (env.now, max_votes(env));
+        let (now, max) = (env.now, max_votes(env));
         let counts_from = counts_from(env, members, author);
         let (old, votes) = (decode_votes(old), decode_votes(new));
         let withdrawn = self
             .votes
-            .replace(now, author, most, old, votes, counts_from);
+            .replace(now, author, max, old, votes, counts_from);
         // Votes against members that are already down wait for the next round (F26).
         effects.stale.verdicts |= log_change == LogChange::Replaced || !withdrawn.is_empty();
         if log_change == LogChange::Continued {
@@ -240,10 +238,10 @@ impl Failure {
         let record = members.table.get(author);
         let published = record.and_then(|record| record.log().get(VOTES));
         let published = decode_votes(published.unwrap_or_default());
-        let (now, most) = (env.now, max_votes(env));
+        let (now, max) = (env.now, max_votes(env));
         let none = core::iter::empty();
         self.votes
-            .replace(now, author, most, published, none, |_| now);
+            .replace(now, author, max, published, none, |_| now);
     }
 }
 
@@ -261,7 +259,7 @@ fn vote_against(env: &Env, subject: &Record) -> PublishedVote {
 /// the subject later.
 fn is_long_down(env: &Env, members: &Members, vote: &PublishedVote) -> bool {
     members.table.get(vote.subject).is_some_and(|record| {
-        record.condition() == MemberState::Down
+        record.state() == MemberState::Down
             && env.now.saturating_since(record.since()) >= env.config.interval
     })
 }
@@ -279,7 +277,7 @@ fn counts_from<'a>(
     let generation_start = record.map_or(UnixTime::default(), |record| {
         record.log().generation().stamp().time()
     });
-    let (now, second_thought) = (env.now, env.in_intervals(1));
+    let (now, delayed) = (env.now, env.in_intervals(1));
     let wall = env.clock.wall(now).as_millis();
     let late = millis(env.intervals(LATE_VOTE_INTERVALS));
     move |vote| {
@@ -287,7 +285,7 @@ fn counts_from<'a>(
         let subject = members.table.get(vote.subject);
         let is_known = subject.is_some_and(|subject| subject.reported() != Reported::Never);
         if is_known && wall.saturating_sub(voted_at) > late {
-            second_thought
+            delayed
         } else {
             now
         }
@@ -337,12 +335,12 @@ mod tests {
             ids.map(|id| vote_against(&context.env, context.members.table.get(id).unwrap()));
         let lists = |context: &Context| context.members.known(context.env.own_id).1;
         let before = lists(&context);
-        let fallen = context.env.now;
+        let down = context.env.now;
         for id in &ids[..3] {
             context
                 .members
                 .table
-                .set_state(*id, fallen, MemberState::Down);
+                .set_state(*id, down, MemberState::Down);
         }
         failure.publish(
             &context.env,

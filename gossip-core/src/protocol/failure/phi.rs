@@ -73,27 +73,27 @@ fn quantile(model: PhiModel, n: u32, phi: f64) -> f64 {
 /// multiplication and one addition.
 #[derive(Clone, Debug)]
 pub(super) struct Quantiles {
-    fewest: u8,
-    most: u8,
+    min: u8,
+    max: u8,
     /// The quantile for a full window, the common case, stored inline to avoid loading the table.
-    of_most: f64,
+    at_max: f64,
     /// The quantiles for smaller sample counts.
     table: Box<[f64]>,
 }
 
 impl Quantiles {
-    /// The quantiles for `fewest` to `most` samples.
-    pub(super) fn new(model: PhiModel, fewest: u8, most: u8, phi: f64) -> Self {
-        debug_assert!(fewest <= most, "an empty table");
+    /// The quantiles for `min` to `max` samples.
+    pub(super) fn new(model: PhiModel, min: u8, max: u8, phi: f64) -> Self {
+        debug_assert!(min <= max, "an empty table");
         debug_assert!(
-            usize::from(most) <= MAX_WINDOW_SAMPLES,
+            usize::from(max) <= MAX_WINDOW_SAMPLES,
             "more than a window holds"
         );
         Self {
-            fewest,
-            most,
-            of_most: quantile(model, u32::from(most), phi),
-            table: (fewest..most)
+            min,
+            max,
+            at_max: quantile(model, u32::from(max), phi),
+            table: (min..max)
                 .map(|n| quantile(model, u32::from(n), phi))
                 .collect(),
         }
@@ -101,11 +101,11 @@ impl Quantiles {
 
     /// Returns the quantile for `n` samples. `n` must be within the table's range.
     pub(super) fn get(&self, n: u32) -> f64 {
-        debug_assert!(n >= u32::from(self.fewest), "too few samples");
-        let index = usize::try_from(n.saturating_sub(u32::from(self.fewest)));
+        debug_assert!(n >= u32::from(self.min), "too few samples");
+        let index = usize::try_from(n.saturating_sub(u32::from(self.min)));
         let quantile = index.ok().and_then(|index| self.table.get(index));
-        debug_assert!(n <= u32::from(self.most), "too many samples");
-        quantile.copied().unwrap_or(self.of_most)
+        debug_assert!(n <= u32::from(self.max), "too many samples");
+        quantile.copied().unwrap_or(self.at_max)
     }
 }
 
@@ -141,10 +141,10 @@ fn from_tail(t: f64, ln_tail: f64) -> f64 {
 /// `ln P(Z > z)` for `z >= 0`.
 fn ln_tail_normal(z: f64) -> f64 {
     /// From here until `erfc` underflows (26.5), both methods are accurate to the last digits.
-    const FAR: f64 = 20.0;
+    const ERFC_SERIES_THRESHOLD: f64 = 20.0;
     debug_assert!(z >= 0.0, "not in the upper tail: {z}");
     let x = z * FRAC_1_SQRT_2;
-    let ln_erfc = if x < FAR {
+    let ln_erfc = if x < ERFC_SERIES_THRESHOLD {
         libm::log(libm::erfc(x))
     } else {
         // 1 - h + 3h^2 - 15h^3 + 105h^4, with h = 1/(2x^2): the next term is below 3e-12.
@@ -228,7 +228,7 @@ fn beta_fraction(a: f64, b: f64, x: f64) -> f64 {
 fn crossing(phi: &dyn Fn(f64) -> f64, target: f64) -> f64 {
     /// The tolerance in phi. The relative error of the result is at most 2.3 times this, in the
     /// flattest case of two samples.
-    const PRECISION: f64 = 1e-11;
+    const ROOT_TOLERANCE: f64 = 1e-11;
     const MAX_ROOT_STEPS: u8 = 100;
     let target = usable(target, 0.0).clamp(0.0, MAX_PHI_THRESHOLD);
     let miss = |t: f64| phi(t) - target;
@@ -246,7 +246,7 @@ fn crossing(phi: &dyn Fn(f64) -> f64, target: f64) -> f64 {
     for _ in 0..MAX_ROOT_STEPS {
         let t = high - above * (high - low) / (above - below);
         let here = miss(t);
-        if here.abs() <= PRECISION {
+        if here.abs() <= ROOT_TOLERANCE {
             return t;
         }
         // `high` is always the newest point, on either side. `low` is the point on the other side.

@@ -9,7 +9,7 @@ use super::probes::PROBE_SAMPLE_MEMBERS;
 use super::verdict::Evidence;
 use crate::base::identity::NodeId;
 use crate::model::membership::datacenter::DatacenterId;
-use crate::model::membership::ring::Ring;
+use crate::model::membership::ring::IdRing;
 
 impl Evidence<'_> {
     /// Returns the live members that have lost half of the observers that could vouch for them.
@@ -79,7 +79,7 @@ impl Evidence<'_> {
 
     /// Returns the other datacenters that have live members but only silent bridges. A node that
     /// does not cross datacenters judges silence by its own bridges' votes.
-    fn behind_silent_bridges(&self) -> impl Iterator<Item = (DatacenterId, &Ring)> {
+    fn behind_silent_bridges(&self) -> impl Iterator<Item = (DatacenterId, &IdRing)> {
         let (datacenters, crosses) = (self.table.datacenters(), self.table.may_cross(self.own));
         let others = datacenters.others(self.table.datacenter_of(self.own), 0);
         others.filter(move |(datacenter, ring)| {
@@ -109,17 +109,17 @@ impl Evidence<'_> {
 
     /// Returns the members of other datacenters that are down without a valid vote, although others
     /// there are live. This node may be the only one that has marked them down.
-    pub(super) fn unvoted_elsewhere(&self) -> Vec<NodeId> {
+    pub(super) fn unvoted_remote(&self) -> Vec<NodeId> {
         let datacenters = self.table.datacenters();
         let others = datacenters.others(self.table.datacenter_of(self.own), 0);
-        let inhabited = others.filter(|(_, ring)| !ring.live().is_empty());
-        let down = inhabited.flat_map(|(_, ring)| ring.down().iter().copied());
+        let nonempty = others.filter(|(_, ring)| !ring.live().is_empty());
+        let down = nonempty.flat_map(|(_, ring)| ring.down().iter().copied());
         down.filter(|id| !self.has_valid_vote(*id)).collect()
     }
 
     /// Returns the members of the local datacenter that are down without a valid vote.
-    pub(super) fn unvoted_here(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let down = self.table.home(self.own).down().iter().copied();
+    pub(super) fn unvoted_local(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let down = self.table.local_ring(self.own).down().iter().copied();
         down.filter(|id| !self.has_valid_vote(*id))
     }
 
@@ -128,13 +128,13 @@ impl Evidence<'_> {
     /// - this node is in that datacenter;
     /// - the datacenter is small enough to be observed from outside (D6); or
     /// - a member there votes against it.
-    pub(super) fn is_down_at_home(&self, id: NodeId) -> bool {
-        let home = self.table.datacenter_of(id);
-        home == self.table.datacenter_of(self.own)
-            || self.table.datacenters().is_small(home)
+    pub(super) fn is_down_in_own_datacenter(&self, id: NodeId) -> bool {
+        let datacenter = self.table.datacenter_of(id);
+        datacenter == self.table.datacenter_of(self.own)
+            || self.table.datacenters().is_small(datacenter)
             || self
                 .valid_votes(id)
-                .any(|vote| self.table.datacenter_of(vote.observer) == home)
+                .any(|vote| self.table.datacenter_of(vote.observer) == datacenter)
     }
 
     /// Whether a down member may be removed. This is the case if:
@@ -145,7 +145,7 @@ impl Evidence<'_> {
     /// If a whole datacenter is unreachable, no node here knows which of its members are alive, and
     /// removing them would mean restoring them all later (D9).
     pub(super) fn may_be_removed(&self, id: NodeId) -> bool {
-        let others_live = !self.table.home(id).live().is_empty();
-        self.is_down_at_home(id) || others_live && self.probes.is_silent(id)
+        let others_live = !self.table.local_ring(id).live().is_empty();
+        self.is_down_in_own_datacenter(id) || others_live && self.probes.is_silent(id)
     }
 }

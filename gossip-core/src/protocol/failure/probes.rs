@@ -44,13 +44,13 @@ const MAX_PINGS_PER_TURN: usize = 20;
 /// reachable, a sample would miss them all once in 800 times.
 pub(super) const PROBE_SAMPLE_MEMBERS: usize = 64;
 /// The ping count that marks an inferred silence. A higher loss estimate never reopens it.
-const INFERRED: u32 = u32::MAX;
+const INFERRED_PINGS: u32 = u32::MAX;
 
 /// What can be inferred about a probed member from other evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Inference {
     /// The member is in another datacenter, so silence in this one implies nothing about it.
-    Elsewhere,
+    Remote,
     /// The silence of others implies nothing about the member (F35), because either:
     ///
     /// - it is down and is being checked for recovery; or
@@ -66,7 +66,7 @@ pub(super) enum Inference {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Probe {
     /// The probe is in progress: `pings` have been sent, the last one at `last`.
-    Asked { pings: u32, last: Instant },
+    Pinging { pings: u32, last: Instant },
     /// The member answered none of `pings` pings.
     Silent { pings: u32, since: Instant },
 }
@@ -74,14 +74,14 @@ enum Probe {
 impl Probe {
     /// A probe that begins now.
     const fn begin(now: Instant) -> Self {
-        Self::Asked {
+        Self::Pinging {
             pings: 0,
             last: now,
         }
     }
 
-    const fn is_asked(&self) -> bool {
-        matches!(self, Self::Asked { .. })
+    const fn is_probing(&self) -> bool {
+        matches!(self, Self::Pinging { .. })
     }
 
     const fn is_silent(&self) -> bool {
@@ -90,7 +90,7 @@ impl Probe {
 
     /// Whether the silence was inferred from that of other members.
     const fn is_inferred(&self) -> bool {
-        matches!(self, Self::Silent { pings, .. } if *pings == INFERRED)
+        matches!(self, Self::Silent { pings, .. } if *pings == INFERRED_PINGS)
     }
 }
 
@@ -134,7 +134,7 @@ impl Probes {
     }
 
     /// Probes a member, unless it is being probed or is silent already.
-    pub(super) fn ask(&mut self, id: NodeId, now: Instant) {
+    pub(super) fn start(&mut self, id: NodeId, now: Instant) {
         if !self.awaits(id) {
             self.set(id, Probe::begin(now));
         }
@@ -142,9 +142,9 @@ impl Probes {
 
     /// Restarts a probe, even of a silent member. A probe in progress keeps its timing but counts
     /// only its last ping, since all may have been sent before the partition healed (F45).
-    pub(super) fn ask_again(&mut self, id: NodeId, now: Instant) {
+    pub(super) fn start_again(&mut self, id: NodeId, now: Instant) {
         let probe = match self.get(id) {
-            Some(&Probe::Asked { pings, last }) => Probe::Asked {
+            Some(&Probe::Pinging { pings, last }) => Probe::Pinging {
                 pings: pings.min(1),
                 last,
             },
@@ -157,20 +157,20 @@ impl Probes {
     pub(super) fn infer_silence(&mut self, id: NodeId, now: Instant) {
         if !self.is_silent(id) {
             let silent = Probe::Silent {
-                pings: INFERRED,
+                pings: INFERRED_PINGS,
                 since: now,
             };
             self.set(id, silent);
         }
     }
 
-    /// Counts the pings of a probe in progress that are older than the timeout `answer`.
-    pub(super) fn unanswered(&self, id: NodeId, answer: Duration) -> Option<u32> {
-        let Probe::Asked { pings, .. } = *self.get(id)? else {
+    /// Counts the pings of a probe in progress that are older than the timeout `timeout`.
+    pub(super) fn unanswered(&self, id: NodeId, timeout: Duration) -> Option<u32> {
+        let Probe::Pinging { pings, .. } = *self.get(id)? else {
             return None;
         };
-        let under_way = u32::try_from(nanos(answer).div_ceil(nanos(PROBE_PING_SPACING))).ok()?;
-        (pings > 0).then_some(pings.saturating_sub(under_way))
+        let in_flight = u32::try_from(nanos(timeout).div_ceil(nanos(PROBE_PING_SPACING))).ok()?;
+        (pings > 0).then_some(pings.saturating_sub(in_flight))
     }
 
     /// Ends the probe of a member that has responded. Returns whether it was silent.
@@ -193,7 +193,7 @@ impl Probes {
     /// Cancels a probe in progress because other evidence has marked the member up or down. A
     /// silent member stays silent.
     pub(super) fn cancel_probe(&mut self, id: NodeId) {
-        if self.get(id).is_some_and(Probe::is_asked) {
+        if self.get(id).is_some_and(Probe::is_probing) {
             self.remove(id);
         }
     }
@@ -220,55 +220,55 @@ impl Probes {
     }
 
     /// Whether any member is being probed.
-    pub(super) fn is_asking(&self) -> bool {
-        self.0.iter().any(|(_, probe)| probe.is_asked())
+    pub(super) fn is_probing(&self) -> bool {
+        self.0.iter().any(|(_, probe)| probe.is_probing())
     }
 
-    /// Reviews silences older than `lasting`. Drops those that were inferred or are `settled` by
+    /// Reviews silences older than `max_age`. Drops those that were inferred or are `settled` by
     /// other evidence, and returns the rest to be pinged; they stay silent until they respond. Also
     /// drops the members that are `gone`.
     pub(super) fn renew(
         &mut self,
         now: Instant,
-        lasting: Duration,
+        max_age: Duration,
         gone: impl Fn(NodeId) -> bool,
         settled: impl Fn(NodeId) -> bool,
     ) -> alloc::vec::Vec<NodeId> {
-        let mut asked = alloc::vec::Vec::new();
+        let mut to_probe = alloc::vec::Vec::new();
         self.0.retain_mut(|(id, probe)| {
             if gone(*id) {
                 return false;
             }
             match probe {
-                Probe::Silent { pings, since } if now.saturating_since(*since) >= lasting => {
-                    if *pings == INFERRED || settled(*id) {
+                Probe::Silent { pings, since } if now.saturating_since(*since) >= max_age => {
+                    if *pings == INFERRED_PINGS || settled(*id) {
                         return false;
                     }
                     *since = now;
-                    asked.push(*id);
+                    to_probe.push(*id);
                     true
                 }
                 _ => true,
             }
         });
-        asked
+        to_probe
     }
 
-    /// Resumes the probes that ended with fewer than `enough` pings, since at the current loss
+    /// Resumes the probes that ended with fewer than `required_pings` pings, since at the current loss
     /// estimate their silence may be chance.
-    pub(super) fn reopen_doubtful(&mut self, enough: Option<u32>) {
+    pub(super) fn reopen_doubtful(&mut self, required_pings: Option<u32>) {
         for (_, probe) in &mut self.0 {
             if let Probe::Silent { pings, since } = *probe
-                && enough.is_none_or(|enough| pings < enough)
+                && required_pings.is_none_or(|required_pings| pings < required_pings)
             {
-                *probe = Probe::Asked { pings, last: since };
+                *probe = Probe::Pinging { pings, last: since };
             }
         }
     }
 
     /// Runs one turn: marks members silent and selects the next pings.
     ///
-    /// A member is silent after `enough` unanswered pings and the timeout `answer`. If `enough` is
+    /// A member is silent after `required_pings` unanswered pings and the timeout `timeout`. If `required_pings` is
     /// `None`, all probes are suspended.
     ///
     /// Members that follow `own` on the ring come first. Until the sample is complete, their probes
@@ -278,22 +278,22 @@ impl Probes {
         &mut self,
         now: Instant,
         own: NodeId,
-        enough: Option<u32>,
-        answer: Duration,
+        required_pings: Option<u32>,
+        timeout: Duration,
         inference: impl Fn(NodeId) -> Inference,
     ) -> Turn {
-        let Some(enough) = enough else {
+        let Some(required_pings) = required_pings else {
             return Turn::default();
         };
-        let is_here = |id: &NodeId| inference(*id) != Inference::Elsewhere;
+        let is_local = |id: &NodeId| inference(*id) != Inference::Remote;
         let last_of_sample = self
             .failed_full_probe()
-            .filter(is_here)
+            .filter(is_local)
             .nth(PROBE_SAMPLE_MEMBERS - 1);
         let is_sampled = last_of_sample.is_some();
         Turn {
-            found_silent: self.conclude(now, enough, answer, is_sampled, &inference),
-            ping: self.next_pings(now, own, enough, answer, is_sampled, &inference),
+            found_silent: self.conclude(now, required_pings, timeout, is_sampled, &inference),
+            ping: self.next_pings(now, own, required_pings, timeout, is_sampled, &inference),
         }
     }
 
@@ -301,19 +301,19 @@ impl Probes {
     fn conclude(
         &mut self,
         now: Instant,
-        enough: u32,
-        answer: Duration,
+        required_pings: u32,
+        timeout: Duration,
         is_sampled: bool,
         inference: impl Fn(NodeId) -> Inference,
     ) -> bool {
         // Sampling does not replace the pings that compensate for loss.
-        let for_loss = enough.saturating_sub(MIN_PROBE_PINGS);
+        let for_loss = required_pings.saturating_sub(MIN_PROBE_PINGS);
         let mut found_silent = false;
         for (id, probe) in &mut self.0 {
-            let Probe::Asked { pings, last } = *probe else {
+            let Probe::Pinging { pings, last } = *probe else {
                 continue;
             };
-            if pings < for_loss || !has_waited(now, pings, last, answer) {
+            if pings < for_loss || !has_waited(now, pings, last, timeout) {
                 continue;
             }
             let inferred = match is_sampled.then(|| inference(*id)) {
@@ -321,9 +321,9 @@ impl Probes {
                 Some(Inference::Unrefuted) => Some(for_loss),
                 _ => None,
             };
-            if pings >= inferred.unwrap_or(enough) {
+            if pings >= inferred.unwrap_or(required_pings) {
                 *probe = Probe::Silent {
-                    pings: inferred.map_or(pings, |_| INFERRED),
+                    pings: inferred.map_or(pings, |_| INFERRED_PINGS),
                     since: now,
                 };
                 found_silent = true;
@@ -337,20 +337,20 @@ impl Probes {
         &mut self,
         now: Instant,
         own: NodeId,
-        enough: u32,
-        answer: Duration,
+        required_pings: u32,
+        timeout: Duration,
         is_sampled: bool,
         inference: impl Fn(NodeId) -> Inference,
     ) -> Vec<NodeId, MAX_PINGS_PER_TURN> {
-        let most = pings_per_turn(enough);
+        let max = pings_per_turn(required_pings);
         let mut first: Vec<((bool, bool, u64), NodeId), MAX_PINGS_PER_TURN> = Vec::new();
         for (id, probe) in &self.0 {
-            let Probe::Asked { pings, last } = probe else {
+            let Probe::Pinging { pings, last } = probe else {
                 continue;
             };
-            let awaits_all = *pings >= enough || is_sampled;
+            let awaits_all = *pings >= required_pings || is_sampled;
             let pause = if awaits_all {
-                answer
+                timeout
             } else {
                 PROBE_PING_SPACING
             };
@@ -360,23 +360,23 @@ impl Probes {
             let waits = is_sampled == (*pings > 0);
             let entry = |is_known| ((is_known, waits, own.distance_to(*id)), *id);
             // Inference is expensive, and most members miss the cut whatever its result.
-            if first.len() == most && first.last() < Some(&entry(false)) {
+            if first.len() == max && first.last() < Some(&entry(false)) {
                 continue;
             }
             let entry = entry(inference(*id) == Inference::Independent);
             let at = first.partition_point(|other| *other < entry);
-            if at < most {
-                first.truncate(most.saturating_sub(1));
+            if at < max {
+                first.truncate(max.saturating_sub(1));
                 let inserted = first.insert(at, entry);
                 debug_assert!(inserted.is_ok(), "there is room for one more");
             }
         }
         let chosen: Vec<NodeId, MAX_PINGS_PER_TURN> = first.iter().map(|(_, id)| *id).collect();
         for id in &chosen {
-            if let Some(&Probe::Asked { pings, .. }) = self.get(*id) {
-                debug_assert!(pings != INFERRED, "a conclusion was due");
+            if let Some(&Probe::Pinging { pings, .. }) = self.get(*id) {
+                debug_assert!(pings != INFERRED_PINGS, "a conclusion was due");
                 let pings = pings.saturating_add(1);
-                self.set(*id, Probe::Asked { pings, last: now });
+                self.set(*id, Probe::Pinging { pings, last: now });
             }
         }
         chosen
@@ -384,19 +384,19 @@ impl Probes {
 
     /// The members that failed a full probe.
     fn failed_full_probe(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let in_vain = |probe: &Probe| probe.is_silent() && !probe.is_inferred();
-        let probes = self.0.iter().filter(move |(_, probe)| in_vain(probe));
+        let has_failed = |probe: &Probe| probe.is_silent() && !probe.is_inferred();
+        let probes = self.0.iter().filter(move |(_, probe)| has_failed(probe));
         probes.map(|(id, _)| *id)
     }
 }
 
-/// Returns the number of pings per turn if a full probe takes `enough`.
+/// Returns the number of pings per turn if a full probe takes `required_pings`.
 ///
 /// At 50 % loss or more, a node uses the slowest rate. It may be the degraded one and underestimate
 /// its loss, so any completed probe could produce a false silence.
-fn pings_per_turn(enough: u32) -> usize {
-    let pings = if enough < PINGS_AT_HALF_LOSS {
-        enough
+fn pings_per_turn(required_pings: u32) -> usize {
+    let pings = if required_pings < PINGS_AT_HALF_LOSS {
+        required_pings
     } else {
         MIN_PROBE_PINGS
     };

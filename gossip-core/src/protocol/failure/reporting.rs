@@ -14,7 +14,7 @@ use crate::context::{Effects, Env, Members};
 use crate::model::membership::ownership::{DoubtFields, Group};
 use crate::model::membership::{Record, Reported};
 use crate::protocol::clock_skew::ClockSkew;
-use crate::protocol::member_events::{Acquaintance, Suspicion, emit_up};
+use crate::protocol::member_events::{ReportKind, Suspicion, emit_up};
 
 /// The permission to write whether a member is doubted.
 pub(crate) struct DoubtKey(());
@@ -30,13 +30,13 @@ const EVENT_SLOTS_PER_MEMBER: u16 = 16;
 impl Failure {
     /// Records that this node has synchronised with a member.
     pub(crate) fn on_learned(&mut self, now: Instant) {
-        self.introductions.on_learned(now);
+        self.up_reports.on_learned(now);
     }
 
     /// Handles a process pause of `gap`. Queued datagrams do not prove current liveness, and probed
     /// members could not respond during the pause.
     pub(super) fn discount_pause(&mut self, env: &Env, members: &mut Members, gap: Duration) {
-        self.introductions.on_pause(env);
+        self.up_reports.on_pause(env);
         members.table.discount_pause(env.now, gap);
     }
 
@@ -59,14 +59,14 @@ impl Failure {
     }
 
     /// Returns when the next batch is due, if the last one was truncated.
-    pub(crate) fn next_introductions(&self) -> Option<Instant> {
-        self.introductions.next_batch()
+    pub(crate) fn next_up_reports(&self) -> Option<Instant> {
+        self.up_reports.next_batch()
     }
 
     /// Schedules a scan if the member is unreported.
     pub(crate) fn record_unreported(&mut self, members: &Members, id: NodeId) {
         if members.table.get(id).is_some_and(Record::is_unreported) {
-            self.introductions.schedule_scan();
+            self.up_reports.schedule_scan();
         }
     }
 
@@ -80,50 +80,52 @@ impl Failure {
         one: Option<NodeId>,
     ) -> Vec<NodeId> {
         let mut ready = Vec::new();
-        let mut asked: Vec<NodeId> = Vec::new();
+        let mut to_probe: Vec<NodeId> = Vec::new();
         let now = env.now;
-        if !self.introductions.are_due() || one.is_none() && now < self.introductions.next_scan() {
+        if !self.up_reports.are_due() || one.is_none() && now < self.up_reports.next_scan() {
             return ready;
         }
         let evidence = self.evidence(env, members);
         let settled = settled_start(env, members, clocks);
-        let may_speak = self.has_silence_reports() || members.table.down_len() > 0;
+        let may_have_evidence = self.has_silence_reports() || members.table.down_len() > 0;
         let (mut waits, mut is_cut) = (false, false);
         // A member may have many attributes, and a batch must fit in the event queue.
-        let most = usize::from(env.config.event_queue / EVENT_SLOTS_PER_MEMBER).max(1);
-        let mut look = |record: &Record| {
+        let max = usize::from(env.config.event_queue / EVENT_SLOTS_PER_MEMBER).max(1);
+        let mut visit = |record: &Record| {
             if !record.is_unreported() || record.id() == env.own_id {
                 return;
             }
-            if ready.len() >= most {
+            if ready.len() >= max {
                 is_cut = true;
                 return;
             }
             let is_unvouched = || may_lack_votes(env, members, &evidence, record);
-            let doubts =
-                || may_speak && (evidence.has_evidence_against(record, settled) || is_unvouched());
+            let doubts = || {
+                may_have_evidence
+                    && (evidence.has_evidence_against(record, settled) || is_unvouched())
+            };
             match self
-                .introductions
+                .up_reports
                 .next_step(env, members, &evidence, record, doubts)
             {
-                ReportAction::Introduce => ready.push(record.id()),
+                ReportAction::Report => ready.push(record.id()),
                 ReportAction::Wait => waits = true,
-                ReportAction::Ask => asked.extend(evidence.asked_about(record)),
+                ReportAction::SendProbe => to_probe.extend(evidence.probe_targets(record)),
             }
         };
         match one {
-            Some(id) => members.table.get(id).into_iter().for_each(look),
+            Some(id) => members.table.get(id).into_iter().for_each(visit),
             None => {
-                members.table.iter().for_each(&mut look);
+                members.table.iter().for_each(&mut visit);
                 let pause = part(env.config.interval, MAX_EVALUATIONS_PER_INTERVAL);
                 let scan = Scan {
                     is_truncated: is_cut,
-                    has_pending: waits || !asked.is_empty(),
+                    has_pending: waits || !to_probe.is_empty(),
                 };
-                self.introductions.on_scan(scan, now.saturating_add(pause));
+                self.up_reports.on_scan(scan, now.saturating_add(pause));
             }
         }
-        for id in asked {
+        for id in to_probe {
             // A node that cannot probe the member relies on other nodes.
             let can_answer = members.table.reaches(env.own_id, id);
             if let Some(record) = members.table.get_mut(id)
@@ -138,13 +140,13 @@ impl Failure {
     }
 
     /// Emits `MemberUp` for a member.
-    pub(crate) fn introduce(
+    pub(crate) fn report_up(
         &mut self,
         env: &Env,
         members: &mut Members,
         effects: &mut Effects,
         id: NodeId,
-    ) -> Acquaintance {
+    ) -> ReportKind {
         if let Some(record) = members.table.get_mut(id) {
             effects.stale.neighbours |= record.end_doubt(DoubtKey(()));
         }

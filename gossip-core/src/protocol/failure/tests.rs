@@ -106,8 +106,8 @@ fn fall_silent(
             observation.take_step(at(second * 1000), 0, false);
         }
         assert!(observation.is_silent());
-        let place = position(&failure.observations, id).unwrap_err();
-        failure.observations.insert(place, observation);
+        let index = position(&failure.observations, id).unwrap_err();
+        failure.observations.insert(index, observation);
     }
 }
 
@@ -152,8 +152,8 @@ fn observe_until(failure: &mut Failure, context: &mut Context, end: Instant) {
 }
 
 #[test]
-fn a_member_that_falls_silent_while_the_list_of_votes_is_full_waits() {
-    for (datagram, most) in [(1400, MAX_VOTES), (512, 11)] {
+fn full_vote_list_defers_new_votes() {
+    for (datagram, max) in [(1400, MAX_VOTES), (512, 11)] {
         let (mut failure, mut context) = machine(|config| config.max_datagram = datagram);
         context.env.now = at(1_000_000);
         let mut vote_against_silent = |numbers| {
@@ -164,7 +164,7 @@ fn a_member_that_falls_silent_while_the_list_of_votes_is_full_waits() {
         let first = vote_against_silent(100..107);
         assert_eq!(first.len(), 7);
         let full = vote_against_silent(1..60);
-        assert_eq!(full.len(), most);
+        assert_eq!(full.len(), max);
         assert!(
             first.iter().all(|subject| full.contains(subject)),
             "a vote that stands does not make room for another"
@@ -251,8 +251,8 @@ fn an_observed_member_that_answers_is_probed_no_further() {
     let id = context.learn(7);
     failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
     assert!(failure.observation(id).is_some());
-    failure.probes.ask(id, at(2));
-    assert!(failure.probes.is_asking());
+    failure.probes.start(id, at(2));
+    assert!(failure.probes.is_probing());
     failure.on_liveness(
         &context.env,
         &mut context.members,
@@ -260,7 +260,7 @@ fn an_observed_member_that_answers_is_probed_no_further() {
         sender(7),
         Sign::Hearing,
     );
-    assert!(!failure.probes.is_asking());
+    assert!(!failure.probes.is_probing());
 }
 
 /// A neighbour with no recorded contact might not exist, so this node would back off from it once
@@ -285,7 +285,7 @@ fn a_neighbour_that_was_heard_once_is_known_to_exist() {
 }
 
 #[test]
-fn what_is_inferred_of_a_member_follows_from_its_votes_and_those_against_it() {
+fn inference_follows_from_votes_by_and_against_a_member() {
     let (mut failure, mut context) = machine(|_| {});
     let [voter, accused] = [7, 8].map(id);
     context.learn(8);
@@ -323,8 +323,8 @@ fn what_is_inferred_of_a_member_follows_from_its_votes_and_those_against_it() {
 fn a_vote_against_a_member_that_is_down_waits_for_the_next_round() {
     let (mut failure, mut context) = machine(|_| {});
     let subject = context.learn(8);
-    let mut draws_verdicts = |author, condition| {
-        context.members.table.set_state(subject, at(1), condition);
+    let mut draws_verdicts = |author, state| {
+        context.members.table.set_state(subject, at(1), state);
         context.effects.stale.verdicts = false;
         let vote = vote_against(&context, 8);
         hear_votes(
@@ -400,7 +400,7 @@ fn a_silent_neighbour_is_pinged_suspected_and_voted_against() {
 }
 
 #[test]
-fn of_two_nodes_each_decides_alone_about_the_other() {
+fn in_a_pair_each_node_decides_alone() {
     let (mut failure, mut context) = machine(|_| {});
     let other = context.learn(7);
     failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
@@ -410,10 +410,7 @@ fn of_two_nodes_each_decides_alone_about_the_other() {
         failure.evaluate_verdicts(&context.env, &mut context.members, &mut context.effects),
         None
     );
-    assert_eq!(
-        context.members.table.condition(other),
-        Some(MemberState::Down)
-    );
+    assert_eq!(context.members.table.state(other), Some(MemberState::Down));
     let [Event::MemberDown { votes, reason, .. }, Event::Isolated] = events(&mut context)[..]
     else {
         panic!("a verdict, and nobody is left")
@@ -429,10 +426,7 @@ fn of_two_nodes_each_decides_alone_about_the_other() {
         Sign::Hearing,
     );
     failure.evaluate_verdicts(&context.env, &mut context.members, &mut context.effects);
-    assert_eq!(
-        context.members.table.condition(other),
-        Some(MemberState::Live)
-    );
+    assert_eq!(context.members.table.state(other), Some(MemberState::Live));
     assert_eq!(events(&mut context), [Event::Rejoined]);
     assert_eq!(
         failure.ready_to_report(
@@ -444,7 +438,7 @@ fn of_two_nodes_each_decides_alone_about_the_other() {
         ),
         [other]
     );
-    failure.introduce(
+    failure.report_up(
         &context.env,
         &mut context.members,
         &mut context.effects,
@@ -512,8 +506,8 @@ fn a_former_neighbour_gets_heartbeats_for_five_intervals() {
 #[test]
 fn uncleared_suspicion_still_ends_with_an_event() {
     let cleared = |context: &mut Context| -> Vec<NodeId> {
-        let told = events(context).into_iter();
-        let cleared = told.filter_map(|event| match event {
+        let emitted = events(context).into_iter();
+        let cleared = emitted.filter_map(|event| match event {
             Event::SuspicionCleared { id, .. } => Some(id),
             _ => None,
         });
@@ -529,9 +523,9 @@ fn uncleared_suspicion_still_ends_with_an_event() {
             let next = context.env.now.saturating_add(Duration::from_millis(10));
             observe_until(&mut failure, &mut context, next);
         }
-        let told = events(&mut context);
+        let emitted = events(&mut context);
         assert!(matches!(
-            told[..],
+            emitted[..],
             [Event::MemberSuspected { .. }, Event::MemberSuspected { .. }]
         ));
         (failure, context)
@@ -576,10 +570,7 @@ fn repeatedly_paused_node_still_votes_against_down_member() {
     }
     failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
     mark_down(&mut failure, &mut context);
-    assert_eq!(
-        context.members.table.condition(id(1)),
-        Some(MemberState::Down)
-    );
+    assert_eq!(context.members.table.state(id(1)), Some(MemberState::Down));
     for _ in 0..10 {
         context.env.now = context.env.in_intervals(3);
         let gap = context.env.intervals(3);
@@ -606,7 +597,7 @@ fn a_majority_of_votes_takes_a_member_down_and_a_restart_of_a_voter_does_not_bri
         panic!("one verdict")
     };
     assert_eq!((votes, reason), (2, DownReason::Votes));
-    for (log_change, condition) in [
+    for (log_change, state) in [
         (LogChange::Replaced, MemberState::Down),
         (LogChange::Continued, MemberState::Live),
     ] {
@@ -614,12 +605,12 @@ fn a_majority_of_votes_takes_a_member_down_and_a_restart_of_a_voter_does_not_bri
         hear_votes(&mut failure, &mut context, 2, &[vote], LogChange::Continued);
         hear_votes(&mut failure, &mut context, 2, &[], log_change);
         failure.evaluate_verdicts(&context.env, &mut context.members, &mut context.effects);
-        assert_eq!(context.members.table.condition(id(1)), Some(condition));
+        assert_eq!(context.members.table.state(id(1)), Some(state));
     }
 }
 
 #[test]
-fn a_member_is_asked_as_soon_as_half_of_its_observers_go_down() {
+fn member_is_probed_when_half_its_observers_are_down() {
     let (mut failure, mut context) = machine(|_| ());
     for number in 100..140 {
         context.learn(number);

@@ -88,7 +88,7 @@ impl UpReports {
     }
 
     /// Records that a message has arrived from any sender.
-    pub(super) fn note_heard(&mut self, env: &Env) {
+    pub(super) fn record_heard(&mut self, env: &Env) {
         if self.heard_at < Some(env.intervals_ago(SYNC_WAIT_INTERVALS)) {
             self.hears_since = env.now;
         }
@@ -96,7 +96,7 @@ impl UpReports {
     }
 
     /// Records a sender, until one from the local datacenter has been heard.
-    pub(super) fn note_heard_near(&mut self, env: &Env, members: &Members, id: NodeId) {
+    pub(super) fn record_heard_locally(&mut self, env: &Env, members: &Members, id: NodeId) {
         if self.is_alone(env, members) {
             self.heard = Some(id);
         }
@@ -119,13 +119,13 @@ impl UpReports {
     ) -> ReportAction {
         let is_heard = evidence.has_heard(record) && record.heard() >= Some(self.trusted_from);
         if is_heard {
-            return ReportAction::Introduce;
+            return ReportAction::Report;
         }
         let waited = env.now.saturating_since(record.since());
         if record.is_doubted() || has_evidence_against() {
             return match waited < env.intervals(DOUBT_INTERVALS) {
-                true => ReportAction::Ask,
-                false => ReportAction::Introduce,
+                true => ReportAction::SendProbe,
+                false => ReportAction::Report,
             };
         }
         let has_learned = self.learned_at >= Some(record.since());
@@ -138,9 +138,9 @@ impl UpReports {
         let is_alone = self.is_alone(env, members)
             && record.datacenter_id() == members.table.datacenter_of(env.own_id);
         if is_fresh(env, record) || !is_alone && has_learned {
-            ReportAction::Introduce
+            ReportAction::Report
         } else if is_late {
-            ReportAction::Ask
+            ReportAction::SendProbe
         } else {
             ReportAction::Wait
         }
@@ -150,9 +150,9 @@ impl UpReports {
 /// What to do with an unreported member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReportAction {
-    Introduce,
+    Report,
     Wait,
-    Ask,
+    SendProbe,
 }
 
 /// The outcome of a scan for unreported members.
@@ -167,11 +167,11 @@ pub(super) struct Scan {
 /// Whether a member's latest entry is so recent that its failure could not be known yet. False if
 /// the local clock is behind, since the entry's age is then unknown.
 pub(super) fn is_fresh(env: &Env, record: &Record) -> bool {
-    let began = record.log().generation();
+    let generation = record.log().generation();
     let lately = env.intervals(LATE_VOTE_INTERVALS);
-    let is_ahead = began.stamp().time() > env.clock.wall(env.now).saturating_add(lately);
+    let is_ahead = generation.stamp().time() > env.clock.wall(env.now).saturating_add(lately);
     let lately = millis(lately);
     let latest = record.log().entries().last();
-    let is_new = |entry: Entry<'_>| env.age_of(began).saturating_sub(entry.age) <= lately;
+    let is_new = |entry: Entry<'_>| env.age_of(generation).saturating_sub(entry.age) <= lately;
     !is_ahead && latest.is_some_and(is_new)
 }

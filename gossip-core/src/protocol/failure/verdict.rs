@@ -96,18 +96,18 @@ pub(super) struct Tally {
     /// All observers, whether or not they are witnesses.
     observers: usize,
     /// The votes from other datacenters by members that are not observers.
-    from_elsewhere: usize,
+    remote_votes: usize,
     /// The votes against a live member from non-observers in its datacenter, whose rings differ
     /// from this node's.
-    from_afar: usize,
+    non_observer_votes: usize,
 }
 
 impl Tally {
-    /// Lets `enough` votes from other datacenters decide if the member has no witness (D5). Nodes
+    /// Lets `quorum` votes from other datacenters decide if the member has no witness (D5). Nodes
     /// that cannot probe it would otherwise never learn of its failure.
-    fn hear_own_bridges(&mut self, enough: Option<usize>) {
-        if self.witnesses == 0 && enough.is_some_and(|enough| self.from_elsewhere >= enough) {
-            (self.witnesses, self.against) = (self.from_elsewhere, self.from_elsewhere);
+    fn hear_own_bridges(&mut self, quorum: Option<usize>) {
+        if self.witnesses == 0 && quorum.is_some_and(|quorum| self.remote_votes >= quorum) {
+            (self.witnesses, self.against) = (self.remote_votes, self.remote_votes);
         }
     }
 
@@ -154,7 +154,7 @@ impl Tally {
     /// unreachable from outside. So do those of local non-observers, because all observers may be
     /// dead.
     pub(super) fn is_doubtful(self) -> bool {
-        let others = self.from_elsewhere.saturating_add(self.from_afar);
+        let others = self.remote_votes.saturating_add(self.non_observer_votes);
         self.against.saturating_add(others) >= 2
             || self.vouching.saturating_mul(2) <= self.observers
     }
@@ -249,7 +249,8 @@ impl Evidence<'_> {
     /// this node finds silent. Sorted by id.
     fn contested_subjects(&self) -> Vec<NodeId> {
         let voted = self.votes.by_subject();
-        let voted = voted.filter(|(subject, votes)| self.is_spoken_against(*subject, votes));
+        let voted =
+            voted.filter(|(subject, votes)| self.has_valid_or_refuted_vote(*subject, votes));
         let mut subjects: Vec<NodeId> = voted
             .map(|(subject, _)| subject)
             .chain(self.found_silent())
@@ -266,8 +267,8 @@ impl Evidence<'_> {
     }
 
     pub(super) fn recently_down(&self) -> &[NodeId] {
-        let fallen = || down_since(self.table, self.settled_before);
-        self.recently_down.get_or_init(fallen)
+        let down = || down_since(self.table, self.settled_before);
+        self.recently_down.get_or_init(down)
     }
 
     /// The valid votes against a member. Empty if the member is unknown.
@@ -282,13 +283,13 @@ impl Evidence<'_> {
 
     /// Whether any of the votes is valid or refuted. Either way, its author finds the member
     /// silent.
-    fn is_spoken_against(&self, subject: NodeId, against: &[HeldVote]) -> bool {
+    fn has_valid_or_refuted_vote(&self, subject: NodeId, against: &[HeldVote]) -> bool {
         let record = self.table.get(subject);
         record.is_some_and(|record| {
-            let speaks = |vote: &HeldVote| {
+            let counts = |vote: &HeldVote| {
                 vote.is_valid(record.log(), self.now) || vote.is_refuted(record.log())
             };
-            against.iter().any(speaks)
+            against.iter().any(counts)
         })
     }
 
@@ -335,9 +336,9 @@ impl Evidence<'_> {
         };
         for vote in held.iter().filter(is_of_other) {
             if self.table.datacenter_of(vote.observer) != record.datacenter_id() {
-                tally.from_elsewhere = tally.from_elsewhere.saturating_add(1);
-            } else if record.condition() == MemberState::Live {
-                tally.from_afar = tally.from_afar.saturating_add(1);
+                tally.remote_votes = tally.remote_votes.saturating_add(1);
+            } else if record.state() == MemberState::Live {
+                tally.non_observer_votes = tally.non_observer_votes.saturating_add(1);
             }
         }
         if self.table.datacenters().len() > 1 {
@@ -363,7 +364,7 @@ impl Evidence<'_> {
     /// is probably dead itself.
     fn is_new_among_dead(&self, observer: NodeId) -> bool {
         let is_new = |record: &Record| {
-            record.condition() == MemberState::Live
+            record.state() == MemberState::Live
                 && record.recent_flaps() == 0
                 && record.since() > self.settled_before
         };
@@ -375,16 +376,17 @@ impl Evidence<'_> {
 
     /// Whether more members have died in this member's datacenter than a survivor can vote against.
     pub(super) fn lacks_votes_around(&self, id: NodeId) -> bool {
-        let lives_there = |other: &NodeId| self.table.home(id).contains(Liveness::Live, *other);
-        self.votes.saturated().iter().any(lives_there)
+        let is_live_there =
+            |other: &NodeId| self.table.local_ring(id).contains(Liveness::Live, *other);
+        self.votes.saturated().iter().any(is_live_there)
     }
 
     /// Returns how many bridge votes decide on a remote member that this node cannot probe: two,
     /// since one bridge may be degraded, or one if there is only one. `None` if this node can
     /// probe.
     fn votes_that_decide(&self) -> Option<usize> {
-        let home = self.table.datacenter_of(self.own);
-        let bridges = self.table.datacenters().bridges_of(home).len();
+        let datacenter = self.table.datacenter_of(self.own);
+        let bridges = self.table.datacenters().bridges_of(datacenter).len();
         (!self.table.may_cross(self.own)).then_some(bridges.clamp(1, 2))
     }
 
@@ -417,11 +419,11 @@ impl Evidence<'_> {
             let down = datacenters.ring(member.datacenter_id()).down();
             !down.is_empty() || bridges.iter().any(|bridge| self.is_voted_against(*bridge))
         };
-        let began = |bridge: &Record| bridge.log().generation().stamp().time();
+        let started_at = |bridge: &Record| bridge.log().generation().stamp().time();
         let heard = |id: &NodeId| {
             self.table
                 .get(*id)
-                .is_some_and(|bridge| self.has_heard(bridge) && began(bridge) <= settled)
+                .is_some_and(|bridge| self.has_heard(bridge) && started_at(bridge) <= settled)
         };
         member.datacenter_id() != self.table.datacenter_of(self.own)
             && is_shaken()
@@ -435,21 +437,21 @@ impl Evidence<'_> {
         let Some(record) = self.table.get(id) else {
             return false;
         };
-        let can_ask = self.table.reaches(self.own, id);
+        let can_probe = self.table.reaches(self.own, id);
         let mut votes = self.votes.against(id).iter();
         votes.any(|vote| {
             vote.is_against_generation_of(record.log())
-                && (can_ask || !vote.is_refuted(record.log()))
+                && (can_probe || !vote.is_refuted(record.log()))
         })
     }
 
     /// Returns the members to probe about a doubted member: itself if it is local or has a vote
     /// against it, and its bridges if it is remote.
-    pub(super) fn asked_about(&self, member: &Record) -> impl Iterator<Item = NodeId> + '_ {
-        let is_here = member.datacenter_id() == self.table.datacenter_of(self.own);
+    pub(super) fn probe_targets(&self, member: &Record) -> impl Iterator<Item = NodeId> + '_ {
+        let is_local = member.datacenter_id() == self.table.datacenter_of(self.own);
         let bridges = self.table.datacenters().bridges_of(member.datacenter_id());
-        let bridges = if is_here { &[] } else { bridges };
-        let itself = is_here || self.is_voted_against(member.id());
+        let bridges = if is_local { &[] } else { bridges };
+        let itself = is_local || self.is_voted_against(member.id());
         bridges.iter().copied().chain(itself.then_some(member.id()))
     }
 

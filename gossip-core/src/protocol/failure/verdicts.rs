@@ -45,21 +45,21 @@ impl Failure {
     /// - members that are down without a vote against them.
     pub(crate) fn sweep(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         if !self.has_silence_reports() && members.table.down_len() == 0 {
-            return self.tend_probes(env, members, effects);
+            return self.maintain_probes(env, members, effects);
         }
         let mut in_doubt: Vec<NodeId> = Vec::new();
         if self.may_be_in_minority(env, members) {
-            in_doubt.extend(members.table.home(env.own_id).live());
+            in_doubt.extend(members.table.local_ring(env.own_id).live());
             in_doubt.extend(members.table.datacenters().bridges().live());
         }
         let evidence = self.evidence(env, members);
         in_doubt.extend(evidence.members_to_probe_behind_silent_bridges());
         let out_of_reach = evidence.unreachable_members();
-        in_doubt.extend(evidence.unvoted_elsewhere());
+        in_doubt.extend(evidence.unvoted_remote());
         in_doubt.extend(evidence.members_that_lost_observers());
         // The verdict may have been a mistake, made while this node knew few members (F28). Probe
         // only one per round, because a partition can leave many.
-        let unvoted: Vec<NodeId> = evidence.unvoted_here().collect();
+        let unvoted: Vec<NodeId> = evidence.unvoted_local().collect();
         in_doubt.extend(unvoted.get(below(&mut effects.rng, unvoted.len())));
         for id in in_doubt {
             self.probe_in_doubt(env, members, effects, id);
@@ -67,7 +67,7 @@ impl Failure {
         for id in out_of_reach {
             self.probes.infer_silence(id, env.now);
         }
-        self.tend_probes(env, members, effects);
+        self.maintain_probes(env, members, effects);
     }
 
     /// Whether an observed member has recently fallen silent.
@@ -79,9 +79,9 @@ impl Failure {
     /// Whether a quarter of the observed members of this datacenter have just fallen silent.
     fn may_be_in_minority(&self, env: &Env, members: &Members) -> bool {
         let fell_silent = |o: &&Observation| has_just_fallen_silent(env, o);
-        let home = members.table.datacenter_of(env.own_id);
+        let datacenter = members.table.datacenter_of(env.own_id);
         let observations = self.observations.iter();
-        let here = observations.filter(|o| members.table.datacenter_of(o.id) == home);
+        let here = observations.filter(|o| members.table.datacenter_of(o.id) == datacenter);
         let silent = here.clone().filter(fell_silent).count();
         silent > 0 && silent.saturating_mul(4) >= here.count()
     }
@@ -94,21 +94,21 @@ impl Failure {
     }
 
     /// Schedules the withdrawal of void or lapsed votes, and reviews old silences.
-    fn tend_probes(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+    fn maintain_probes(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         effects.stale.own_votes |= self.votes.own.iter().any(|vote| {
             let observation = self.observation(vote.subject);
             observation.is_none_or(|o| o.generation > vote.generation)
         });
-        let lasting = env.intervals(SETTLING_INTERVALS);
-        let enough = self.required_pings(env);
+        let max_age = env.intervals(SETTLING_INTERVALS);
+        let required_pings = self.required_pings(env);
         let is_gone = |id| !members.table.is_living(id);
         let has_vote = |id| self.votes.has_valid_against(members.table.get(id), env.now);
-        for id in self.probes.renew(env.now, lasting, is_gone, has_vote) {
+        for id in self.probes.renew(env.now, max_age, is_gone, has_vote) {
             effects.ping(id);
         }
-        self.probes.reopen_doubtful(enough);
+        self.probes.reopen_doubtful(required_pings);
         self.answers.decay();
-        if self.probes.is_asking() {
+        if self.probes.is_probing() {
             probe_at_once(env, effects);
         }
     }
@@ -145,21 +145,23 @@ impl Failure {
         if id == env.own_id || is_clear || !members.table.reaches(env.own_id, id) {
             return;
         }
-        self.probes.ask(id, env.now);
+        self.probes.start(id, env.now);
         probe_at_once(env, effects);
     }
 
     /// Sends the next pings to members in doubt.
     pub(crate) fn on_probe_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        let enough = self.required_pings(env);
-        let answer = probe_timeout(env.config.interval);
+        let required_pings = self.required_pings(env);
+        let timeout = probe_timeout(env.config.interval);
         let infer = |id| inference(env, members, &self.votes, id);
-        let turn = self.probes.turn(env.now, env.own_id, enough, answer, infer);
+        let turn = self
+            .probes
+            .turn(env.now, env.own_id, required_pings, timeout, infer);
         for id in turn.ping {
             effects.ping(id);
         }
         effects.stale.verdicts |= turn.found_silent;
-        if self.probes.is_asking() {
+        if self.probes.is_probing() {
             let next = env.now.saturating_add(PROBE_TURN_PERIOD);
             effects.timers.set(Timer::Probe, Some(next));
         }
@@ -229,11 +231,11 @@ impl Failure {
         verdicts: &[(NodeId, Verdict)],
     ) {
         let revivable = core::mem::take(&mut self.revivable);
-        let mut has_fallen = false;
+        let mut has_marked_down = false;
         for (id, verdict) in verdicts {
             match verdict {
                 Verdict::Down if has_just_come_up(env, members, *id) => {}
-                Verdict::Down => has_fallen |= self.mark_down(env, members, effects, *id),
+                Verdict::Down => has_marked_down |= self.mark_down(env, members, effects, *id),
                 // This node's evidence may be all that keeps the member up, so refresh it before it
                 // expires.
                 Verdict::Doubtful => self.probe_unless_heard(env, members, effects, *id, 1),
@@ -242,7 +244,7 @@ impl Failure {
         }
         // When adjacent members die, each verdict puts the next in doubt. Waiting a round for each
         // would take seconds.
-        if has_fallen {
+        if has_marked_down {
             for id in self.evidence(env, members).members_that_lost_observers() {
                 self.probe_in_doubt(env, members, effects, id);
             }
@@ -279,7 +281,7 @@ impl Failure {
             debug_assert!(false, "a verdict about a member that is unknown");
             return false;
         };
-        if record.condition() != MemberState::Live {
+        if record.state() != MemberState::Live {
             return false;
         }
         flaps::on_down(env, record);
@@ -289,7 +291,7 @@ impl Failure {
         effects.stale.neighbours = true;
         if let Some(observation) = self.observation_mut(id) {
             observation.end_suspicion();
-            observation.hasten(env.now);
+            observation.expedite(env.now);
         }
         let reason = match self.votes.has_valid_against(members.table.get(id), env.now) {
             true => DownReason::Votes,
@@ -312,7 +314,7 @@ impl Failure {
         if !members.table.is_down(id) {
             return;
         }
-        let is_deserted = members.table.home(id).live().is_empty();
+        let is_deserted = members.table.local_ring(id).live().is_empty();
         let are_many_down = members.table.down_len() >= members.table.live_len();
         members.table.set_state(id, env.now, MemberState::Live);
         effects.stale.neighbours = true;
@@ -336,7 +338,7 @@ impl Failure {
                 others.filter(|down| are_many_down || table.datacenter_of(*down) == datacenter)
             {
                 if members.table.reaches(env.own_id, down) {
-                    self.probes.ask_again(down, env.now);
+                    self.probes.start_again(down, env.now);
                 } else {
                     // It was marked down on the bridges' votes, which no longer show its datacenter
                     // as unreachable.
@@ -352,8 +354,8 @@ impl Failure {
     /// Whether a down member is due for removal: it has been down long enough, and its failure is
     /// certain enough.
     pub(crate) fn is_removable(&self, env: &Env, members: &Members, down: &Record) -> bool {
-        debug_assert_eq!(down.condition(), MemberState::Down);
-        env.now.saturating_since(down.since()) >= self.kept_for(env, members, down)
+        debug_assert_eq!(down.state(), MemberState::Down);
+        env.now.saturating_since(down.since()) >= self.removal_delay(env, members, down)
             && self.evidence(env, members).may_be_removed(down.id())
     }
 
@@ -396,10 +398,10 @@ pub(super) fn inference(env: &Env, members: &Members, votes: &Votes, id: NodeId)
         return Inference::None;
     };
     if record.datacenter_id() != members.table.datacenter_of(env.own_id) {
-        return Inference::Elsewhere;
+        return Inference::Remote;
     }
     let long_ago = env.intervals_ago(REFUTATION_INTERVALS);
-    if record.condition() == MemberState::Down || has_just_voted(env, record) {
+    if record.state() == MemberState::Down || has_just_voted(env, record) {
         Inference::Independent
     } else if votes.has_valid_against(Some(record), long_ago) {
         Inference::Unrefuted

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
-use crate::base::growth::make_room;
+use crate::base::growth::reserve_more;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::time::Instant;
 use crate::model::member_log::attribute::{HELD_VOTE_BYTES, MAX_VOTES, PublishedVote};
@@ -67,7 +67,7 @@ impl HeldVote {
     }
 
     /// Whether two votes of one author have the same generation and frontier.
-    fn says_the_same(&self, other: &Self) -> bool {
+    fn has_same_target(&self, other: &Self) -> bool {
         self.generation == other.generation && self.frontier == other.frontier
     }
 }
@@ -109,21 +109,21 @@ impl Votes {
     /// votes.
     ///
     /// An unchanged vote keeps its effective time; a new one takes effect at `counts_from(vote)`.
-    /// `most` is the capacity of a list. O(votes held), for at most [`MAX_VOTES`] votes.
+    /// `max` is the capacity of a list. O(votes held), for at most [`MAX_VOTES`] votes.
     pub(crate) fn replace(
         &mut self,
         now: Instant,
         observer: NodeId,
-        most: usize,
+        max: usize,
         old: impl Iterator<Item = PublishedVote>,
         new: impl Iterator<Item = PublishedVote>,
         counts_from: impl Fn(&PublishedVote) -> Instant,
     ) -> SmallVec<[NodeId; 8]> {
         let mut new = distinct(new);
         debug_assert!(new.len() <= MAX_VOTES, "longer lists are cut off");
-        list_if(new.len() >= most, &mut self.full, observer);
+        list_if(new.len() >= max, &mut self.full, observer);
         list_if(
-            new.len() >= most.min(MAX_NEARBY_DOWN),
+            new.len() >= max.min(MAX_NEARBY_DOWN),
             &mut self.saturated,
             observer,
         );
@@ -146,11 +146,11 @@ impl Votes {
                 }
             }
         }
-        make_room(&mut self.held, new.len());
+        reserve_more(&mut self.held, new.len());
         for vote in &new {
             let counts_from = counts_from(vote);
-            let is_news = self.put(HeldVote::new(observer, vote, counts_from));
-            if is_news && counts_from > now {
+            let is_new = self.put(HeldVote::new(observer, vote, counts_from));
+            if is_new && counts_from > now {
                 let next = self.next.map_or(counts_from, |next| next.min(counts_from));
                 self.next = Some(next);
             }
@@ -180,7 +180,7 @@ impl Votes {
     fn put(&mut self, vote: HeldVote) -> bool {
         match self.position(vote.subject, vote.observer) {
             Ok(at) => match self.held.get_mut(at) {
-                Some(old) if !old.says_the_same(&vote) => *old = vote,
+                Some(old) if !old.has_same_target(&vote) => *old = vote,
                 _ => return false,
             },
             Err(at) => self.held.insert(at, vote),
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn next_names_the_moment_of_each_later_vote_in_turn() {
+    fn next_effective_yields_delayed_votes_in_order() {
         let mut votes = Votes::default();
         let at = |n: u64| Instant::from_nanos(2000 + n);
         let late = [vote(3, 1), vote(1, 1), vote(2, 1)];
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_votes_of_one_list_against_one_member_the_first_counts() {
+    fn duplicate_votes_in_a_list_count_once() {
         let mut votes = Votes::default();
         let (twice, once) = ([vote(1, 5), vote(1, 5)], [vote(1, 5)]);
         publish(&mut votes, &[], &twice);

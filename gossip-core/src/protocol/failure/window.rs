@@ -157,13 +157,13 @@ fn square(sample: u32) -> u128 {
 
 /// An integer of at most 96 bits as `f64`, rounded. There is no `From` for more than 32 bits.
 fn float(integer: u128) -> f64 {
-    const LIMB: f64 = 4_294_967_296.0;
+    const LIMB_BASE: f64 = 4_294_967_296.0;
     debug_assert!(integer.leading_zeros() >= 32, "more than 96 bits");
     let limb = |shift: u32| {
         let bits = (integer >> shift) & u128::from(u32::MAX);
         f64::from(u32::try_from(bits).unwrap_or(u32::MAX))
     };
-    (limb(64) * LIMB + limb(32)) * LIMB + limb(0)
+    (limb(64) * LIMB_BASE + limb(32)) * LIMB_BASE + limb(0)
 }
 
 #[cfg(test)]
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn the_deviation_is_that_of_a_sample() {
+    fn deviation_is_the_sample_standard_deviation() {
         // 2, 4, 4, 4, 5, 5, 7, 9: squares around the mean of 5 add up to 32, over 7.
         let window = filled(8, [2, 4, 4, 4, 5, 5, 7, 9].map(|s| s * 1_000_000));
         assert_eq!(window.mean(), 5.0);
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cleared_window_is_as_new() {
+    fn clear_resets_the_window() {
         let mut window = filled(4, [1, 2, 3, 4, 5]);
         window.clear();
         assert_eq!(window.len(), 0);

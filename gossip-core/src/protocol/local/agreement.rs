@@ -76,7 +76,7 @@ pub(crate) struct Watches(Vec<Watch>);
 struct Watch {
     key: Key,
     /// Whether the application has subscribed to events.
-    tells: bool,
+    is_subscribed: bool,
     /// The number of waiters.
     waits: usize,
     /// The keyed hasher for the digests.
@@ -86,19 +86,19 @@ struct Watch {
     /// The number of members per digest.
     counts: BTreeMap<u64, u64>,
     /// The agreed digest that was last reported.
-    told: Option<u64>,
+    reported: Option<u64>,
 }
 
 impl Watch {
     fn new(key: Key, digest: SipHasher24) -> Self {
         Self {
             key,
-            tells: false,
+            is_subscribed: false,
             waits: 0,
             digest,
             shown: BTreeMap::default(),
             counts: BTreeMap::default(),
-            told: None,
+            reported: None,
         }
     }
 
@@ -115,7 +115,7 @@ impl Watch {
     /// Updates a member's digest. `record` is `None` if the member no longer counts.
     ///
     /// O(log members) if the value has changed, plus the search in the member's log.
-    fn look(&mut self, id: NodeId, record: Option<&Record>) {
+    fn update(&mut self, id: NodeId, record: Option<&Record>) {
         let new = record.map(|record| {
             let value = record.log().get(self.key.as_str().as_bytes());
             // A value's digest is never 0, so an empty value differs from a missing one.
@@ -180,7 +180,7 @@ impl Watches {
         effects: &mut Effects,
         key: &Key,
     ) -> Result<(), CommandError> {
-        self.track(env, members, effects, key)?.tells = true;
+        self.track(env, members, effects, key)?.is_subscribed = true;
         Ok(())
     }
 
@@ -232,7 +232,7 @@ impl Watches {
         let digest = SipHasher24::new_with_keys(effects.rng.next_u64(), effects.rng.next_u64());
         let mut watch = Watch::new(key, digest);
         for record in counting(&members.table, env.own_id) {
-            watch.look(record.id(), Some(record));
+            watch.update(record.id(), Some(record));
         }
         self.0.push(watch);
         members.table.track_changes();
@@ -242,7 +242,7 @@ impl Watches {
     /// Unsubscribes the application from an attribute.
     pub(crate) fn unwatch(&mut self, members: &mut Members, key: &Key) {
         if let Some(watch) = self.0.iter_mut().find(|watch| watch.key == *key) {
-            (watch.tells, watch.told) = (false, None);
+            (watch.is_subscribed, watch.reported) = (false, None);
         }
         self.forget_unused(members);
     }
@@ -257,7 +257,8 @@ impl Watches {
     }
 
     fn forget_unused(&mut self, members: &mut Members) {
-        self.0.retain(|watch| watch.tells || watch.waits > 0);
+        self.0
+            .retain(|watch| watch.is_subscribed || watch.waits > 0);
         if self.0.is_empty() {
             members.table.stop_tracking();
         }
@@ -285,12 +286,13 @@ impl Watches {
             for id in &changed {
                 let record = members.table.get(*id);
                 let record = record.filter(|record| counts(record, env.own_id));
-                watch.look(*id, record);
+                watch.update(*id, record);
             }
-            if !watch.tells || standing != Standing::Up || watch.agreed() == watch.told {
+            if !watch.is_subscribed || standing != Standing::Up || watch.agreed() == watch.reported
+            {
                 continue;
             }
-            watch.told = watch.agreed();
+            watch.reported = watch.agreed();
             let key = watch.key.clone();
             effects.emit(if watch.is_agreed() {
                 Event::AgreementReached {
@@ -333,7 +335,7 @@ fn counting(table: &Table, own: NodeId) -> impl Iterator<Item = &Record> {
 
 /// Whether a member's values count: it is live and, unless it is this node, no longer joining.
 fn counts(record: &Record, own: NodeId) -> bool {
-    record.condition() == MemberState::Live
+    record.state() == MemberState::Live
         && (record.id() == own || record.declared() != Declared::Joining)
 }
 

@@ -118,12 +118,12 @@ fn collect_early(env: &Env, members: &mut Members) {
     let Some(own) = members.own_log(env) else {
         return;
     };
-    let least = limit.div_euclid(LOG_TOMBSTONE_DIVISOR);
+    let min = limit.div_euclid(LOG_TOMBSTONE_DIVISOR);
     let (over, dead) = (own.size().checked_sub(limit), own.dead_size());
-    if let Some(over) = over.filter(|_| dead > least) {
+    if let Some(over) = over.filter(|_| dead > min) {
         // Collect an eighth more than necessary, so that collection happens in batches.
         let bytes = over.saturating_add(limit.div_euclid(8));
-        let bytes = bytes.min(dead.saturating_sub(least.div_euclid(2)));
+        let bytes = bytes.min(dead.saturating_sub(min.div_euclid(2)));
         let own = env.own_id;
         members
             .table

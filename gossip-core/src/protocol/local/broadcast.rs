@@ -38,7 +38,7 @@ pub(crate) struct Broadcasts {
     /// The last broadcast delivered per writer, oldest first, kept when an earlier log replaces the
     /// writer's log. This prevents duplicates if the process rewrites its broadcasts after clocks
     /// were set back.
-    outlived: Bounded<(NodeId, BroadcastNumber), MAX_DELIVERY_POSITIONS>,
+    delivered_ahead: Bounded<(NodeId, BroadcastNumber), MAX_DELIVERY_POSITIONS>,
     /// Writers whose broadcasts look expired by the local clock alone, with the delivery position
     /// before them. The decision waits for the clock of a peer.
     undecided: Vec<(NodeId, BroadcastNumber)>,
@@ -94,11 +94,11 @@ impl Broadcasts {
         };
         let value = body.encode();
         if value.len() > MAX_VALUE {
-            let said = body.name.len().saturating_add(body.payload.len());
+            let content_bytes = body.name.len().saturating_add(body.payload.len());
             let excess = value.len().saturating_sub(MAX_VALUE);
             return Err(CommandError::EntryTooLarge {
-                size: said,
-                limit: said.saturating_sub(excess),
+                size: content_bytes,
+                limit: content_bytes.saturating_sub(excess),
             });
         }
         let number = self.last.saturating_add(1);
@@ -129,42 +129,46 @@ impl Broadcasts {
             .wall(env.now)
             .max(clocks.cluster_time(env, members));
         let own = || members.table.get(env.own_id).into_iter().flat_map(held);
-        if !own().any(|(body, _)| seems_old(env, &body, now)) {
+        if !own().any(|(body, _)| seems_expired(env, &body, now)) {
             return;
         }
-        let mut anew = Vec::new();
+        let mut rewritten = Vec::new();
         for ((body, broadcast), at) in own().zip(&self.expire) {
             let until = now.saturating_add(at.saturating_since(env.now)).as_millis();
-            anew.push((broadcast.number, Body { until, ..body }.encode()));
+            rewritten.push((broadcast.number, Body { until, ..body }.encode()));
         }
         // A later expiry time may take one more byte.
-        let most = env.max_entry_bytes();
+        let max_bytes = env.max_entry_bytes();
         let fits = |(number, value): &(u64, Vec<u8>)| {
-            value.len() <= MAX_VALUE.min(most.saturating_sub(broadcast::key(*number).len()))
+            value.len() <= MAX_VALUE.min(max_bytes.saturating_sub(broadcast::key(*number).len()))
         };
-        if anew.iter().all(fits) {
-            for (number, value) in anew {
+        if rewritten.iter().all(fits) {
+            for (number, value) in rewritten {
                 effects.publish(env, members, &broadcast::key(number), Some(&value));
             }
         }
     }
 
     /// Returns a member's last broadcast that was delivered before its log changed from `old`.
-    fn told(&mut self, member: &Record, old: &Log) -> BroadcastNumber {
+    fn last_delivered(&mut self, member: &Record, old: &Log) -> BroadcastNumber {
         let nothing = BroadcastNumber::default();
-        let outlived = self.outlived.take_first(|(id, _)| *id == member.id());
-        let outlived = outlived.map(|(_, position)| position);
+        let delivered_ahead = self
+            .delivered_ahead
+            .take_first(|(id, _)| *id == member.id());
+        let delivered_ahead = delivered_ahead.map(|(_, position)| position);
         // Removing a member discards its delivery position (B4).
-        let outlived = outlived.filter(|_| old.frontier() > 0 && old.buried().is_none());
-        let told = outlived.unwrap_or_else(|| broadcast::latest(old.entries()));
+        let delivered_ahead =
+            delivered_ahead.filter(|_| old.frontier() > 0 && old.removed_at().is_none());
+        let last_delivered = delivered_ahead.unwrap_or_else(|| broadcast::latest(old.entries()));
         let is_behind = |shown: BroadcastNumber| {
             shown == nothing
-                || shown.incarnation_start == told.incarnation_start && shown.number < told.number
+                || shown.incarnation_start == last_delivered.incarnation_start
+                    && shown.number < last_delivered.number
         };
-        if told != nothing && is_behind(broadcast::latest(member.log().entries())) {
-            self.outlived.push((member.id(), told));
+        if last_delivered != nothing && is_behind(broadcast::latest(member.log().entries())) {
+            self.delivered_ahead.push((member.id(), last_delivered));
         }
-        told
+        last_delivered
     }
 
     /// Expires the broadcasts that are due, with a single entry (B5).
@@ -179,11 +183,11 @@ impl Broadcasts {
             incarnation_start: self.since(env),
             number: self.last.saturating_sub(left),
         };
-        effects.publish(env, members, broadcast::OVER, Some(&over.encode()));
+        effects.publish(env, members, broadcast::EXPIRY_MARKER, Some(&over.encode()));
     }
 
     /// Delivers the broadcasts in a member's log that follow those in its previous log, `old`.
-    pub(crate) fn tell(
+    pub(crate) fn on_log_change(
         &mut self,
         env: &Env,
         members: &Members,
@@ -195,25 +199,25 @@ impl Broadcasts {
         let Some(record) = members.table.get(from) else {
             return;
         };
-        let told = self.told(record, old);
+        let last_delivered = self.last_delivered(record, old);
         // A live writer expires its own broadcasts, so clocks do not matter. A newly learned member
         // may have died long ago.
-        let ends_them = record.condition() == MemberState::Live && old.frontier() > 0;
+        let writer_decides = record.state() == MemberState::Live && old.frontier() > 0;
         match self.undecided.iter().position(|(id, _)| *id == from) {
             Some(at) => {
                 let (_, delivered) = self.undecided.swap_remove(at);
-                let judge = match ends_them {
-                    true => ExpiryAuthority::WriterAfter(told),
+                let authority = match writer_decides {
+                    true => ExpiryAuthority::WriterAfter(last_delivered),
                     false => ExpiryAuthority::Clocks,
                 };
-                self.deliver(env, members, clocks, effects, (from, delivered), judge);
+                self.deliver(env, members, clocks, effects, (from, delivered), authority);
             }
-            None if ends_them => self.deliver(
+            None if writer_decides => self.deliver(
                 env,
                 members,
                 clocks,
                 effects,
-                (from, told),
+                (from, last_delivered),
                 ExpiryAuthority::Writer,
             ),
             None => self.deliver(
@@ -221,7 +225,7 @@ impl Broadcasts {
                 members,
                 clocks,
                 effects,
-                (from, told),
+                (from, last_delivered),
                 ExpiryAuthority::Clocks,
             ),
         }
@@ -235,27 +239,27 @@ impl Broadcasts {
         clocks: &ClockSkew,
         effects: &mut Effects,
     ) {
-        for (from, told) in core::mem::take(&mut self.undecided) {
+        for (from, last_delivered) in core::mem::take(&mut self.undecided) {
             self.deliver(
                 env,
                 members,
                 clocks,
                 effects,
-                (from, told),
+                (from, last_delivered),
                 ExpiryAuthority::Clocks,
             );
         }
     }
 
-    /// Emits a writer's unexpired broadcasts that follow `told`.
+    /// Emits a writer's unexpired broadcasts that follow `last_delivered`.
     fn deliver(
         &mut self,
         env: &Env,
         members: &Members,
         clocks: &ClockSkew,
         effects: &mut Effects,
-        (from, told): (NodeId, BroadcastNumber),
-        judge: ExpiryAuthority,
+        (from, last_delivered): (NodeId, BroadcastNumber),
+        authority: ExpiryAuthority,
     ) {
         let Some(record) = members.table.get(from) else {
             return;
@@ -263,18 +267,18 @@ impl Broadcasts {
         let mut has_skipped = false;
         // Under clock skew, delivering an old broadcast is preferred to skipping a new one.
         let [earliest, _] = clocks.range(env);
-        let news = held(record).filter_map(|(body, broadcast)| {
+        let events = held(record).filter_map(|(body, broadcast)| {
             let is_up_to = |last: BroadcastNumber| {
                 broadcast.incarnation_start == last.incarnation_start
                     && broadcast.number <= last.number
             };
-            let known = is_up_to(told);
-            let clocks_decide = match judge {
+            let known = is_up_to(last_delivered);
+            let clocks_decide = match authority {
                 ExpiryAuthority::Writer => false,
                 ExpiryAuthority::Clocks => true,
                 ExpiryAuthority::WriterAfter(last) => is_up_to(last),
             };
-            let expired = clocks_decide && seems_old(env, &body, earliest);
+            let expired = clocks_decide && seems_expired(env, &body, earliest);
             has_skipped |= expired && !known;
             let name = Key::new(broadcast.name).ok()?;
             let payload = Value::new(broadcast.payload).ok()?;
@@ -286,19 +290,19 @@ impl Broadcasts {
                 payload,
             })
         });
-        let news: Vec<Event> = news.collect();
+        let events: Vec<Event> = events.collect();
         // Once a later broadcast is delivered, the skipped ones would be out of order.
-        if has_skipped && news.is_empty() && !clocks.knows_peer_clock(env) {
-            self.undecided.push((from, told));
+        if has_skipped && events.is_empty() && !clocks.knows_peer_clock(env) {
+            self.undecided.push((from, last_delivered));
         }
-        for event in news {
+        for event in events {
             effects.emit(event);
         }
     }
 }
 
 /// Whether a broadcast expired more than `max_clock_skew` before `now`.
-fn seems_old(env: &Env, body: &Body<'_>, now: UnixTime) -> bool {
+fn seems_expired(env: &Env, body: &Body<'_>, now: UnixTime) -> bool {
     UnixTime::from_millis(body.until).saturating_add(env.config.max_clock_skew) < now
 }
 

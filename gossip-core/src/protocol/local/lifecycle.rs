@@ -62,8 +62,8 @@ impl Local {
     }
 
     /// Extends the join timeout because a response delivered new information.
-    pub(crate) fn on_news(&self, env: &Env, effects: &mut Effects) {
-        if self.standing == Standing::Joining && !self.joining.asks_again {
+    pub(crate) fn on_join_progress(&self, env: &Env, effects: &mut Effects) {
+        if self.standing == Standing::Joining && !self.joining.retries_seed {
             let at = env.in_intervals(JOIN_IDLE_INTERVALS);
             let at = at.min(self.joining.latest).max(env.now);
             effects.timers.set(Timer::Announce, Some(at));
@@ -86,25 +86,25 @@ impl Local {
 
     /// Makes a joining node contact a seed again at `at`, because parts of a response may have been
     /// reordered or lost.
-    pub(crate) fn ask_again_at(&mut self, effects: &mut Effects, at: Instant) {
+    pub(crate) fn retry_seed_at(&mut self, effects: &mut Effects, at: Instant) {
         if self.standing == Standing::Joining {
-            self.joining.asks_again = true;
+            self.joining.retries_seed = true;
             effects.timers.advance(Timer::Announce, at);
         }
     }
 
     /// Contacts all seeds, or one in rotation in a large cluster, where many nodes may join at
     /// once.
-    pub(crate) fn ask_seeds(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+    pub(crate) fn contact_seeds(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         debug_assert_eq!(self.standing, Standing::Joining);
         if members.table.is_large() {
-            self.ask_next_seed(env, effects);
+            self.contact_next_seed(env, effects);
         } else {
             effects.contact_all_seeds(env);
         }
     }
 
-    fn ask_next_seed(&mut self, env: &Env, effects: &mut Effects) {
+    fn contact_next_seed(&mut self, env: &Env, effects: &mut Effects) {
         self.joining.turn = self.joining.turn.saturating_add(1);
         effects.contact_seed(env, self.joining.turn);
     }
@@ -117,9 +117,9 @@ impl Local {
         clocks: &ClockSkew,
         effects: &mut Effects,
     ) {
-        if core::mem::take(&mut self.joining.asks_again) && env.now < self.joining.latest {
-            self.ask_next_seed(env, effects);
-            self.on_news(env, effects);
+        if core::mem::take(&mut self.joining.retries_seed) && env.now < self.joining.latest {
+            self.contact_next_seed(env, effects);
+            self.on_join_progress(env, effects);
         } else {
             self.announce(env, members, clocks, effects);
         }
@@ -165,15 +165,15 @@ impl Local {
     /// Emits `Joined` if it is pending, and returns whether it did. Call it after the verdicts are
     /// evaluated and the members that are up have been reported.
     pub(crate) fn emit_joined(&mut self, members: &Members, effects: &mut Effects) -> bool {
-        let tells =
+        let is_due =
             self.standing == Standing::Up && core::mem::take(&mut self.joining.is_joined_pending);
-        if tells {
+        if is_due {
             debug_assert!(members.table.live_len() >= 1, "a node counts itself");
             let members = members.table.live_len().saturating_sub(1);
             let cause = self.joining.cause;
             effects.emit(Event::Joined { members, cause });
         }
-        tells
+        is_due
     }
 
     /// Whether the node is up and has emitted [`Event::Joined`].
@@ -201,24 +201,24 @@ impl Local {
         effects: &mut Effects,
     ) -> LeaveStep {
         debug_assert_eq!(self.standing, Standing::Leaving);
-        debug_assert!(self.farewells <= LEAVE_PUSHES);
-        if self.farewells == LEAVE_PUSHES {
-            self.fall_silent(effects);
+        debug_assert!(self.leave_pushes <= LEAVE_PUSHES);
+        if self.leave_pushes == LEAVE_PUSHES {
+            self.stop(effects);
             effects.emit(Event::LeaveCompleted);
             return LeaveStep::Silent;
         }
-        if self.farewells == 0 {
+        if self.leave_pushes == 0 {
             effects.publish(env, members, STATUS, Some(Declared::Left.encode()));
             let (own, now) = (env.own_id, env.now);
             members.table.set_state(own, now, MemberState::Left);
         }
-        self.farewells = self.farewells.saturating_add(1);
+        self.leave_pushes = self.leave_pushes.saturating_add(1);
         schedule_leave_step(env, effects);
         LeaveStep::Push
     }
 
     /// Stops the node permanently.
-    pub(super) fn fall_silent(&mut self, effects: &mut Effects) {
+    pub(super) fn stop(&mut self, effects: &mut Effects) {
         debug_assert!(!self.has_left());
         self.standing = Standing::Left;
         effects.timers.clear();
@@ -305,6 +305,6 @@ pub(crate) fn raise_generation(env: &mut Env, members: &mut Members, effects: &m
         .table
         .replace_log(env.own_id, |log| log.reissue(generation, 0));
     effects.stale.own_votes = true;
-    members.recent_changes.note(env.own_id, env.now);
+    members.recent_changes.record(env.own_id, env.now);
     effects.flush_soon(env);
 }

@@ -23,7 +23,7 @@ pub(crate) struct Local {
     /// When this node came up, by the clocks of the members that it knew.
     pub(super) up_since: UnixTime,
     /// How many times `Left` has been pushed.
-    pub(super) farewells: u8,
+    pub(super) leave_pushes: u8,
     /// The open conflict with another node of this name, if any.
     pub(super) conflict: Option<NameConflict>,
     pub(crate) broadcasts: Broadcasts,
@@ -37,7 +37,7 @@ impl Local {
             joining: Joining::default(),
             readiness: Tracker::default(),
             up_since: UnixTime::from_millis(0),
-            farewells: 0,
+            leave_pushes: 0,
             conflict: None,
             broadcasts: Broadcasts::default(),
             watches: Watches::default(),
@@ -60,7 +60,7 @@ impl Local {
             Standing::Joining => Declared::Joining,
             Standing::Up => Declared::Up,
             // Once `Left` is published, it must not revert to `Leaving`.
-            Standing::Leaving if self.farewells > 0 => Declared::Left,
+            Standing::Leaving if self.leave_pushes > 0 => Declared::Left,
             Standing::Leaving => Declared::Leaving,
             Standing::Left => Declared::Left,
         }
@@ -108,7 +108,7 @@ pub(super) struct Joining {
     pub(super) latest: Instant,
     /// Whether the node is waiting for reordered parts of a response, and will then contact a seed
     /// again.
-    pub(super) asks_again: bool,
+    pub(super) retries_seed: bool,
     /// The position in the rotation of seeds.
     pub(super) turn: usize,
     /// Whether the node is up but has not emitted `Joined` yet.
@@ -120,7 +120,7 @@ impl Default for Joining {
         Self {
             cause: JoinCause::NoAnswer,
             latest: Instant::ORIGIN,
-            asks_again: false,
+            retries_seed: false,
             turn: 0,
             is_joined_pending: false,
         }
@@ -134,7 +134,7 @@ pub(super) struct NameConflict {
     /// The greatest generation under which peers hold more than this node has written.
     pub(super) remembered: Option<Generation>,
     /// Whether the other node has responded and that was reported.
-    pub(super) told: bool,
+    pub(super) reported: bool,
     /// Whether the other node claims to be older and has yet to echo a token.
     pub(super) is_unproven: bool,
 }

@@ -49,14 +49,14 @@ impl Local {
         delta: &Delta<'_>,
     ) {
         debug_assert_eq!(delta.origin, env.own_id);
-        let says_more = (delta.generation, delta.frontier) > members.known(env.own_id);
+        let is_ahead = (delta.generation, delta.frontier) > members.known(env.own_id);
         let address = last_address(delta.entries);
         let elsewhere = |address: &SocketAddr| *address != env.address;
         match address.filter(is_reachable).filter(elsewhere) {
             None if is_own_tombstone(env, members, delta) => {
                 self.refute_removal(env, members, effects)
             }
-            None if says_more => request_new_generation(env, members, effects, delta.generation),
+            None if is_ahead => request_new_generation(env, members, effects, delta.generation),
             None => {}
             // Only one conflict is open at a time, because a datagram can contain many addresses.
             // The next opens when a peer sends that log again.
@@ -66,7 +66,7 @@ impl Local {
                     generation: delta.generation,
                 };
                 let other = self.contest(env, effects, address, rival);
-                other.remembered = other.remembered.max(says_more.then_some(delta.generation));
+                other.remembered = other.remembered.max(is_ahead.then_some(delta.generation));
             }
             Some(_) => {}
         }
@@ -108,7 +108,7 @@ impl Local {
         self.conflict.get_or_insert(NameConflict {
             address,
             remembered: None,
-            told: false,
+            reported: false,
             is_unproven: false,
         })
     }
@@ -131,7 +131,7 @@ impl Local {
         }
         let was_open = self.contests_with(from);
         let other = self.contest(env, effects, from, rival);
-        if !core::mem::replace(&mut other.told, true) {
+        if !core::mem::replace(&mut other.reported, true) {
             effects.emit(Event::NameContested { address: from });
         }
         if was_open {
@@ -149,12 +149,12 @@ impl Local {
         from: SocketAddr,
         rival: Origin,
     ) {
-        let is_elder = |other: &NameConflict| other.address == from && other.is_unproven;
-        if self.conflict.as_ref().is_some_and(is_elder) {
+        let is_older = |other: &NameConflict| other.address == from && other.is_unproven;
+        if self.conflict.as_ref().is_some_and(is_older) {
             // Lets the older node notify its application.
             let to = Receiver::Peer(from, rival);
             effects.send(Outgoing::NameClaim { to });
-            self.fall_silent(effects);
+            self.stop(effects);
             effects.emit(Event::IdentityConflict { address: from });
         }
     }
@@ -178,7 +178,8 @@ impl Local {
 /// Whether a delta is the member tombstone that follows this node's log. A tombstone at any other
 /// version, or at the last possible one, requires a new generation instead.
 fn is_own_tombstone(env: &Env, members: &Members, delta: &Delta<'_>) -> bool {
-    let is_next = |log: &Log| log.burial() == delta.frontier && delta.frontier < u64::MAX;
+    let is_next =
+        |log: &Log| log.tombstone_version() == delta.frontier && delta.frontier < u64::MAX;
     has_member_tombstone(Entries::new(delta.entries))
         && delta.generation == env.generation
         && members.own_log(env).is_some_and(is_next)

@@ -37,12 +37,12 @@ fn up() -> (Local, Context) {
         &context.clocks,
         &mut context.effects,
     );
-    noted(&mut context);
+    drain_effects(&mut context);
     (local, context)
 }
 
 /// Drains the destinations of name claims, and the events.
-fn noted(context: &mut Context) -> (Vec<SocketAddr>, Vec<Event>) {
+fn drain_effects(context: &mut Context) -> (Vec<SocketAddr>, Vec<Event>) {
     let claims = context
         .effects
         .drain_messages()
@@ -95,14 +95,14 @@ fn a_node_without_seeds_is_up_at_once_and_announces_itself_once() {
         &mut context.effects,
     );
     assert_eq!(local.standing(), Standing::Up);
-    let (_, events) = noted(&mut context);
+    let (_, events) = drain_effects(&mut context);
     assert_eq!(events, []);
     local.emit_joined(&context.members, &mut context.effects);
     let joined = Event::Joined {
         members: 0,
         cause: JoinCause::NoSeeds,
     };
-    assert_eq!(noted(&mut context).1, [joined]);
+    assert_eq!(drain_effects(&mut context).1, [joined]);
     local.announce(
         &context.env,
         &mut context.members,
@@ -116,7 +116,7 @@ fn a_node_without_seeds_is_up_at_once_and_announces_itself_once() {
         &mut context.effects,
     );
     local.emit_joined(&context.members, &mut context.effects);
-    assert_eq!(noted(&mut context).1, []);
+    assert_eq!(drain_effects(&mut context).1, []);
     assert!(
         !context
             .effects
@@ -138,8 +138,8 @@ fn a_node_with_seeds_waits_three_intervals_or_until_the_table_is_learned() {
     );
     assert_eq!(local.standing(), Standing::Joining);
     assert_eq!(context.effects.timers.next(), Some(at(3_000)));
-    local.ask_again_at(&mut context.effects, at(50));
-    local.on_news(&context.env, &mut context.effects);
+    local.retry_seed_at(&mut context.effects, at(50));
+    local.on_join_progress(&context.env, &mut context.effects);
     assert_eq!(context.effects.timers.next(), Some(at(50)));
     context.env.now = at(50);
     local.on_announce_due(
@@ -149,10 +149,10 @@ fn a_node_with_seeds_waits_three_intervals_or_until_the_table_is_learned() {
         &mut context.effects,
     );
     assert_eq!(local.standing(), Standing::Joining, "it asks a seed again");
-    let asked: Vec<Outgoing> = context.effects.drain_messages().collect();
+    let contacted: Vec<Outgoing> = context.effects.drain_messages().collect();
     assert!(
-        matches!(&asked[..], [Outgoing::Syn { to }] if seeds.contains(&to.address().unwrap())),
-        "{asked:?}"
+        matches!(&contacted[..], [Outgoing::Syn { to }] if seeds.contains(&to.address().unwrap())),
+        "{contacted:?}"
     );
     assert_eq!(context.effects.timers.next(), Some(at(3_050)));
     local.on_announce_due(
@@ -175,20 +175,20 @@ fn a_joining_node_asks_all_seeds_and_in_a_large_cluster_each_in_its_turn() {
         &context.clocks,
         &mut context.effects,
     );
-    let mut asked = |context: &mut Context| -> Vec<_> {
-        local.ask_seeds(&context.env, &context.members, &mut context.effects);
+    let mut contacted = |context: &mut Context| -> Vec<_> {
+        local.contact_seeds(&context.env, &context.members, &mut context.effects);
         let messages = context.effects.drain_messages();
-        let asked = messages.filter_map(|message| match message {
+        let contacted = messages.filter_map(|message| match message {
             Outgoing::Syn { to } => to.address(),
             _ => None,
         });
-        asked.collect()
+        contacted.collect()
     };
-    assert_eq!(asked(&mut context), seeds);
+    assert_eq!(contacted(&mut context), seeds);
     for member in 1..=256 {
         context.learn(member);
     }
-    let mut in_turn: Vec<_> = (0..3).flat_map(|_| asked(&mut context)).collect();
+    let mut in_turn: Vec<_> = (0..3).flat_map(|_| contacted(&mut context)).collect();
     in_turn.sort_unstable();
     assert_eq!(in_turn, seeds);
 }
@@ -211,14 +211,14 @@ fn joined_after(happens: impl FnOnce(&mut Local, &mut Context)) -> JoinCause {
         &mut context.effects,
     );
     local.emit_joined(&context.members, &mut context.effects);
-    match noted(&mut context).1[..] {
+    match drain_effects(&mut context).1[..] {
         [Event::Joined { cause, .. }] => cause,
         ref other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn a_node_tells_whether_anybody_answered_when_it_has_joined() {
+fn joined_event_reports_its_cause() {
     let silent = joined_after(|_, _| {});
     assert_eq!(silent, JoinCause::NoAnswer);
     let answered = joined_after(|local, _| local.on_answer());
@@ -235,7 +235,7 @@ fn a_node_tells_whether_anybody_answered_when_it_has_joined() {
 }
 
 #[test]
-fn a_node_goes_on_joining_while_answers_bring_something_new_for_thirty_rounds_at_most() {
+fn progress_extends_a_join_up_to_thirty_intervals() {
     let mut context = context(|config: &mut Config| config.seeds = [address(2)].into());
     let mut local = Local::new();
     local.begin_joining(
@@ -246,7 +246,7 @@ fn a_node_goes_on_joining_while_answers_bring_something_new_for_thirty_rounds_at
     );
     for second in [2, 4, 6, 26, 28, 29] {
         context.env.now = at(second * 1000);
-        local.on_news(&context.env, &mut context.effects);
+        local.on_join_progress(&context.env, &mut context.effects);
         let due = (second + 3).min(30) * 1000;
         assert_eq!(context.effects.timers.next(), Some(at(due)));
     }
@@ -259,18 +259,18 @@ fn a_node_repeats_its_departure_and_then_clears_all_timers() {
     local.leave(&context.env, &mut context.members, &mut context.effects);
     let pushes = core::iter::from_fn(|| {
         context.env.now = context.effects.timers.next()?;
-        let farewell = local.on_leave_due(&context.env, &mut context.members, &mut context.effects);
-        (farewell == LeaveStep::Push).then_some(local.standing())
+        let step = local.on_leave_due(&context.env, &mut context.members, &mut context.effects);
+        (step == LeaveStep::Push).then_some(local.standing())
     });
     assert_eq!(pushes.collect::<Vec<_>>(), [Standing::Leaving; 3]);
     assert!(local.has_left());
     assert_eq!(context.effects.timers.next(), None);
-    assert_eq!(noted(&mut context).1, [Event::LeaveCompleted]);
+    assert_eq!(drain_effects(&mut context).1, [Event::LeaveCompleted]);
     assert_eq!(frontier(&context), before + 2, "leaving, and left");
 }
 
 #[test]
-fn a_vote_is_refuted_only_while_it_stands() {
+fn only_a_valid_vote_is_refuted() {
     let (local, mut context) = up();
     let vote = |context: &Context| PublishedVote {
         subject: OWN,
@@ -328,9 +328,9 @@ fn removed_node_writes_above_its_tombstone() {
     let (mut local, mut context) = up();
     let generation = context.env.generation;
     let mut removed = context.members.own_log(&context.env).unwrap().clone();
-    removed.bury(0);
+    removed.make_tombstone(0);
     let version = removed.frontier();
-    let mut told = Delta {
+    let mut tombstone = Delta {
         origin: OWN,
         generation,
         after: 0,
@@ -343,30 +343,30 @@ fn removed_node_writes_above_its_tombstone() {
         &context.env,
         &mut context.members,
         &mut context.effects,
-        &told,
+        &tombstone,
     );
     local.on_own_delta(
         &context.env,
         &mut context.members,
         &mut context.effects,
-        &told,
+        &tombstone,
     );
     assert_eq!(frontier(&context), version + 1, "once is enough");
     assert!(!context.effects.stale.generation);
     // This node's log never reached that version, so the tombstone is forged.
-    (told.frontier, told.upto, told.floor) = (version * 9, version * 9, version * 9);
+    (tombstone.frontier, tombstone.upto, tombstone.floor) = (version * 9, version * 9, version * 9);
     local.on_own_delta(
         &context.env,
         &mut context.members,
         &mut context.effects,
-        &told,
+        &tombstone,
     );
     assert_eq!(frontier(&context), version + 1);
     assert!(context.effects.stale.generation);
 }
 
 #[test]
-fn a_greater_generation_is_above_everything_and_keeps_the_log() {
+fn raised_generation_exceeds_all_known_and_keeps_the_log() {
     let (_, mut context) = up();
     attributes::set(
         &context.env,
@@ -402,27 +402,31 @@ fn a_greater_generation_is_above_everything_and_keeps_the_log() {
     assert!(!context.effects.stale.generation, "it lies too far ahead");
     assert_eq!(context.effects.metrics.refused_skew, 1);
     assert!(matches!(
-        noted(&mut context).1[..],
+        drain_effects(&mut context).1[..],
         [Event::ClockSkew { .. }]
     ));
 }
 
 #[test]
-fn a_log_from_the_own_address_is_outlived_at_once() {
+fn newer_own_log_from_this_address_raises_the_generation() {
     let (mut local, mut context) = up();
     serve_own_log(&mut local, &mut context, started_after(1_000), 1);
     assert!(context.effects.stale.generation);
-    assert_eq!(noted(&mut context).0, []);
+    assert_eq!(drain_effects(&mut context).0, []);
 }
 
 #[test]
-fn a_log_from_elsewhere_is_outlived_if_nobody_answers_there() {
+fn own_log_from_a_silent_address_raises_the_generation() {
     let (mut local, mut context) = up();
     let remembered = started_after(1_000);
     serve_own_log(&mut local, &mut context, remembered, 2);
     serve_own_log(&mut local, &mut context, remembered, 2);
     serve_own_log(&mut local, &mut context, remembered, 3);
-    assert_eq!(noted(&mut context).0, [address(2)], "one is asked, once");
+    assert_eq!(
+        drain_effects(&mut context).0,
+        [address(2)],
+        "one is asked, once"
+    );
     assert!(!context.effects.stale.generation);
     context.env.now = at(2_000);
     assert!(
@@ -434,12 +438,12 @@ fn a_log_from_elsewhere_is_outlived_if_nobody_answers_there() {
     local.on_name_conflict_due(&context.env, &context.members, &mut context.effects);
     assert!(context.effects.stale.generation);
     serve_own_log(&mut local, &mut context, remembered, 3);
-    assert_eq!(noted(&mut context).0, [address(3)], "now the other");
+    assert_eq!(drain_effects(&mut context).0, [address(3)], "now the other");
 }
 
 /// A log with this node's previous address needs no new generation unless it is ahead.
 #[test]
-fn a_log_from_elsewhere_under_the_own_generation_is_outlived_if_it_says_more() {
+fn same_generation_from_another_address_is_raised_only_if_ahead() {
     for more in [0, 1] {
         let (mut local, mut context) = up();
         let mut log = Log::new(context.env.generation);
@@ -470,7 +474,7 @@ fn a_log_from_elsewhere_under_the_own_generation_is_outlived_if_it_says_more() {
 }
 
 #[test]
-fn the_elder_answers_each_claim_and_tells_of_it_once() {
+fn older_node_answers_each_claim_and_reports_once() {
     let (mut local, mut context) = up();
     let younger = started_after(1_000);
     let contested = Event::NameContested {
@@ -483,7 +487,7 @@ fn the_elder_answers_each_claim_and_tells_of_it_once() {
         RIVAL,
         younger,
     );
-    let first = noted(&mut context);
+    let first = drain_effects(&mut context);
     assert_eq!(first, ([address(2)].into(), [contested].into()));
     local.on_name_claim(
         &context.env,
@@ -492,12 +496,15 @@ fn the_elder_answers_each_claim_and_tells_of_it_once() {
         RIVAL,
         younger,
     );
-    assert_eq!(noted(&mut context), ([address(2)].into(), [].into()));
+    assert_eq!(
+        drain_effects(&mut context),
+        ([address(2)].into(), [].into())
+    );
     assert_eq!(local.standing(), Standing::Up);
 }
 
 #[test]
-fn the_younger_claims_once_more_and_falls_silent() {
+fn younger_node_claims_once_more_and_stops() {
     let (mut local, mut context) = up();
     context.env.incarnation_start = started_after(1_000);
     let claim = local.on_name_claim(
@@ -508,7 +515,10 @@ fn the_younger_claims_once_more_and_falls_silent() {
         generation(),
     );
     assert_eq!(claim, NameClaim::Unproven);
-    assert_eq!(noted(&mut context), ([address(2)].into(), [].into()));
+    assert_eq!(
+        drain_effects(&mut context),
+        ([address(2)].into(), [].into())
+    );
     local.on_rival_proved(&mut context.effects, address(3), RIVAL);
     assert!(!local.has_left(), "somebody else has echoed a token");
     local.on_rival_proved(&mut context.effects, address(2), RIVAL);
@@ -516,7 +526,7 @@ fn the_younger_claims_once_more_and_falls_silent() {
         address: address(2),
     };
     assert_eq!(
-        noted(&mut context),
+        drain_effects(&mut context),
         ([address(2)].into(), [conflict].into())
     );
     assert!(local.has_left());
@@ -524,7 +534,7 @@ fn the_younger_claims_once_more_and_falls_silent() {
 }
 
 #[test]
-fn of_two_that_started_together_the_smaller_address_keeps_the_name() {
+fn lower_address_wins_a_tied_name_conflict() {
     for (ours, keeps) in [(1, true), (3, false)] {
         let (mut local, mut context) = up();
         context.env.address = address(ours);
@@ -593,7 +603,7 @@ fn a_state_over_its_limit_may_shrink_but_not_grow() {
 }
 
 #[test]
-fn tombstones_make_room_for_attributes_and_the_latest_of_them_stay() {
+fn oldest_tombstones_are_collected_to_fit_attributes() {
     let (_, mut context) = up();
     context.env.config.max_state = 1024;
     for n in 0..2000_u32 {
@@ -683,11 +693,11 @@ fn show(context: &mut Context, id: NodeId, value: &[u8]) {
     context
         .members
         .table
-        .apply(id, context.env.now, &next.claim_after(known));
+        .apply(id, context.env.now, &next.delta_after(known));
 }
 
 #[test]
-fn nothing_is_agreed_by_a_node_that_has_not_joined_or_leaves() {
+fn no_agreement_while_joining_or_leaving() {
     let mut context = context(|config: &mut Config| config.seeds = [address(2)].into());
     let mut local = Local::new();
     local.begin_joining(
@@ -710,7 +720,7 @@ fn nothing_is_agreed_by_a_node_that_has_not_joined_or_leaves() {
         local.review_agreements(&context.env, &mut context.members, &mut context.effects);
         let view = agreement::agreement(&context.env, &context.members, local.standing(), &key);
         assert_eq!(local.is_agreed(&key), Some(view.is_reached()));
-        (noted(context).1, view.is_reached())
+        (drain_effects(context).1, view.is_reached())
     };
     assert_eq!(reviewed(&mut local, &mut context), ([].into(), false));
     local.announce(
@@ -719,12 +729,12 @@ fn nothing_is_agreed_by_a_node_that_has_not_joined_or_leaves() {
         &context.clocks,
         &mut context.effects,
     );
-    let (told, is_reached) = reviewed(&mut local, &mut context);
-    assert!(matches!(told[..], [Event::AgreementReached { .. }]) && is_reached);
+    let (emitted, is_reached) = reviewed(&mut local, &mut context);
+    assert!(matches!(emitted[..], [Event::AgreementReached { .. }]) && is_reached);
     let other = context.learn(2);
     show(&mut context, other, b"1");
-    let (told, _) = reviewed(&mut local, &mut context);
-    assert!(matches!(told[..], [Event::AgreementLost { .. }]));
+    let (emitted, _) = reviewed(&mut local, &mut context);
+    assert!(matches!(emitted[..], [Event::AgreementLost { .. }]));
     local.leave(&context.env, &mut context.members, &mut context.effects);
     attributes::set(
         &context.env,
@@ -738,7 +748,7 @@ fn nothing_is_agreed_by_a_node_that_has_not_joined_or_leaves() {
 }
 
 #[test]
-fn agreement_is_told_when_it_is_reached_and_when_it_is_lost() {
+fn agreement_is_reported_when_reached_and_lost() {
     let (mut local, mut context) = up();
     let key = Key::new("k").unwrap();
     let members = [context.learn(2), context.learn(3)];
@@ -762,7 +772,7 @@ fn agreement_is_told_when_it_is_reached_and_when_it_is_lost() {
     let mut review = |context: &mut Context| {
         local.review_agreements(&context.env, &mut context.members, &mut context.effects);
         local.watches.check();
-        let told = noted(context).1;
+        let emitted = drain_effects(context).1;
         let agreed = local.is_agreed(&key);
         assert_eq!(
             agreed,
@@ -771,32 +781,32 @@ fn agreement_is_told_when_it_is_reached_and_when_it_is_lost() {
                     .is_reached()
             )
         );
-        told
+        emitted
     };
     assert_eq!(review(&mut context), []);
     show(&mut context, members[0], b"1");
     assert_eq!(review(&mut context), []);
     show(&mut context, members[1], b"1");
-    let told = review(&mut context);
-    assert!(matches!(told[..], [Event::AgreementReached { .. }]));
+    let emitted = review(&mut context);
+    assert!(matches!(emitted[..], [Event::AgreementReached { .. }]));
     show(&mut context, members[1], b"2");
-    let told = review(&mut context);
-    assert!(matches!(told[..], [Event::AgreementLost { .. }]));
+    let emitted = review(&mut context);
+    assert!(matches!(emitted[..], [Event::AgreementLost { .. }]));
     // A member that goes down does not count any more.
     let now = context.env.now;
     context
         .members
         .table
         .set_state(members[1], now, crate::model::membership::MemberState::Down);
-    let told = review(&mut context);
-    assert!(matches!(told[..], [Event::AgreementReached { .. }]));
+    let emitted = review(&mut context);
+    assert!(matches!(emitted[..], [Event::AgreementReached { .. }]));
     local.watches.unwatch(&mut context.members, &key);
     assert_eq!(local.is_agreed(&key), None);
 }
 
 /// The age of an entry takes more bytes the longer its writer has lived.
 #[test]
-fn an_old_node_sets_all_attributes_or_none_and_stays_within_its_limit() {
+fn set_many_is_atomic_at_the_size_limit() {
     let key = |name| Key::new(name).unwrap();
     let value = |len| Some(Value::new(std::vec![0; len]).unwrap());
     for len in 150..256 {
@@ -831,7 +841,7 @@ fn an_old_node_sets_all_attributes_or_none_and_stays_within_its_limit() {
 
 /// A deadline far in the past would be mistaken for a process pause.
 #[test]
-fn news_sets_no_deadline_in_the_past_for_a_node_that_waits_for_more_members() {
+fn join_progress_sets_no_deadline_in_the_past() {
     let mut context = context(|config| config.expect = 10);
     let mut local = Local::new();
     local.begin_joining(
@@ -841,6 +851,6 @@ fn news_sets_no_deadline_in_the_past_for_a_node_that_waits_for_more_members() {
         &mut context.effects,
     );
     context.env.now = at(60_000);
-    local.on_news(&context.env, &mut context.effects);
+    local.on_join_progress(&context.env, &mut context.effects);
     assert_eq!(context.effects.timers.next(), Some(context.env.now));
 }

@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use super::answering::QueryRequest;
+use super::responder::QueryRequest;
 use crate::base::bounded::Bounded;
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
@@ -18,11 +18,11 @@ const MAX_DEFERRED: usize = 16;
 
 /// The deferred requests, oldest first. See the [module](self).
 #[derive(Debug, Default)]
-pub(crate) struct Deferred(Bounded<Request, MAX_DEFERRED>);
+pub(crate) struct Deferred(Bounded<DeferredRequest, MAX_DEFERRED>);
 
 /// A request that has not been emitted.
 #[derive(Debug)]
-pub(crate) struct Request {
+pub(crate) struct DeferredRequest {
     source: Source,
     ticket: Ticket,
     until: Instant,
@@ -36,32 +36,32 @@ impl Deferred {
         &mut self,
         now: Instant,
         source: Source,
-        said: QueryRequest<'_>,
+        incoming: QueryRequest<'_>,
         latest: Option<Instant>,
     ) {
-        let Ok(payload) = Value::new(said.payload) else {
+        let Ok(payload) = Value::new(incoming.payload) else {
             return;
         };
-        self.remove(source.sender, said.ticket);
+        self.remove(source.sender, incoming.ticket);
         let until =
-            now.saturating_add(Duration::from_millis(said.left.into()).min(MAX_QUERY_TIMEOUT));
-        self.0.push(Request {
+            now.saturating_add(Duration::from_millis(incoming.left.into()).min(MAX_QUERY_TIMEOUT));
+        self.0.push(DeferredRequest {
             source,
-            ticket: said.ticket,
+            ticket: incoming.ticket,
             until: latest.map_or(until, |latest| latest.min(until)),
-            name: said.name,
+            name: incoming.name,
             payload,
         });
     }
 
     /// Drops the deferred copy of a request.
-    pub(crate) fn remove(&mut self, asker: Origin, ticket: Ticket) {
+    pub(crate) fn remove(&mut self, requester: Origin, ticket: Ticket) {
         self.0
-            .retain(|it| it.source.sender.id != asker.id || it.ticket != ticket);
+            .retain(|it| it.source.sender.id != requester.id || it.ticket != ticket);
     }
 
     /// Takes the oldest request from `source` whose deadline has not passed.
-    pub(crate) fn take(&mut self, now: Instant, source: Source) -> Option<Request> {
+    pub(crate) fn take(&mut self, now: Instant, source: Source) -> Option<DeferredRequest> {
         self.expire(now);
         self.0.take_first(|it| it.source == source)
     }
@@ -75,9 +75,9 @@ impl Deferred {
     }
 }
 
-impl Request {
+impl DeferredRequest {
     /// The request as if it arrived now.
-    pub(crate) fn said(&self, now: Instant) -> QueryRequest<'_> {
+    pub(crate) fn incoming(&self, now: Instant) -> QueryRequest<'_> {
         let left = self.until.saturating_since(now).as_millis();
         QueryRequest {
             ticket: self.ticket,
@@ -103,7 +103,7 @@ mod tests {
         Source { address, sender }
     }
 
-    fn said(ticket: u8) -> QueryRequest<'static> {
+    fn incoming(ticket: u8) -> QueryRequest<'static> {
         QueryRequest {
             ticket: Ticket([ticket; 6]),
             left: 1000,
@@ -115,22 +115,22 @@ mod tests {
     #[test]
     fn a_request_is_released_once_to_its_latest_source_with_the_time_left() {
         let mut deferred = Deferred::default();
-        deferred.push(at(0), source(1), said(1), None);
-        deferred.push(at(0), source(2), said(1), None);
+        deferred.push(at(0), source(1), incoming(1), None);
+        deferred.push(at(0), source(2), incoming(1), None);
         assert!(deferred.take(at(300), source(1)).is_none());
         let request = deferred.take(at(300), source(2)).unwrap();
-        assert_eq!(request.said(at(300)).left, 700);
+        assert_eq!(request.incoming(at(300)).left, 700);
         assert!(deferred.take(at(300), source(2)).is_none());
     }
 
     #[test]
     fn deferred_requests_are_bounded_and_expire() {
         let mut deferred = Deferred::default();
-        (0..100).for_each(|ticket| deferred.push(at(0), source(1), said(ticket), None));
+        (0..100).for_each(|ticket| deferred.push(at(0), source(1), incoming(ticket), None));
         assert_eq!(deferred.0.len(), MAX_DEFERRED);
         assert!(deferred.take(at(1000), source(1)).is_none());
         assert_eq!(deferred.0.capacity(), 0);
-        deferred.push(at(0), source(1), said(1), Some(at(10)));
+        deferred.push(at(0), source(1), incoming(1), Some(at(10)));
         assert!(deferred.take(at(10), source(1)).is_none());
     }
 }

@@ -1,11 +1,11 @@
 //! The entry points for messages, for validated addresses and for the round.
 
 use super::Queries;
-use super::answering::{QueryRequest, Reply};
+use super::responder::{QueryRequest, Reply};
 use crate::base::origin::Origin;
 use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing};
 use crate::protocol::trust::Source;
-use crate::wire::datagram::{Datagram, read_question};
+use crate::wire::datagram::{Datagram, read_query};
 use crate::wire::message::Message;
 
 /// Whether a request from a source may be delivered to the application.
@@ -42,7 +42,7 @@ impl Queries {
         let body = datagram.items.bytes();
         match datagram.message {
             Message::Ask { ticket, left } => {
-                let Some((name, payload)) = read_question(body) else {
+                let Some((name, payload)) = read_query(body) else {
                     return FollowUp::None;
                 };
                 let request = QueryRequest {
@@ -61,7 +61,7 @@ impl Queries {
                 }
             }
             Message::Answer { ticket } => {
-                self.asking
+                self.requester
                     .on_answer(env, effects, source.sender.id, ticket, body);
                 FollowUp::None
             }
@@ -74,7 +74,7 @@ impl Queries {
         let Origin { id, generation } = source.sender;
         if members.table.is_live_under(id, generation) {
             // A duplicate must not outlast the record of its original (Q4).
-            let latest = self.answering.deadline(source.sender, request.ticket);
+            let latest = self.responder.deadline(source.sender, request.ticket);
             self.deferred.push(env.now, source, request, latest);
         }
     }
@@ -90,15 +90,15 @@ impl Queries {
         let Source { address, sender } = source;
         self.deferred.remove(sender, request.ticket);
         let reply = self
-            .answering
-            .on_question(env, effects, address, sender, request);
+            .responder
+            .on_request(env, effects, address, sender, request);
         reply.map_or(FollowUp::None, FollowUp::Reply)
     }
 
     /// Sends the responses that waited for the validation of `source`. Returns whether there were
     /// any.
     pub(crate) fn release_replies(&mut self, effects: &mut Effects, source: Source) -> bool {
-        let replies = self.answering.release(source.address, source.sender);
+        let replies = self.responder.release(source.address, source.sender);
         for reply in &replies {
             reply.send(effects);
         }
@@ -107,7 +107,7 @@ impl Queries {
 
     /// Forgets the incoming requests that have expired.
     pub(crate) fn on_round(&mut self, env: &Env) {
-        self.answering.forget(env);
+        self.responder.forget(env);
         self.deferred.expire(env.now);
     }
 }
@@ -116,8 +116,15 @@ impl Reply {
     /// Queues the response.
     pub(crate) fn send(self, effects: &mut Effects) {
         let Self {
-            to, asker, ticket, ..
+            to,
+            requester,
+            ticket,
+            ..
         } = self;
-        effects.send(Outgoing::Query(QueryOutgoing::Answer { to, asker, ticket }));
+        effects.send(Outgoing::Query(QueryOutgoing::Answer {
+            to,
+            requester,
+            ticket,
+        }));
     }
 }

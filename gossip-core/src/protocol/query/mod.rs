@@ -8,8 +8,8 @@
 //! | Module | Responsibility |
 //! |---|---|
 //! | [`dispatch`] | The entry point for messages |
-//! | [`asking`] | Outgoing queries: their targets, pacing, retransmission and answers |
-//! | [`answering`] | Incoming requests: each is emitted once, and its answer is cached |
+//! | [`requester`] | Outgoing queries: their targets, pacing, retransmission and answers |
+//! | [`responder`] | Incoming requests: each is emitted once, and its answer is cached |
 //! | [`deferred`] | Incoming requests from addresses that are being validated |
 //!
 //! # Invariants
@@ -21,13 +21,13 @@
 //!   arrive.
 
 #[cfg(feature = "queries")]
-mod answering;
-#[cfg(feature = "queries")]
-mod asking;
-#[cfg(feature = "queries")]
 mod deferred;
 #[cfg(feature = "queries")]
 pub(crate) mod dispatch;
+#[cfg(feature = "queries")]
+mod requester;
+#[cfg(feature = "queries")]
+mod responder;
 #[cfg(all(test, feature = "queries"))]
 mod tests;
 
@@ -42,18 +42,18 @@ use crate::wire::datagram::{Encoder, Space};
 #[cfg(feature = "queries")]
 use crate::wire::message::Message;
 #[cfg(feature = "queries")]
-pub(crate) use answering::{Answering, Reply};
-#[cfg(feature = "queries")]
-pub(crate) use asking::{Asking, NewQuery};
-#[cfg(feature = "queries")]
 pub(crate) use deferred::Deferred;
+#[cfg(feature = "queries")]
+pub(crate) use requester::{NewQuery, Requester};
+#[cfg(feature = "queries")]
+pub(crate) use responder::{Reply, Responder};
 
 /// The query component. See the [module](self).
 #[cfg(feature = "queries")]
 #[derive(Debug, Default)]
 pub(crate) struct Queries {
-    pub(crate) asking: Asking,
-    pub(crate) answering: Answering,
+    pub(crate) requester: Requester,
+    pub(crate) responder: Responder,
     pub(crate) deferred: Deferred,
 }
 
@@ -70,22 +70,24 @@ impl Queries {
         let (sender, space) = (env.sender(), Space::all(space.buffer));
         match message {
             QueryOutgoing::Ask { ticket, .. } => {
-                let (name, payload, left) = self.asking.question(now, *ticket)?;
+                let (name, payload, left) = self.requester.request(now, *ticket)?;
                 let ticket = *ticket;
-                let (head, room) = Encoder::split(space, sender, Message::Ask { ticket, left })?;
-                let mut writer = Writer::new(room);
+                let (head, buffer) = Encoder::split(space, sender, Message::Ask { ticket, left })?;
+                let mut writer = Writer::new(buffer);
                 let fits = writer.put(&name.as_str()) && writer.append(payload.as_bytes());
                 fits.then(|| head.saturating_add(writer.len()))
             }
-            QueryOutgoing::Answer { asker, ticket, .. } => {
-                let payload = self.answering.given(*asker, *ticket)?.as_bytes();
+            QueryOutgoing::Answer {
+                requester, ticket, ..
+            } => {
+                let payload = self.responder.cached(*requester, *ticket)?.as_bytes();
                 if payload.is_empty() {
                     *space.buffer.first_chunk_mut()? = ticket.0;
                     return Some(ticket.0.len());
                 }
                 let ticket = *ticket;
-                let (head, room) = Encoder::split(space, sender, Message::Answer { ticket })?;
-                let mut writer = Writer::new(room);
+                let (head, buffer) = Encoder::split(space, sender, Message::Answer { ticket })?;
+                let mut writer = Writer::new(buffer);
                 let fits = writer.append(payload);
                 fits.then(|| head.saturating_add(writer.len()))
             }

@@ -4,8 +4,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use std::string::String;
 
-use super::answering::{Answering, QueryRequest, Reply};
-use super::asking::{Asking, NewQuery};
+use super::requester::{NewQuery, Requester};
+use super::responder::{QueryRequest, Reply, Responder};
 use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::base::identity::NodeId;
@@ -28,7 +28,7 @@ fn value(text: &str) -> Value {
 }
 
 fn begin(
-    asking: &mut Asking,
+    requester: &mut Requester,
     context: &mut Context,
     id: u64,
     targets: &Targets,
@@ -40,23 +40,23 @@ fn begin(
         payload: value(""),
         timeout: 2 * SECOND,
     };
-    asking.begin(&context.env, &context.members, &mut context.effects, query)
+    requester.begin(&context.env, &context.members, &mut context.effects, query)
 }
 
 /// Drains the queued requests, as targets with their tickets.
-fn asked(context: &mut Context) -> Vec<(NodeId, Ticket)> {
-    let asked = context
+fn sent_requests(context: &mut Context) -> Vec<(NodeId, Ticket)> {
+    let sent_requests = context
         .effects
         .drain_messages()
         .map(|message| match message {
             Outgoing::Query(QueryOutgoing::Ask { to, ticket }) => (to, ticket),
             other => panic!("{other:?}"),
         });
-    asked.collect()
+    sent_requests.collect()
 }
 
 /// Advances to the next deadline and returns the requests sent.
-fn wake(asking: &mut Asking, context: &mut Context) -> Vec<(NodeId, Ticket)> {
+fn wake(requester: &mut Requester, context: &mut Context) -> Vec<(NodeId, Ticket)> {
     context.env.now = context.effects.timers.next().expect("something is due");
     assert!(
         context
@@ -64,13 +64,13 @@ fn wake(asking: &mut Asking, context: &mut Context) -> Vec<(NodeId, Ticket)> {
             .timers
             .take_due(Timer::Query, context.env.now)
     );
-    asking.on_due(&context.env, &mut context.effects);
-    asked(context)
+    requester.on_due(&context.env, &mut context.effects);
+    sent_requests(context)
 }
 
 /// Drains the emitted events, in an abbreviated form.
-fn told(context: &mut Context) -> Vec<String> {
-    let told = context.effects.drain_events().map(|event| match event {
+fn events(context: &mut Context) -> Vec<String> {
+    let events = context.effects.drain_events().map(|event| match event {
         Event::Answer { query, from, .. } => std::format!("{} {}", query.0, from.as_u64()),
         Event::QueryDone {
             query,
@@ -82,7 +82,7 @@ fn told(context: &mut Context) -> Vec<String> {
         }
         other => panic!("{other:?}"),
     });
-    told.collect()
+    events.collect()
 }
 
 #[test]
@@ -91,21 +91,21 @@ fn requests_are_paced_and_retransmitted() {
     for number in 1..=100 {
         context.learn(number);
     }
-    let mut asking = Asking::default();
-    begin(&mut asking, &mut context, 1, &Targets::All).unwrap();
-    let mut first = asked(&mut context);
+    let mut requester = Requester::default();
+    begin(&mut requester, &mut context, 1, &Targets::All).unwrap();
+    let mut first = sent_requests(&mut context);
     assert_eq!((first.len(), context.env.now), (40, at(0)));
-    first.extend(wake(&mut asking, &mut context));
-    first.extend(wake(&mut asking, &mut context));
+    first.extend(wake(&mut requester, &mut context));
+    first.extend(wake(&mut requester, &mut context));
     assert_eq!((first.len(), context.env.now), (100, at(4)));
     for (id, ticket) in &first[1..] {
-        asking.on_answer(&context.env, &mut context.effects, *id, *ticket, b"");
+        requester.on_answer(&context.env, &mut context.effects, *id, *ticket, b"");
     }
-    assert_eq!(told(&mut context).len(), 99);
+    assert_eq!(events(&mut context).len(), 99);
     // All but one have answered within 4 ms, so the last one times out soon.
     let (silent, ticket) = first[0];
     context.effects.timers.set(Timer::Query, Some(at(4)));
-    assert_eq!(wake(&mut asking, &mut context), []);
+    assert_eq!(wake(&mut requester, &mut context), []);
     let mut again = Vec::new();
     while context
         .effects
@@ -113,12 +113,12 @@ fn requests_are_paced_and_retransmitted() {
         .next()
         .is_some_and(|next| next < at(2000))
     {
-        assert_eq!(wake(&mut asking, &mut context), [(silent, ticket)]);
+        assert_eq!(wake(&mut requester, &mut context), [(silent, ticket)]);
         again.push(context.env.now);
     }
     assert_eq!(again, [50, 150, 350, 750, 1550].map(at));
-    assert_eq!(wake(&mut asking, &mut context), []);
-    assert_eq!(told(&mut context), ["1 done 99 [1]"]);
+    assert_eq!(wake(&mut requester, &mut context), []);
+    assert_eq!(events(&mut context), ["1 done 99 [1]"]);
     assert_eq!(
         (context.env.now, context.effects.timers.next()),
         (at(2000), None)
@@ -129,38 +129,38 @@ fn requests_are_paced_and_retransmitted() {
 fn an_answer_counts_once_and_only_from_its_target() {
     let mut context = context(|_| ());
     let (one, other) = (context.learn(1), context.learn(2));
-    let mut asking = Asking::default();
-    begin(&mut asking, &mut context, 7, &Targets::All).unwrap();
-    let [(_, first), (_, second)] = asked(&mut context)[..] else {
+    let mut requester = Requester::default();
+    begin(&mut requester, &mut context, 7, &Targets::All).unwrap();
+    let [(_, first), (_, second)] = sent_requests(&mut context)[..] else {
         panic!("two are asked");
     };
     let Ticket([a, b, .., f]) = first;
     let forged = Ticket([a, b, 0, 0, 0, !f]);
     let beyond = Ticket([9, first.0[1], first.0[2], first.0[3], first.0[4], f]);
     for (from, ticket) in [(one, forged), (one, beyond), (other, first), (one, second)] {
-        asking.on_answer(&context.env, &mut context.effects, from, ticket, b"");
+        requester.on_answer(&context.env, &mut context.effects, from, ticket, b"");
     }
-    assert!(told(&mut context).is_empty());
-    let life = asking.recognise(&context.members.table, second).unwrap();
-    assert_eq!((life.id, life.generation), (other, generation()));
-    assert_eq!(asking.recognise(&context.members.table, forged), None);
-    assert_eq!(asking.recognise(&context.members.table, beyond), None);
+    assert!(events(&mut context).is_empty());
+    let sender = requester.recognise(&context.members.table, second).unwrap();
+    assert_eq!((sender.id, sender.generation), (other, generation()));
+    assert_eq!(requester.recognise(&context.members.table, forged), None);
+    assert_eq!(requester.recognise(&context.members.table, beyond), None);
     for _ in 0..2 {
-        asking.on_answer(&context.env, &mut context.effects, one, first, b"");
+        requester.on_answer(&context.env, &mut context.effects, one, first, b"");
     }
-    asking.on_answer(&context.env, &mut context.effects, other, second, b"");
-    asking.on_answer(&context.env, &mut context.effects, other, second, b"");
-    assert_eq!(told(&mut context), ["7 1", "7 2", "7 done 2 []"]);
-    assert_eq!(asking.recognise(&context.members.table, second), None);
+    requester.on_answer(&context.env, &mut context.effects, other, second, b"");
+    requester.on_answer(&context.env, &mut context.effects, other, second, b"");
+    assert_eq!(events(&mut context), ["7 1", "7 2", "7 done 2 []"]);
+    assert_eq!(requester.recognise(&context.members.table, second), None);
 }
 
 #[test]
 fn departed_targets_are_not_awaited_but_restarted_ones_are() {
     let mut context = context(|_| ());
     let [down, leaving, again] = [1, 2, 3].map(|number| context.learn(number));
-    let mut asking = Asking::default();
-    begin(&mut asking, &mut context, 1, &Targets::All).unwrap();
-    let tickets = asked(&mut context);
+    let mut requester = Requester::default();
+    begin(&mut requester, &mut context, 1, &Targets::All).unwrap();
+    let tickets = sent_requests(&mut context);
     let now = context.env.now;
     context
         .members
@@ -171,25 +171,25 @@ fn departed_targets_are_not_awaited_but_restarted_ones_are() {
         let log = log_of(generation(), number, declared);
         context.members.table.change_log(id, |held| *held = log);
     }
-    asking.review(
+    requester.review(
         &context.env,
         &context.members,
         &mut context.effects,
         Some(again),
     );
-    asking.review(
+    requester.review(
         &context.env,
         &context.members,
         &mut context.effects,
         Some(leaving),
     );
-    assert!(told(&mut context).is_empty());
-    asking.review(&context.env, &context.members, &mut context.effects, None);
-    assert!(told(&mut context).is_empty());
+    assert!(events(&mut context).is_empty());
+    requester.review(&context.env, &context.members, &mut context.effects, None);
+    assert!(events(&mut context).is_empty());
     // An answer that was already in flight still counts.
-    asking.on_answer(&context.env, &mut context.effects, down, tickets[0].1, b"");
-    asking.on_answer(&context.env, &mut context.effects, again, tickets[2].1, b"");
-    assert_eq!(told(&mut context), ["1 1", "1 3", "1 done 2 [2]"]);
+    requester.on_answer(&context.env, &mut context.effects, down, tickets[0].1, b"");
+    requester.on_answer(&context.env, &mut context.effects, again, tickets[2].1, b"");
+    assert_eq!(events(&mut context), ["1 1", "1 3", "1 done 2 [2]"]);
     assert_eq!(context.effects.timers.next(), None);
 }
 
@@ -205,32 +205,35 @@ fn targets_that_are_not_up_are_missing_immediately() {
     let shows = |log: &mut crate::model::member_log::log::Log| log.write(0, b"role", Some(b"db"));
     context.members.table.change_log(other, shows);
     context.members.table.change_log(down, shows);
-    let mut asking = Asking::default();
+    let mut requester = Requester::default();
     let own = context.env.own_id;
     let list = [other, own, down, NodeId::from_u64(9), other].to_vec();
-    begin(&mut asking, &mut context, 1, &Targets::Members(list)).unwrap();
-    let [(to, ticket)] = asked(&mut context)[..] else {
+    begin(&mut requester, &mut context, 1, &Targets::Members(list)).unwrap();
+    let [(to, ticket)] = sent_requests(&mut context)[..] else {
         panic!("one is asked");
     };
     assert_eq!(to, other);
-    asking.on_answer(&context.env, &mut context.effects, other, ticket, b"");
-    assert_eq!(told(&mut context), ["1 2", "1 done 1 [3, 9, 60000]"]);
+    requester.on_answer(&context.env, &mut context.effects, other, ticket, b"");
+    assert_eq!(events(&mut context), ["1 2", "1 done 1 [3, 9, 60000]"]);
     let showing = |text| Targets::Showing {
         key: key("role"),
         value: value(text),
     };
-    begin(&mut asking, &mut context, 2, &showing("db")).unwrap();
+    begin(&mut requester, &mut context, 2, &showing("db")).unwrap();
     let only = Targets::Members([one, down].to_vec());
-    begin(&mut asking, &mut context, 3, &only).unwrap();
-    begin(&mut asking, &mut context, 4, &showing("web")).unwrap();
-    assert_eq!(told(&mut context), ["4 done 0 []"], "nobody is asked");
+    begin(&mut requester, &mut context, 3, &only).unwrap();
+    begin(&mut requester, &mut context, 4, &showing("web")).unwrap();
+    assert_eq!(events(&mut context), ["4 done 0 []"], "nobody is asked");
     context.env.now = at(2);
-    asking.on_due(&context.env, &mut context.effects);
-    let asked: Vec<NodeId> = asked(&mut context).iter().map(|(to, _)| *to).collect();
-    assert_eq!(asked, [other, one]);
-    asking.end(&context.env, &mut context.effects);
+    requester.on_due(&context.env, &mut context.effects);
+    let sent_requests: Vec<NodeId> = sent_requests(&mut context)
+        .iter()
+        .map(|(to, _)| *to)
+        .collect();
+    assert_eq!(sent_requests, [other, one]);
+    requester.end(&context.env, &mut context.effects);
     assert_eq!(
-        told(&mut context),
+        events(&mut context),
         ["2 done 0 [2]", "3 done 0 [1, 3]"],
         "a node that leaves ends its queries"
     );
@@ -240,82 +243,82 @@ fn targets_that_are_not_up_are_missing_immediately() {
 fn queries_are_bounded_and_each_has_its_own_id() {
     let mut context = context(|_| ());
     context.learn(1);
-    let mut asking = Asking::default();
+    let mut requester = Requester::default();
     for id in (0..).take(MAX_QUERIES) {
-        begin(&mut asking, &mut context, id, &Targets::All).unwrap();
+        begin(&mut requester, &mut context, id, &Targets::All).unwrap();
     }
-    let again = begin(&mut asking, &mut context, 3, &Targets::All);
+    let again = begin(&mut requester, &mut context, 3, &Targets::All);
     assert_eq!(again, Err(CommandError::QueryOpen(QueryId(3))));
-    let further = begin(&mut asking, &mut context, 99, &Targets::All);
+    let further = begin(&mut requester, &mut context, 99, &Targets::All);
     assert_eq!(further, Err(CommandError::TooManyQueries));
 }
 
-const ASKER: u16 = 5;
+const REQUESTER_NUMBER: u16 = 5;
 
 /// Delivers a request from the member with this number.
 fn ask(
-    answering: &mut Answering,
+    responder: &mut Responder,
     context: &mut Context,
     number: u8,
     payload: &[u8],
 ) -> Option<Reply> {
-    let asker = Origin {
-        id: NodeId::from_u64(ASKER.into()),
+    let requester = Origin {
+        id: NodeId::from_u64(REQUESTER_NUMBER.into()),
         generation: generation(),
     };
-    let said = QueryRequest {
+    let incoming = QueryRequest {
         ticket: Ticket([number, 0, 0, 0, 0, 0]),
         left: 2000,
         name: key("who"),
         payload,
     };
-    answering.on_question(
+    responder.on_request(
         &context.env,
         &mut context.effects,
-        address(ASKER),
-        asker,
-        said,
+        address(REQUESTER_NUMBER),
+        requester,
+        incoming,
     )
 }
 
 /// Drains the tokens of the emitted `Query` events.
-fn questions(context: &mut Context) -> Vec<AnswerToken> {
-    let told = context.effects.drain_events().map(|event| match event {
+fn requests(context: &mut Context) -> Vec<AnswerToken> {
+    let events = context.effects.drain_events().map(|event| match event {
         Event::Query { token, .. } => token,
         other => panic!("{other:?}"),
     });
-    told.collect()
+    events.collect()
 }
 
 #[test]
 fn a_request_is_emitted_once_and_its_answer_cached() {
     let mut context = context(|_| ());
-    let mut answering = Answering::default();
-    assert_eq!(ask(&mut answering, &mut context, 1, b""), None);
-    assert_eq!(ask(&mut answering, &mut context, 1, b""), None);
-    let [token] = questions(&mut context)[..] else {
+    let mut responder = Responder::default();
+    assert_eq!(ask(&mut responder, &mut context, 1, b""), None);
+    assert_eq!(ask(&mut responder, &mut context, 1, b""), None);
+    let [token] = requests(&mut context)[..] else {
         panic!("it is told once");
     };
-    let reply = answering.answer(&context.env, token, value("me")).unwrap();
+    let reply = responder.answer(&context.env, token, value("me")).unwrap();
     assert!(reply.is_short);
-    let said = |answering: &Answering| {
-        let given = answering.given(reply.asker, reply.ticket);
-        given.map(|given| given.as_bytes().to_vec())
+    let incoming = |responder: &Responder| {
+        let cached = responder.cached(reply.requester, reply.ticket);
+        cached.map(|cached| cached.as_bytes().to_vec())
     };
-    assert_eq!(said(&answering), Some(b"me".to_vec()));
-    let again = answering.answer(&context.env, token, value("you"));
+    assert_eq!(incoming(&responder), Some(b"me".to_vec()));
+    let again = responder.answer(&context.env, token, value("you"));
     assert_eq!(again, Err(CommandError::QuestionOver));
-    assert_eq!(ask(&mut answering, &mut context, 1, b""), Some(reply));
+    assert_eq!(ask(&mut responder, &mut context, 1, b""), Some(reply));
     context.env.now = at(2000);
-    answering.forget(&context.env);
-    assert_eq!(ask(&mut answering, &mut context, 1, b""), None);
-    assert_eq!(said(&answering), None);
-    assert!(questions(&mut context).is_empty(), "it is a late copy");
+    responder.forget(&context.env);
+    assert_eq!(ask(&mut responder, &mut context, 1, b""), None);
+    assert_eq!(incoming(&responder), None);
+    assert!(requests(&mut context).is_empty(), "it is a late copy");
     context.env.now = at(12_000);
-    answering.forget(&context.env);
-    assert_eq!(ask(&mut answering, &mut context, 1, b""), None);
+    responder.forget(&context.env);
+    assert_eq!(ask(&mut responder, &mut context, 1, b""), None);
     assert_eq!(
-        questions(&mut context).len(),
+        requests(&mut context).len(),
         1,
         "nothing is remembered for ever"
     );
@@ -324,62 +327,62 @@ fn a_request_is_emitted_once_and_its_answer_cached() {
 #[test]
 fn a_long_answer_waits_for_address_validation() {
     let mut context = context(|_| ());
-    let mut answering = Answering::default();
-    ask(&mut answering, &mut context, 1, b"12");
-    ask(&mut answering, &mut context, 2, b"12");
-    let tokens = questions(&mut context);
+    let mut responder = Responder::default();
+    ask(&mut responder, &mut context, 1, b"12");
+    ask(&mut responder, &mut context, 2, b"12");
+    let tokens = requests(&mut context);
     // Five bytes are asked: a name of three and a payload of two.
-    let short = answering
+    let short = responder
         .answer(&context.env, tokens[0], value("12345"))
         .unwrap();
-    let long = answering
+    let long = responder
         .answer(&context.env, tokens[1], value("123456"))
         .unwrap();
     assert!(short.is_short && !long.is_short);
-    answering.hold(&long);
-    let elsewhere = address(ASKER + 1);
-    assert_eq!(answering.release(elsewhere, long.asker), []);
-    assert_eq!(answering.release(long.to, long.asker), [long]);
-    assert_eq!(answering.release(long.to, long.asker), []);
+    responder.hold(&long);
+    let elsewhere = address(REQUESTER_NUMBER + 1);
+    assert_eq!(responder.release(elsewhere, long.requester), []);
+    assert_eq!(responder.release(long.to, long.requester), [long]);
+    assert_eq!(responder.release(long.to, long.requester), []);
 }
 
 #[test]
 fn remembered_requests_are_bounded() {
     let mut context = context(|_| ());
-    let mut answering = Answering::default();
+    let mut responder = Responder::default();
     let answer = "a".repeat(MAX_VALUE);
     let mut replies = Vec::new();
     for number in 0..70 {
-        ask(&mut answering, &mut context, number, b"");
-        let token = questions(&mut context)[0];
+        ask(&mut responder, &mut context, number, b"");
+        let token = requests(&mut context)[0];
         replies.push(
-            answering
+            responder
                 .answer(&context.env, token, value(&answer))
                 .unwrap(),
         );
     }
-    let kept = |reply: &&Reply| answering.given(reply.asker, reply.ticket).is_some();
+    let kept = |reply: &&Reply| responder.cached(reply.requester, reply.ticket).is_some();
     assert_eq!(replies.iter().filter(kept).count(), 64);
     assert!(!kept(&&replies[5]) && kept(&&replies[6]));
-    let asker = |number| Origin {
+    let requester = |number| Origin {
         id: NodeId::from_u64(number),
         generation: generation(),
     };
     for number in 100..1100 {
-        let said = QueryRequest {
+        let incoming = QueryRequest {
             ticket: Ticket([0; 6]),
             left: 2000,
             name: key("who"),
             payload: b"",
         };
-        answering.on_question(
+        responder.on_request(
             &context.env,
             &mut context.effects,
             address(1),
-            asker(number),
-            said,
+            requester(number),
+            incoming,
         );
     }
-    assert_eq!(questions(&mut context).len(), 1024 - 70);
+    assert_eq!(requests(&mut context).len(), 1024 - 70);
     assert_eq!(context.effects.metrics.questions_refused, 70 - 24);
 }

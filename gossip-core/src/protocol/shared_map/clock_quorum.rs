@@ -62,6 +62,6 @@ impl ClockQuorum {
 }
 
 fn is_member(env: &Env, members: &Members, id: NodeId) -> bool {
-    let condition = members.table.condition(id);
-    id != env.own_id && matches!(condition, Some(MemberState::Live | MemberState::Down))
+    let state = members.table.state(id);
+    id != env.own_id && matches!(state, Some(MemberState::Live | MemberState::Down))
 }

@@ -102,7 +102,7 @@ impl SharedMap {
         if self.map.count(name).is_none() {
             return Err(CommandError::NoCounter);
         }
-        let total = self.map.counted_here(name).saturating_add(by).to_string();
+        let total = self.map.own_count(name).saturating_add(by).to_string();
         let put = Put::value(total.as_bytes(), Policy::Merge);
         let write = LocalWrite {
             key,
@@ -208,7 +208,7 @@ impl SharedMap {
             return Err(CommandError::ClockAhead { ahead });
         }
         let next = effects.hlc.next(&env.clock, env.now);
-        let (siblings, size) = self.map.weigh(next, key, put.value);
+        let (siblings, size) = self.map.estimate_write(next, key, put.value);
         if siblings > 1 && others == Siblings::Refuse {
             return Err(CommandError::Unresolved { siblings });
         }

@@ -39,7 +39,7 @@ impl SharedMap {
             Message::MapPull => self.on_pull(env, effects, peer, items),
             Message::MapChunk => self.on_chunk(env, members, effects, peer, items),
             Message::MapWant => self.on_want(env, effects, peer, items),
-            Message::MapRuns => self.on_runs(env, members, effects, votes, &mut incoming),
+            Message::MapRuns => self.on_batches(env, members, effects, votes, &mut incoming),
             _ => {}
         }
     }
@@ -53,7 +53,7 @@ impl SharedMap {
         timer: Timer,
     ) {
         match timer {
-            Timer::TellRuns => self.on_tell_runs_due(env, members, effects),
+            Timer::AdvertiseBatches => self.on_advertise_due(env, members, effects),
             Timer::Gap => self.on_gap_due(env, members, effects),
             Timer::Repair => self.on_repair_due(env, members, effects),
             _ => debug_assert!(false, "the timer belongs to another component"),

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use super::machine::SharedMap;
 use super::pushing::PRIMARY_TREE;
 use super::sending::Postponed;
-use crate::context::{Env, MapOutgoing, SharedRun};
+use crate::context::{Env, MapOutgoing, SharedBatch};
 use crate::model::membership::segment::Segment;
 use crate::model::replica::{ChunkEnd, write_pull, write_wanted};
 use crate::wire::datagram::{Encoder, Space};
@@ -22,10 +22,10 @@ impl SharedMap {
         let sender = env.sender();
         match message {
             MapOutgoing::Chunks { to, session, left } => {
-                let (head, room) = Encoder::split(space, sender, Message::MapChunk)?;
+                let (head, buffer) = Encoder::split(space, sender, Message::MapChunk)?;
                 let last = left <= 1;
                 let sessions = &mut self.sending.sessions;
-                let written = sessions.write_chunk(&self.map, session, last, room);
+                let written = sessions.write_chunk(&self.map, session, last, buffer);
                 if written.is_none() && sessions.must_wait(&self.map, session) {
                     self.sending.postpone(Postponed { to, session, left });
                 }
@@ -35,10 +35,14 @@ impl SharedMap {
                 let rest = (end == ChunkEnd::More).then_some(rest);
                 Some((head.saturating_add(len), rest))
             }
-            MapOutgoing::Pull { to, peer, told } => {
+            MapOutgoing::Pull {
+                to,
+                peer,
+                advertised,
+            } => {
                 let pull = self.receiving.pull(&self.map, peer);
-                let (head, room) = Encoder::split(space, sender, Message::MapPull)?;
-                let (len, written) = write_pull(&pull, &told, room)?;
+                let (head, buffer) = Encoder::split(space, sender, Message::MapPull)?;
+                let (len, written) = write_pull(&pull, &advertised, buffer)?;
                 // A partial list cannot account for the hash, so follow it with the full vector,
                 // which may take several datagrams.
                 let whole = MapOutgoing::Vector {
@@ -46,13 +50,13 @@ impl SharedMap {
                     after: None,
                     ask: true,
                 };
-                let rest = (written < told.len()).then_some(whole);
+                let rest = (written < advertised.len()).then_some(whole);
                 Some((head.saturating_add(len), rest))
             }
             MapOutgoing::Vector { to, after, ask } => {
                 let pull = self.map.pull(ask);
-                let (head, room) = Encoder::split(space, sender, Message::MapPull)?;
-                let (len, next) = self.map.write_vector(&pull, after, room)?;
+                let (head, buffer) = Encoder::split(space, sender, Message::MapPull)?;
+                let (len, next) = self.map.write_vector(&pull, after, buffer)?;
                 let rest = next.map(|next| MapOutgoing::Vector {
                     to,
                     after: Some(next),
@@ -63,60 +67,60 @@ impl SharedMap {
             MapOutgoing::Push {
                 tree,
                 delegation,
-                runs,
+                batches,
                 sent,
             } => {
                 let segment = delegation.segment;
                 let push = PushHead { tree, segment };
                 let mut encoder = Encoder::new(space, sender, Message::Push(push))?;
-                let mut fits = |run: &SharedRun| encoder.item(&Item::MapRun(run.run()));
-                let left = runs.get(sent..)?;
+                let mut fits = |batch: &SharedBatch| encoder.item(&Item::MapRun(batch.batch()));
+                let left = batches.get(sent..)?;
                 // A batch that exceeds the path MTU is left to repair. Later ones are still sent.
                 let too_long = left.iter().position(&mut fits)?;
                 let (_, left) = left.split_at(too_long);
-                let more = left.iter().skip(1).take_while(|run| fits(run)).count();
+                let more = left.iter().skip(1).take_while(|batch| fits(batch)).count();
                 let written = more.saturating_add(1);
                 let (now, _) = left.split_at(written);
-                for told in self.repair.tell(env.now, now) {
-                    encoder.item(&Item::MapTold(told));
+                for advertised in self.repair.advertise(env.now, now) {
+                    encoder.item(&Item::MapTold(advertised));
                 }
                 let rest = MapOutgoing::Push {
                     tree,
                     delegation,
                     sent: sent.saturating_add(too_long).saturating_add(written),
-                    runs: Arc::clone(&runs),
+                    batches: Arc::clone(&batches),
                 };
                 let rest = (written < left.len()).then_some(rest);
                 Some((encoder.len(), rest))
             }
-            MapOutgoing::Told { to, told } => {
+            MapOutgoing::Advertise { to, advertised } => {
                 let segment = Segment::only(to);
                 let push = PushHead {
                     tree: PRIMARY_TREE,
                     segment,
                 };
                 let mut encoder = Encoder::new(space, sender, Message::Push(push))?;
-                for told in told {
-                    encoder.item(&Item::MapTold(told));
+                for advertised in advertised {
+                    encoder.item(&Item::MapTold(advertised));
                 }
                 Some((encoder.len(), None))
             }
             MapOutgoing::Want { wanted, .. } => {
-                let (head, room) = Encoder::split(space, sender, Message::MapWant)?;
-                Some((head.saturating_add(write_wanted(&wanted, room)), None))
+                let (head, buffer) = Encoder::split(space, sender, Message::MapWant)?;
+                Some((head.saturating_add(write_wanted(&wanted, buffer)), None))
             }
-            MapOutgoing::Runs { to, mut runs } => {
+            MapOutgoing::Batches { to, mut batches } => {
                 let mut encoder = Encoder::new(space, sender, Message::MapRuns)?;
-                while let Some((origin, upto)) = runs.pop() {
-                    let run = self.repair.runs.get(origin, upto);
-                    if run.is_some_and(|run| !encoder.item(&Item::MapRun(run)))
+                while let Some((origin, upto)) = batches.pop() {
+                    let batch = self.repair.batches.get(origin, upto);
+                    if batch.is_some_and(|batch| !encoder.item(&Item::MapRun(batch)))
                         && !encoder.is_empty()
                     {
-                        runs.push((origin, upto));
+                        batches.push((origin, upto));
                         break;
                     }
                 }
-                let rest = (!runs.is_empty()).then_some(MapOutgoing::Runs { to, runs });
+                let rest = (!batches.is_empty()).then_some(MapOutgoing::Batches { to, batches });
                 (!encoder.is_empty()).then(|| (encoder.len(), rest))
             }
         }

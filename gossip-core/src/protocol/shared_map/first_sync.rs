@@ -38,7 +38,7 @@ pub(super) enum FirstSync {
     Joining,
     /// The number of rounds spent requesting a delta, and the member to ask again. Each member is
     /// asked twice in a row, because the first request may only trigger address validation.
-    Asking(u8, Option<NodeId>),
+    Requesting(u8, Option<NodeId>),
     /// The sync ended while no other member was live. Counts the idle rounds since one was found.
     Unconfirmed(u8),
     /// The node is synced and has emitted `MapSynced`.
@@ -53,7 +53,7 @@ impl FirstSync {
 
     pub(super) const fn progress(self, map: &Map) -> MapSync {
         match self {
-            Self::Joining | Self::Asking(..) => MapSync::Pending,
+            Self::Joining | Self::Requesting(..) => MapSync::Pending,
             Self::Unconfirmed(_) if !map.has_synced_delta() => MapSync::Unconfirmed,
             Self::Unconfirmed(_) | Self::Done => MapSync::Confirmed,
         }
@@ -74,12 +74,12 @@ impl FirstSync {
     /// Starts the sync once this node has joined.
     pub(super) fn begin(&mut self) {
         debug_assert_eq!(*self, Self::Joining, "a node joins once");
-        *self = Self::Asking(0, None);
+        *self = Self::Requesting(0, None);
     }
 
     /// Restarts the timeout, because a member has answered with a map that does not fit.
     pub(super) const fn extend(&mut self) {
-        if let Self::Asking(rounds, _) | Self::Unconfirmed(rounds) = self {
+        if let Self::Requesting(rounds, _) | Self::Unconfirmed(rounds) = self {
             *rounds = 0;
         }
     }
@@ -93,7 +93,7 @@ impl FirstSync {
 
     /// Ends the sync if the map has become synced. Returns whether to emit `MapSynced` now.
     pub(super) fn ends(&mut self, members: &Members, map: &Map) -> bool {
-        let ends = matches!(self, Self::Asking(..)) && map.is_synced();
+        let ends = matches!(self, Self::Requesting(..)) && map.is_synced();
         if ends {
             *self = match members.table.live_len() {
                 ..=1 => Self::Unconfirmed(0),
@@ -119,7 +119,7 @@ impl FirstSync {
                 _ => Self::Unconfirmed(rounds.saturating_add(1)),
             };
         }
-        let (Self::Asking(rounds, asked), false) = (self, map.is_synced()) else {
+        let (Self::Requesting(rounds, retry), false) = (self, map.is_synced()) else {
             return None;
         };
         if *rounds >= MAX_FIRST_SYNC_ROUNDS || is_oldest(env, members) {
@@ -127,10 +127,10 @@ impl FirstSync {
             return None;
         }
         *rounds = rounds.saturating_add(1);
-        let again = asked.take();
-        let whom = again.or_else(|| whom_to_ask(env, members, effects))?;
-        *asked = again.is_none().then_some(whom);
-        Some(whom)
+        let again = retry.take();
+        let peer = again.or_else(|| pick_sync_peer(env, members, effects))?;
+        *retry = again.is_none().then_some(peer);
+        Some(peer)
     }
 }
 
@@ -144,7 +144,7 @@ fn is_oldest(env: &Env, members: &Members) -> bool {
 /// The sort key that puts the oldest member first, and members that are not up last.
 fn age(table: &Table, id: NodeId) -> (UnixTime, NodeId) {
     let record = table.get(id);
-    let live = record.filter(|record| record.condition() == MemberState::Live);
+    let live = record.filter(|record| record.state() == MemberState::Live);
     let since = live.and_then(Record::up_since);
     (since.unwrap_or(NOT_UP), id)
 }
@@ -152,22 +152,22 @@ fn age(table: &Table, id: NodeId) -> (UnixTime, NodeId) {
 /// Picks a random exchange peer from the older half of those older than this node, or from all if
 /// none is older. The synced state thus spreads in at most `log2(members)` steps, each of at most
 /// two rounds.
-fn whom_to_ask(env: &Env, members: &Members, effects: &mut Effects) -> Option<NodeId> {
+fn pick_sync_peer(env: &Env, members: &Members, effects: &mut Effects) -> Option<NodeId> {
     let (table, own) = (&members.table, env.own_id);
     let (rng, bridges) = (&mut effects.rng, table.datacenters());
     let is_bridge = bridges.bridges_of(table.datacenter_of(own)).contains(&own);
-    let abroad = bridges.bridges().live().iter().filter(|_| is_bridge);
-    let reached = table.home(own).live().iter().chain(abroad).copied();
-    let mut asked: Vec<NodeId> = reached.filter(|id| *id != own).collect();
+    let remote = bridges.bridges().live().iter().filter(|_| is_bridge);
+    let reachable = table.local_ring(own).live().iter().chain(remote).copied();
+    let mut candidates: Vec<NodeId> = reachable.filter(|id| *id != own).collect();
     let since = age(table, own);
-    if asked.iter().any(|id| age(table, *id) < since) {
-        asked.retain(|id| age(table, *id) < since);
-        let half = asked.len().div_ceil(2);
-        asked.select_nth_unstable_by_key(half.saturating_sub(1), |id| age(table, *id));
-        asked.truncate(half);
+    if candidates.iter().any(|id| age(table, *id) < since) {
+        candidates.retain(|id| age(table, *id) < since);
+        let half = candidates.len().div_ceil(2);
+        candidates.select_nth_unstable_by_key(half.saturating_sub(1), |id| age(table, *id));
+        candidates.truncate(half);
     }
-    let at = below(rng, asked.len());
-    asked.get(at).copied()
+    let at = below(rng, candidates.len());
+    candidates.get(at).copied()
 }
 
 #[cfg(test)]
@@ -199,13 +199,13 @@ mod tests {
         );
         first_sync.begin();
         for _ in 0..MAX_FIRST_SYNC_ROUNDS {
-            let asked = first_sync.next(
+            let picked = first_sync.next(
                 &context.env,
                 &context.members,
                 &mut context.effects,
                 &mut map,
             );
-            assert_eq!(asked, Some(older));
+            assert_eq!(picked, Some(older));
             assert!(!first_sync.ends(&context.members, &map));
         }
         assert_eq!(
@@ -226,7 +226,7 @@ mod tests {
         let mut context = context(|_| ());
         let (id, generation) = (context.env.own_id, Generation::ZERO);
         let mut map = Map::new(Origin { id, generation }, "", 0);
-        let mut first_sync = FirstSync::Asking(0, None);
+        let mut first_sync = FirstSync::Requesting(0, None);
         assert_eq!(
             first_sync.next(
                 &context.env,
@@ -303,12 +303,12 @@ mod tests {
     }
 
     #[test]
-    fn each_member_of_the_older_half_is_asked_twice_in_a_row() {
+    fn first_sync_tries_each_older_member_twice() {
         let mut context = context(|_| ());
         let older: Vec<NodeId> = (1..=10).map(|number| context.learn(number)).collect();
         let (id, generation) = (context.env.own_id, Generation::ZERO);
         let mut map = Map::new(Origin { id, generation }, "", 0);
-        let mut first_sync = FirstSync::Asking(0, None);
+        let mut first_sync = FirstSync::Requesting(0, None);
         let mut next = || {
             first_sync
                 .next(

@@ -3,8 +3,6 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use smallvec::SmallVec;
-
 use super::dispatch::Incoming;
 use super::first_sync::FirstSync;
 use super::limits::{max_bytes_with_pushes, refuse_stamp};
@@ -12,10 +10,10 @@ use super::pushing::{PRIMARY_TREE, Pushing};
 use super::receiving::{MAX_PULL_FRONTIERS, Receiving};
 use super::reclaim::Reclaim;
 use super::repair::Repair;
-use super::sending::{Peer, Sending, summary_of};
+use super::sending::{Peer, Sending};
 use super::stepping::{Stepping, settle_allocator};
 use super::upkeep::{Upkeep, keep_own_log_open};
-use crate::api::config::{Config, Mode};
+use crate::api::config::Config;
 use crate::api::event::Event;
 #[cfg(feature = "store")]
 use crate::api::store::{RestoreError, StoreBatch};
@@ -24,31 +22,20 @@ use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::Key;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime};
-use crate::context::{
-    Effects, Env, MapOutgoing, Members, Outgoing, Receiver, SharedRun, Timer, count,
-};
+use crate::context::{Effects, Env, Members, Receiver, SharedBatch, Timer, count};
 #[cfg(feature = "store")]
 use crate::model::replica::StoredReplica;
-use crate::model::replica::{
-    Ask, Map, OwnLog, Pull, Pushed, Run, Taken, VectorItem, Write, read_pull, read_wanted,
-};
+use crate::model::replica::{BatchOutcome, Map, OwnLog, Pushed, Run, Write, read_wanted};
 use crate::protocol::clock_skew::ClockSkew;
 use crate::protocol::dissemination::trees::served;
 use crate::protocol::failure::votes::Votes;
 use crate::protocol::local::readiness::MapSync;
-use crate::wire::datagram::{Encoder, Items};
-use crate::wire::message::{Item, MapSummary, ModeTag, PushHead};
+use crate::wire::datagram::Items;
+use crate::wire::message::{Item, PushHead};
 
 /// The maximum number of batches pushed at once, and the delay before the next ones: 2 MB/s.
 const MAX_BATCHES_PER_FLUSH: usize = 8;
 const FLUSH_PACE: Duration = Duration::from_millis(5);
-
-/// A peer's request for a delta, with the part of its version vector that it sent.
-#[derive(Clone, Copy)]
-struct DeltaRequest<'a> {
-    pull: &'a Pull,
-    frontiers: &'a [VectorItem],
-}
 
 /// A node's shared map component. See the [module](super).
 #[derive(Debug)]
@@ -60,7 +47,7 @@ pub(crate) struct SharedMap {
     pushing: Pushing,
     upkeep: Upkeep,
     pub(super) reclaim: Reclaim,
-    first_sync: FirstSync,
+    pub(super) first_sync: FirstSync,
     stepping: Stepping,
     /// Scratch space for encoding a batch.
     buffer: Vec<u8>,
@@ -141,9 +128,10 @@ impl SharedMap {
     }
 
     /// Handles the correction of a wall clock that was ahead.
-    pub(crate) fn leave_future(&mut self, env: &Env, effects: &mut Effects) {
+    pub(crate) fn recover_from_clock_jump(&mut self, env: &Env, effects: &mut Effects) {
         let now = Generation::new(effects.hlc.tick(&env.clock, env.now));
-        self.map.leave_future(env.clock.limit(env.now), now);
+        self.map
+            .recover_from_clock_jump(env.clock.limit(env.now), now);
     }
 
     /// Handles a peer's advertised wall clock.
@@ -176,13 +164,13 @@ impl SharedMap {
         if self.receiving.is_busy() || self.map.is_busy() {
             self.first_sync.on_transfer();
         } else if let Some(member) = self.first_sync.next(env, members, effects, &mut self.map) {
-            self.ask_for_delta(env, members, effects, member);
+            self.request_delta(env, members, effects, member);
         }
         self.emit_synced(members, effects);
     }
 
     /// Asks a member for a delta, if its address is known.
-    fn ask_for_delta(
+    fn request_delta(
         &mut self,
         env: &Env,
         members: &Members,
@@ -190,41 +178,43 @@ impl SharedMap {
         member: NodeId,
     ) {
         if !self.map.is_busy()
-            && let Some((to, Some(life))) = members.locate(Receiver::Member(member))
+            && let Some((to, Some(sender))) = members.locate(Receiver::Member(member))
         {
             let recent = self.sending.recent(&self.map, MAX_PULL_FRONTIERS);
-            self.receiving.ask(env, effects, to, life, recent);
+            self.receiving.ask(env, effects, to, sender, recent);
         }
     }
 
     /// Emits `MapSynced` once the initial sync completes.
-    fn emit_synced(&mut self, members: &Members, effects: &mut Effects) {
+    pub(super) fn emit_synced(&mut self, members: &Members, effects: &mut Effects) {
         if self.first_sync.ends(members, &self.map) {
             effects.emit(Event::MapSynced);
         }
     }
 
-    /// Runs one round: resumes a stalled delta, expires values and collects garbage. `enough` is as
+    /// Runs one round: resumes a stalled delta, expires values and collects garbage. `max_retries` is as
     /// in [`Receiving::resume_stalled`].
-    pub(crate) fn tend(
+    pub(crate) fn maintain(
         &mut self,
         env: &Env,
         members: &Members,
         clocks: &ClockSkew,
         effects: &mut Effects,
-        enough: Option<u32>,
+        max_retries: Option<u32>,
     ) {
         self.sending.begin_round(&self.map);
         self.repair.begin_round(&mut self.map);
         if !self.map.is_busy() {
-            self.receiving.resume_stalled(env, members, effects, enough);
+            self.receiving
+                .resume_stalled(env, members, effects, max_retries);
         }
         self.receiving.overflow.on_round(env.now);
         self.sending.sessions.follow_deaths(&self.map);
         self.reclaim
             .on_round(env, members, clocks, effects, &mut self.map);
         if self.map.logs() > 0 && !self.map.is_busy() {
-            self.upkeep.tend_logs(env, members, effects, &mut self.map);
+            self.upkeep
+                .maintain_logs(env, members, effects, &mut self.map);
         }
         if self.map.has_unpushed() {
             effects.flush_soon(env);
@@ -236,7 +226,7 @@ impl SharedMap {
     /// Handles the retransmission timeout of the delta in progress.
     pub(super) fn on_gap_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.receiving
-            .on_gap_due(env, members, effects, self.repair.asking.patience());
+            .on_gap_due(env, members, effects, self.repair.timing.timeout());
     }
 }
 
@@ -295,7 +285,7 @@ impl SharedMap {
         let was_busy = self.map.is_busy();
         self.receiving.merge(env, effects, &mut self.map);
         if was_busy && !self.map.is_busy() {
-            self.repair.runs.release_all(&mut self.map);
+            self.repair.batches.release_all(&mut self.map);
             self.reclaim.step(env, effects, &mut self.map);
         }
     }
@@ -320,13 +310,13 @@ impl SharedMap {
         if !env.is_eager() {
             return self.map.drop_unpushed();
         }
-        let runs = self.take_written(env, effects);
-        if !runs.is_empty() {
+        let batches = self.take_unpushed(env, effects);
+        if !batches.is_empty() {
             let trees = env.config.push_trees;
             let trees = if self.repair.is_lossy() { trees } else { 1 };
-            self.pushing.begin(env, members, effects, &runs, trees);
+            self.pushing.begin(env, members, effects, &batches, trees);
         }
-        self.pushing.pass_on(env, members, effects, votes);
+        self.pushing.forward(env, members, effects, votes);
         if self.map.has_unpushed() {
             let next = env.now.saturating_add(FLUSH_PACE);
             effects.timers.advance(Timer::Flush, next);
@@ -334,18 +324,26 @@ impl SharedMap {
     }
 
     /// Takes the unpushed local writes, as batches that each fit a datagram.
-    fn take_written(&mut self, env: &Env, effects: &mut Effects) -> Vec<SharedRun> {
-        let (usual, most) = (env.max_batch_bytes(), env.max_entry_bytes());
-        let mut runs = Vec::new();
-        while runs.len() < MAX_BATCHES_PER_FLUSH {
-            let Some(run) = self.map.poll_push(usual, most, &mut self.buffer) else {
+    fn take_unpushed(&mut self, env: &Env, effects: &mut Effects) -> Vec<SharedBatch> {
+        let (target_bytes, max_bytes) = (env.max_batch_bytes(), env.max_entry_bytes());
+        let mut batches = Vec::new();
+        while batches.len() < MAX_BATCHES_PER_FLUSH {
+            let Some(batch) = self
+                .map
+                .poll_push(target_bytes, max_bytes, &mut self.buffer)
+            else {
                 effects.metrics.map_pushes_skipped = self.map.skipped_pushes();
                 break;
             };
-            let writes = self.repair.runs.keep_own(&run);
-            runs.push(SharedRun::new(run.origin, run.after, run.upto, writes));
+            let writes = self.repair.batches.keep_own(&batch);
+            batches.push(SharedBatch::new(
+                batch.origin,
+                batch.after,
+                batch.upto,
+                writes,
+            ));
         }
-        runs
+        batches
     }
 
     /// Handles batches that arrive through a push tree.
@@ -360,26 +358,27 @@ impl SharedMap {
     ) {
         for item in incoming.datagram.items {
             match item {
-                Item::MapRun(run) => {
+                Item::MapRun(batch) => {
                     let tree = Some(head.tree);
-                    let taken = self.on_run(env, members, effects, incoming, &run, tree);
-                    if taken.is_first && env.is_eager() {
-                        self.serve(env, members, effects, votes, head, &run);
+                    let outcome = self.on_batch(env, members, effects, incoming, &batch, tree);
+                    if outcome.is_first && env.is_eager() {
+                        self.serve(env, members, effects, votes, head, &batch);
                     }
                 }
-                Item::MapTold(told) => {
+                Item::MapTold(advertised) => {
                     let by = incoming.peer.origin.id;
-                    self.repair.note_told(env, effects, &self.map, told, by);
+                    self.repair
+                        .record_advertised(env, effects, &self.map, advertised, by);
                 }
                 _ => {}
             }
         }
-        self.pushing.pass_on_when_due(env, members, effects, votes);
+        self.pushing.forward_when_due(env, members, effects, votes);
         self.emit_changes(effects);
     }
 
     /// Handles the response to a repair request. Forwards the batches that are still fresh (M10f).
-    pub(super) fn on_runs(
+    pub(super) fn on_batches(
         &mut self,
         env: &Env,
         members: &Members,
@@ -388,27 +387,27 @@ impl SharedMap {
         incoming: &mut Incoming<'_>,
     ) {
         let peer = incoming.peer;
-        self.repair.asking.on_answer(env, peer.origin.id);
+        self.repair.timing.on_answer(env, peer.origin.id);
         let segment = served(env, members, PRIMARY_TREE).filter(|_| env.is_eager());
         let head = segment.map(|segment| PushHead {
             tree: PRIMARY_TREE,
             segment,
         });
         for item in incoming.datagram.items {
-            let Item::MapRun(run) = item else { continue };
-            let taken = self.on_run(env, members, effects, incoming, &run, None);
-            if taken.pushed == Pushed::Applied {
-                self.repair.on_response_progress(env, run.origin);
+            let Item::MapRun(batch) = item else { continue };
+            let outcome = self.on_batch(env, members, effects, incoming, &batch, None);
+            if outcome.pushed == Pushed::Applied {
+                self.repair.on_response_progress(env, batch.origin);
             }
-            let goes_on = head.filter(|_| taken.is_new && is_fresh(env, &run));
-            if let Some(head) = goes_on {
+            let forward_head = head.filter(|_| outcome.is_new && is_fresh(env, &batch));
+            if let Some(head) = forward_head {
                 self.repair
-                    .runs
-                    .note_served(run.origin, run.upto, PRIMARY_TREE);
-                self.serve(env, members, effects, votes, head, &run);
+                    .batches
+                    .mark_forwarded(batch.origin, batch.upto, PRIMARY_TREE);
+                self.serve(env, members, effects, votes, head, &batch);
             }
         }
-        self.pushing.pass_on_when_due(env, members, effects, votes);
+        self.pushing.forward_when_due(env, members, effects, votes);
         self.emit_changes(effects);
     }
 
@@ -420,60 +419,62 @@ impl SharedMap {
         effects: &mut Effects,
         votes: &Votes,
         head: PushHead,
-        run: &Run<'_>,
+        batch: &Run<'_>,
     ) {
-        if let Some(writes) = self.repair.runs.share(run.origin, run.upto) {
-            let run = SharedRun::new(run.origin, run.after, run.upto, writes);
-            self.pushing.serve(env, members, effects, votes, head, run);
+        if let Some(writes) = self.repair.batches.share(batch.origin, batch.upto) {
+            let batch = SharedBatch::new(batch.origin, batch.after, batch.upto, writes);
+            self.pushing
+                .serve(env, members, effects, votes, head, batch);
         }
     }
 
     /// Advertises the latest frontiers after a pause in new batches (M10e).
-    pub(super) fn on_tell_runs_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        self.pushing.tell(env, members, effects, &self.repair.runs);
+    pub(super) fn on_advertise_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        self.pushing
+            .advertise(env, members, effects, &self.repair.batches);
     }
 
     /// Applies a received batch, or buffers it if it is early.
     ///
     /// A batch is forwarded whether or not it could be applied. Otherwise a gap at one node would
     /// spread to all the nodes that it serves.
-    fn on_run(
+    fn on_batch(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         incoming: &mut Incoming<'_>,
-        run: &Run<'_>,
+        batch: &Run<'_>,
         tree: Option<u8>,
-    ) -> Taken {
-        const REFUSED: Taken = Taken {
+    ) -> BatchOutcome {
+        const REFUSED_BATCH: BatchOutcome = BatchOutcome {
             pushed: Pushed::Refused,
             is_first: false,
             is_new: false,
         };
-        let size = self.map.bytes().saturating_add(run.writes.len());
+        let size = self.map.bytes().saturating_add(batch.writes.len());
         // Deletes free space, so they are accepted at any size.
-        let is_too_large = size > max_bytes_with_pushes(env) && has_values(run);
-        if is_too_large || !incoming.budget.take(run.overhead()) {
+        let is_too_large = size > max_bytes_with_pushes(env) && has_values(batch);
+        if is_too_large || !incoming.budget.take(batch.overhead()) {
             count(&mut effects.metrics.refused_state);
-            return REFUSED;
+            return REFUSED_BATCH;
         }
-        let taken = self.repair.runs.take(&mut self.map, run, tree);
+        let outcome = self.repair.batches.take(&mut self.map, batch, tree);
         self.reclaim.enforce_limit(env, &mut self.map);
-        match taken.pushed {
+        match outcome.pushed {
             Pushed::Own => keep_own_log_open(env, effects, &mut self.map, OwnLog::Contested),
-            Pushed::Applied => observe(env, members, effects, run),
+            Pushed::Applied => observe(env, members, effects, batch),
             Pushed::Early(origin, _) => {
-                observe(env, members, effects, run);
-                if taken.is_new {
+                observe(env, members, effects, batch);
+                if outcome.is_new {
                     count(&mut effects.metrics.map_runs_held_back);
                 }
                 self.repair
-                    .note_missing(env, effects, origin, incoming.peer.origin.id);
+                    .schedule_request(env, effects, origin, incoming.peer.origin.id);
             }
             Pushed::Known | Pushed::Refused => {}
         }
-        taken
+        outcome
     }
 
     /// Handles a peer's repair request.
@@ -492,181 +493,15 @@ impl SharedMap {
     /// Handles the repair timer.
     pub(super) fn on_repair_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         if let Some(member) = self.repair.on_due(env, members, effects, &self.map) {
-            self.ask_for_delta(env, members, effects, member);
+            self.request_delta(env, members, effects, member);
         }
-    }
-}
-
-/// Anti-entropy.
-impl SharedMap {
-    /// Adds the map's digest to a SYN.
-    pub(crate) fn write_summary(&self, encoder: &mut Encoder<'_>) {
-        self.sending.write_summary(&self.map, encoder);
-    }
-
-    /// Whether the map has changed recently.
-    pub(crate) fn has_news(&self) -> bool {
-        self.sending.has_news(&self.map)
-    }
-
-    /// Whether the sender of a SYN has the same map.
-    pub(crate) fn agrees(&self, told: Option<MapSummary>) -> bool {
-        summary_of(told) == self.map.summary()
-    }
-
-    /// Handles the map digest in a SYN.
-    pub(super) fn on_summary(
-        &mut self,
-        env: &Env,
-        effects: &mut Effects,
-        peer: Peer,
-        mode: ModeTag,
-        told: Option<MapSummary>,
-        items: Items<'_>,
-    ) {
-        if self.agrees(told) {
-            return;
-        }
-        let frontiers: SmallVec<[VectorItem; 16]> = items
-            .filter_map(|item| match item {
-                Item::MapTold(told) => Some(told),
-                _ => None,
-            })
-            .collect();
-        let (may_give, may_ask) = match mode {
-            ModeTag::PushPull => (true, true),
-            ModeTag::Push => (false, true),
-            ModeTag::Pull => (true, false),
-        };
-        let pull = summary_of(told).to_pull(may_give);
-        // Send only one datagram: several nodes may answer the peer, and it continues with just
-        // one.
-        let request = DeltaRequest {
-            pull: &pull,
-            frontiers: &frontiers,
-        };
-        self.answer_pull(env, effects, peer, request, Some(1), may_ask);
-    }
-
-    /// Handles a delta request.
-    pub(super) fn on_pull(
-        &mut self,
-        env: &Env,
-        effects: &mut Effects,
-        peer: Peer,
-        items: Items<'_>,
-    ) {
-        let Some((pull, told)) = read_pull(items.bytes()) else {
-            return;
-        };
-        let told: SmallVec<[VectorItem; 64]> = told.collect();
-        let may_ask = env.config.mode == Mode::PushPull || pull.ask == Ask::Nothing;
-        let request = DeltaRequest {
-            pull: &pull,
-            frontiers: &told,
-        };
-        self.answer_pull(env, effects, peer, request, None, may_ask);
-    }
-
-    fn answer_pull(
-        &mut self,
-        env: &Env,
-        effects: &mut Effects,
-        peer: Peer,
-        request: DeltaRequest<'_>,
-        window: Option<u32>,
-        may_ask: bool,
-    ) {
-        let (pull, told) = (request.pull, request.frontiers);
-        // Small gaps are requested by version range, which recovers quickly from a lost datagram.
-        for told in told {
-            self.repair
-                .note_told(env, effects, &self.map, *told, peer.origin.id);
-        }
-        let may_ask = may_ask && !self.map.is_busy();
-        let may_ask = may_ask && !self.receiving.avoids(env, peer.origin);
-        let sessions = &mut self.sending.sessions;
-        let reply = sessions.on_pull(&self.map, peer.origin, pull, told.iter().copied());
-        if let Some(number) = reply.serve {
-            let window =
-                window.unwrap_or_else(|| self.sending.window(env.now, peer.origin, reply.goes_on));
-            self.give(env, effects, peer, number, pull, window);
-        }
-        let is_table = (told.iter()).any(|item| matches!(item, VectorItem::Complete(..)));
-        if let Some(differs) = reply.ask {
-            if may_ask {
-                self.receiving.ask_back(env, effects, peer, differs);
-            }
-        } else if reply.unexplained && !is_table && !peer.awaits_vector {
-            effects.send(Outgoing::Map(MapOutgoing::Vector {
-                to: peer.receiver(),
-                after: None,
-                ask: may_ask && !self.receiving.is_busy(),
-            }));
-        }
-    }
-
-    /// Sends a peer what it lacks, in at most `window` datagrams: batches if it missed only recent
-    /// writes, otherwise a delta.
-    fn give(
-        &self,
-        env: &Env,
-        effects: &mut Effects,
-        peer: Peer,
-        number: u32,
-        pull: &Pull,
-        window: u32,
-    ) {
-        let session = (peer.origin, number);
-        // Only a delta can mark its receiver as synced.
-        let is_delta = pull.ask == Ask::Delta && self.map.is_synced();
-        let lacking = (pull.session == 0 && !is_delta)
-            .then(|| self.sending.sessions.lacking(&self.map, session))
-            .flatten();
-        let datagrams = usize::try_from(window).unwrap_or(usize::MAX);
-        let bytes = env.max_batch_bytes().saturating_mul(datagrams);
-        let is_served = lacking.is_some_and(|lacking| {
-            let to = peer.receiver();
-            self.repair.give(effects, &self.map, to, &lacking, bytes)
-        });
-        if !is_served {
-            effects.send(Outgoing::Map(MapOutgoing::Chunks {
-                to: peer.receiver(),
-                session,
-                left: window,
-            }));
-        }
-    }
-
-    /// Handles a chunk of a delta.
-    pub(super) fn on_chunk(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-        peer: Peer,
-        items: Items<'_>,
-    ) {
-        if self.map.is_busy() || self.sending.sessions.is_rebuilding() {
-            return;
-        }
-        let before = self.map.latest_position();
-        self.receiving
-            .on_chunk(env, members, effects, &mut self.map, peer, items.bytes());
-        self.receiving.watch(effects, self.repair.asking.patience());
-        if self.map.latest_position() != before && !self.map.is_busy() {
-            self.repair.runs.release_all(&mut self.map);
-            self.reclaim.enforce_limit(env, &mut self.map);
-        }
-        self.emit_changes(effects);
-        self.emit_synced(members, effects);
     }
 }
 
 /// Whether a batch was written within the last interval by this node's clock, so that other nodes
 /// probably lack it too.
-fn is_fresh(env: &Env, run: &Run<'_>) -> bool {
-    let latest = stamps(run).max().unwrap_or_default();
+fn is_fresh(env: &Env, batch: &Run<'_>) -> bool {
+    let latest = stamps(batch).max().unwrap_or_default();
     let written = latest.time().as_millis();
     let now = env.clock.wall(env.now).as_millis();
     latest <= env.clock.limit(env.now)
@@ -674,22 +509,23 @@ fn is_fresh(env: &Env, run: &Run<'_>) -> bool {
 }
 
 /// Advances the clock past a batch's stamps. Future stamps are reported instead.
-fn observe(env: &Env, members: &Members, effects: &mut Effects, run: &Run<'_>) {
-    let stamps = stamps(run).chain([run.origin.generation.stamp()]);
+fn observe(env: &Env, members: &Members, effects: &mut Effects, batch: &Run<'_>) {
+    let stamps = stamps(batch).chain([batch.origin.generation.stamp()]);
     let refused = stamps.filter(|stamp| effects.hlc.observe(&env.clock, env.now, *stamp).is_err());
     if let Some(latest) = refused.max() {
-        refuse_stamp(env, members, effects, run.origin.id, latest);
+        refuse_stamp(env, members, effects, batch.origin.id, latest);
     }
 }
 
-fn has_values(run: &Run<'_>) -> bool {
-    let mut writes = run.writes().filter_map(Write::decode);
+fn has_values(batch: &Run<'_>) -> bool {
+    let mut writes = batch.writes().filter_map(Write::decode);
     writes.any(|write| write.value.is_some())
 }
 
 /// The stamps of a batch's writes.
-fn stamps(run: &Run<'_>) -> impl Iterator<Item = Stamp> {
-    run.writes()
+fn stamps(batch: &Run<'_>) -> impl Iterator<Item = Stamp> {
+    batch
+        .writes()
         .filter_map(Write::decode)
         .map(|write| write.stamp)
 }

@@ -30,6 +30,7 @@ mod clock_quorum;
 mod commands;
 mod dispatch;
 pub(crate) mod encoding;
+mod exchange;
 mod first_sync;
 mod limits;
 mod machine;

@@ -14,11 +14,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, SharedRun, Timer};
+use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, SharedBatch, Timer};
 use crate::model::membership::segment::{Delegation, Segment};
-use crate::model::replica::{RecentRuns, VectorItem};
+use crate::model::replica::{RecentBatches, VectorItem};
 use crate::protocol::dissemination::relay::{Payload, Relay};
-use crate::protocol::dissemination::trees::{hand_on, hand_over, listener};
+use crate::protocol::dissemination::trees::{bridge_delegations, listener, remote_delegations};
 use crate::protocol::failure::votes::Votes;
 use crate::wire::message::PushHead;
 
@@ -33,7 +33,7 @@ const MAX_IDLE_ADVERTISED_BATCHES: usize = 64;
 /// The batches that this node has to forward.
 #[derive(Debug, Default)]
 pub(super) struct Pushing {
-    relay: Relay<SharedRun>,
+    relay: Relay<SharedBatch>,
     /// The number of batches since the last idle advertisement.
     unadvertised: usize,
 }
@@ -45,17 +45,17 @@ impl Pushing {
         env: &Env,
         members: &Members,
         effects: &mut Effects,
-        runs: &[SharedRun],
+        batches: &[SharedBatch],
         trees: u8,
     ) {
-        self.schedule_advertisement(env, effects, runs.len());
+        self.schedule_advertisement(env, effects, batches.len());
         // The trees of other datacenters start at their bridges. Several bridges receive the
         // batches in case a datagram is lost, and each batch is forwarded once.
-        let bridges = hand_over(env, members, effects).map(|(_, delegation)| delegation);
-        SharedRun::send(effects, PRIMARY_TREE, bridges, runs);
+        let bridges = remote_delegations(env, members, effects).map(|(_, delegation)| delegation);
+        SharedBatch::send(effects, PRIMARY_TREE, bridges, batches);
         for tree in 0..trees {
-            let runs = runs.iter().cloned();
-            self.relay.add(env.now, tree, Segment::ALL, runs);
+            let batches = batches.iter().cloned();
+            self.relay.add(env.now, tree, Segment::ALL, batches);
         }
     }
 
@@ -67,69 +67,72 @@ impl Pushing {
         effects: &mut Effects,
         votes: &Votes,
         head: PushHead,
-        run: SharedRun,
+        batch: SharedBatch,
     ) {
         self.schedule_advertisement(env, effects, 1);
-        let beyond = hand_on(env, members, effects, run.run().origin.id, head.tree);
-        SharedRun::send(effects, head.tree, beyond, core::slice::from_ref(&run));
-        let live = members.table.home(env.own_id).live();
+        let beyond = bridge_delegations(env, members, effects, batch.batch().origin.id, head.tree);
+        SharedBatch::send(effects, head.tree, beyond, core::slice::from_ref(&batch));
+        let live = members.table.local_ring(env.own_id).live();
         if head.segment.is_empty_but_for(env.own_id, live) {
             return;
         }
-        self.relay.hold(env, members, effects, votes, head, [run]);
+        self.relay.hold(env, members, effects, votes, head, [batch]);
     }
 
     /// Forwards the queued batches if they are due, and otherwise sets the timer.
-    pub(super) fn pass_on_when_due(
+    pub(super) fn forward_when_due(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         votes: &Votes,
     ) {
-        self.relay.pass_on_when_due(env, members, effects, votes);
+        self.relay.forward_when_due(env, members, effects, votes);
     }
 
     /// Forwards all queued batches.
-    pub(super) fn pass_on(
+    pub(super) fn forward(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         votes: &Votes,
     ) {
-        self.relay.pass_on(env, members, effects, votes);
+        self.relay.forward(env, members, effects, votes);
     }
 
     /// Counts new batches and restarts the idle advertisement timer.
-    fn schedule_advertisement(&mut self, env: &Env, effects: &mut Effects, runs: usize) {
-        self.unadvertised = self.unadvertised.saturating_add(runs);
+    fn schedule_advertisement(&mut self, env: &Env, effects: &mut Effects, batches: usize) {
+        self.unadvertised = self.unadvertised.saturating_add(batches);
         let at = env.now.saturating_add(IDLE_ADVERTISE_DELAY);
-        effects.timers.set(Timer::TellRuns, Some(at));
+        effects.timers.set(Timer::AdvertiseBatches, Some(at));
     }
 
     /// Advertises the frontiers of the latest batches to one other node (M10e).
-    pub(super) fn tell(
+    pub(super) fn advertise(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
-        runs: &RecentRuns,
+        batches: &RecentBatches,
     ) {
         let unadvertised = core::mem::take(&mut self.unadvertised).min(MAX_IDLE_ADVERTISED_BATCHES);
-        let mut told: Vec<VectorItem> = Vec::new();
-        for (origin, upto) in runs.latest().take(unadvertised) {
-            if !told.iter().any(|told| told.is_about(origin)) {
-                told.push(VectorItem::Frontier(origin, upto));
+        let mut advertised: Vec<VectorItem> = Vec::new();
+        for (origin, upto) in batches.latest().take(unadvertised) {
+            if !advertised
+                .iter()
+                .any(|advertised| advertised.is_about(origin))
+            {
+                advertised.push(VectorItem::Frontier(origin, upto));
             }
         }
-        if let Some(to) = listener(env, members).filter(|_| !told.is_empty()) {
-            effects.send(Outgoing::Map(MapOutgoing::Told { to, told }));
+        if let Some(to) = listener(env, members).filter(|_| !advertised.is_empty()) {
+            effects.send(Outgoing::Map(MapOutgoing::Advertise { to, advertised }));
         }
     }
 }
 
-impl Payload for SharedRun {
+impl Payload for SharedBatch {
     type Merged = Vec<Self>;
 
     fn merge(queued: Vec<Self>) -> Vec<Self> {
@@ -140,19 +143,19 @@ impl Payload for SharedRun {
         effects: &mut Effects,
         tree: u8,
         delegations: impl IntoIterator<Item = Delegation>,
-        runs: &[Self],
+        batches: &[Self],
     ) {
         let mut delegations = delegations.into_iter().peekable();
         if delegations.peek().is_none() {
             return;
         }
         // Several messages share them.
-        let runs: Arc<[Self]> = runs.into();
+        let batches: Arc<[Self]> = batches.into();
         for delegation in delegations {
             effects.send(Outgoing::Map(MapOutgoing::Push {
                 tree,
                 delegation,
-                runs: Arc::clone(&runs),
+                batches: Arc::clone(&batches),
                 sent: 0,
             }));
         }

@@ -19,7 +19,7 @@ use crate::model::membership::{MemberState, Record};
 use crate::model::replica::{
     ChunkEnd, ChunkHead, ChunkOutcome, DeltaReceiver, Map, OwnLog, Pull, VectorItem, read_chunk,
 };
-use crate::protocol::dissemination::asking::GRACE;
+use crate::protocol::dissemination::timing::REPAIR_GRACE;
 
 /// The maximum number of frontiers in a request. If more differ, the full version vector is sent.
 pub(super) const MAX_PULL_FRONTIERS: usize = 24;
@@ -60,16 +60,16 @@ pub(super) struct Receiving {
     /// When a chunk last arrived or was requested again, and the number of retransmission requests
     /// since the delta last grew.
     heard_at: Instant,
-    asked_again: u32,
+    retransmissions: u32,
     /// Whether the last chunk of a window has arrived out of order, with no request sent since.
     is_window_over: bool,
     /// The smoothed gap between two chunks.
     spacing: Duration,
     /// When the outstanding request was sent, and the smoothed RTT of requests.
-    asked_at: Option<Instant>,
+    requested_at: Option<Instant>,
     rtt: RttEstimator,
     /// When this node last answered a request with its own, if no delta has been applied since.
-    asked_back: Option<Instant>,
+    counter_requested_at: Option<Instant>,
     /// The out-of-order chunks, with their senders.
     ahead: Vec<(Origin, ChunkHead, Vec<u8>)>,
     /// The peers whose deltas were too large, with the time until which each is avoided. Oldest
@@ -96,7 +96,7 @@ impl Receiving {
         self.receiver.pull(map, peer)
     }
 
-    /// Requests a delta from a peer or, if `told` is empty, more of the one in progress. Does
+    /// Requests a delta from a peer or, if `advertised` is empty, more of the one in progress. Does
     /// nothing while another delta is in progress, because its sender would abandon that one. A
     /// request for a stalled delta may repeat the frontiers, because the sender may have forgotten
     /// the session.
@@ -106,32 +106,36 @@ impl Receiving {
         effects: &mut Effects,
         to: SocketAddr,
         peer: Origin,
-        told: Vec<VectorItem>,
+        advertised: Vec<VectorItem>,
     ) {
-        if !self.may_ask(env, peer, &told) {
+        if !self.may_request(env, peer, &advertised) {
             return;
         }
         if !self.is_busy() {
             // An earlier request may have gone unanswered, so it must not yield an RTT sample.
-            self.asked_at = None;
+            self.requested_at = None;
         }
         self.is_window_over = false;
-        self.asked_at.get_or_insert(env.now);
+        self.requested_at.get_or_insert(env.now);
         let to = Receiver::Peer(to, peer);
-        effects.send(Outgoing::Map(if told.len() > MAX_PULL_FRONTIERS {
+        effects.send(Outgoing::Map(if advertised.len() > MAX_PULL_FRONTIERS {
             MapOutgoing::Vector {
                 to,
                 after: None,
                 ask: true,
             }
         } else {
-            MapOutgoing::Pull { to, peer, told }
+            MapOutgoing::Pull {
+                to,
+                peer,
+                advertised,
+            }
         }));
     }
 
-    fn may_ask(&self, env: &Env, peer: Origin, told: &[VectorItem]) -> bool {
-        let goes_on = |busy| busy == peer && (told.is_empty() || self.tries > 0);
-        self.receiver.peer().is_none_or(goes_on) && !self.avoids(env, peer)
+    fn may_request(&self, env: &Env, peer: Origin, advertised: &[VectorItem]) -> bool {
+        let continues = |busy| busy == peer && (advertised.is_empty() || self.tries > 0);
+        self.receiver.peer().is_none_or(continues) && !self.avoids(env, peer)
     }
 
     /// Whether a peer is currently avoided because its delta was too large.
@@ -154,18 +158,20 @@ impl Receiving {
     /// Answers a request with one of its own, at most once per half interval until a delta is
     /// applied (M12). Otherwise two nodes that cannot apply each other's deltas would exchange
     /// requests forever. A request that is not sent does not count.
-    pub(super) fn ask_back(
+    pub(super) fn counter_request(
         &mut self,
         env: &Env,
         effects: &mut Effects,
         peer: Peer,
-        told: Vec<VectorItem>,
+        advertised: Vec<VectorItem>,
     ) {
         let pause = part(env.config.interval, 2);
-        let is_over = |asked| env.now.saturating_since(asked) >= pause;
-        if self.asked_back.is_none_or(is_over) && self.may_ask(env, peer.origin, &told) {
-            self.asked_back = Some(env.now);
-            self.ask(env, effects, peer.address, peer.origin, told);
+        let is_over = |requested| env.now.saturating_since(requested) >= pause;
+        if self.counter_requested_at.is_none_or(is_over)
+            && self.may_request(env, peer.origin, &advertised)
+        {
+            self.counter_requested_at = Some(env.now);
+            self.ask(env, effects, peer.address, peer.origin, advertised);
         }
     }
 
@@ -229,7 +235,7 @@ impl Receiving {
         if head.receiver == me && is_ahead {
             self.is_window_over |= head.end != ChunkEnd::More;
             self.sample_rtt(env.now);
-            self.note_chunk(env.now);
+            self.record_chunk(env.now);
             return self.keep_ahead(peer.origin, head, chunk);
         }
         let before = map.merged();
@@ -240,9 +246,9 @@ impl Receiving {
             .accept(map, me, peer.origin, &head, pieces, limits);
         count_merged(effects, map, before);
         match outcome {
-            ChunkOutcome::Kept if makes_progress => self.note_progress(env, begins),
+            ChunkOutcome::Kept if makes_progress => self.record_progress(env, begins),
             ChunkOutcome::Ask if makes_progress => {
-                self.note_progress(env, begins);
+                self.record_progress(env, begins);
                 self.ask(env, effects, peer.address, peer.origin, Vec::new());
             }
             // Empty chunks are not progress, so a peer cannot use them to block requests to others.
@@ -255,7 +261,7 @@ impl Receiving {
                 refuse_stamp(env, members, effects, origin.id, stamp)
             }
             ChunkOutcome::TooLarge => self.avoid(env, effects, peer.origin),
-            ChunkOutcome::Elsewhere | ChunkOutcome::Outdated | ChunkOutcome::Broken => {}
+            ChunkOutcome::Unrelated | ChunkOutcome::Outdated | ChunkOutcome::Inconsistent => {}
         }
     }
 
@@ -282,7 +288,7 @@ impl Receiving {
         own: OwnLog,
     ) {
         self.overflow.on_applied(peer.id);
-        self.asked_back = None;
+        self.counter_requested_at = None;
         count(&mut effects.metrics.map_deltas_applied);
         let _ = effects.hlc.observe(&env.clock, env.now, latest);
         keep_own_log_open(env, effects, map, own);
@@ -300,12 +306,12 @@ impl Receiving {
 
     /// Buffers a chunk that has overtaken others, which may be late or lost.
     fn keep_ahead(&mut self, of: Origin, head: ChunkHead, chunk: &[u8]) {
-        let place = (of, head.session, head.after);
-        let is_there = |of, known: &ChunkHead| (of, known.session, known.after) == place;
+        let chunk_id = (of, head.session, head.after);
+        let is_same = |of, known: &ChunkHead| (of, known.session, known.after) == chunk_id;
         // Of two chunks at one position, keep the later: the earlier may be stale by now.
         self.ahead
-            .retain(|(of, known, _)| !is_there(*of, known) || known.as_of >= head.as_of);
-        let is_new = (self.ahead.iter()).all(|(of, known, _)| !is_there(*of, known));
+            .retain(|(of, known, _)| !is_same(*of, known) || known.as_of >= head.as_of);
+        let is_new = (self.ahead.iter()).all(|(of, known, _)| !is_same(*of, known));
         if is_new && self.ahead.len() < MAX_REORDERED_CHUNKS {
             self.ahead.push((of, head, chunk.to_vec()));
         }
@@ -313,13 +319,13 @@ impl Receiving {
 
     /// Takes an RTT sample if the chunk answers a request. Loss can only inflate a sample.
     fn sample_rtt(&mut self, now: Instant) {
-        if let Some(asked_at) = self.asked_at.take() {
+        if let Some(requested_at) = self.requested_at.take() {
             self.rtt
-                .update_with_upper_bound(now.saturating_since(asked_at));
+                .update_with_upper_bound(now.saturating_since(requested_at));
         }
     }
 
-    fn note_progress(&mut self, env: &Env, begins: bool) {
+    fn record_progress(&mut self, env: &Env, begins: bool) {
         self.sample_rtt(env.now);
         self.progress = env.now;
         self.tries = 0;
@@ -327,14 +333,14 @@ impl Receiving {
             self.began = env.now;
             self.spacing = Duration::ZERO;
         } else {
-            self.note_chunk(env.now);
+            self.record_chunk(env.now);
         }
-        (self.heard_at, self.asked_again) = (env.now, 0);
+        (self.heard_at, self.retransmissions) = (env.now, 0);
     }
 
     /// Records the arrival of any chunk. While chunks keep arriving, the missing ones may too.
-    fn note_chunk(&mut self, now: Instant) {
-        if self.asked_again == 0 {
+    fn record_chunk(&mut self, now: Instant) {
+        if self.retransmissions == 0 {
             let since = now.saturating_since(self.heard_at);
             self.spacing = moving_average(self.spacing, since);
         }
@@ -342,20 +348,20 @@ impl Receiving {
     }
 
     /// Sets the retransmission timer.
-    pub(super) fn watch(&mut self, effects: &mut Effects, patience: Duration) {
-        let due = self.is_busy().then(|| self.next_ask(patience));
+    pub(super) fn watch(&mut self, effects: &mut Effects, timeout: Duration) {
+        let due = self.is_busy().then(|| self.retransmit_at(timeout));
         effects.timers.set(Timer::Gap, due);
     }
 
     /// The retransmission deadline, with exponential backoff.
-    fn next_ask(&self, patience: Duration) -> Instant {
+    fn retransmit_at(&self, timeout: Duration) -> Instant {
         // After the end of a window, only reordered chunks can still arrive (RFC 8985, 6.2).
-        let patience = match self.is_window_over {
-            true => GRACE.max(part(self.rtt.smoothed(), 4)),
-            false => patience.max(self.rtt.smoothed().saturating_mul(2)),
+        let timeout = match self.is_window_over {
+            true => REPAIR_GRACE.max(part(self.rtt.smoothed(), 4)),
+            false => timeout.max(self.rtt.smoothed().saturating_mul(2)),
         };
-        let patience = patience.max(self.spacing.saturating_mul(CHUNK_GAP_FACTOR));
-        let pause = CHUNK_BACKOFF.delay(patience, self.asked_again);
+        let timeout = timeout.max(self.spacing.saturating_mul(CHUNK_GAP_FACTOR));
+        let pause = CHUNK_BACKOFF.delay(timeout, self.retransmissions);
         self.heard_at.saturating_add(pause)
     }
 
@@ -366,33 +372,33 @@ impl Receiving {
         env: &Env,
         members: &Members,
         effects: &mut Effects,
-        patience: Duration,
+        timeout: Duration,
     ) {
         let Some(peer) = self.receiver.peer() else {
             return;
         };
-        if env.now >= self.next_ask(patience) {
+        if env.now >= self.retransmit_at(timeout) {
             let to = members.table.get(peer.id).and_then(Record::address);
             if let Some(to) = to {
                 self.ask(env, effects, to, peer, Vec::new());
             }
-            self.asked_again = self.asked_again.saturating_add(1);
+            self.retransmissions = self.retransmissions.saturating_add(1);
             self.heard_at = env.now;
         }
-        self.watch(effects, patience);
+        self.watch(effects, timeout);
     }
 
-    /// Requests a stalled delta again. `enough` is the number of unanswered requests that the
+    /// Requests a stalled delta again. `max_retries` is the number of unanswered requests that the
     /// measured loss rate could explain. The delta is dropped if
     /// - its sender is gone,
-    /// - more than `enough` requests have gone unanswered, or
+    /// - more than `max_retries` requests have gone unanswered, or
     /// - it takes far too long.
     pub(super) fn resume_stalled(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
-        enough: Option<u32>,
+        max_retries: Option<u32>,
     ) {
         let Some(peer) = self.receiver.peer() else {
             // Drop leftover chunks of deltas that have ended or never started.
@@ -407,16 +413,16 @@ impl Receiving {
         if age > env.intervals(MAX_SLOW_DELTA_INTERVALS) && is_slow {
             return self.receiver.discard();
         }
-        let halted: Duration = env.now.saturating_since(self.progress);
-        if halted < part(env.config.interval, 2) {
+        let stalled: Duration = env.now.saturating_since(self.progress);
+        if stalled < part(env.config.interval, 2) {
             return;
         }
         self.tries = self.tries.saturating_add(1);
-        let enough = enough.unwrap_or(u32::MAX);
-        let lives = |record: &&Record| record.condition() == MemberState::Live;
-        let record = members.table.get(peer.id).filter(lives);
+        let max_retries = max_retries.unwrap_or(u32::MAX);
+        let is_alive = |record: &&Record| record.state() == MemberState::Live;
+        let record = members.table.get(peer.id).filter(is_alive);
         match record.and_then(Record::address) {
-            Some(to) if self.tries <= enough => self.ask(env, effects, to, peer, Vec::new()),
+            Some(to) if self.tries <= max_retries => self.ask(env, effects, to, peer, Vec::new()),
             _ => self.receiver.discard(),
         }
     }

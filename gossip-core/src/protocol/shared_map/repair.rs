@@ -10,13 +10,14 @@ use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{
-    Effects, Env, MapOutgoing, Members, Outgoing, Receiver, SharedRun, Timer, add, count,
+    Effects, Env, MapOutgoing, Members, Outgoing, Receiver, SharedBatch, Timer, add, count,
 };
-use crate::model::replica::{Map, RecentRuns, VectorItem, Wanted};
-use crate::protocol::dissemination::asking::{
-    ADVERTISED_NEWEST, ADVERTISED_ROTATING, Asking, GRACE, MESSAGES, TRIES, any_other,
-};
+use crate::model::replica::{Map, RecentBatches, VectorItem, Wanted};
 use crate::protocol::dissemination::retries::RetryTable;
+use crate::protocol::dissemination::timing::{
+    ADVERTISED_NEWEST, ADVERTISED_ROTATING, MAX_REPAIR_REQUESTS, REPAIR_ATTEMPTS_PER_DOUBLING,
+    REPAIR_GRACE, RepairTiming, any_other,
+};
 
 /// The number of requests after which a delta is requested too. At 50 % loss, where one attempt in
 /// eight succeeds, 96 % of repairs have succeeded by then.
@@ -48,9 +49,9 @@ const ALL_TREES_ROUNDS: u32 = 4;
 /// The recent batches and the outstanding repair requests.
 #[derive(Debug, Default)]
 pub(super) struct Repair {
-    pub(super) runs: RecentRuns,
-    asked: RetryTable<Origin>,
-    pub(super) asking: Asking,
+    pub(super) batches: RecentBatches,
+    pending: RetryTable<Origin>,
+    pub(super) timing: RepairTiming,
     /// The remaining rounds for which to push down all trees.
     lossy: u32,
     /// The origin most recently advertised in rotation.
@@ -58,60 +59,69 @@ pub(super) struct Repair {
 }
 
 impl Repair {
-    /// Schedules a request for an origin's missing versions, which `shown_by` has revealed.
-    pub(super) fn note_missing(
+    /// Schedules a request for an origin's missing versions, which `source` has revealed.
+    pub(super) fn schedule_request(
         &mut self,
         env: &Env,
         effects: &mut Effects,
         origin: Origin,
-        shown_by: NodeId,
+        source: NodeId,
     ) {
-        let next = env.now.saturating_add(GRACE);
-        self.asked.insert(origin, (), shown_by, next);
+        let next = env.now.saturating_add(REPAIR_GRACE);
+        self.pending.insert(origin, (), source, next);
         effects.timers.advance(Timer::Repair, next);
     }
 
     /// Handles a frontier that a peer has advertised.
-    pub(super) fn note_told(
+    pub(super) fn record_advertised(
         &mut self,
         env: &Env,
         effects: &mut Effects,
         map: &Map,
-        told: VectorItem,
+        advertised: VectorItem,
         by: NodeId,
     ) {
-        if let VectorItem::Frontier(origin, upto) = told
-            && self.runs.note_told(map, origin, upto)
+        if let VectorItem::Frontier(origin, upto) = advertised
+            && self.batches.record_advertised(map, origin, upto)
         {
-            self.note_missing(env, effects, origin, by);
+            self.schedule_request(env, effects, origin, by);
         }
     }
 
     /// The frontiers to piggyback on a push, for origins other than those of the batches `beside`.
-    pub(super) fn tell(&mut self, now: Instant, beside: &[SharedRun]) -> SmallVec<[VectorItem; 6]> {
-        let mut told = SmallVec::<[VectorItem; 6]>::new();
-        let is_told = |told: &[VectorItem], origin| {
-            let is_beside = beside.iter().any(|run| run.run().origin == origin);
-            is_beside || told.iter().any(|told| told.is_about(origin))
+    pub(super) fn advertise(
+        &mut self,
+        now: Instant,
+        beside: &[SharedBatch],
+    ) -> SmallVec<[VectorItem; 6]> {
+        let mut advertised = SmallVec::<[VectorItem; 6]>::new();
+        let is_listed = |advertised: &[VectorItem], origin| {
+            let is_beside = beside.iter().any(|batch| batch.batch().origin == origin);
+            is_beside
+                || advertised
+                    .iter()
+                    .any(|advertised| advertised.is_about(origin))
         };
-        let (latest, in_turn) = if self.asking.has_missed(now) {
+        let (latest, rotating) = if self.timing.has_recent_miss(now) {
             (ADVERTISED_ORIGINS_UNDER_LOSS, ADVERTISED_ROTATING)
         } else {
             (ADVERTISED_NEWEST, 0)
         };
-        for (origin, upto) in self.runs.latest().take(MAX_SCANNED_BATCHES) {
-            if told.len() < latest && !is_told(&told, origin) {
-                told.push(VectorItem::Frontier(origin, upto));
+        for (origin, upto) in self.batches.latest().take(MAX_SCANNED_BATCHES) {
+            if advertised.len() < latest && !is_listed(&advertised, origin) {
+                advertised.push(VectorItem::Frontier(origin, upto));
             }
         }
-        for _ in 0..in_turn {
-            let next = self.runs.last_of_next(self.turn);
+        for _ in 0..rotating {
+            let next = self.batches.last_of_next(self.turn);
             self.turn = next.map(|(origin, _)| origin);
-            if let Some((origin, upto)) = next.filter(|(origin, _)| !is_told(&told, *origin)) {
-                told.push(VectorItem::Frontier(origin, upto));
+            if let Some((origin, upto)) =
+                next.filter(|(origin, _)| !is_listed(&advertised, *origin))
+            {
+                advertised.push(VectorItem::Frontier(origin, upto));
             }
         }
-        told
+        advertised
     }
 
     /// Whether batches have recently missed the first tree, which indicates loss.
@@ -122,7 +132,7 @@ impl Repair {
     /// Starts a round.
     pub(super) fn begin_round(&mut self, map: &mut Map) {
         self.lossy = self.lossy.saturating_sub(1);
-        if self.runs.begin_round(map) {
+        if self.batches.begin_round(map) {
             self.lossy = ALL_TREES_ROUNDS;
         }
     }
@@ -137,43 +147,51 @@ impl Repair {
         map: &Map,
     ) -> Option<NodeId> {
         let now = env.now;
-        let missing = self.runs.missing(map);
+        let missing = self.batches.missing(map);
         // `missing` is sorted by origin.
-        self.asked.retain(|asked| {
-            let at = missing.binary_search_by_key(&asked.key(), |wanted| wanted.origin);
+        self.pending.retain(|pending| {
+            let at = missing.binary_search_by_key(&pending.key(), |wanted| wanted.origin);
             at.is_ok()
         });
         let other = any_other(env, members, effects);
-        let mut given_up = None;
+        let mut delta_peer = None;
         let mut requests: BTreeMap<NodeId, Vec<Wanted>> = BTreeMap::new();
         for wanted in missing.chunk_by(|one, other| one.origin == other.origin) {
             let Some(&Wanted { origin, .. }) = wanted.first() else {
                 continue;
             };
-            self.asked.insert(origin, (), origin.id, now);
-            let Some(asked) = self.asked.get_mut(origin).filter(|asked| asked.is_due(now)) else {
+            self.pending.insert(origin, (), origin.id, now);
+            let Some(pending) = self
+                .pending
+                .get_mut(origin)
+                .filter(|pending| pending.is_due(now))
+            else {
                 continue;
             };
-            let to = asked.attempt(env, members, &self.asking, origin.id, other);
-            if asked.tries >= REPAIR_ATTEMPTS_BEFORE_DELTA && asked.tries.is_multiple_of(TRIES) {
-                given_up = Some(asked.shown_by);
+            let to = pending.attempt(env, members, &self.timing, origin.id, other);
+            if pending.tries >= REPAIR_ATTEMPTS_BEFORE_DELTA
+                && pending.tries.is_multiple_of(REPAIR_ATTEMPTS_PER_DOUBLING)
+            {
+                delta_peer = Some(pending.source);
             }
-            if asked.tries >= MAX_MAP_REPAIR_ATTEMPTS {
-                self.runs.forget_told(origin);
+            if pending.tries >= MAX_MAP_REPAIR_ATTEMPTS {
+                self.batches.forget_advertised(origin);
             }
             let Some(to) = to else { continue };
             let request = requests.entry(to).or_default();
-            let room = MAX_WANTED_RANGES.saturating_sub(request.len());
-            request.extend(wanted.iter().take(room));
+            let remaining = MAX_WANTED_RANGES.saturating_sub(request.len());
+            request.extend(wanted.iter().take(remaining));
         }
         self.send(env, effects, requests);
-        effects.timers.set(Timer::Repair, self.asked.deadline(now));
-        given_up
+        effects
+            .timers
+            .set(Timer::Repair, self.pending.deadline(now));
+        delta_peer
     }
 
     fn send(&mut self, env: &Env, effects: &mut Effects, requests: BTreeMap<NodeId, Vec<Wanted>>) {
-        for (to, wanted) in requests.into_iter().take(MESSAGES) {
-            self.asking.note_asked(env, to);
+        for (to, wanted) in requests.into_iter().take(MAX_REPAIR_REQUESTS) {
+            self.timing.record_request(env, to);
             add(&mut effects.metrics.map_repairs_asked, wanted.len());
             let to = Receiver::Member(to);
             effects.send(Outgoing::Map(MapOutgoing::Want { to, wanted }));
@@ -188,15 +206,15 @@ impl Repair {
         to: Receiver,
         wanted: impl Iterator<Item = Wanted>,
     ) {
-        self.asking.note_missed(env);
-        if self.send_runs(effects, to, wanted, MAX_REPAIR_RESPONSE_BYTES) {
+        self.timing.record_miss(env);
+        if self.send_batches(effects, to, wanted, MAX_REPAIR_RESPONSE_BYTES) {
             count(&mut effects.metrics.map_repairs_answered);
         }
     }
 
     /// Sends a peer up to `bytes` of the versions that it lacks, if the recent batches cover all of
     /// them. Returns whether it sent any.
-    pub(super) fn give(
+    pub(super) fn send_missing(
         &self,
         effects: &mut Effects,
         map: &Map,
@@ -204,13 +222,15 @@ impl Repair {
         lacking: &[Wanted],
         bytes: usize,
     ) -> bool {
-        lacking.iter().all(|wanted| self.runs.cover(map, *wanted))
-            && self.send_runs(effects, to, lacking.iter().copied(), bytes)
+        lacking
+            .iter()
+            .all(|wanted| self.batches.cover(map, *wanted))
+            && self.send_batches(effects, to, lacking.iter().copied(), bytes)
     }
 
     /// Sends up to `limit` bytes of the batches that overlap these ranges. Returns whether there
     /// were any.
-    fn send_runs(
+    fn send_batches(
         &self,
         effects: &mut Effects,
         to: Receiver,
@@ -218,20 +238,20 @@ impl Repair {
         limit: usize,
     ) -> bool {
         let mut bytes = 0_usize;
-        let mut runs: Vec<(Origin, u64)> = wanted
-            .flat_map(|wanted| self.runs.holding(wanted))
-            .take_while(|run| {
-                let size = run.writes.len().saturating_add(MAX_BATCH_HEADER_BYTES);
+        let mut batches: Vec<(Origin, u64)> = wanted
+            .flat_map(|wanted| self.batches.holding(wanted))
+            .take_while(|batch| {
+                let size = batch.writes.len().saturating_add(MAX_BATCH_HEADER_BYTES);
                 bytes = bytes.saturating_add(size);
                 bytes <= limit
             })
-            .map(|run| (run.origin, run.upto))
+            .map(|batch| (batch.origin, batch.upto))
             .collect();
-        let has_any = !runs.is_empty();
+        let has_any = !batches.is_empty();
         if has_any {
             // The encoder pops from the end.
-            runs.reverse();
-            effects.send(Outgoing::Map(MapOutgoing::Runs { to, runs }));
+            batches.reverse();
+            effects.send(Outgoing::Map(MapOutgoing::Batches { to, batches }));
         }
         has_any
     }
@@ -239,9 +259,13 @@ impl Repair {
     /// Postpones an origin's next request while a response is making progress on it. On a slow
     /// link, a response takes longer than an RTT.
     pub(super) fn on_response_progress(&mut self, env: &Env, origin: Origin) {
-        if let Some(asked) = self.asked.get_mut(origin).filter(|asked| asked.tries > 0) {
-            let next = self.asking.next(env, asked.tries);
-            asked.postpone(next);
+        if let Some(pending) = self
+            .pending
+            .get_mut(origin)
+            .filter(|pending| pending.tries > 0)
+        {
+            let next = self.timing.next(env, pending.tries);
+            pending.postpone(next);
         }
     }
 }
@@ -262,16 +286,16 @@ mod tests {
                 id: NodeId::from_u64(id),
                 generation: Generation::ZERO,
             };
-            let run = Run {
+            let batch = Run {
                 origin,
                 after: 0,
                 upto: 1,
                 writes: b"write",
             };
-            repair.runs.keep_own(&run);
+            repair.batches.keep_own(&batch);
         }
-        let told = |repair: &mut Repair, now| -> Vec<u64> {
-            let items = repair.tell(now, &[]).into_iter();
+        let advertised = |repair: &mut Repair, now| -> Vec<u64> {
+            let items = repair.advertise(now, &[]).into_iter();
             let ids = items.filter_map(|item| match item {
                 VectorItem::Frontier(origin, 1) => {
                     (1..=12).find(|id| origin.id == NodeId::from_u64(*id))
@@ -280,11 +304,11 @@ mod tests {
             });
             ids.collect()
         };
-        assert_eq!(told(&mut repair, at(0)), [12, 11]);
-        repair.asking.note_missed(&context.env);
-        assert_eq!(told(&mut repair, at(1)), [12, 11, 10, 9, 1, 2]);
-        assert_eq!(told(&mut repair, at(2)), [12, 11, 10, 9, 3, 4]);
+        assert_eq!(advertised(&mut repair, at(0)), [12, 11]);
+        repair.timing.record_miss(&context.env);
+        assert_eq!(advertised(&mut repair, at(1)), [12, 11, 10, 9, 1, 2]);
+        assert_eq!(advertised(&mut repair, at(2)), [12, 11, 10, 9, 3, 4]);
         context.env.now = context.env.in_intervals(3);
-        assert_eq!(told(&mut repair, context.env.now), [12, 11]);
+        assert_eq!(advertised(&mut repair, context.env.now), [12, 11]);
     }
 }

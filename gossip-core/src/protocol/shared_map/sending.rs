@@ -65,7 +65,7 @@ struct ChunkWindow {
     datagrams: u32,
     sent_at: Instant,
     /// The shortest time between sending a window that arrived in full and the next request.
-    quickest: Option<Duration>,
+    min_rtt: Option<Duration>,
 }
 
 /// The initial, minimum and maximum window. 16 datagrams of 1400 bytes are 22 kB, which is small
@@ -85,13 +85,13 @@ impl ChunkWindow {
     fn next(self, now: Instant, has_all: bool) -> Self {
         let quarter = self.datagrams.div_euclid(4).max(1);
         let took = now.saturating_since(self.sent_at);
-        let quickest = match (self.quickest, has_all) {
-            (Some(quickest), true) => Some(quickest.min(took)),
+        let min_rtt = match (self.min_rtt, has_all) {
+            (Some(min_rtt), true) => Some(min_rtt.min(took)),
             (None, true) => Some(took),
-            (quickest, false) => quickest,
+            (min_rtt, false) => min_rtt,
         };
-        let quick = quickest.map_or(QUICK_REQUEST_TIME, |quickest| {
-            QUICK_REQUEST_TIME.max(quickest.saturating_add(part(quickest, 2)))
+        let quick = min_rtt.map_or(QUICK_REQUEST_TIME, |min_rtt| {
+            QUICK_REQUEST_TIME.max(min_rtt.saturating_add(part(min_rtt, 2)))
         });
         let is_quick = took <= quick;
         let datagrams = match (has_all, is_quick) {
@@ -108,7 +108,7 @@ impl ChunkWindow {
         Self {
             datagrams,
             sent_at: now,
-            quickest,
+            min_rtt,
         }
     }
 }
@@ -146,7 +146,7 @@ impl Sending {
     }
 
     /// Whether a frontier has advanced within `RECENT_ROUNDS`.
-    pub(super) fn has_news(&self, map: &Map) -> bool {
+    pub(super) fn has_updates(&self, map: &Map) -> bool {
         let [.., since] = self.rounds;
         since < map.latest_position()
     }
@@ -172,17 +172,17 @@ impl Sending {
         }
     }
 
-    /// Updates and returns a peer's window size. `goes_on` is as in
+    /// Updates and returns a peer's window size. `resumed` is as in
     /// [`PullReply`](super::replica::PullReply).
-    pub(super) fn window(&mut self, now: Instant, peer: Origin, goes_on: Option<bool>) -> u32 {
+    pub(super) fn window(&mut self, now: Instant, peer: Origin, resumed: Option<bool>) -> u32 {
         let before = self.windows.take_first(|(known, _)| *known == peer);
         let before = before.map(|(_, window)| window);
         let first = ChunkWindow {
             datagrams: INITIAL_WINDOW_CHUNKS,
             sent_at: now,
-            quickest: None,
+            min_rtt: None,
         };
-        let window = match (before, goes_on) {
+        let window = match (before, resumed) {
             (Some(before), Some(has_all)) => before.next(now, has_all),
             _ => first,
         };
@@ -192,10 +192,10 @@ impl Sending {
 }
 
 /// The map digest of a SYN's sender. A SYN without one implies an empty map.
-pub(super) fn summary_of(told: Option<MapSummary>) -> ReplicaSummary {
-    told.map_or_else(ReplicaSummary::default, |told| ReplicaSummary {
-        hash: u128::from_le_bytes(told.hash),
-        prune_stamp: told.prune_stamp,
+pub(super) fn summary_of(advertised: Option<MapSummary>) -> ReplicaSummary {
+    advertised.map_or_else(ReplicaSummary::default, |advertised| ReplicaSummary {
+        hash: u128::from_le_bytes(advertised.hash),
+        prune_stamp: advertised.prune_stamp,
     })
 }
 
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_window_grows_while_all_of_it_arrives_quickly_and_shrinks_on_a_full_link() {
+    fn the_window_grows_without_loss_and_shrinks_under_congestion() {
         let mut sending = Sending::default();
         let peer = Origin {
             id: crate::base::identity::NodeId::from_u64(1),

@@ -29,7 +29,7 @@ pub(super) struct Upkeep {
 impl Upkeep {
     /// Closes those of the next few logs whose nodes are gone or have a later generation. Then
     /// prunes empty logs, if this node is drawn.
-    pub(super) fn tend_logs(
+    pub(super) fn maintain_logs(
         &mut self,
         env: &Env,
         members: &Members,
@@ -40,14 +40,14 @@ impl Upkeep {
             .logs()
             .div_ceil(MAX_LOG_PASS_ROUNDS)
             .max(MIN_LOGS_PER_ROUND);
-        let (mut met, mut last) = (0_usize, None);
+        let (mut visited, mut last) = (0_usize, None);
         let closed: SmallVec<[Origin; MIN_LOGS_PER_ROUND]> = map
             .origins_after(self.last)
             .take(turn)
-            .inspect(|origin| (met, last) = (met.saturating_add(1), Some(*origin)))
+            .inspect(|origin| (visited, last) = (visited.saturating_add(1), Some(*origin)))
             .filter(|origin| is_closed(env, members, *origin))
             .collect();
-        self.last = last.filter(|_| met == turn);
+        self.last = last.filter(|_| visited == turn);
         for origin in closed {
             map.close(origin);
         }
@@ -81,18 +81,23 @@ fn prune(env: &Env, members: &Members, effects: &mut Effects, map: &mut Map) {
 }
 
 /// Opens a new own log if peers would reject the current one, or if another process writes it too.
-pub(super) fn keep_own_log_open(env: &Env, effects: &mut Effects, map: &mut Map, standing: OwnLog) {
-    if standing != OwnLog::Sound || map.is_outdated() {
+pub(super) fn keep_own_log_open(
+    env: &Env,
+    effects: &mut Effects,
+    map: &mut Map,
+    log_state: OwnLog,
+) {
+    if log_state != OwnLog::Sound || map.is_outdated() {
         // A contested log leaves the version vector, so deltas built for this generation would
         // leave a gap in it (M23). A log that this node has itself forgotten only seems contested,
         // and is rejected from now on.
-        if standing == OwnLog::Contested && !map.is_outdated() {
+        if log_state == OwnLog::Contested && !map.is_outdated() {
             effects.stale.generation = true;
         } else {
             count(&mut effects.metrics.outlived);
         }
         let generation = Generation::new(effects.hlc.tick(&env.clock, env.now));
-        map.reopen(generation, standing);
+        map.reopen(generation, log_state);
         effects.flush_soon(env);
     }
 }
@@ -103,7 +108,6 @@ fn is_closed(env: &Env, members: &Members, origin: Origin) -> bool {
     let is_future = origin.generation.stamp() > env.clock.limit(env.now);
     is_future
         || members.table.get(origin.id).is_none_or(|record| {
-            record.condition() == MemberState::Removed
-                || record.log().generation() > origin.generation
+            record.state() == MemberState::Removed || record.log().generation() > origin.generation
         })
 }

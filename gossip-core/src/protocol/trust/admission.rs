@@ -10,8 +10,8 @@ use crate::wire::message::Delta;
 
 /// All addresses in a delta.
 pub(crate) fn addresses_in(delta: &Delta<'_>) -> impl Iterator<Item = SocketAddr> {
-    let told = Entries::new(delta.entries).filter(|entry| entry.key == ADDRESS);
-    told.filter_map(|entry| decode_address(entry.value?))
+    let address_entries = Entries::new(delta.entries).filter(|entry| entry.key == ADDRESS);
+    address_entries.filter_map(|entry| decode_address(entry.value?))
 }
 
 /// Whether a delta contains an address other than the member's known one.

@@ -127,7 +127,7 @@ impl Trust {
             Action::IntroduceAddress => current() || self.validation.is_validated(address),
             // A wrong local clock may be the reason why this node knows no live member.
             Action::ReportClock if table.live_len() <= 1 => contacted(),
-            Action::ReportClock => member().is_some_and(|it| it.condition() == MemberState::Live),
+            Action::ReportClock => member().is_some_and(|it| it.state() == MemberState::Live),
             #[cfg(feature = "map")]
             Action::RequestMap => member().is_some() && validated(),
             Action::Query => current(),
@@ -178,7 +178,7 @@ impl Trust {
 
     /// The token for a challenge to `source`.
     pub(crate) fn challenge(&mut self, now: Instant, source: Source) -> u32 {
-        self.validation.note_challenged(source);
+        self.validation.record_challenged(source);
         self.token(now, source.address)
     }
 
@@ -249,14 +249,14 @@ impl Trust {
 
     /// Records that a SYN was sent to `address`.
     pub(crate) fn on_syn_sent(&mut self, address: SocketAddr) {
-        self.validation.note_contacted(address);
+        self.validation.record_contacted(address);
     }
 
     /// Records that a validated peer has answered a SYN. The SYN may have gone to another address
     /// of the same host.
     pub(crate) fn on_syn_answered(&mut self, table: &Table, source: Source) {
         if table.live_len() <= 1 && self.validation.was_validated_by(source) {
-            self.validation.note_responder(source.address);
+            self.validation.record_responder(source.address);
         }
     }
 

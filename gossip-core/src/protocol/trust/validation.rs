@@ -63,8 +63,8 @@ impl AddressValidation {
     }
 
     /// Records that a SYN was sent to `address`.
-    pub(super) fn note_contacted(&mut self, address: SocketAddr) {
-        self.note_responder(address);
+    pub(super) fn record_contacted(&mut self, address: SocketAddr) {
+        self.record_responder(address);
         let known = self.contacted.iter_mut().find(|(to, _)| *to == address);
         if let Some((_, repeats)) = known {
             *repeats = MAX_SYN_REPEATS;
@@ -72,7 +72,7 @@ impl AddressValidation {
     }
 
     /// Counts `address` as contacted, without allowing a repeated SYN to it.
-    pub(super) fn note_responder(&mut self, address: SocketAddr) {
+    pub(super) fn record_responder(&mut self, address: SocketAddr) {
         if self.was_contacted(address) {
             return;
         }
@@ -94,7 +94,7 @@ impl AddressValidation {
     }
 
     /// Records that a challenge was sent to `source`.
-    pub(super) fn note_challenged(&mut self, source: Source) {
+    pub(super) fn record_challenged(&mut self, source: Source) {
         let challenge = (source.sender.id, source.address);
         if self.challenged.contains(&challenge) {
             return;
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_challenge_is_never_mistaken_for_a_ping_in_turn() {
+    fn challenge_tokens_are_even_and_nonzero() {
         let validation = validation();
         for port in 1..200 {
             let token = validation.token(Instant::ORIGIN, address(port));
@@ -237,12 +237,12 @@ mod tests {
     fn a_syn_is_repeated_at_most_twice_and_memory_is_bounded() {
         let mut validation = validation();
         assert!(!validation.take_repeat(address(1)));
-        validation.note_contacted(address(1));
+        validation.record_contacted(address(1));
         assert!(validation.take_repeat(address(1)) && validation.take_repeat(address(1)));
         assert!(!validation.take_repeat(address(1)));
         for port in 2..1000 {
-            validation.note_contacted(address(port));
-            validation.note_challenged(source(port, 1));
+            validation.record_contacted(address(port));
+            validation.record_challenged(source(port, 1));
             validation.validate(source(port + 5000, port.into()));
         }
         assert!(!validation.was_contacted(address(1)));

@@ -15,7 +15,7 @@ use crate::model::replica::{
     Cursor, DeltaPiece, Frontier, VectorItem, Write, read_chunk, read_pull, read_wanted,
 };
 #[cfg(feature = "queries")]
-use crate::wire::datagram::read_question;
+use crate::wire::datagram::read_query;
 use crate::wire::message::{Delta, Extent, Item, Message, ModeTag, Summary, read_beat, read_clock};
 
 impl fmt::Display for Dissection<'_> {
@@ -25,11 +25,14 @@ impl fmt::Display for Dissection<'_> {
         let items = self.datagram.items.bytes();
         match self.datagram.message {
             Message::Heartbeat { counter } => {
-                let (id, life) = (
+                let (id, generation_bits) = (
                     sender.id.prefix() >> 16,
                     sender.generation.stamp().to_bits(),
                 );
-                write!(f, "heartbeat {counter} from {id:04x}… (…{life:08x})")
+                write!(
+                    f,
+                    "heartbeat {counter} from {id:04x}… (…{generation_bits:08x})"
+                )
             }
             Message::Ping { token } => write!(f, "ping {token:08x} {from}"),
             Message::Pong { token } => write!(f, "pong {token:08x} {from}"),
@@ -41,7 +44,7 @@ impl fmt::Display for Dissection<'_> {
             #[cfg(feature = "queries")]
             Message::Ask { ticket, left } => {
                 write!(f, "query {ticket} {from}, timeout {left} ms")?;
-                let Some((name, payload)) = read_question(items) else {
+                let Some((name, payload)) = read_query(items) else {
                     return Ok(());
                 };
                 write!(f, "\n  {:?} = {}", name.as_str(), Text(payload))
@@ -105,7 +108,7 @@ impl fmt::Display for Dissection<'_> {
                         pull.session, pull.cursor
                     )?;
                 }
-                told.clone().try_for_each(|told| fmt_told(&told, f))
+                told.clone().try_for_each(|told| fmt_vector_item(&told, f))
             }
             Message::MapWant => {
                 write!(f, "map repair request {from}")?;
@@ -171,13 +174,13 @@ impl fmt::Display for AnyItem<'_> {
                 Entries::new(delta.entries).try_for_each(|entry| fmt_entry(&entry, f))
             }
             Self::Known(Item::Summary(summary)) => {
-                write!(f, "\n  digest {}", Hint(summary))
+                write!(f, "\n  digest {}", SummaryText(summary))
             }
             Self::Known(Item::Want(summary)) => {
-                write!(f, "\n  requests {}", Hint(summary))
+                write!(f, "\n  requests {}", SummaryText(summary))
             }
             Self::Known(Item::Resume(resume)) => {
-                write!(f, "\n  resumes {}", Hint(&resume.told))
+                write!(f, "\n  resumes {}", SummaryText(&resume.told))
             }
             Self::Known(Item::MapRun(run)) => {
                 write!(
@@ -189,7 +192,7 @@ impl fmt::Display for AnyItem<'_> {
                 )?;
                 run.writes().try_for_each(|bytes| fmt_write(bytes, f))
             }
-            Self::Known(Item::MapTold(told)) => fmt_told(told, f),
+            Self::Known(Item::MapTold(told)) => fmt_vector_item(told, f),
             Self::Known(Item::MapSummary(summary)) => {
                 let hash = u128::from_le_bytes(summary.hash);
                 write!(
@@ -228,9 +231,9 @@ impl fmt::Display for AnyItem<'_> {
 }
 
 /// Displays an abbreviated origin with its frontier.
-struct Hint<'a>(&'a Summary);
+struct SummaryText<'a>(&'a Summary);
 
-impl fmt::Display for Hint<'_> {
+impl fmt::Display for SummaryText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Summary {
             prefix,
@@ -324,7 +327,7 @@ fn fmt_entry(entry: &Entry<'_>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             votes.try_for_each(|vote| write!(f, " {}", vote.subject))
         }
         attribute::MEMBER_TOMBSTONE => write!(f, "removed"),
-        broadcast::OVER => write!(f, "expired broadcasts"),
+        broadcast::EXPIRY_MARKER => write!(f, "expired broadcasts"),
         _ => match (broadcast::number(key), broadcast::Body::decode(value)) {
             (Some(number), Some(body)) => {
                 let (name, payload) = (Text(body.name.as_bytes()), Text(body.payload));
@@ -346,8 +349,8 @@ fn fmt_write(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
     }
 }
 
-fn fmt_told(told: &VectorItem, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    match told {
+fn fmt_vector_item(item: &VectorItem, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match item {
         VectorItem::Frontier(origin, upto) => {
             write!(f, "\n  knows {} up to {upto}", OriginText(origin))
         }

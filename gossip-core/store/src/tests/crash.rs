@@ -16,7 +16,7 @@ use super::disk::{Disk, below};
 use crate::backend::Overlay;
 use crate::database::{Database, Record};
 
-const PAGE: usize = 4096;
+const PAGE_BYTES: usize = 4096;
 
 type Contents = BTreeMap<Vec<u8>, Vec<u8>>;
 type Batch = Vec<(Vec<u8>, Option<Vec<u8>>)>;
@@ -259,7 +259,8 @@ fn a_flipped_bit_never_rolls_back_an_acknowledged_write_silently() {
     // Every bit of the flags that select the commit, a bit of every other byte of the header, and
     // a bit of some of the bytes that the last write changed.
     let flags = (0..8).map(|bit| (9, bit));
-    let changed = (PAGE..killed.len()).filter(|&at| before.get(at).unwrap_or(&0) != &killed[at]);
+    let changed =
+        (PAGE_BYTES..killed.len()).filter(|&at| before.get(at).unwrap_or(&0) != &killed[at]);
     let others = (0..320).chain(changed.step_by(3)).map(|at| (at, at % 8));
     let mut reported = 0;
     for (at, bit) in flags.chain(others) {
@@ -274,12 +275,12 @@ fn a_flipped_bit_never_rolls_back_an_acknowledged_write_silently() {
 }
 
 #[test]
-fn a_zeroed_store_is_not_taken_for_an_interrupted_creation() {
+fn a_zeroed_store_is_reported_as_damaged() {
     let disk = Disk::default();
     let (mut database, _) = Database::open(disk.backend()).unwrap();
     write(&mut database, &put("key", "value")).unwrap();
     let sound = disk.bytes();
-    for zeroed in [1, PAGE, sound.len()] {
+    for zeroed in [1, PAGE_BYTES, sound.len()] {
         let mut bytes = sound.clone();
         bytes[..zeroed].fill(0);
         let disk = Disk::with(bytes);

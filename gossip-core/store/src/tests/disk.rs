@@ -9,7 +9,7 @@ use redb::{BackendError, StorageBackend};
 
 use crate::backend::Shared;
 
-const SECTOR: usize = 512;
+const SECTOR_BYTES: usize = 512;
 
 pub(super) fn below(rng: &mut ChaCha8Rng, bound: usize) -> usize {
     usize::try_from(rng.next_u32()).unwrap() % bound
@@ -76,9 +76,9 @@ impl Operation {
                 write(file, offset + start, &data[start..]);
             }
             _ => {
-                for (number, sector) in data.chunks(SECTOR).enumerate() {
+                for (number, sector) in data.chunks(SECTOR_BYTES).enumerate() {
                     if below(rng, 2) == 0 {
-                        write(file, offset + number * SECTOR, sector);
+                        write(file, offset + number * SECTOR_BYTES, sector);
                     }
                 }
             }

@@ -30,25 +30,25 @@ fn read(node: &Node, key: &str) -> Option<String> {
 }
 
 #[test]
-fn what_was_written_is_there_after_a_restart() {
+fn writes_survive_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.redb");
-    for life in 0..5 {
+    for restart in 0..5 {
         let mut store = Store::open(&path, Duration::ZERO).unwrap();
         let mut node = node(&mut store, "a").unwrap();
-        for earlier in 0..life {
+        for earlier in 0..restart {
             assert_eq!(read(&node, &earlier.to_string()).as_deref(), Some("there"));
         }
-        put(&mut node, &life.to_string(), "there");
+        put(&mut node, &restart.to_string(), "there");
         let number = store.append(node.poll_store().unwrap());
-        if life % 2 == 0 {
+        if restart % 2 == 0 {
             assert_eq!(store.wait(number, Duration::from_secs(60)), Ok(()));
         }
     }
 }
 
 #[test]
-fn a_store_is_open_once_and_for_its_node_alone() {
+fn a_store_is_locked_and_bound_to_its_node() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.redb");
     let mut store = Store::open(&path, Duration::ZERO).unwrap();
@@ -126,9 +126,9 @@ fn opening_compacts_to_four_times_the_live_size() {
         .iter()
         .map(|(key, value)| key.len() + value.len())
         .sum();
-    let most = u64::try_from(live * 4).unwrap();
+    let max_len = u64::try_from(live * 4).unwrap();
     assert!(
-        length() <= most,
+        length() <= max_len,
         "{before} bytes, then {} for {live}",
         length()
     );
@@ -217,7 +217,7 @@ fn a_file_that_was_cut_short_or_changed_is_damaged() {
 }
 
 #[test]
-fn a_pace_may_be_as_long_as_a_duration_can_be() {
+fn the_maximum_pace_does_not_overflow() {
     let folder = tempfile::tempdir().unwrap();
     let mut store = Store::open(folder.path().join("a.redb"), Duration::MAX).unwrap();
     let mut node = node(&mut store, "a").unwrap();

@@ -11,12 +11,12 @@ use alloc::vec::Vec;
 pub(super) struct Content(Box<[u8]>);
 
 impl Content {
-    pub(super) fn new(mut run: Vec<u8>, floor: u64) -> Self {
+    pub(super) fn new(mut entries: Vec<u8>, floor: u64) -> Self {
         let len = (0..8_u8).find(|len| floor >> (len << 3) == 0).unwrap_or(8);
-        run.reserve_exact(usize::from(len).saturating_add(1));
-        run.extend(floor.to_le_bytes().iter().take(len.into()));
-        run.push(len);
-        Self(run.into_boxed_slice())
+        entries.reserve_exact(usize::from(len).saturating_add(1));
+        entries.extend(floor.to_le_bytes().iter().take(len.into()));
+        entries.push(len);
+        Self(entries.into_boxed_slice())
     }
 
     fn parts(&self) -> (&[u8], &[u8]) {
@@ -24,7 +24,7 @@ impl Content {
         rest.split_at(rest.len().saturating_sub(usize::from(*len)))
     }
 
-    pub(super) fn run(&self) -> &[u8] {
+    pub(super) fn entries(&self) -> &[u8] {
         self.parts().0
     }
 
@@ -35,13 +35,13 @@ impl Content {
 
     /// Takes the entries and the GC watermark, leaving it empty.
     pub(super) fn take(&mut self) -> (Vec<u8>, u64) {
-        let (len, floor) = (self.run().len(), self.floor());
-        let mut run = core::mem::take(&mut self.0).into_vec();
-        run.truncate(len);
-        (run, floor)
+        let (len, floor) = (self.entries().len(), self.floor());
+        let mut entries = core::mem::take(&mut self.0).into_vec();
+        entries.truncate(len);
+        (entries, floor)
     }
 
-    pub(super) fn raise_floor(&mut self, floor: u64) {
+    pub(super) fn raise_gc_watermark(&mut self, floor: u64) {
         if floor > self.floor() {
             *self = Self::new(self.take().0, floor);
         }
@@ -54,9 +54,9 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn entries_and_floor_are_read_back(run: Vec<u8>, bits: u64, shift in 0..64_u32) {
+        fn entries_and_floor_are_read_back(entries: Vec<u8>, bits: u64, shift in 0..64_u32) {
             let floor = bits >> shift;
-            proptest::prop_assert_eq!(Content::new(run.clone(), floor).take(), (run, floor));
+            proptest::prop_assert_eq!(Content::new(entries.clone(), floor).take(), (entries, floor));
         }
     }
 }

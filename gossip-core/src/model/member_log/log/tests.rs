@@ -28,7 +28,7 @@ fn a_replica_below_the_watermark_gets_the_whole_log() {
     let mut log = Log::new(generation(1));
     log.write(0, b"a", Some(b"1"));
     let mut replica = Log::default();
-    replica.apply(&log.claim_after(0));
+    replica.apply(&log.delta_after(0));
     log.write(10, b"a", None);
     log.write(10, b"b", Some(b"2"));
     assert!(log.has_tombstone(20) && !log.has_tombstone(9));
@@ -36,7 +36,7 @@ fn a_replica_below_the_watermark_gets_the_whole_log() {
     assert!(!log.has_tombstone(20));
     assert_eq!((log.floor(), log.entries().count()), (2, 1));
     assert_eq!(log.serve_from(replica.generation(), replica.frontier()), 0);
-    replica.apply(&log.claim_after(0));
+    replica.apply(&log.delta_after(0));
     assert_eq!(replica.get(b"a"), None, "what was deleted stays deleted");
     assert_eq!(
         replica.floor(),
@@ -53,14 +53,14 @@ fn replicas_drop_the_tombstones_that_the_origin_collected() {
         log.write(0, key, None);
     }
     let mut replica = Log::default();
-    replica.apply(&log.claim_after(0));
+    replica.apply(&log.delta_after(0));
     assert_eq!((log.size(), log.dead_size()), (15, 15));
     log.collect_earliest(0);
     assert_eq!((log.floor(), log.dead_size()), (0, 15));
     log.collect_earliest(6);
     assert_eq!((log.floor(), log.dead_size()), (4, 5));
     log.write(0, b"d", Some(b"1"));
-    replica.apply(&log.claim_after(replica.frontier()));
+    replica.apply(&log.delta_after(replica.frontier()));
     replica.check();
     assert_eq!((replica.floor(), replica.dead_size()), (4, 5));
     assert_eq!(replica.entries().count(), 2);
@@ -88,11 +88,11 @@ fn a_delta_start_skips_dead_versions_down_to_the_watermark() {
         ),
         (1, 0)
     );
-    replica.apply(&log.claim_after(log.lowest_equivalent_start(3)));
+    replica.apply(&log.delta_after(log.lowest_equivalent_start(3)));
     let missed = "two writes were missed, and both are dead";
     assert_eq!(
-        (replica.frontier(), replica.content.run()),
-        (4, log.content.run()),
+        (replica.frontier(), replica.content.entries()),
+        (4, log.content.entries()),
         "{missed}"
     );
     log.write(10, b"c", None);
@@ -114,10 +114,10 @@ fn a_newer_generation_replaces_everything() {
     log.write(0, b"a", Some(b"1"));
     log.write(0, b"b", None);
     let mut replica = Log::default();
-    replica.apply(&log.claim_after(0));
+    replica.apply(&log.delta_after(0));
     log.reissue(generation(2), 5);
     assert_eq!(log.serve_from(replica.generation(), replica.frontier()), 0);
-    replica.apply(&log.claim_after(0));
+    replica.apply(&log.delta_after(0));
     assert_eq!(
         (replica.generation(), replica.frontier()),
         (generation(2), 1)
@@ -142,23 +142,23 @@ fn expired_broadcasts_leave_no_tombstones() {
         log.write(0, &broadcast::key(number), Some(b"news"));
     }
     let mut replica = Log::default();
-    replica.apply(&log.claim_after(0));
+    replica.apply(&log.delta_after(0));
     let numbers = |log: &Log| {
         let keys = log.entries().filter_map(|e| broadcast::number(e.key));
         keys.collect::<Vec<_>>()
     };
     assert_eq!(numbers(&replica), [1, 2, 3]);
 
-    log.write(0, broadcast::OVER, Some(&ending(2)));
+    log.write(0, broadcast::EXPIRY_MARKER, Some(&ending(2)));
     assert_eq!((numbers(&log), log.floor()), (std::vec![3], 0));
     // A replica that knew the broadcasts converges with one that did not.
-    replica.apply(&log.claim_after(replica.frontier()));
-    assert_eq!(replica.content.run(), log.content.run());
+    replica.apply(&log.delta_after(replica.frontier()));
+    assert_eq!(replica.content.entries(), log.content.entries());
     let mut late = Log::default();
-    late.apply(&log.claim_after(0));
-    assert_eq!(late.content.run(), log.content.run());
+    late.apply(&log.delta_after(0));
+    assert_eq!(late.content.entries(), log.content.entries());
 
-    log.write(0, broadcast::OVER, Some(&ending(3)));
+    log.write(0, broadcast::EXPIRY_MARKER, Some(&ending(3)));
     assert_eq!(log.entries().count(), 2, "a, and the end of broadcasts");
 }
 
@@ -180,7 +180,7 @@ proptest! {
                 }
                 1 => {
                     over = last.min(over + by);
-                    log.write(0, broadcast::OVER, Some(&ending(over)));
+                    log.write(0, broadcast::EXPIRY_MARKER, Some(&ending(over)));
                 }
                 _ => {
                     last += 1;
@@ -188,13 +188,13 @@ proptest! {
                 }
             }
             if step == copy_at {
-                replica.apply(&log.claim_after(0));
+                replica.apply(&log.delta_after(0));
             }
         }
         let from = log.serve_from(replica.generation(), replica.frontier());
-        replica.apply(&log.claim_after(from));
+        replica.apply(&log.delta_after(from));
         prop_assert_eq!(replica.frontier(), log.frontier());
-        prop_assert_eq!(replica.content.run(), log.content.run());
+        prop_assert_eq!(replica.content.entries(), log.content.entries());
         let held = log.entries().filter_map(|e| broadcast::number(e.key));
         prop_assert!(held.eq(over + 1..=last));
         log.check();
@@ -218,11 +218,11 @@ proptest! {
                 log.collect(age.saturating_sub(3));
             }
             if step == copy_at {
-                replica.apply(&log.claim_after(0));
+                replica.apply(&log.delta_after(0));
             }
         }
         let from = log.serve_from(replica.generation(), replica.frontier());
-        replica.apply(&log.claim_after(from));
+        replica.apply(&log.delta_after(from));
         prop_assert_eq!(replica.frontier(), log.frontier());
         for key in 32..38 {
             prop_assert_eq!(replica.get(&[key]), log.get(&[key]));
@@ -240,29 +240,35 @@ fn replicas_agree_on_the_member_tombstone_version() {
     log.write(0, b"a", Some(b"1"));
     let mut behind = log.clone();
     log.write(0, b"b", Some(b"2"));
-    let mut buried = log.clone();
-    buried.bury(7);
-    behind.bury(9);
-    assert_eq!(buried.frontier(), behind.frontier());
+    let mut tombstone = log.clone();
+    tombstone.make_tombstone(7);
+    behind.make_tombstone(9);
+    assert_eq!(tombstone.frontier(), behind.frontier());
     assert_eq!(
-        (buried.buried(), buried.serve_from(generation(1), 2)),
+        (
+            tombstone.removed_at(),
+            tombstone.serve_from(generation(1), 2)
+        ),
         (Some(7), 0)
     );
     log.skip_tombstone_version();
-    assert_eq!(log.write(0, b"c", None), buried.frontier() + 1);
-    let served = [2, buried.frontier()].map(|known| log.serve_from(generation(1), known));
+    assert_eq!(log.write(0, b"c", None), tombstone.frontier() + 1);
+    let served = [2, removed_at.frontier()].map(|known| log.serve_from(generation(1), known));
     assert_eq!(served, [2, 0], "a tombstone is not continued");
-    buried.bury(0);
-    assert!(buried.frontier() > log.frontier(), "it can be buried again");
+    removed_at.make_tombstone(0);
+    assert!(
+        removed_at.frontier() > log.frontier(),
+        "it can be buried again"
+    );
     let mut forged = Log::new(generation(1));
-    let claim = Claim {
+    let delta = CompleteDelta {
         generation: generation(1),
         after: 0,
         frontier: u64::MAX,
         floor: 0,
-        run: &[],
+        entries: &[],
     };
-    forged.apply(&claim);
-    forged.bury(0);
+    forged.apply(&delta);
+    forged.make_tombstone(0);
     assert_eq!(forged.frontier(), u64::MAX);
 }

@@ -48,8 +48,8 @@ impl Index {
 
     /// The slot of the record of an id.
     pub(super) fn find(&self, records: &[Record], id: NodeId) -> Option<Slot> {
-        let is_it = |slot: &Slot| id_at(records, *slot) == Some(id);
-        self.slots.find(self.hash(id), is_it).copied()
+        let is_match = |slot: &Slot| id_at(records, *slot) == Some(id);
+        self.slots.find(self.hash(id), is_match).copied()
     }
 
     /// Adds the record in a slot, whose id is not in the index.
@@ -116,7 +116,7 @@ mod tests {
     use std::vec::Vec;
 
     /// The maximum load among 256 buckets.
-    fn most_in_one_place(key: &SipHasher13, ids: impl Iterator<Item = NodeId>) -> usize {
+    fn max_bucket_load(key: &SipHasher13, ids: impl Iterator<Item = NodeId>) -> usize {
         let mut load = [0; 256];
         for id in ids {
             load[usize::try_from(hash(key, id) & 0xff).unwrap()] += 1;
@@ -136,15 +136,15 @@ mod tests {
             .filter(|id| hash(&known, *id) & 0xff == 0)
             .take(2_560)
             .collect();
-        assert_eq!(most_in_one_place(&known, crafted.iter().copied()), 2_560);
+        assert_eq!(max_bucket_load(&known, crafted.iter().copied()), 2_560);
         assert!(
-            most_in_one_place(&secret, crafted.into_iter()) < 40,
+            max_bucket_load(&secret, crafted.into_iter()) < 40,
             "ten on average"
         );
         // Ids with a common prefix or suffix do not collide either.
         for shift in [0, 32, 48] {
             let ids = (0..2_560_u64).map(|n| NodeId::from_u64(n << shift));
-            assert!(most_in_one_place(&secret, ids) < 40, "ten on average");
+            assert!(max_bucket_load(&secret, ids) < 40, "ten on average");
         }
     }
 
@@ -152,18 +152,18 @@ mod tests {
     fn ids_picked_to_collide_are_counted() {
         let known = SipHasher13::new_with_keys(1, 2);
         // The seven tag bits that the index compares first, and the start of its probe sequence.
-        let place = |id: &NodeId| hash(&known, *id) & (0x7f << 57 | 0xff);
+        let bucket = |id: &NodeId| hash(&known, *id) & (0x7f << 57 | 0xff);
         let ids = (0..).map(NodeId::from_u64);
-        let picked = ids.filter(|id| place(id) == 0).take(100);
+        let picked = ids.filter(|id| bucket(id) == 0).take(100);
         let records: Vec<_> = picked.map(|id| Record::new(id, Instant::ORIGIN)).collect();
         let collisions = |key| {
             let mut index = Index::new(key);
             (0..100).for_each(|slot| index.add(&records, slot));
             index.collisions()
         };
-        let met = collisions(known);
-        assert!(met > 4000, "nearly every id met every other: {met}");
-        let met = collisions(SipHasher13::new_with_keys(8, 9));
-        assert!(met < 100, "a secret key keeps them apart: {met}");
+        let count = collisions(known);
+        assert!(count > 4000, "nearly every id met every other: {count}");
+        let count = collisions(SipHasher13::new_with_keys(8, 9));
+        assert!(count < 100, "a secret key keeps them apart: {count}");
     }
 }

@@ -17,7 +17,7 @@ impl Table {
         self.datacenters.check();
         let mut on_rings = 0;
         for record in &self.records {
-            let liveness = liveness(record.condition());
+            let liveness = liveness(record.state());
             on_rings += usize::from(liveness.is_some());
             let ring = self.datacenters.ring(record.datacenter_id());
             assert!(liveness.is_none_or(|liveness| ring.contains(liveness, record.id())));
@@ -45,18 +45,18 @@ fn learn(table: &mut Table, id: u64, generation: u64, frontier: u64) {
     table.apply(
         id,
         NOW,
-        &Claim {
+        &CompleteDelta {
             generation,
             after: 0,
             frontier,
             floor: 0,
-            run: &[],
+            entries: &[],
         },
     );
 }
 
 /// A member publishes its datacenter.
-fn live_at(table: &mut Table, id: NodeId, datacenter: u8) {
+fn publish_datacenter(table: &mut Table, id: NodeId, datacenter: u8) {
     let mut log = Log::new(Generation::new(Stamp::from_bits(1)));
     let known = table.get(id).map_or(0, |record| record.log().frontier());
     for _ in 0..=known {
@@ -66,12 +66,12 @@ fn live_at(table: &mut Table, id: NodeId, datacenter: u8) {
             (datacenter > 0).then_some(&[b'a' + datacenter]),
         );
     }
-    let claim = log.claim_after(0);
-    table.apply(id, NOW, &claim);
+    let delta = log.delta_after(0);
+    table.apply(id, NOW, &delta);
 }
 
 #[test]
-fn the_hash_depends_on_what_is_known_not_on_how_it_was_learned() {
+fn the_hash_is_independent_of_update_order() {
     let (mut a, mut b) = (table(), table());
     learn(&mut a, 1, 1, 5);
     learn(&mut a, 2, 1, 7);
@@ -112,7 +112,7 @@ fn sub_hashes_are_the_same_with_buckets_and_without() {
 fn pruned_tombstones_leave_no_trace() {
     let mut table = table();
     for n in 0..1_000 {
-        live_at(
+        publish_datacenter(
             &mut table,
             NodeId::from_u64(n << 54),
             u8::try_from(n % 3).unwrap(),
@@ -126,10 +126,10 @@ fn pruned_tombstones_leave_no_trace() {
     // The 167 even multiples of three are pruned; the 167 odd ones have not expired.
     assert_eq!(table.len(), 1_000 - 167);
     assert_eq!(
-        table.get(NodeId::from_u64(6 << 54)).map(|r| r.condition()),
+        table.get(NodeId::from_u64(6 << 54)).map(|r| r.state()),
         None
     );
-    let kept = table.condition(NodeId::from_u64(3 << 54));
+    let kept = table.state(NodeId::from_u64(3 << 54));
     assert_eq!(kept, Some(MemberState::Removed));
 }
 
@@ -140,43 +140,43 @@ fn replay_windows_survive_pruning_of_other_members() {
     (1..=3).for_each(|id| learn(&mut table, id, 1, 1));
     let [gone, heard, unheard] = [1, 2, 3].map(NodeId::from_u64);
     let generation = Generation::new(Stamp::from_bits(1));
-    table.arrived(heard, generation).unwrap().confirm(7);
+    table.replay_window(heard, generation).unwrap().confirm(7);
     table.set_state(gone, NOW, MemberState::Removed);
     table.prune(|_| true);
-    assert!(!table.arrived(heard, generation).unwrap().is_new());
-    assert!(table.arrived(unheard, generation).unwrap().is_new());
+    assert!(!table.replay_window(heard, generation).unwrap().is_new());
+    assert!(table.replay_window(unheard, generation).unwrap().is_new());
 }
 
 proptest! {
     #[test]
-    fn the_lists_stay_sorted_and_true(
+    fn rings_and_counts_match_the_records(
         steps in proptest::collection::vec((any::<u8>(), 0_u8..6, 0_u8..4), 1..200),
     ) {
         let mut table = table();
         for (id, step, datacenter) in steps {
             let id = NodeId::from_u64(u64::from(id) << 56);
-            live_at(&mut table, id, datacenter);
-            let condition = match step {
+            publish_datacenter(&mut table, id, datacenter);
+            let state = match step {
                 0 => MemberState::Down,
                 1 => MemberState::Left,
                 2 | 3 => MemberState::Removed,
                 _ => MemberState::Live,
             };
-            table.set_state(id, NOW, condition);
+            table.set_state(id, NOW, state);
             if step == 3 {
                 table.prune(|record| record.id() == id);
             }
         }
-        let count = |c| table.iter().filter(|record| record.condition() == c).count();
+        let count = |c| table.iter().filter(|record| record.state() == c).count();
         prop_assert_eq!(table.live_len(), count(MemberState::Live));
         prop_assert_eq!(table.down_len(), count(MemberState::Down));
         prop_assert_eq!(table.down().count(), table.down_len());
         for record in table.iter() {
-            let ring = table.home(record.id());
-            let local_bridges = |condition| table.iter().filter(move |other| {
-                other.condition() == condition && other.datacenter() == record.datacenter()
+            let ring = table.local_ring(record.id());
+            let local_bridges = |state| table.iter().filter(move |other| {
+                other.state() == state && other.datacenter() == record.datacenter()
             });
-            if liveness(record.condition()).is_some() {
+            if liveness(record.state()).is_some() {
                 prop_assert!(local_bridges(MemberState::Live).map(|r| r.id()).eq(ring.live().iter().copied()));
                 prop_assert!(local_bridges(MemberState::Down).map(|r| r.id()).eq(ring.down().iter().copied()));
             }

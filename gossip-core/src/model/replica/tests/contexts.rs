@@ -6,8 +6,8 @@ use super::*;
 
 /// The dots in the context of the only write of a key.
 fn context(map: &Map, text: &str) -> Vec<(Origin, u64)> {
-    let place = map.key_index.find(&map.slab, text.as_bytes()).unwrap();
-    let mut writes = map.writes_of(map.key_index.first(place));
+    let key_pos = map.key_index.find(&map.slab, text.as_bytes()).unwrap();
+    let mut writes = map.writes_of(map.key_index.first(key_pos));
     let (_, write) = writes.next().unwrap();
     assert!(writes.next().is_none(), "one write");
     CausalContext(write.context).into_iter().collect()
@@ -21,12 +21,12 @@ fn a_key_that_hundreds_write_in_turn_stays_small() {
         put(&mut maps[at], time, "k", "v");
         assert!(context(&maps[at], "k").len() <= write::MAX_CONTEXT_DOTS);
         let [from, to] = maps.get_disjoint_mut([at, next]).unwrap();
-        learn(to, from);
+        sync_from(to, from);
     }
     let mut fresh = maps.remove(199);
     let stale = maps.remove(7);
     assert_eq!(get(&fresh, "k").as_deref(), Some("v"));
-    learn(&mut fresh, &stale);
+    sync_from(&mut fresh, &stale);
     assert_eq!(fresh.writes(), 1, "nothing that was replaced comes back");
 }
 
@@ -39,15 +39,15 @@ fn a_truncated_context_resurrects_nothing() {
     }
     let [a, b, c, d, target] = maps.get_disjoint_mut([0, 1, 2, 3, 4]).unwrap();
     put(d, 1, "k", "from d");
-    learn(target, d);
-    learn(a, d);
+    sync_from(target, d);
+    sync_from(a, d);
     put(a, 2, "k", "from a");
-    learn(b, a);
+    sync_from(b, a);
     put(b, 3, "k", "from b");
-    learn(c, b);
+    sync_from(c, b);
     put(c, 4, "k", "from c");
     assert_eq!(context(c, "k"), [(b.own(), 1)]);
-    learn(target, c);
+    sync_from(target, c);
     assert_eq!(
         (target.writes(), get(target, "k").as_deref()),
         (1, Some("from c"))
@@ -64,16 +64,16 @@ fn dropping_writes_by_live_set_raises_the_watermark() {
     }
     let [a, b, c, d, target, last] = maps.get_disjoint_mut([0, 1, 2, 3, 4, 5]).unwrap();
     put(d, 1, "k", "from d");
-    learn(last, d);
-    learn(a, d);
+    sync_from(last, d);
+    sync_from(a, d);
     put(a, 2, "k", "from a");
-    learn(target, a);
-    learn(b, a);
+    sync_from(target, a);
+    sync_from(b, a);
     put(b, 3, "k", "from b");
-    learn(c, b);
+    sync_from(c, b);
     put(c, 4, "k", "from c");
-    learn(target, c);
-    learn(last, target);
+    sync_from(target, c);
+    sync_from(last, target);
     assert_eq!(
         (last.writes(), get(last, "k").as_deref()),
         (1, Some("from c"))
@@ -88,13 +88,13 @@ fn a_write_replaces_some_of_many_siblings_and_later_ones_the_rest() {
     }
     let mut all = map(200);
     for map in &maps {
-        learn(&mut all, map);
+        sync_from(&mut all, map);
     }
     assert_eq!(all.writes(), 100);
     for time in 200..204 {
         put(&mut all, time, "k", "later");
         let text = key("k");
-        let (siblings, size) = all.weigh(at(time + 1), &text, Some(b"later"));
+        let (siblings, size) = all.estimate_write(at(time + 1), &text, Some(b"later"));
         assert_eq!(siblings, 1, "the latest is read");
         assert!(size < 1200, "a write fits a datagram: {size}");
         assert_eq!(get(&all, "k").as_deref(), Some("later"));
@@ -103,7 +103,7 @@ fn a_write_replaces_some_of_many_siblings_and_later_ones_the_rest() {
 }
 
 #[test]
-fn a_delta_ends_while_its_keys_are_overwritten() {
+fn a_delta_completes_during_overwrites() {
     let mut maps: Vec<Map> = (0..4).map(map).collect();
     for map in &mut maps {
         map.limit_contexts(0);
@@ -115,7 +115,7 @@ fn a_delta_ends_while_its_keys_are_overwritten() {
         unreachable!()
     };
     for map in &mut *rest {
-        learn(map, first);
+        sync_from(map, first);
     }
     let [source, other, target] = rest else {
         unreachable!()
@@ -131,8 +131,8 @@ fn a_delta_ends_while_its_keys_are_overwritten() {
             };
             put(map, time, &format!("k{}", n % 100), &"w".repeat(50));
             let mut buffer = Vec::new();
-            while let Some(run) = map.poll_push(1000, 1000, &mut buffer) {
-                assert_eq!(to.apply_push(&run), Pushed::Applied);
+            while let Some(batch) = map.poll_push(1000, 1000, &mut buffer) {
+                assert_eq!(to.apply_push(&batch), Pushed::Applied);
                 buffer = Vec::new();
             }
         }
@@ -143,10 +143,10 @@ fn a_delta_ends_while_its_keys_are_overwritten() {
     }
     let (me, it) = (target.own(), source.own());
     let (mut sender, mut receiver) = (DeltaSender::default(), DeltaReceiver::default());
-    let mut told = vec![VectorItem::Complete(None, None)];
-    told.extend(target.frontiers_after(None));
+    let mut advertised = vec![VectorItem::Complete(None, None)];
+    advertised.extend(target.frontiers_after(None));
     let pull = receiver.pull(target, it);
-    let reply = sender.on_pull(source, me, &pull, told.into_iter());
+    let reply = sender.on_pull(source, me, &pull, advertised.into_iter());
     let session = (me, reply.serve.unwrap());
     let (mut buffer, mut live_sets) = ([0; 800], BTreeSet::new());
     for n in 0.. {
@@ -157,7 +157,7 @@ fn a_delta_ends_while_its_keys_are_overwritten() {
             .unwrap();
         let (head, pieces) = read_chunk(&buffer[..len]).unwrap();
         live_sets.insert(head.upto.live_set);
-        receiver.accept(target, me, it, &head, pieces, LIMIT);
+        receiver.accept(target, me, it, &head, pieces, NO_LIMITS);
         if end.is_complete() {
             break;
         }

@@ -44,9 +44,9 @@ fn a_value_is_erased_only_after_it_was_held_for_its_ttl() {
 
 #[test]
 fn mass_expiry_hides_at_once_and_frees_in_bounded_steps() {
-    const VALUES: usize = 5 * 1024;
+    const EXPIRING_VALUES: usize = 5 * 1024;
     let mut a = map(1);
-    for n in 0..VALUES {
+    for n in 0..EXPIRING_VALUES {
         put_with_ttl(&mut a, 1_000, &format!("k{n}"), 1_000);
     }
     while a.poll_change().is_some() {}
@@ -57,7 +57,7 @@ fn mass_expiry_hides_at_once_and_frees_in_bounded_steps() {
     assert!(sweep(&mut a, 2) >= 3);
     assert_eq!(a.dead_bytes(), a.bytes());
     assert!(a.collect(Duration::ZERO));
-    assert_eq!(a.writes(), VALUES - a.writes_per_step());
+    assert_eq!(a.writes(), EXPIRING_VALUES - a.writes_per_step());
     while a.collect(Duration::ZERO) {}
     assert_eq!(a.writes(), 0);
 }
@@ -67,13 +67,13 @@ fn superseding_an_expired_value_removes_the_loser_and_keeps_the_value() {
     let (mut a, mut b) = (map(1), map(2));
     put(&mut a, 100, "k", "loser");
     put_with_ttl(&mut b, 200, "k", 1_000);
-    meet(&mut a, &mut b);
+    sync_both(&mut a, &mut b);
     assert!(!a.has_hidden_values());
     tick(&mut a, 1 << 40);
     sweep(&mut a, 0);
     a.supersede_hiders();
     assert!(!a.has_hidden_values());
-    meet(&mut a, &mut b);
+    sync_both(&mut a, &mut b);
     tick(&mut a, 300);
     for replica in [&a, &b] {
         assert_eq!(get(replica, "k").as_deref(), Some("v"));
@@ -90,11 +90,11 @@ fn superseding_a_tombstone_from_the_future_spares_a_write_that_has_seen_it() {
     let (mut a, mut b, mut c) = (map(1), map(2), map(3));
     put(&mut b, 100, "k", "loser");
     delete(&mut c, 1 << 40, "k");
-    learn(&mut a, &c);
-    learn(&mut b, &c);
+    sync_from(&mut a, &c);
+    sync_from(&mut b, &c);
     put(&mut a, 200, "k", "new");
     b.supersede_hiders();
-    meet(&mut a, &mut b);
+    sync_both(&mut a, &mut b);
     for replica in [&a, &b] {
         assert_eq!(get(replica, "k").as_deref(), Some("new"));
     }

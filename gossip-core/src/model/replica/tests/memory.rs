@@ -11,7 +11,7 @@ fn churn(members: u64, keys: u64) -> Map {
             let text = (n * keys + m).to_string();
             guest.put(at(n), &key(&text), Put::value(b"v", Policy::LastWriteWins));
         }
-        learn(&mut a, &guest);
+        sync_from(&mut a, &guest);
         for m in 0..keys {
             delete(&mut a, n, &(n * keys + m).to_string());
         }
@@ -22,7 +22,7 @@ fn churn(members: u64, keys: u64) -> Map {
             a.close(origin);
         }
         a.prune(PruneLimits {
-            now: PRUNE.now,
+            now: PRUNE_ALL.now,
             after: Duration::from_millis(1_000),
             empty_logs: 32,
             pruned_origins: 32,
@@ -34,9 +34,9 @@ fn churn(members: u64, keys: u64) -> Map {
             a.pruned_origins().count()
         );
         assert!(a.logs() <= 36 + 60, "{}", a.logs());
-        let living = usize::try_from(60 * keys).unwrap();
-        assert!(a.writes() <= living, "{}", a.writes());
-        assert!(a.bytes() < living * 100, "{}", a.bytes());
+        let max_writes = usize::try_from(60 * keys).unwrap();
+        assert!(a.writes() <= max_writes, "{}", a.writes());
+        assert!(a.bytes() < max_writes * 100, "{}", a.bytes());
     }
     a
 }
@@ -70,7 +70,7 @@ fn hiding_tombstones_do_not_block_early_collection() {
         put(&mut b, 50, &format!("hidden {n}"), "v");
         delete(&mut a, 100, &format!("hidden {n}"));
     }
-    learn(&mut a, &b);
+    sync_from(&mut a, &b);
     for n in 0..5000 {
         put(&mut a, 200, &format!("other {n}"), "v");
         delete(&mut a, 201, &format!("other {n}"));

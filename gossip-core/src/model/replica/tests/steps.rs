@@ -11,7 +11,7 @@ use super::*;
 use crate::api::store::StoreBatch;
 use crate::base::rng::below;
 
-const KEYS: usize = 40;
+const MERGE_KEYS: usize = 40;
 
 /// A replica with a store, and with a view that follows its change events.
 struct Observed {
@@ -80,7 +80,7 @@ fn entries(map: &Map) -> BTreeMap<String, Vec<u8>> {
 /// Everything that a reader can see.
 fn state(map: &Map) -> impl PartialEq + core::fmt::Debug + use<> {
     let held = map.held().map(|(origin, write)| (origin, write.encode()));
-    let deleted = (0..KEYS).filter(|n| map.is_deleted(format!("k{n}").as_bytes()));
+    let deleted = (0..MERGE_KEYS).filter(|n| map.is_deleted(format!("k{n}").as_bytes()));
     (
         (entries(map), deleted.collect::<Vec<_>>()),
         held.collect::<BTreeSet<_>>(),
@@ -92,7 +92,7 @@ fn state(map: &Map) -> impl PartialEq + core::fmt::Debug + use<> {
 /// Makes the same random write in all these replicas.
 fn write_any(rng: &mut ChaCha8Rng, time: &mut u64, maps: &mut [&mut Map]) {
     *time += 1;
-    let (name, kind) = (format!("k{}", below(rng, KEYS)), below(rng, 4));
+    let (name, kind) = (format!("k{}", below(rng, MERGE_KEYS)), below(rng, 4));
     for map in maps {
         match kind {
             0 => delete(map, *time, &name),
@@ -105,9 +105,9 @@ fn write_any(rng: &mut ChaCha8Rng, time: &mut u64, maps: &mut [&mut Map]) {
 /// The chunks of the delta from `from` to `to`.
 fn delta(to: &Map, from: &Map) -> Vec<Vec<u8>> {
     let mut sender = DeltaSender::default();
-    let mut told = vec![VectorItem::Complete(None, None)];
-    told.extend(to.frontiers_after(None));
-    let reply = sender.on_pull(from, to.own(), &to.pull(true), told.into_iter());
+    let mut advertised = vec![VectorItem::Complete(None, None)];
+    advertised.extend(to.frontiers_after(None));
+    let reply = sender.on_pull(from, to.own(), &to.pull(true), advertised.into_iter());
     let session = (to.own(), reply.serve.unwrap());
     let mut chunks = Vec::new();
     loop {
@@ -127,10 +127,10 @@ fn delta(to: &Map, from: &Map) -> Vec<Vec<u8>> {
 /// Delivers all chunks to a replica. Returns whether the delta has been applied.
 fn receive(to: &mut Map, from: Origin, chunks: &[Vec<u8>]) -> bool {
     let mut receiver = DeltaReceiver::default();
-    let mut outcome = ChunkOutcome::Elsewhere;
+    let mut outcome = ChunkOutcome::Unrelated;
     for chunk in chunks {
         let (head, pieces) = read_chunk(chunk).unwrap();
-        outcome = receiver.accept(to, to.own(), from, &head, pieces, LIMIT);
+        outcome = receiver.accept(to, to.own(), from, &head, pieces, NO_LIMITS);
     }
     let is_applied = matches!(outcome, ChunkOutcome::Applied { .. });
     assert!(
@@ -152,10 +152,10 @@ fn diverged(rng: &mut ChaCha8Rng, time: &mut u64) -> (Observed, Map) {
                 write_any(rng, time, &mut [map]);
             }
         }
-        learn(&mut sender, &third);
+        sync_from(&mut sender, &third);
         if round == 0 {
-            learn(&mut sender, &receiver.map);
-            learn(&mut receiver.map, &sender);
+            sync_from(&mut sender, &receiver.map);
+            sync_from(&mut receiver.map, &sender);
         }
     }
     if below(rng, 2) == 0 {
@@ -219,20 +219,20 @@ fn a_new_own_log_aborts_a_merge_without_a_trace() {
         receiver.map.check();
         receiver.check_events();
         receiver.check_store();
-        meet(&mut receiver.map, &mut sender);
+        sync_both(&mut receiver.map, &mut sender);
         assert_eq!(entries(&receiver.map), entries(&sender));
     }
 }
 
 #[test]
 fn reads_and_counters_survive_moving_the_own_log_in_steps() {
-    for standing in [OwnLog::Pruned, OwnLog::Contested] {
+    for log_state in [OwnLog::Pruned, OwnLog::Contested] {
         let mut own = Observed::new(1, 16);
-        for n in 0..KEYS {
+        for n in 0..MERGE_KEYS {
             put(&mut own.map, 10, &format!("k{n}"), "old");
         }
         let add = |map: &mut Map, time| {
-            let total = (map.counted_here(b"sum") + 5).to_string();
+            let total = (map.own_count(b"sum") + 5).to_string();
             map.put_beside(
                 at(time),
                 &key("sum"),
@@ -241,7 +241,7 @@ fn reads_and_counters_survive_moving_the_own_log_in_steps() {
         };
         add(&mut own.map, 11);
         let old = own.map.own();
-        own.map.reopen(Generation::new(at(20)), standing);
+        own.map.reopen(Generation::new(at(20)), log_state);
         assert!(own.map.is_busy());
         add(&mut own.map, 21);
         put(&mut own.map, 22, "k39", "new");
@@ -253,9 +253,12 @@ fn reads_and_counters_survive_moving_the_own_log_in_steps() {
         }
         own.map.check();
         assert_eq!(own.map.count(b"sum"), Some(10));
-        assert_eq!((own.map.frontier(old), own.map.writes()), (0, KEYS + 1));
+        assert_eq!(
+            (own.map.frontier(old), own.map.writes()),
+            (0, MERGE_KEYS + 1)
+        );
         let mut other = map(2);
-        learn(&mut other, &own.map);
+        sync_from(&mut other, &own.map);
         assert_eq!(entries(&other), expected);
     }
 }
@@ -268,14 +271,14 @@ fn a_batch_received_during_a_merge_is_applied_afterwards() {
     sender.drop_unpushed();
     put(&mut sender, *time, "pushed", "1");
     let mut buffer = Vec::new();
-    let run = sender.poll_push(1000, 1000, &mut buffer).unwrap();
-    let mut runs = RecentRuns::default();
+    let batch = sender.poll_push(1000, 1000, &mut buffer).unwrap();
+    let mut batches = RecentBatches::default();
     assert!(
-        runs.take(&mut map, &run, Some(0)).is_first,
+        batches.take(&mut map, &batch, Some(0)).is_first,
         "it is passed on"
     );
     finish_work(&mut map);
-    runs.release_all(&mut map);
+    batches.release_all(&mut map);
     assert_eq!(get(&map, "pushed").unwrap(), "1");
 }
 
@@ -288,12 +291,12 @@ fn receive_from(to: &mut Map, from: &Map) -> bool {
 #[ignore = "long"]
 fn changes_for_a_store_that_is_never_polled_stay_bounded() {
     let mut own = Observed::new(1, 64);
-    for n in 0..KEYS {
+    for n in 0..MERGE_KEYS {
         put(&mut own.map, 1, &format!("k{n}"), "stored");
     }
     own.check_store();
     for n in 0..80_000 {
-        put(&mut own.map, 2, &format!("k{}", n % KEYS), "v");
+        put(&mut own.map, 2, &format!("k{}", n % MERGE_KEYS), "v");
     }
     let mut batch = StoreBatch::default();
     own.map.clone().poll_store(&mut batch);
@@ -304,16 +307,16 @@ fn changes_for_a_store_that_is_never_polled_stay_bounded() {
 #[test]
 fn a_delta_is_refused_only_if_it_grows_the_values_beyond_the_limit() {
     let (mut own, mut sender) = (Observed::new(1, 16), map(2));
-    for n in 0..KEYS {
+    for n in 0..MERGE_KEYS {
         put(&mut own.map, 1, &format!("k{n}"), &"v".repeat(100));
     }
-    learn(&mut sender, &own.map);
+    sync_from(&mut sender, &own.map);
     let bytes = own.map.bytes() / 2;
     let merge = |own: &mut Observed, sender: &Map| {
         let (mut receiver, mut outcome) = (DeltaReceiver::default(), None);
         for chunk in delta(&own.map, sender) {
             let (head, pieces) = read_chunk(&chunk).unwrap();
-            let (me, limits) = (own.map.own(), ApplyLimits { bytes, ..LIMIT });
+            let (me, limits) = (own.map.own(), ApplyLimits { bytes, ..NO_LIMITS });
             receiver.accept(&mut own.map, me, sender.own(), &head, pieces, limits);
         }
         while own.map.has_work() {
@@ -339,7 +342,7 @@ fn a_delta_is_refused_only_if_it_grows_the_values_beyond_the_limit() {
 #[test]
 fn a_live_set_is_finished_although_its_receiver_keeps_opening_sessions() {
     let (mut sender, mut receiver) = (map(1), map(2));
-    for n in 0..KEYS {
+    for n in 0..MERGE_KEYS {
         put(&mut sender, 1, &format!("k{n}"), "v");
     }
     delete(&mut sender, 2, "k0");
@@ -348,10 +351,12 @@ fn a_live_set_is_finished_although_its_receiver_keeps_opening_sessions() {
     let mut sessions = DeltaSender::default();
     let requests = (3..100).position(|time| {
         put(&mut receiver, time, "own", "v");
-        let mut told = vec![VectorItem::Complete(None, None)];
-        told.extend(receiver.frontiers_after(None));
+        let mut advertised = vec![VectorItem::Complete(None, None)];
+        advertised.extend(receiver.frontiers_after(None));
         let (me, pull) = (receiver.own(), receiver.pull(true));
-        let number = sessions.on_pull(&sender, me, &pull, told.into_iter()).serve;
+        let number = sessions
+            .on_pull(&sender, me, &pull, advertised.into_iter())
+            .serve;
         let written = sessions.write_chunk(&sender, (me, number.unwrap()), true, &mut [0; 500]);
         written.is_some()
     });

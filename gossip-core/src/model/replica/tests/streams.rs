@@ -9,18 +9,18 @@ use super::failures::table;
 use super::*;
 use crate::base::rng::{below, chance};
 
-const SEEDS: u64 = 500;
+const STREAM_SEEDS: u64 = 500;
 
 const SENDER_REPLICA: usize = 0;
 const RECEIVER_REPLICA: usize = 1;
-const THIRD: usize = 2;
+const THIRD_REPLICA: usize = 2;
 
-/// Keys below `DEPARTED` were first written by departed nodes, and the others by the sender.
-const DEPARTED: usize = 30;
-const KEYS: usize = 230;
+/// Keys below `DEPARTED_KEYS` were first written by departed nodes, and the others by the sender.
+const DEPARTED_KEYS: usize = 30;
+const STREAM_KEYS: usize = 230;
 
 /// The actions that can interleave with a delta.
-const ACTS: [fn(&mut World); 14] = [
+const STREAM_ACTIONS: [fn(&mut World); 14] = [
     // The receiver requests with or without frontiers, or sends a digest, which starts a session.
     |world| world.requests.push(world.request(false)),
     |world| world.requests.push(world.request(true)),
@@ -64,18 +64,18 @@ const ACTS: [fn(&mut World); 14] = [
         }
     },
     |world| world.write_any(SENDER_REPLICA),
-    |world| world.write_any(THIRD),
+    |world| world.write_any(THIRD_REPLICA),
     |world| tidy(&mut world.maps[below(&mut world.rng, 3)], world.time),
     // Complete deltas travel between other pairs of replicas.
-    |world| world.learn(RECEIVER_REPLICA, THIRD),
+    |world| world.sync_from(RECEIVER_REPLICA, THIRD_REPLICA),
     |world| {
         let ways = [
-            (SENDER_REPLICA, THIRD),
-            (THIRD, SENDER_REPLICA),
+            (SENDER_REPLICA, THIRD_REPLICA),
+            (THIRD_REPLICA, SENDER_REPLICA),
             (SENDER_REPLICA, RECEIVER_REPLICA),
         ];
         let (to, from) = ways[below(&mut world.rng, ways.len())];
-        world.learn(to, from);
+        world.sync_from(to, from);
     },
 ];
 
@@ -97,12 +97,12 @@ struct World {
 
 /// Picks a datagram in flight, usually the latest. It may be picked again; one that is never picked
 /// is lost.
-fn arrive<T: Clone>(rng: &mut ChaCha8Rng, on_the_way: &mut Vec<T>) -> Option<T> {
+fn arrive<T: Clone>(rng: &mut ChaCha8Rng, in_flight: &mut Vec<T>) -> Option<T> {
     let age = below(rng, 3) * below(rng, 5);
-    let at = on_the_way.len().saturating_sub(1 + age);
-    let datagram = on_the_way.get(at)?.clone();
+    let at = in_flight.len().saturating_sub(1 + age);
+    let datagram = in_flight.get(at)?.clone();
     if chance(rng, 2, 3) {
-        on_the_way.remove(at);
+        in_flight.remove(at);
     }
     Some(datagram)
 }
@@ -110,10 +110,10 @@ fn arrive<T: Clone>(rng: &mut ChaCha8Rng, on_the_way: &mut Vec<T>) -> Option<T> 
 /// Collects all tombstones, prunes the empty logs of departed nodes, and forgets all but two.
 fn tidy(map: &mut Map, time: u64) {
     collect(map, time);
-    for id in (10..).take(DEPARTED) {
+    for id in (10..).take(DEPARTED_KEYS) {
         map.close(origin(id, id));
     }
-    let mut limits = PRUNE;
+    let mut limits = PRUNE_ALL;
     limits.pruned_origins = 2;
     map.prune(limits);
 }
@@ -131,22 +131,22 @@ impl World {
             requests: Vec::new(),
             chunks: Vec::new(),
         };
-        for (id, n) in (10..).zip(0..DEPARTED) {
+        for (id, n) in (10..).zip(0..DEPARTED_KEYS) {
             let mut writer = Map::new(origin(id, id), "", 0);
             put(&mut writer, 100, &format!("k{n}"), "old");
             world.model.insert(format!("k{n}"), Some("old".into()));
-            learn(&mut world.maps[SENDER_REPLICA], &writer);
+            sync_from(&mut world.maps[SENDER_REPLICA], &writer);
         }
         // Every other version of the sender's log is dead, so its live set takes three segments.
-        for n in (DEPARTED..KEYS)
-            .flat_map(|n| [n, KEYS])
+        for n in (DEPARTED_KEYS..STREAM_KEYS)
+            .flat_map(|n| [n, STREAM_KEYS])
             .chain([9, 12, 15, 18])
         {
             world.write(SENDER_REPLICA, n, true);
         }
         tidy(&mut world.maps[SENDER_REPLICA], world.time);
-        world.learn(THIRD, SENDER_REPLICA);
-        world.learn(RECEIVER_REPLICA, SENDER_REPLICA);
+        world.sync_from(THIRD_REPLICA, SENDER_REPLICA);
+        world.sync_from(RECEIVER_REPLICA, SENDER_REPLICA);
         assert!(world.maps[RECEIVER_REPLICA].summary().prune_stamp > Generation::ZERO);
         world
     }
@@ -164,35 +164,39 @@ impl World {
     /// The sender writes the even keys and the third replica the odd ones, so no writes of a key
     /// are concurrent.
     fn write_any(&mut self, who: usize) {
-        let keys = [DEPARTED, KEYS, KEYS][below(&mut self.rng, 3)];
-        let n = 2 * below(&mut self.rng, keys.div_euclid(2)) + usize::from(who == THIRD);
+        let keys = [DEPARTED_KEYS, STREAM_KEYS, STREAM_KEYS][below(&mut self.rng, 3)];
+        let n = 2 * below(&mut self.rng, keys.div_euclid(2)) + usize::from(who == THIRD_REPLICA);
         let has_value = chance(&mut self.rng, 1, 2);
         self.write(who, n, has_value);
     }
 
-    fn learn(&mut self, to: usize, from: usize) {
+    fn sync_from(&mut self, to: usize, from: usize) {
         let [to, from] = self.maps.get_disjoint_mut([to, from]).unwrap();
-        learn(to, from);
+        sync_from(to, from);
     }
 
-    fn request(&self, tells: bool) -> Request {
+    fn request(&self, advertises: bool) -> Request {
         let target = &self.maps[RECEIVER_REPLICA];
-        let told = if tells { table(target) } else { Vec::new() };
+        let advertised = if advertises {
+            table(target)
+        } else {
+            Vec::new()
+        };
         (
             self.receiver.pull(target, self.maps[SENDER_REPLICA].own()),
-            told,
+            advertised,
         )
     }
 
     /// Answers a request with at most `window` chunks.
-    fn serve(&mut self, (pull, told): &Request, window: usize) -> Vec<Vec<u8>> {
+    fn serve(&mut self, (pull, advertised): &Request, window: usize) -> Vec<Vec<u8>> {
         let (source, target) = (
             &self.maps[SENDER_REPLICA],
             self.maps[RECEIVER_REPLICA].own(),
         );
         let reply = self
             .sender
-            .on_pull(source, target, pull, told.iter().copied());
+            .on_pull(source, target, pull, advertised.iter().copied());
         let (mut chunks, mut serve) = (Vec::new(), reply.serve);
         while let Some(number) = serve {
             let (mut chunk, last) = ([0; 300], chunks.len() + 1 == window);
@@ -211,17 +215,20 @@ impl World {
         let (head, pieces) = read_chunk(chunk).unwrap();
         let [source, target, _] = &mut self.maps;
         let (me, it) = (target.own(), source.own());
-        match self.receiver.accept(target, me, it, &head, pieces, LIMIT) {
+        match self
+            .receiver
+            .accept(target, me, it, &head, pieces, NO_LIMITS)
+        {
             ChunkOutcome::Applied { own, .. } => assert_eq!(own, OwnLog::Sound),
             ChunkOutcome::Kept | ChunkOutcome::Ask => {}
-            ChunkOutcome::Elsewhere | ChunkOutcome::Outdated => return false,
+            ChunkOutcome::Unrelated | ChunkOutcome::Outdated => return false,
             outcome => panic!("{outcome:?}"),
         }
         true
     }
 
-    fn round_trip(&mut self, tells: bool) -> bool {
-        let chunks = self.serve(&self.request(tells), 1);
+    fn round_trip(&mut self, advertises: bool) -> bool {
+        let chunks = self.serve(&self.request(advertises), 1);
         chunks.iter().any(|chunk| self.take(chunk))
     }
 
@@ -230,9 +237,9 @@ impl World {
         // The receiver misses writes of the third replica, which the sender receives before it
         // collects garbage.
         for _ in 0..4 {
-            self.write_any(THIRD);
+            self.write_any(THIRD_REPLICA);
         }
-        self.learn(SENDER_REPLICA, THIRD);
+        self.sync_from(SENDER_REPLICA, THIRD_REPLICA);
         tidy(&mut self.maps[SENDER_REPLICA], self.time);
         if chance(&mut self.rng, 1, 8) {
             // Or the receiver is new, and misses everything.
@@ -241,7 +248,7 @@ impl World {
         self.round_trip(true);
         // Each seed has its own mix of actions, because one action may mask a bug that another
         // exposes.
-        let weights = ACTS.map(|act| vec![act; [0, 0, 1, 3][below(&mut self.rng, 4)]]);
+        let weights = STREAM_ACTIONS.map(|act| vec![act; [0, 0, 1, 3][below(&mut self.rng, 4)]]);
         let mut acts = weights.concat();
         acts.push(|world| _ = world.round_trip(false));
         for _ in 0..below(&mut self.rng, 60) {
@@ -253,9 +260,9 @@ impl World {
         };
         assert!((0..500).any(ends), "the delta ends");
         for _ in 0..3 {
-            for other in [RECEIVER_REPLICA, THIRD] {
-                self.learn(SENDER_REPLICA, other);
-                self.learn(other, SENDER_REPLICA);
+            for other in [RECEIVER_REPLICA, THIRD_REPLICA] {
+                self.sync_from(SENDER_REPLICA, other);
+                self.sync_from(other, SENDER_REPLICA);
             }
         }
         for (who, map) in self.maps.iter().enumerate() {
@@ -271,7 +278,7 @@ impl World {
 #[ignore = "long"]
 fn replicas_converge_under_interference_with_a_long_live_set() {
     let world = World::new();
-    for seed in 0..SEEDS {
+    for seed in 0..STREAM_SEEDS {
         let play = std::panic::AssertUnwindSafe(|| world.clone().play(seed));
         assert!(std::panic::catch_unwind(play).is_ok(), "seed {seed}");
     }

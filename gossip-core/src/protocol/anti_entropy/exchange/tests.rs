@@ -5,7 +5,7 @@ use crate::model::member_log::attribute::Declared;
 use crate::model::membership::Region;
 use crate::protocol::anti_entropy::accept::IncomingDelta;
 use crate::protocol::anti_entropy::staging::Sent;
-use crate::protocol::anti_entropy::step::testing::{STRANGER, head, leg, summary};
+use crate::protocol::anti_entropy::step::testing::{STRANGER, head, step, summary};
 use crate::protocol::testing::{Context, OWN, address, context, generation, log_of};
 use crate::wire::message::{Delta, ModeTag};
 use alloc::vec::Vec;
@@ -36,19 +36,19 @@ fn member(context: &mut Context) -> Origin {
 }
 
 #[test]
-fn only_a_leg_that_does_nothing_else_asks_for_what_was_missed() {
+fn only_a_bare_want_is_a_repair_request() {
     let mut context = context(|_| ());
     let (sync, id) = (sync(), context.learn(1));
     let mut asks = |number, item: Item<'_>| {
-        let mut leg = leg(&context, number, BOTH, HASH);
+        let mut step = step(&context, number, BOTH, HASH);
         sync.on_item(
             &context.env,
             &context.members,
             &mut context.effects,
-            &mut leg,
+            &mut step,
             item,
         );
-        leg.only_asks()
+        step.is_repair_request()
     };
     let want = || Item::Want(summary(HASH, id, generation(), 1));
     assert!(asks(LAST_EXCHANGE_STEP - 1, want()));
@@ -67,12 +67,12 @@ fn response_budget_limits_a_mass_join() {
     }
     let mut sync = sync();
     let mut joins = || {
-        let mut leg = leg(&context, 1, BOTH, HASH);
+        let mut step = step(&context, 1, BOTH, HASH);
         sync.on_item(
             &context.env,
             &context.members,
             &mut context.effects,
-            &mut leg,
+            &mut step,
             Item::Complete(Region::ALL),
         );
         sync.conclude(
@@ -80,50 +80,50 @@ fn response_budget_limits_a_mass_join() {
             &context.members,
             &context.path_mtu,
             &mut context.effects,
-            &mut leg,
+            &mut step,
             0.0,
         );
         sync.answer(
             &context.env,
             &context.members,
             &mut context.effects,
-            leg,
+            step,
             address(9),
         );
-        let most = context
+        let max = context
             .effects
             .drain_messages()
             .find_map(|message| match message {
-                Outgoing::Answer(answer) => Some(answer.most),
+                Outgoing::Answer(answer) => Some(answer.max),
                 _ => None,
             });
-        most.unwrap()
+        max.unwrap()
     };
-    let most: Vec<u32> = (0..100).map(|_| joins()).collect();
-    let full = most
+    let max: Vec<u32> = (0..100).map(|_| joins()).collect();
+    let full = max
         .iter()
-        .take_while(|most| **most == MAX_STEP_DATAGRAMS)
+        .take_while(|max| **max == MAX_STEP_DATAGRAMS)
         .count();
     assert!((20..90).contains(&full), "{full}");
-    assert!(most[full..].iter().all(|most| *most == 1));
+    assert!(max[full..].iter().all(|max| *max == 1));
     sync.begin_round();
-    let mut leg = leg(&context, 1, BOTH, HASH);
+    let mut step = step(&context, 1, BOTH, HASH);
     sync.conclude(
         &context.env,
         &context.members,
         &context.path_mtu,
         &mut context.effects,
-        &mut leg,
+        &mut step,
         0.0,
     );
     assert_eq!(
-        sync.most_for(&context.env, &context.members, &leg),
+        sync.max_datagrams_for(&context.env, &context.members, &step),
         MAX_STEP_DATAGRAMS
     );
 }
 
 #[test]
-fn in_a_large_cluster_later_legs_are_not_asked_to_explain_a_difference() {
+fn large_cluster_narrows_only_from_the_first_two_steps() {
     let explains = |members: u16| {
         let mut context = context(|_| ());
         for member in 1..=members {
@@ -131,16 +131,16 @@ fn in_a_large_cluster_later_legs_are_not_asked_to_explain_a_difference() {
         }
         let legs = 1..LAST_EXCHANGE_STEP;
         let explained = legs.filter(|number| {
-            let mut leg = leg(&context, *number, BOTH, HASH);
+            let mut step = step(&context, *number, BOTH, HASH);
             sync().conclude(
                 &context.env,
                 &context.members,
                 &context.path_mtu,
                 &mut context.effects,
-                &mut leg,
+                &mut step,
                 0.0,
             );
-            leg.plan
+            step.plan
                 .iter()
                 .any(|planned| matches!(planned, Planned::Split(_)))
         });
@@ -151,20 +151,20 @@ fn in_a_large_cluster_later_legs_are_not_asked_to_explain_a_difference() {
 }
 
 #[test]
-fn a_stranger_is_asked_for_itself_once_and_answered_in_any_case() {
+fn stranger_is_answered_and_its_log_requested_once() {
     let mut context = context(|_| ());
     let (mut sync, hash) = (sync(), context.members.table.hash());
     let ask = Planned::WantUnknown(STRANGER.id.prefix());
-    for tells_of_itself in [false, true] {
-        let mut leg = leg(&context, 1, BOTH, hash);
-        if tells_of_itself {
-            let told = summary(hash, STRANGER.id, STRANGER.generation, 1);
+    for has_own_summary in [false, true] {
+        let mut step = step(&context, 1, BOTH, hash);
+        if has_own_summary {
+            let theirs = summary(hash, STRANGER.id, STRANGER.generation, 1);
             sync.on_item(
                 &context.env,
                 &context.members,
                 &mut context.effects,
-                &mut leg,
-                Item::Summary(told),
+                &mut step,
+                Item::Summary(theirs),
             );
         }
         sync.conclude(
@@ -172,14 +172,14 @@ fn a_stranger_is_asked_for_itself_once_and_answered_in_any_case() {
             &context.members,
             &context.path_mtu,
             &mut context.effects,
-            &mut leg,
+            &mut step,
             0.0,
         );
         sync.answer(
             &context.env,
             &context.members,
             &mut context.effects,
-            leg,
+            step,
             address(9),
         );
         assert_eq!(answers(&mut context), [(2, Vec::from([ask]))]);
@@ -190,16 +190,16 @@ fn a_stranger_is_asked_for_itself_once_and_answered_in_any_case() {
 fn unknown_pull_peer_triggers_one_exchange_per_round() {
     let mut context = context(|_| ());
     let (mut sync, hash) = (sync(), context.members.table.hash());
-    let mut met = |is_round| {
+    let mut contacted = |is_round| {
         if is_round {
             sync.begin_round();
         }
-        let leg = leg(&context, 1, ModeTag::Pull, hash);
+        let step = step(&context, 1, ModeTag::Pull, hash);
         sync.answer(
             &context.env,
             &context.members,
             &mut context.effects,
-            leg,
+            step,
             address(9),
         );
         let messages = context.effects.drain_messages();
@@ -213,13 +213,13 @@ fn unknown_pull_peer_triggers_one_exchange_per_round() {
         };
         messages.filter_map(is_syn).collect::<Vec<_>>()
     };
-    assert_eq!(met(false), [true, false]);
-    assert_eq!(met(false), [false]);
-    assert_eq!(met(true), [true, false]);
+    assert_eq!(contacted(false), [true, false]);
+    assert_eq!(contacted(false), [false]);
+    assert_eq!(contacted(true), [true, false]);
 }
 
 #[test]
-fn a_removed_member_is_told_so_and_a_forgotten_generation_is_given_back() {
+fn removed_or_outdated_sender_gets_its_own_log() {
     let mut context = context(|_| ());
     let sender = member(&mut context);
     let begin = |context: &Context, sender| {
@@ -242,25 +242,28 @@ fn a_removed_member_is_told_so_and_a_forgotten_generation_is_given_back() {
 }
 
 #[test]
-fn the_last_leg_is_not_answered() {
+fn last_step_is_not_answered() {
     let mut context = context(|_| ());
     for number in 2..=LAST_EXCHANGE_STEP {
-        let mut leg = leg(&context, number, BOTH, HASH);
-        leg.plan.push(Planned::Want(OWN));
+        let mut step = step(&context, number, BOTH, HASH);
+        step.plan.push(Planned::Want(OWN));
         sync().answer(
             &context.env,
             &context.members,
             &mut context.effects,
-            leg,
+            step,
             address(9),
         );
     }
-    let legs: Vec<u8> = answers(&mut context).iter().map(|(leg, _)| *leg).collect();
+    let legs: Vec<u8> = answers(&mut context)
+        .iter()
+        .map(|(step, _)| *step)
+        .collect();
     assert_eq!(legs, (3..=LAST_EXCHANGE_STEP).collect::<Vec<_>>());
 }
 
 #[test]
-fn the_rest_of_a_log_that_was_cut_off_is_asked_for() {
+fn rest_of_a_truncated_log_is_requested() {
     let mut context = context(|_| ());
     let mut sync = sync();
     let id = NodeId::from_u64(1);
@@ -277,11 +280,11 @@ fn the_rest_of_a_log_that_was_cut_off_is_asked_for() {
         floor: 0,
         entries: &log.entries().rest()[..first],
     };
-    let mut leg = leg(&context, 2, BOTH, HASH);
-    leg.head.extent = Extent::Truncated;
-    let before = leg.before_delta(&context.members, &delta);
-    let mut room = crate::base::memory_budget::MemoryBudget::of(1400);
-    let (taken, _) = sync.accept(
+    let mut step = step(&context, 2, BOTH, HASH);
+    step.head.extent = Extent::Truncated;
+    let before = step.before_delta(&context.members, &delta);
+    let mut budget = crate::base::memory_budget::MemoryBudget::of(1400);
+    let (outcome, _) = sync.accept(
         &context.env,
         &mut context.members,
         &mut context.effects,
@@ -290,22 +293,22 @@ fn the_rest_of_a_log_that_was_cut_off_is_asked_for() {
             sent: Sent::InParts,
             is_pruned: false,
         },
-        &mut room,
+        &mut budget,
     );
-    leg.applied(&context.env, &context.members, &delta, before, taken);
-    assert!(leg.brought_new > 0);
+    step.applied(&context.env, &context.members, &delta, before, outcome);
+    assert!(step.new_bytes > 0);
     assert_eq!(
         sync.conclude(
             &context.env,
             &context.members,
             &context.path_mtu,
             &mut context.effects,
-            &mut leg,
+            &mut step,
             0.0
         ),
         JoinProgress::Advanced
     );
-    assert_eq!(leg.plan, [Planned::Want(id)]);
+    assert_eq!(step.plan, [Planned::Want(id)]);
 }
 
 #[test]
@@ -313,17 +316,17 @@ fn a_node_that_is_behind_asks_another_peer_at_once() {
     let mut context = context(|_| ());
     let mut sync = sync();
     let peer = context.learn(2);
-    let mut leg = leg(&context, 2, BOTH, HASH);
-    leg.head.extent = Extent::Last;
-    (leg.brought, leg.brought_new) = (1000, 1000);
+    let mut step = step(&context, 2, BOTH, HASH);
+    step.head.extent = Extent::Last;
+    (step.received_bytes, step.new_bytes) = (1000, 1000);
     sync.answer(
         &context.env,
         &context.members,
         &mut context.effects,
-        leg,
+        step,
         address(9),
     );
     assert!(sync.is_behind());
-    let asked = context.effects.drain_messages().last();
-    assert!(matches!(asked, Some(Outgoing::Syn { to }) if to == Receiver::Member(peer)));
+    let requested = context.effects.drain_messages().last();
+    assert!(matches!(requested, Some(Outgoing::Syn { to }) if to == Receiver::Member(peer)));
 }

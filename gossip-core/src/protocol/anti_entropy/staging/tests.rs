@@ -20,7 +20,7 @@ fn log(writes: u64) -> Log {
 }
 
 #[test]
-fn a_log_whose_floor_is_above_its_first_part_is_put_together_all_the_same() {
+fn reassembles_parts_below_the_gc_watermark() {
     let mut log = log(5);
     for key in [b"a", b"b", b"c"] {
         log.write(0, key, Some(b"value"));
@@ -37,7 +37,7 @@ fn a_log_whose_floor_is_above_its_first_part_is_put_together_all_the_same() {
 }
 
 #[test]
-fn what_lies_below_a_floor_is_no_base_for_what_follows() {
+fn replica_below_the_gc_watermark_cannot_be_extended() {
     // The replica holds "a", whose tombstone was collected elsewhere, so the rest of the log alone
     // must not be applied to it.
     let mut log = log(5);
@@ -52,7 +52,7 @@ fn what_lies_below_a_floor_is_no_base_for_what_follows() {
 }
 
 #[test]
-fn nothing_is_claimed_before_all_of_it_has_arrived() {
+fn delta_is_complete_only_with_all_parts() {
     let log = log(12);
     let mut staging = Staging::default();
     assert!(matches!(
@@ -60,7 +60,7 @@ fn nothing_is_claimed_before_all_of_it_has_arrived() {
         Acceptance::Kept
     ));
     assert_eq!(
-        staging.resume(ORIGIN, None).map(|begun| begun.upto),
+        staging.resume(ORIGIN, None).map(|prefix| prefix.upto),
         Some(5)
     );
     assert!(matches!(
@@ -71,12 +71,12 @@ fn nothing_is_claimed_before_all_of_it_has_arrived() {
     else {
         panic!("the claim is complete")
     };
-    assert_eq!(staged.claim().run, log.after(0).rest());
+    assert_eq!(staged.complete().entries, log.after(0).rest());
     assert_eq!(staging.resume(ORIGIN, None), None);
 }
 
 #[test]
-fn a_claim_is_resumed_with_a_peer_that_knows_more() {
+fn partial_delta_resumes_from_a_newer_replica() {
     let older = log(12);
     let newer = log(20);
     let mut staging = Staging::default();
@@ -87,7 +87,7 @@ fn a_claim_is_resumed_with_a_peer_that_knows_more() {
         panic!("the claim is complete")
     };
     let mut replica = Log::default();
-    replica.apply(&staged.claim());
+    replica.apply(&staged.complete());
     for key in 32..48 {
         assert_eq!(
             replica
@@ -102,7 +102,7 @@ fn a_claim_is_resumed_with_a_peer_that_knows_more() {
 }
 
 #[test]
-fn a_peer_that_knows_less_continues_it_and_one_that_knows_enough_completes_it() {
+fn older_replica_extends_a_partial_delta_and_a_newer_completes_it() {
     let newer = log(20);
     let older = log(12);
     let mut staging = Staging::default();
@@ -117,7 +117,7 @@ proptest! {
     /// Parts reassemble to the correct log or to nothing, in any order, with duplicates, and from
     /// replicas with different frontiers and GC watermarks.
     #[test]
-    fn parts_in_any_order_come_to_the_log(
+    fn parts_reassemble_in_any_order(
         writes in proptest::collection::vec((0_u8..6, any::<bool>()), 1..30),
         collected in proptest::collection::vec(0_u64..30, 4),
         parts in proptest::collection::vec((0_usize..4, 0_u64..30, 1_u64..8), 0..60),
@@ -127,9 +127,9 @@ proptest! {
         // watermarks.
         let mut replicas = Vec::new();
         let mut writer = Log::new(Generation::new(Stamp::from_bits(1)));
-        for (n, (key, lives)) in writes.iter().enumerate() {
+        for (n, (key, is_live)) in writes.iter().enumerate() {
             let age = u64::try_from(n).unwrap();
-            writer.write(age, &[key + 32], lives.then_some(&[*key]));
+            writer.write(age, &[key + 32], is_live.then_some(&[*key]));
             if n % writes.len().div_ceil(4) == 0 || n + 1 == writes.len() {
                 let mut replica = writer.clone();
                 if let Some(age) = collected.get(replicas.len()) {
@@ -151,13 +151,13 @@ proptest! {
         let mut staging = Staging::default();
         let mut held: Option<Log> = None;
         // Finally, an up-to-date peer sends its parts in order.
-        let asked = (newest_at, u64::MAX, 3);
-        for (replica, after, len) in sent.into_iter().chain([asked; 30]) {
+        let requested = (newest_at, u64::MAX, 3);
+        for (replica, after, len) in sent.into_iter().chain([requested; 30]) {
             let log = &replicas[replica];
             let after = if after < u64::MAX {
                 after
-            } else if let Some(begun) = staging.resume(ORIGIN, held.as_ref()) {
-                log.resume_from(begun.generation, begun.upto, begun.least_frontier)
+            } else if let Some(prefix) = staging.resume(ORIGIN, held.as_ref()) {
+                log.resume_from(prefix.generation, prefix.upto, prefix.least_frontier)
             } else {
                 held.as_ref().map_or(0, |held| log.serve_from(held.generation(), held.frontier()))
             };
@@ -167,17 +167,17 @@ proptest! {
             }
             let delta = delta(log, after, upto);
             match staging.accept(held.as_ref(), &delta, Sent::InParts, MAX) {
-                Acceptance::Whole(claim) => held.get_or_insert_default().apply(&claim),
+                Acceptance::Whole(complete) => held.get_or_insert_default().apply(&complete),
                 Acceptance::Completed(staged) => {
-                    held.get_or_insert_default().apply(&staged.claim());
+                    held.get_or_insert_default().apply(&staged.complete());
                 }
                 _ => continue,
             }
             let held = held.as_ref().unwrap();
             let mut truth = Log::new(held.generation());
-            for (n, (key, lives)) in writes.iter().enumerate() {
+            for (n, (key, is_live)) in writes.iter().enumerate() {
                 if u64::try_from(n).unwrap() < held.frontier() {
-                    truth.write(0, &[key + 32], lives.then_some(&[*key]));
+                    truth.write(0, &[key + 32], is_live.then_some(&[*key]));
                 }
             }
             for key in 32..38 {
@@ -189,7 +189,7 @@ proptest! {
 }
 
 #[test]
-fn repeats_change_nothing_and_gaps_are_told() {
+fn duplicates_are_ignored_and_gaps_reported() {
     let log = log(12);
     let mut staging = Staging::default();
     staging.accept(None, &delta(&log, 0, 5), Sent::Alone, MAX);
@@ -199,10 +199,10 @@ fn repeats_change_nothing_and_gaps_are_told() {
     ));
     assert!(matches!(
         staging.accept(None, &delta(&log, 0, 5), Sent::Alone, MAX),
-        Acceptance::Again
+        Acceptance::Duplicate
     ));
     assert_eq!(
-        staging.resume(ORIGIN, None).map(|begun| begun.upto),
+        staging.resume(ORIGIN, None).map(|prefix| prefix.upto),
         Some(5)
     );
     let mut fresh = Staging::default();
@@ -220,10 +220,10 @@ fn repeats_change_nothing_and_gaps_are_told() {
 fn duplicate_part_reveals_missing_parts() {
     let (held, log) = (log(6), log(8));
     let mut staging = Staging::default();
-    let news = delta(&log, 7, 8);
-    let mut accept = |sent| match staging.accept(Some(&held), &news, sent, MAX) {
+    let updates = delta(&log, 7, 8);
+    let mut accept = |sent| match staging.accept(Some(&held), &updates, sent, MAX) {
         Acceptance::Kept => "kept",
-        Acceptance::Again => "again",
+        Acceptance::Duplicate => "again",
         _ => "else",
     };
     assert_eq!(accept(Sent::InParts), "kept");
@@ -232,7 +232,7 @@ fn duplicate_part_reveals_missing_parts() {
 }
 
 #[test]
-fn it_is_bounded() {
+fn staging_is_bounded() {
     let log = log(12);
     let mut staging = Staging::default();
     for n in 0..100 {

@@ -22,7 +22,7 @@ pub(in crate::protocol::anti_entropy) fn head(leg: u8, mode: ModeTag, hash: u128
 }
 
 /// A step from a sender with this table hash.
-pub(in crate::protocol::anti_entropy) fn leg(
+pub(in crate::protocol::anti_entropy) fn step(
     context: &Context,
     number: u8,
     mode: ModeTag,

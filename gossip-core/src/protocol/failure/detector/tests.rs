@@ -49,7 +49,7 @@ const STABLE: [u64; 10] = [0, 1000, 2000, 3000, 4000, 5000, 6000, 7000, 8000, 90
 const VARIABLE: [u64; 9] = [0, 1200, 2800, 3500, 5100, 6800, 7300, 9000, 10_500];
 
 #[test]
-fn the_same_silence_is_death_on_a_stable_link_and_nothing_on_a_variable_one() {
+fn same_silence_convicts_only_on_a_stable_link() {
     let detector = detector(PhiModel::StudentT, 0.0);
     let stable = observed(&STABLE);
     let variable = observed(&VARIABLE);
@@ -72,7 +72,7 @@ fn the_same_silence_is_death_on_a_stable_link_and_nothing_on_a_variable_one() {
 }
 
 #[test]
-fn the_normal_model_gives_much_greater_figures() {
+fn normal_model_gives_much_higher_phi() {
     let detector = detector(PhiModel::Normal, 0.0);
     let phi = detector.phi(&observed(&STABLE), Duration::from_secs(2));
     assert!(phi > 20.0, "{phi}");
@@ -118,7 +118,7 @@ fn the_first_samples_take_over_from_the_prior_without_a_jump() {
 }
 
 #[test]
-fn one_lost_heartbeat_is_no_suspicion_on_a_link_that_loses_none() {
+fn one_lost_heartbeat_causes_no_suspicion() {
     for model in MODELS {
         let detector = lan(model);
         for n in 0..=64 {
@@ -131,7 +131,7 @@ fn one_lost_heartbeat_is_no_suspicion_on_a_link_that_loses_none() {
 }
 
 #[test]
-fn phi_is_next_to_nothing_within_the_acceptable_pause() {
+fn phi_is_near_zero_within_the_acceptable_pause() {
     for model in MODELS {
         let phi = lan(model).phi(&window([SECOND; 20]), Duration::from_millis(1400));
         assert!((0.0..1e-6).contains(&phi), "{model:?}: {phi}");
@@ -161,22 +161,32 @@ fn any_detector() -> impl Strategy<Value = (Detector, f64, f64, Window)> {
         0.01..=1.0,
         0.0..=60.0,
     )
-        .prop_map(|(model, window, convict, part, interval, floor, pause)| {
-            let suspect = 1.0 + part * (convict - 1.0);
-            let interval = Duration::from_millis(interval);
-            let detector = Detector::new(model, window, suspect, convict, interval, floor, pause);
-            (detector, suspect, convict, Window::new(window))
-        })
+        .prop_map(
+            |(model, window, convict, part, interval, deviation_floor, pause)| {
+                let suspect = 1.0 + part * (convict - 1.0);
+                let interval = Duration::from_millis(interval);
+                let detector = Detector::new(
+                    model,
+                    window,
+                    suspect,
+                    convict,
+                    interval,
+                    deviation_floor,
+                    pause,
+                );
+                (detector, suspect, convict, Window::new(window))
+            },
+        )
 }
 
-fn any_intervals(most: usize) -> impl Strategy<Value = Vec<Duration>> {
+fn any_intervals(max: usize) -> impl Strategy<Value = Vec<Duration>> {
     let interval = (1..200_000_u64).prop_map(Duration::from_millis);
-    prop::collection::vec(interval, 0..=most)
+    prop::collection::vec(interval, 0..=max)
 }
 
 proptest! {
     #[test]
-    fn phi_at_a_deadline_is_its_threshold_unless_the_longest_silence_comes_first(
+    fn phi_at_a_deadline_is_its_threshold_unless_capped(
         (detector, suspect, convict, mut window) in any_detector(),
         intervals in any_intervals(80),
     ) {
@@ -197,7 +207,7 @@ proptest! {
     }
 
     #[test]
-    fn while_the_prior_fades_an_interval_as_promised_never_puts_the_deadline_off(
+    fn regular_sample_never_delays_the_deadline_under_the_prior(
         model in prop::sample::select(&MODELS[..]),
         intervals in any_intervals(7),
     ) {

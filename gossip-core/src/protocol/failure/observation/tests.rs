@@ -23,9 +23,9 @@ fn after(beats: u32) -> Observation {
 
 /// Delivers a heartbeat, first as evidence of liveness and then as a sample.
 fn beat(observation: &mut Observation, seconds: f64, counter: u64) -> (LivenessChange, Beat) {
-    let relief = observation.shows_hearing(at(seconds));
+    let change = observation.shows_hearing(at(seconds));
     (
-        relief,
+        change,
         observation.heartbeat(at(seconds), counter, &detector()),
     )
 }
@@ -71,7 +71,7 @@ fn a_silent_neighbour_is_suspected_probed_and_found_silent() {
 }
 
 #[test]
-fn a_counter_that_leaps_is_believed_until_the_next_heartbeat() {
+fn counter_jump_restarts_counting() {
     let mut observation = after(70);
     let silence = suspicion(&observation).saturating_since(at(69.0));
     assert_eq!(beat(&mut observation, 69.5, u64::MAX).1, Beat::Jumped);
@@ -105,7 +105,7 @@ fn after_one_lost_heartbeat_the_member_is_pinged_and_not_suspected() {
 }
 
 #[test]
-fn late_pings_go_at_once_only_to_a_member_that_is_down() {
+fn late_pings_are_sent_together_only_to_a_down_member() {
     for (is_down, pings) in [(false, 1), (true, 4)] {
         let mut observation = after(70);
         let suspected = suspicion(&observation);
@@ -176,7 +176,7 @@ fn heartbeats_that_are_missing_in_an_outage_do_not_count_as_lost() {
 
 /// Otherwise the loss estimate would grow without bound, until silence was no longer evidence.
 #[test]
-fn heartbeats_that_a_member_has_ceased_to_send_are_not_lost() {
+fn long_absence_of_heartbeats_is_not_loss() {
     let mut observation = after(70);
     let missing_at = |seconds: u32| {
         let now = at(f64::from(seconds));
@@ -214,7 +214,7 @@ fn a_pause_of_this_node_is_not_a_silence_of_the_neighbour() {
 
 /// In a small cluster, a node that cannot receive keeps sending to every other node.
 #[test]
-fn messages_that_show_no_hearing_put_off_a_suspicion_for_a_while() {
+fn one_way_traffic_delays_suspicion_temporarily() {
     let mut observation = after(70);
     observation.sends(at(71.0), at(60.0));
     assert_eq!(observation.silent_from, at(71.0));
@@ -230,7 +230,7 @@ fn messages_that_show_no_hearing_put_off_a_suspicion_for_a_while() {
 }
 
 #[test]
-fn lost_heartbeats_do_not_count_as_jitter_and_a_run_of_them_is_forgiven() {
+fn loss_is_tolerated_and_does_not_count_as_jitter() {
     let regular = after(70);
     let mut lossy = after(0);
     for n in (0..140_u32).filter(|n| n % 3 != 1) {
@@ -270,7 +270,7 @@ fn flapping_doubles_timeouts_temporarily() {
 }
 
 #[test]
-fn however_wild_and_lossy_heartbeats_are_a_death_is_suspected_within_sixteen_intervals() {
+fn failure_is_suspected_within_sixteen_intervals_on_any_link() {
     for lost in [0, 3] {
         let mut observation = after(0);
         let mut now = 0.0;

@@ -96,7 +96,7 @@ fn with_few_samples_student_t_has_closed_forms() {
 }
 
 #[test]
-fn the_two_ways_to_the_normal_tail_agree() {
+fn normal_tail_is_continuous_between_methods() {
     let join = 20.0 / FRAC_1_SQRT_2;
     let step = 1e-12 * join;
     let slope = join / LN_10;
@@ -105,7 +105,7 @@ fn the_two_ways_to_the_normal_tail_agree() {
 }
 
 #[test]
-fn the_two_ways_to_the_student_t_tail_agree() {
+fn student_t_tail_is_continuous_between_methods() {
     for n in [2, 3, 4, 8, 9, 16, 64, 1000, MAX_MODEL_SAMPLES] {
         // x = (a + 1) / (a + b + 2), solved for t.
         let freedom = f64::from(n - 1);
@@ -156,7 +156,7 @@ fn student_t_with_many_samples_is_normal() {
 }
 
 #[test]
-fn the_quantiles_of_textbooks_are_met() {
+fn quantiles_match_textbook_values() {
     // Normal: the textbook's z of 1e-1, 1e-6 and 1e-8.
     for (phi, z) in [
         (1.0, 1.281_551_565_544_6),

@@ -8,17 +8,21 @@ fn at(millis: u64) -> Instant {
     Instant::from_origin(Duration::from_millis(millis))
 }
 
-fn take_turn(probes: &mut Probes, now: Instant, enough: Option<u32>) -> Turn {
-    probes.turn(now, NodeId::from_u64(0), enough, MIN_PROBE_TIMEOUT, |_| {
-        Inference::None
-    })
+fn take_turn(probes: &mut Probes, now: Instant, required_pings: Option<u32>) -> Turn {
+    probes.turn(
+        now,
+        NodeId::from_u64(0),
+        required_pings,
+        MIN_PROBE_TIMEOUT,
+        |_| Inference::None,
+    )
 }
 
 #[test]
 fn a_member_that_answers_none_of_enough_pings_is_silent() {
     let mut probes = Probes::default();
     let id = NodeId::from_u64(1);
-    probes.ask(id, at(0));
+    probes.start(id, at(0));
     for turn in 0..3 {
         assert_eq!(
             take_turn(&mut probes, at(turn * 100), Some(3)).ping[..],
@@ -28,9 +32,9 @@ fn a_member_that_answers_none_of_enough_pings_is_silent() {
     assert!(!take_turn(&mut probes, at(399), Some(3)).found_silent);
     assert!(!probes.is_silent(id));
     assert!(take_turn(&mut probes, at(400), Some(3)).found_silent);
-    assert!(probes.is_silent(id) && !probes.is_asking());
-    probes.ask(id, at(500));
-    assert!(!probes.is_asking(), "it has been probed");
+    assert!(probes.is_silent(id) && !probes.is_probing());
+    probes.start(id, at(500));
+    assert!(!probes.is_probing(), "it has been probed");
     assert!(probes.heard(id), "until it is heard");
     assert!(!probes.is_silent(id) && !probes.heard(id));
 }
@@ -39,7 +43,7 @@ fn a_member_that_answers_none_of_enough_pings_is_silent() {
 #[test]
 fn no_silence_is_found_before_the_last_answer_is_due() {
     let mut probes = Probes::default();
-    probes.ask(NodeId::from_u64(1), at(0));
+    probes.start(NodeId::from_u64(1), at(0));
     take_turn(&mut probes, at(0), Some(3));
     take_turn(&mut probes, at(100), Some(3));
     let turn = |millis| take_turn(&mut probes, at(millis), Some(2));
@@ -53,13 +57,13 @@ fn no_silence_is_found_before_the_last_answer_is_due() {
 fn a_silent_member_may_be_probed_again() {
     let mut probes = Probes::default();
     let id = NodeId::from_u64(1);
-    probes.ask(id, at(0));
+    probes.start(id, at(0));
     take_turn(&mut probes, at(0), Some(0));
     assert!(probes.is_silent(id));
-    probes.ask_again(id, at(100));
+    probes.start_again(id, at(100));
     assert!(!probes.is_silent(id));
     assert_eq!(take_turn(&mut probes, at(100), Some(3)).ping[..], [id]);
-    probes.ask_again(id, at(150));
+    probes.start_again(id, at(150));
     assert!(
         take_turn(&mut probes, at(150), Some(3)).ping.is_empty(),
         "the probe does not begin anew"
@@ -67,10 +71,10 @@ fn a_silent_member_may_be_probed_again() {
 }
 
 #[test]
-fn a_silence_is_in_doubt_again_once_the_loss_turns_out_greater() {
+fn higher_loss_estimate_reopens_a_probe() {
     let mut probes = Probes::default();
     let id = NodeId::from_u64(1);
-    probes.ask(id, at(0));
+    probes.start(id, at(0));
     take_turn(&mut probes, at(0), Some(1));
     assert!(take_turn(&mut probes, at(200), Some(1)).found_silent);
     probes.reopen_doubtful(Some(1));
@@ -82,14 +86,14 @@ fn a_silence_is_in_doubt_again_once_the_loss_turns_out_greater() {
     probes.reopen_doubtful(None);
     assert!(!probes.is_silent(id), "nothing says anything");
     assert_eq!(take_turn(&mut probes, at(600), None), Turn::default());
-    assert!(probes.is_asking());
+    assert!(probes.is_probing());
 }
 
 #[test]
 fn an_answer_ends_the_probe() {
     let mut probes = Probes::default();
     let id = NodeId::from_u64(1);
-    probes.ask(id, at(0));
+    probes.start(id, at(0));
     take_turn(&mut probes, at(0), Some(3));
     assert!(!probes.heard(id), "it had not been found silent");
     assert!(take_turn(&mut probes, at(1000), Some(3)).ping.is_empty());
@@ -99,10 +103,10 @@ fn an_answer_ends_the_probe() {
 fn a_sweep_is_paced_and_reaches_everybody() {
     let mut probes = Probes::default();
     for n in 0..60 {
-        probes.ask(NodeId::from_u64(n), at(0));
+        probes.start(NodeId::from_u64(n), at(0));
     }
     let mut turns = 0;
-    while probes.is_asking() {
+    while probes.is_probing() {
         assert!(take_turn(&mut probes, at(turns * 100), Some(3)).ping.len() <= 3);
         turns += 1;
     }
@@ -110,17 +114,17 @@ fn a_sweep_is_paced_and_reaches_everybody() {
     assert_eq!(probes.silent().count(), 60);
     let long = Duration::from_secs(10);
     let is_settled = |id: NodeId| id.as_u64() >= 40;
-    let asked = probes.renew(at(100_000), long, |id| id.as_u64() < 10, is_settled);
-    assert_eq!((asked.len(), probes.silent().count()), (30, 30));
-    let asked = probes.renew(at(105_000), long, |_| false, |_| true);
-    assert_eq!(asked, [], "too soon");
+    let to_probe = probes.renew(at(100_000), long, |id| id.as_u64() < 10, is_settled);
+    assert_eq!((to_probe.len(), probes.silent().count()), (30, 30));
+    let to_probe = probes.renew(at(105_000), long, |_| false, |_| true);
+    assert_eq!(to_probe, [], "too soon");
     assert_eq!(probes.silent().count(), 30);
 }
 
 #[test]
-fn loss_makes_turns_longer_until_half_is_lost() {
-    for (enough, pings) in [(5, 5), (18, 18), (40, 20), (41, 5), (200, 5)] {
-        let turn = take_turn(&mut probing(0..100), at(0), Some(enough));
+fn pings_per_turn_grow_with_loss_up_to_half() {
+    for (required_pings, pings) in [(5, 5), (18, 18), (40, 20), (41, 5), (200, 5)] {
+        let turn = take_turn(&mut probing(0..100), at(0), Some(required_pings));
         assert_eq!(turn.ping.len(), pings);
     }
 }
@@ -130,7 +134,7 @@ fn turns(probes: &mut Probes, inference: impl Fn(NodeId) -> Inference) -> usize 
     let own = NodeId::from_u64(0);
     let mut turns = 0;
     for n in 0.. {
-        if !probes.is_asking() {
+        if !probes.is_probing() {
             break;
         }
         probes.turn(at(n * 100), own, Some(5), MIN_PROBE_TIMEOUT, &inference);
@@ -142,13 +146,13 @@ fn turns(probes: &mut Probes, inference: impl Fn(NodeId) -> Inference) -> usize 
 fn probing(members: core::ops::Range<usize>) -> Probes {
     let mut probes = Probes::default();
     for n in members {
-        probes.ask(NodeId::from_u64(n.try_into().unwrap()), at(0));
+        probes.start(NodeId::from_u64(n.try_into().unwrap()), at(0));
     }
     probes
 }
 
 #[test]
-fn after_a_sample_in_vain_one_ping_is_enough_for_each_other_member() {
+fn after_a_silent_sample_one_ping_per_member_suffices() {
     let few = PROBE_SAMPLE_MEMBERS * 5 / PINGS_PER_TURN;
     let sampled = turns(&mut probing(0..PROBE_SAMPLE_MEMBERS), |_| Inference::None);
     assert!((few..few + 10).contains(&sampled));
@@ -160,7 +164,7 @@ fn after_a_sample_in_vain_one_ping_is_enough_for_each_other_member() {
 }
 
 #[test]
-fn after_a_sample_in_vain_members_with_an_unrefuted_vote_are_not_pinged() {
+fn after_a_silent_sample_unrefuted_members_are_not_pinged() {
     let few = PROBE_SAMPLE_MEMBERS * 5 / PINGS_PER_TURN;
     let mut probes = probing(0..1000);
     let all = turns(&mut probes, |_| Inference::Unrefuted);
@@ -171,16 +175,16 @@ fn after_a_sample_in_vain_members_with_an_unrefuted_vote_are_not_pinged() {
 #[test]
 fn a_member_that_answers_is_not_silent_by_inference() {
     let mut probes = probing(0..PROBE_SAMPLE_MEMBERS + 20);
-    let lives = |id: &NodeId| usize::try_from(id.as_u64()).unwrap() >= PROBE_SAMPLE_MEMBERS;
+    let is_live = |id: &NodeId| usize::try_from(id.as_u64()).unwrap() >= PROBE_SAMPLE_MEMBERS;
     for n in 0.. {
         let own = NodeId::from_u64(0);
         let turn = probes.turn(at(n * 100), own, Some(5), MIN_PROBE_TIMEOUT, |_| {
             Inference::None
         });
-        for id in turn.ping.iter().copied().filter(lives) {
+        for id in turn.ping.iter().copied().filter(is_live) {
             assert!(!probes.heard(id), "silent before it could answer");
         }
-        if !probes.is_asking() {
+        if !probes.is_probing() {
             break;
         }
     }
@@ -188,22 +192,22 @@ fn a_member_that_answers_is_not_silent_by_inference() {
 }
 
 #[test]
-fn news_of_a_member_ends_an_inferred_silence() {
+fn new_entry_ends_an_inferred_silence() {
     let mut probes = probing(0..PROBE_SAMPLE_MEMBERS + 20);
     turns(&mut probes, |_| Inference::Unrefuted);
     let silent: std::vec::Vec<_> = probes.silent().collect();
     assert_eq!(silent.len(), PROBE_SAMPLE_MEMBERS + 20);
     silent.iter().for_each(|id| probes.refuted(*id));
     // A few members at a time get a full probe.
-    let asked = probes.silent().count();
+    let to_probe = probes.silent().count();
     assert!(
-        (PROBE_SAMPLE_MEMBERS..PROBE_SAMPLE_MEMBERS + PINGS_PER_TURN).contains(&asked),
-        "{asked}"
+        (PROBE_SAMPLE_MEMBERS..PROBE_SAMPLE_MEMBERS + PINGS_PER_TURN).contains(&to_probe),
+        "{to_probe}"
     );
 }
 
 #[test]
-fn a_member_that_is_back_by_the_word_of_others_is_probed_no_further() {
+fn cancelling_ends_a_probe_but_not_a_silence() {
     let mut probes = probing(0..2);
     let (one, other) = (NodeId::from_u64(0), NodeId::from_u64(1));
     probes.cancel_probe(one);
@@ -220,19 +224,19 @@ fn silence_in_one_datacenter_says_nothing_of_another() {
         if here(id) {
             Inference::Unrefuted
         } else {
-            Inference::Elsewhere
+            Inference::Remote
         }
     };
     let mut both = probing(0..300);
-    let abroad = 100 * 5 / PINGS_PER_TURN;
+    let remote = 100 * 5 / PINGS_PER_TURN;
     let sampled = PROBE_SAMPLE_MEMBERS * 5 / PINGS_PER_TURN;
     let all = turns(&mut both, hint);
     assert!(
-        (abroad + sampled..abroad + sampled + 10).contains(&all),
+        (remote + sampled..remote + sampled + 10).contains(&all),
         "{all}"
     );
-    let mut abroad_alone = probing(200..300);
-    assert!(turns(&mut abroad_alone, hint) >= abroad);
+    let mut remote_only = probing(200..300);
+    assert!(turns(&mut remote_only, hint) >= remote);
 }
 
 /// At a loss rate that requires 16 pings, a single one is weak evidence.
@@ -246,8 +250,8 @@ fn under_loss_nobody_is_silent_by_chance_despite_a_sample() {
         });
     }
     let (some, accused) = (NodeId::from_u64(100), NodeId::from_u64(101));
-    probes.ask(some, at(100_000));
-    probes.ask(accused, at(100_000));
+    probes.start(some, at(100_000));
+    probes.start(accused, at(100_000));
     let hint = |id| {
         if id == accused {
             Inference::Unrefuted
@@ -268,7 +272,7 @@ fn under_loss_nobody_is_silent_by_chance_despite_a_sample() {
 }
 
 #[test]
-fn whether_a_member_that_is_down_is_back_is_not_inferred() {
+fn silence_of_a_down_member_is_not_inferred() {
     let down = |id: NodeId| id.as_u64() >= 200;
     let hint = |id| {
         if down(id) {
@@ -279,12 +283,12 @@ fn whether_a_member_that_is_down_is_back_is_not_inferred() {
     };
     let mut probes = probing(0..200);
     turns(&mut probes, hint);
-    (200..300).for_each(|n| probes.ask_again(NodeId::from_u64(n), at(0)));
+    (200..300).for_each(|n| probes.start_again(NodeId::from_u64(n), at(0)));
     assert!(turns(&mut probes, hint) >= 100 * 5 / PINGS_PER_TURN);
 }
 
 #[test]
-fn a_node_probes_the_members_after_itself_first_and_to_the_end() {
+fn probes_start_at_the_successors_and_finish_first() {
     let mut probes = probing(0..100);
     let own = NodeId::from_u64(95);
     let mut first = || {
@@ -312,8 +316,8 @@ fn pings_sent_before_healing_do_not_count() {
     let (own, member) = (NodeId::from_u64(1), NodeId::from_u64(2));
     let last = Instant::ORIGIN;
     let mut probes = Probes::default();
-    probes.set(member, Probe::Asked { pings: 5, last });
-    probes.ask_again(member, last);
+    probes.set(member, Probe::Pinging { pings: 5, last });
+    probes.start_again(member, last);
     let later = last.saturating_add(Duration::from_secs(1));
     let turn = probes.turn(later, own, Some(5), PROBE_TURN_PERIOD, |_| {
         Inference::Independent
@@ -323,10 +327,10 @@ fn pings_sent_before_healing_do_not_count() {
 }
 
 #[test]
-fn members_that_are_known_to_be_down_or_alive_get_the_pings_that_are_left() {
+fn independent_members_are_pinged_last() {
     let (own, last) = (NodeId::from_u64(0), NodeId::from_u64(50));
     let mut probes = Probes::default();
-    (1..=50).for_each(|n| probes.ask(NodeId::from_u64(n), Instant::ORIGIN));
+    (1..=50).for_each(|n| probes.start(NodeId::from_u64(n), Instant::ORIGIN));
     let turn = probes.turn(
         Instant::ORIGIN,
         own,

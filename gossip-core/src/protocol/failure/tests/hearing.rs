@@ -4,14 +4,14 @@ use super::*;
 
 /// Otherwise a node that can send but not receive would flap indefinitely.
 #[test]
-fn a_silent_member_that_shows_no_hearing_is_asked_and_stays_silent() {
+fn one_way_traffic_does_not_end_a_silence() {
     let (mut failure, mut context) = machine(|_| {});
     let neighbour = context.learn(7);
     failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
     observe_until(&mut failure, &mut context, at(10_000));
     failure.evaluate_verdicts(&context.env, &mut context.members, &mut context.effects);
     assert_eq!(
-        context.members.table.condition(neighbour),
+        context.members.table.state(neighbour),
         Some(MemberState::Down)
     );
     pinged(&mut context);
@@ -125,7 +125,7 @@ fn one_way_traffic_neither_delays_nor_ends_a_probe() {
         Sign::Sending,
     );
     failure.probe_in_doubt(&context.env, &context.members, &mut context.effects, member);
-    assert!(failure.probes.is_asking());
+    assert!(failure.probes.is_probing());
     failure.on_liveness(
         &context.env,
         &mut context.members,
@@ -133,7 +133,7 @@ fn one_way_traffic_neither_delays_nor_ends_a_probe() {
         sender(7),
         Sign::Sending,
     );
-    assert!(failure.probes.is_asking());
+    assert!(failure.probes.is_probing());
     assert_eq!(pinged(&mut context), [member]);
     failure.on_liveness(
         &context.env,
@@ -142,7 +142,7 @@ fn one_way_traffic_neither_delays_nor_ends_a_probe() {
         sender(7),
         Sign::Hearing,
     );
-    assert!(!failure.probes.is_asking());
+    assert!(!failure.probes.is_probing());
     failure.on_liveness(
         &context.env,
         &mut context.members,
@@ -151,7 +151,7 @@ fn one_way_traffic_neither_delays_nor_ends_a_probe() {
         Sign::Sending,
     );
     failure.probe_in_doubt(&context.env, &context.members, &mut context.effects, member);
-    assert!(!failure.probes.is_asking(), "it has just answered");
+    assert!(!failure.probes.is_probing(), "it has just answered");
 }
 
 /// Otherwise a member whose link to this node is broken would infer from the heartbeats that it is
@@ -176,7 +176,7 @@ fn a_live_member_that_is_found_silent_gets_pings_and_no_heartbeats() {
     }
     assert!(failure.observes_silence(neighbour));
     assert_eq!(
-        context.members.table.condition(neighbour),
+        context.members.table.state(neighbour),
         Some(MemberState::Live),
         "one vote of four is no majority"
     );

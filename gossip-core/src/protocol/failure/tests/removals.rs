@@ -20,7 +20,7 @@ fn the_votes_of_a_removed_member_are_dropped_and_revive_nobody() {
 
 /// A member that does not respond is considered dead.
 #[test]
-fn the_removal_of_a_live_member_is_believed_once_it_is_silent() {
+fn removal_of_a_live_member_is_accepted_once_it_is_silent() {
     let (mut failure, mut context) = machine(|_| {});
     context.learn(1);
     assert!(!failure.accepts_removal(
@@ -37,10 +37,7 @@ fn the_removal_of_a_live_member_is_believed_once_it_is_silent() {
         &mut context.effects,
         id(1)
     ));
-    assert_eq!(
-        context.members.table.condition(id(1)),
-        Some(MemberState::Down)
-    );
+    assert_eq!(context.members.table.state(id(1)), Some(MemberState::Down));
     assert!(failure.accepts_removal(
         &context.env,
         &mut context.members,
@@ -74,13 +71,13 @@ fn a_crowded_list_of_votes_shortens_how_long_a_member_is_kept() {
         context.env.now = at(1_000_000);
         failure.publish_votes(&context.env, &mut context.members, &mut context.effects);
         let record = context.members.table.get(id(1)).unwrap();
-        let patience = failure.kept_for(&context.env, &context.members, record);
+        let retention = failure.removal_delay(&context.env, &context.members, record);
         let expected = if is_shorter {
             context.env.intervals(STEADY_INTERVALS)
         } else {
             context.env.config.remove_after
         };
-        assert_eq!(patience, expected, "{silent}");
+        assert_eq!(retention, expected, "{silent}");
     }
 }
 
@@ -94,12 +91,12 @@ fn a_crowded_list_of_votes_removes_nobody_who_has_refuted_the_vote() {
         .members
         .table
         .change_log(id(1), |log| log.write(0, b"alive", Some(b"yes")));
-    let patience = |member| {
+    let retention = |member| {
         let record = context.members.table.get(id(member)).unwrap();
-        failure.kept_for(&context.env, &context.members, record)
+        failure.removal_delay(&context.env, &context.members, record)
     };
-    assert_eq!(patience(1), context.env.config.remove_after, "it lives");
-    assert_eq!(patience(2), context.env.intervals(STEADY_INTERVALS));
+    assert_eq!(retention(1), context.env.config.remove_after, "it lives");
+    assert_eq!(retention(2), context.env.intervals(STEADY_INTERVALS));
 }
 
 /// Observations are updated from the table only at the end of an input.
@@ -107,9 +104,9 @@ fn a_crowded_list_of_votes_removes_nobody_who_has_refuted_the_vote() {
 fn a_neighbour_that_has_just_been_pruned_is_not_live() {
     let (mut failure, mut context) = machine(|_| {});
     let (id, generation) = (context.learn(1), generation());
-    let life = Origin { id, generation };
+    let sender = Origin { id, generation };
     failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
-    assert!(failure.is_live(&context.members, &context.effects, life));
+    assert!(failure.is_live(&context.members, &context.effects, sender));
     crate::protocol::removal::Removal::default().remove(
         &context.env,
         &mut context.members,
@@ -117,5 +114,5 @@ fn a_neighbour_that_has_just_been_pruned_is_not_live() {
         id,
     );
     context.members.table.prune(|_| true);
-    assert!(!failure.is_live(&context.members, &context.effects, life));
+    assert!(!failure.is_live(&context.members, &context.effects, sender));
 }

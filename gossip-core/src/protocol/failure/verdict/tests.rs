@@ -10,7 +10,7 @@ use crate::api::config::PhiModel;
 use crate::base::hlc::Stamp;
 use crate::base::identity::Generation;
 use crate::model::member_log::attribute::{MAX_VOTES, PublishedVote};
-use crate::model::member_log::log::Claim;
+use crate::model::member_log::log::CompleteDelta;
 use crate::model::member_log::table_hash::HashKey;
 use crate::protocol::failure::detector::Detector;
 use crate::protocol::failure::observation::Due;
@@ -61,14 +61,14 @@ impl Scene {
 
     /// Advances a member's log to `frontier`.
     fn shows(&mut self, member: u64, frontier: u64) {
-        let claim = Claim {
+        let complete = CompleteDelta {
             generation: generation(),
             after: 0,
             frontier,
             floor: 0,
-            run: &[],
+            entries: &[],
         };
-        self.table.apply(id(member), Instant::ORIGIN, &claim);
+        self.table.apply(id(member), Instant::ORIGIN, &complete);
     }
 
     fn vote(&mut self, observer: u64, subject: u64) {
@@ -125,8 +125,8 @@ impl Scene {
     }
 
     /// Node 0 has probed a member without response.
-    fn probes_unanswered(mut self, whom: u64) -> Self {
-        self.probes.ask(id(whom), Instant::ORIGIN);
+    fn probes_unanswered(mut self, member: u64) -> Self {
+        self.probes.start(id(member), Instant::ORIGIN);
         self.probes.turn(
             Instant::ORIGIN,
             NodeId::from_u64(0),
@@ -134,17 +134,17 @@ impl Scene {
             Duration::ZERO,
             |_| Inference::None,
         );
-        assert!(self.probes.is_silent(id(whom)));
+        assert!(self.probes.is_silent(id(member)));
         self
     }
 
-    fn hears(mut self, whom: u64) -> Self {
-        self.table.get_mut(id(whom)).unwrap().assume_heard(NOW);
+    fn hears(mut self, member: u64) -> Self {
+        self.table.get_mut(id(member)).unwrap().assume_heard(NOW);
         self
     }
 
-    fn holds_down(mut self, whom: u64, since: Instant) -> Self {
-        self.table.set_state(id(whom), since, MemberState::Down);
+    fn holds_down(mut self, member: u64, since: Instant) -> Self {
+        self.table.set_state(id(member), since, MemberState::Down);
         self
     }
 
@@ -194,7 +194,7 @@ fn votes_of_members_that_are_not_observers_do_not_count() {
 }
 
 #[test]
-fn two_votes_from_afar_make_a_member_doubtful() {
+fn two_non_observer_votes_make_a_member_doubtful() {
     let scene = Scene::new(40).votes([1, 2], 20);
     assert_eq!(scene.verdict(20), Some(Verdict::Doubtful));
 }
@@ -209,8 +209,8 @@ fn two_votes_make_a_member_doubtful_and_one_does_not() {
 
 #[test]
 fn own_evidence_adds_one_witness_for_or_against() {
-    let asked = Scene::new(40).votes(16..20, 20).probes_unanswered(20);
-    assert_eq!(asked.verdict(20), Some(Verdict::Down), "5 of 9");
+    let probed = Scene::new(40).votes(16..20, 20).probes_unanswered(20);
+    assert_eq!(probed.verdict(20), Some(Verdict::Down), "5 of 9");
     let heard = Scene::new(40).votes(16..20, 20).hears(20);
     assert_eq!(heard.verdict(20), Some(Verdict::Doubtful), "4 of 9");
     let outvoted = heard.votes([21], 20);
@@ -248,7 +248,7 @@ fn the_clearest_case_is_decided_first() {
 }
 
 #[test]
-fn one_sick_node_takes_nobody_down_whatever_it_votes() {
+fn one_degraded_node_takes_nobody_down() {
     let around = [16, 17, 18, 19, 21, 22, 23, 24];
     let mut scene = Scene::new(40);
     for subject in around {
@@ -299,7 +299,7 @@ fn with_few_members_everybody_is_a_witness() {
 }
 
 #[test]
-fn a_vote_does_not_count_before_its_time() {
+fn delayed_vote_does_not_count_early() {
     let mut scene = Scene::new(40).votes(16..20, 20);
     scene.vote_from(21, 20, NOW.saturating_add(SECOND));
     assert_eq!(scene.verdict(20), Some(Verdict::Doubtful));
@@ -358,7 +358,7 @@ fn down_by_the_rule(evidence: &Evidence<'_>, contested: &[NodeId]) -> BTreeSet<N
             let holds_down = if contested.contains(&observer) {
                 down.contains(&observer)
             } else {
-                evidence.table.get(observer).unwrap().condition() != MemberState::Live
+                evidence.table.get(observer).unwrap().state() != MemberState::Live
             };
             if observer == evidence.own || holds_down || evidence.finds_silent(observer) {
                 continue;
@@ -400,7 +400,7 @@ proptest! {
     fn counting_each_case_once_gives_the_same_verdicts(
         members in 2_u64..24,
         votes in proptest::collection::vec((1_u64..24, 1_u64..24), 0..120),
-        asked in proptest::collection::vec(1_u64..24, 0..6),
+        probed in proptest::collection::vec(1_u64..24, 0..6),
         heard in proptest::collection::vec(1_u64..24, 0..6),
         down in proptest::collection::vec((1_u64..24, 400_u64..600), 0..6),
     ) {
@@ -411,7 +411,7 @@ proptest! {
             }
         }
         let known = |n: &u64| *n < members;
-        let scene = asked.into_iter().filter(known).fold(scene, Scene::probes_unanswered);
+        let scene = probed.into_iter().filter(known).fold(scene, Scene::probes_unanswered);
         let scene = heard.into_iter().filter(known).fold(scene, Scene::hears);
         let scene = down.into_iter().filter(|(n, _)| known(n)).fold(scene, |scene, (n, since)| {
             scene.holds_down(n, Instant::from_nanos(since))

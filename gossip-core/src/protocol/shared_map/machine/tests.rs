@@ -8,26 +8,29 @@ use std::{format, vec};
 
 use super::*;
 use crate::api::command::CommandError;
+use crate::api::config::Mode;
 use crate::base::hlc::WallClock;
 use crate::base::key_value::{Policy, Value};
 use crate::base::memory_budget::MemoryBudget;
 use crate::base::time::Instant;
+use crate::context::{MapOutgoing, Outgoing};
 use crate::model::member_log::attribute::Declared;
 use crate::model::membership::segment::Segment;
+use crate::model::replica::VectorItem;
 use crate::protocol::shared_map::NewValue;
 use crate::protocol::testing::{Context, OWN, WALL, address, at, context, log_of};
-use crate::wire::datagram::{Datagram, Space};
-use crate::wire::message::Message;
+use crate::wire::datagram::{Datagram, Encoder, Space};
+use crate::wire::message::{Message, ModeTag};
 
+mod capacity;
 mod pushes;
-mod room;
 mod steps;
 
 /// The other node's id and port.
-const OTHER: u16 = 2;
+const PEER_NUMBER: u16 = 2;
 
 /// The interval, in milliseconds.
-const INTERVAL: u64 = 1000;
+const INTERVAL_MS: u64 = 1000;
 
 /// One of two nodes, reduced to its map.
 struct Side {
@@ -38,14 +41,14 @@ struct Side {
 /// The two nodes. Each knows that the other is up.
 fn pair(change: impl Fn(&mut Config)) -> (Side, Side) {
     let change = |config: &mut Config| {
-        config.interval = Duration::from_millis(INTERVAL);
+        config.interval = Duration::from_millis(INTERVAL_MS);
         change(config);
     };
     let mut first = context(change);
-    first.learn(OTHER);
+    first.learn(PEER_NUMBER);
     let mut second = context(change);
-    second.env.own_id = second.learn(OTHER);
-    second.env.address = address(OTHER);
+    second.env.own_id = second.learn(PEER_NUMBER);
+    second.env.address = address(PEER_NUMBER);
     (Side::new(first), Side::new(second))
 }
 
@@ -67,12 +70,12 @@ impl Side {
         Self { context, map }
     }
 
-    fn put(&mut self, text: &str, says: &str) {
-        let written = self.try_put(text, says, Policy::LastWriteWins);
+    fn put(&mut self, text: &str, content: &str) {
+        let written = self.try_put(text, content, Policy::LastWriteWins);
         written.unwrap();
     }
 
-    fn try_put(&mut self, text: &str, says: &str, policy: Policy) -> Result<(), CommandError> {
+    fn try_put(&mut self, text: &str, content: &str, policy: Policy) -> Result<(), CommandError> {
         let Self { context, map } = self;
         map.put(
             &context.env,
@@ -81,7 +84,7 @@ impl Side {
             &mut context.effects,
             &key(text),
             NewValue {
-                value: &value(says),
+                value: &value(content),
                 policy,
                 lifetime: None,
             },
@@ -102,13 +105,13 @@ impl Side {
         );
     }
 
-    fn tend(&mut self, enough: Option<u32>) {
-        self.map.tend(
+    fn maintain(&mut self, max_retries: Option<u32>) {
+        self.map.maintain(
             &self.context.env,
             &self.context.members,
             &self.context.clocks,
             &mut self.context.effects,
-            enough,
+            max_retries,
         );
     }
 
@@ -172,7 +175,7 @@ impl Side {
     }
 
     /// Handles the map digest of a SYN from `other`.
-    fn hear_summary(&mut self, other: &Self, mode: ModeTag) {
+    fn receive_summary(&mut self, other: &Self, mode: ModeTag) {
         let mut body = [0; 500];
         // Which message carries the items does not matter.
         let (tree, segment) = (0, Segment::ALL);
@@ -182,14 +185,14 @@ impl Side {
         other.map.write_summary(&mut encoder);
         let len = encoder.len();
         let datagram = Datagram::decode(&body[..len]).unwrap();
-        let told = datagram.found.map;
+        let advertised = datagram.found.map;
         let Self { context, map } = self;
         map.on_summary(
             &context.env,
             &mut context.effects,
             other.peer(),
             mode,
-            told,
+            advertised,
             datagram.items,
         );
     }
@@ -228,7 +231,7 @@ fn begin_delta(a: &mut Side, b: &mut Side) -> Vec<Vec<u8>> {
     for n in 0..20 {
         a.put(&format!("k{n}"), &"v".repeat(100));
     }
-    b.hear_summary(a, ModeTag::PushPull);
+    b.receive_summary(a, ModeTag::PushPull);
     for (_, body) in b.datagrams() {
         a.take(b.peer(), &body);
     }
@@ -244,14 +247,14 @@ fn maps_converge_in_one_exchange() {
     let (mut a, mut b) = pair(|_| ());
     a.put("of a", "1");
     b.put("of b", "2");
-    b.hear_summary(&a, ModeTag::PushPull);
+    b.receive_summary(&a, ModeTag::PushPull);
     deliver(&mut a, &mut b);
     for side in [&a, &b] {
         assert_eq!(side.get("of a").unwrap(), b"1");
         assert_eq!(side.get("of b").unwrap(), b"2");
     }
     assert_eq!(a.map.map().summary(), b.map.map().summary());
-    b.hear_summary(&a, ModeTag::PushPull);
+    b.receive_summary(&a, ModeTag::PushPull);
     assert!(b.messages().is_empty(), "equal maps need no words");
 }
 
@@ -265,7 +268,7 @@ fn the_syn_mode_decides_who_sends() {
         let (mut a, mut b) = pair(|config| config.mode = mode);
         a.put("of a", "1");
         b.put("of b", "2");
-        b.hear_summary(&a, mode.into());
+        b.receive_summary(&a, mode.into());
         deliver(&mut a, &mut b);
         let learned = (a.get("of b").is_some(), b.get("of a").is_some());
         assert_eq!(learned, (a_learns, b_learns), "{mode:?}");
@@ -303,7 +306,7 @@ fn failed_repair_falls_back_to_a_delta() {
     assert!(!a.messages().is_empty(), "and they are lost");
     for _ in 0..10 {
         // Age out the recent batches.
-        a.tend(None);
+        a.maintain(None);
     }
     a.messages();
     a.put("second", "2");
@@ -311,7 +314,7 @@ fn failed_repair_falls_back_to_a_delta() {
     for (_, body) in a.datagrams() {
         b.take(a.peer(), &body);
     }
-    let mut asked = 0;
+    let mut requested = 0;
     for _ in 0..200 {
         b.wait(50);
         b.map
@@ -319,12 +322,15 @@ fn failed_repair_falls_back_to_a_delta() {
         let messages = b.messages();
         match &messages[..] {
             [] => {}
-            [MapOutgoing::Want { .. }] => asked += 1,
+            [MapOutgoing::Want { .. }] => requested += 1,
             [MapOutgoing::Want { .. }, MapOutgoing::Pull { .. }] => break,
             other => panic!("{other:?}"),
         }
     }
-    assert_eq!(asked, 23, "the next request goes together with the delta's");
+    assert_eq!(
+        requested, 23,
+        "the next request goes together with the delta's"
+    );
 }
 
 #[test]
@@ -333,23 +339,23 @@ fn a_slightly_stale_peer_gets_batches_instead_of_a_delta() {
     a.put("first", "1");
     a.flush();
     assert!(!a.messages().is_empty(), "and they are lost");
-    b.hear_summary(&a, ModeTag::PushPull);
+    b.receive_summary(&a, ModeTag::PushPull);
     for (_, body) in b.datagrams() {
         a.take(b.peer(), &body);
     }
     let messages = a.messages();
-    let [MapOutgoing::Runs { runs, .. }] = &messages[..] else {
+    let [MapOutgoing::Batches { batches, .. }] = &messages[..] else {
         panic!("{messages:?}");
     };
-    assert_eq!(runs.len(), 1);
+    assert_eq!(batches.len(), 1);
     b.wait(600);
-    b.hear_summary(&a, ModeTag::PushPull);
+    b.receive_summary(&a, ModeTag::PushPull);
     deliver(&mut a, &mut b);
     assert_eq!(b.get("first").unwrap(), b"1");
     // Writes that are not among the recent batches need a delta.
     a.put("second", "2");
     b.wait(600);
-    b.hear_summary(&a, ModeTag::PushPull);
+    b.receive_summary(&a, ModeTag::PushPull);
     for (_, body) in b.datagrams() {
         a.take(b.peer(), &body);
     }
@@ -434,7 +440,7 @@ fn siblings_have_to_be_resolved_before_they_are_overwritten() {
     let (mut a, mut b) = pair(|_| ());
     a.try_put("k", "1", Policy::KeepSiblings).unwrap();
     b.try_put("k", "2", Policy::KeepSiblings).unwrap();
-    b.hear_summary(&a, ModeTag::PushPull);
+    b.receive_summary(&a, ModeTag::PushPull);
     deliver(&mut a, &mut b);
     let refused = a.try_put("k", "3", Policy::KeepSiblings);
     assert_eq!(refused, Err(CommandError::Unresolved { siblings: 2 }));
@@ -459,7 +465,7 @@ fn only_watched_keys_emit_changes() {
     a.map.watch(vec![key("user/")]).unwrap();
     a.put("user/1", "v");
     a.put("other", "v");
-    let told: Vec<_> = a
+    let changes: Vec<_> = a
         .events()
         .into_iter()
         .map(|event| match event {
@@ -467,11 +473,11 @@ fn only_watched_keys_emit_changes() {
             other => panic!("{other:?}"),
         })
         .collect();
-    assert_eq!(told, ["user/1"]);
+    assert_eq!(changes, ["user/1"]);
 }
 
 #[test]
-fn chunks_that_overtake_others_wait_for_them() {
+fn out_of_order_chunks_are_buffered() {
     let (mut a, mut b) = pair(|_| ());
     let chunks = begin_delta(&mut a, &mut b);
     for chunk in chunks.iter().rev() {
@@ -505,10 +511,10 @@ fn a_lost_chunk_is_requested_again_after_the_timeout() {
 fn an_unanswered_request_yields_no_rtt_sample() {
     let (mut a, mut b) = pair(|_| ());
     a.put("lost", "1");
-    b.hear_summary(&a, ModeTag::PushPull);
+    b.receive_summary(&a, ModeTag::PushPull);
     assert!(!b.messages().is_empty());
-    b.wait(INTERVAL);
-    a.wait(INTERVAL);
+    b.wait(INTERVAL_MS);
+    a.wait(INTERVAL_MS);
     begin_delta(&mut a, &mut b);
     b.wait(60);
     b.map
@@ -520,18 +526,18 @@ fn an_unanswered_request_yields_no_rtt_sample() {
 fn a_stalled_delta_is_retried_then_abandoned() {
     let (mut a, mut b) = pair(|_| ());
     begin_delta(&mut a, &mut b);
-    b.tend(Some(1));
+    b.maintain(Some(1));
     assert!(b.messages().is_empty(), "it has only just begun");
-    b.wait(INTERVAL / 2);
-    b.tend(Some(1));
+    b.wait(INTERVAL_MS / 2);
+    b.maintain(Some(1));
     assert!(matches!(b.messages()[..], [MapOutgoing::Pull { .. }]));
     assert!(b.map.receiving.is_busy());
-    b.tend(Some(1));
+    b.maintain(Some(1));
     assert!(!b.map.receiving.is_busy() && b.messages().is_empty());
 }
 
 #[test]
-fn one_delta_is_asked_for_at_a_time() {
+fn only_one_delta_is_requested_at_a_time() {
     let (mut a, mut b) = pair(|_| ());
     begin_delta(&mut a, &mut b);
     let (mut c, _) = pair(|_| ());
@@ -540,26 +546,26 @@ fn one_delta_is_asked_for_at_a_time() {
     b.context.learn(3);
     let mut c = Side::new(c.context);
     c.put("of c", "3");
-    b.hear_summary(&c, ModeTag::PushPull);
+    b.receive_summary(&c, ModeTag::PushPull);
     let asks = |message: &MapOutgoing| matches!(message, MapOutgoing::Pull { .. });
     assert!(!b.messages().iter().any(asks));
 }
 
 #[test]
-fn a_request_is_answered_by_a_request_once_in_half_an_interval() {
+fn counter_requests_are_rate_limited() {
     let (mut a, mut b) = pair(|_| ());
     a.put("k", "v");
     let asks = |b: &mut Side| {
-        b.hear_summary(&a, ModeTag::Push);
+        b.receive_summary(&a, ModeTag::Push);
         b.messages().len()
     };
     assert_eq!((asks(&mut b), asks(&mut b)), (1, 0));
-    b.wait(INTERVAL / 2);
+    b.wait(INTERVAL_MS / 2);
     assert_eq!((asks(&mut b), asks(&mut b)), (1, 0));
 }
 
 #[test]
-fn the_log_of_a_node_that_is_gone_is_pruned_when_it_holds_nothing() {
+fn the_empty_log_of_a_departed_node_is_pruned() {
     let (mut a, mut b) = pair(|config| {
         config.max_tombstones = 0;
         config.gc_grace = Duration::from_secs(60);
@@ -574,11 +580,11 @@ fn the_log_of_a_node_that_is_gone_is_pruned_when_it_holds_nothing() {
             &key("k"),
         )
         .unwrap();
-    a.hear_summary(&b, ModeTag::PushPull);
+    a.receive_summary(&b, ModeTag::PushPull);
     deliver(&mut a, &mut b);
     let log = b.map.map().own();
     assert_eq!(a.map.map().frontier(log), 2);
-    a.tend(None);
+    a.maintain(None);
     assert_eq!(a.map.map().empty_logs(), 0, "its node lives");
     // The node restarts, so its earlier log has no writer.
     a.wait(120_000);
@@ -588,10 +594,10 @@ fn the_log_of_a_node_that_is_gone_is_pruned_when_it_holds_nothing() {
             .hlc
             .tick(&a.context.env.clock, a.context.env.now),
     );
-    let up = log_of(later, OTHER, Declared::Up);
+    let up = log_of(later, PEER_NUMBER, Declared::Up);
     a.context.members.table.change_log(log.id, |log| *log = up);
     for _ in 0..100 {
-        a.tend(None);
+        a.maintain(None);
     }
     assert_eq!((a.map.map().logs(), a.map.map().writes()), (1, 0));
     assert_eq!(a.map.map().frontier(log), 0);
@@ -602,23 +608,23 @@ fn the_log_of_a_node_that_is_gone_is_pruned_when_it_holds_nothing() {
 fn a_delta_resumes_after_its_session_is_evicted() {
     let (mut a, mut b) = pair(|_| ());
     a.put("first", "v");
-    b.hear_summary(&a, ModeTag::PushPull);
+    b.receive_summary(&a, ModeTag::PushPull);
     deliver(&mut a, &mut b);
-    b.wait(INTERVAL);
+    b.wait(INTERVAL_MS);
     begin_delta(&mut a, &mut b);
     a.map.sending = Sending::default();
-    b.wait(INTERVAL);
+    b.wait(INTERVAL_MS);
     // Meanwhile the sender starts another session, and the receiver has an unsent request.
     let summary = b.map.map().pull(true);
     let sessions = &mut a.map.sending.sessions;
     let reply = sessions.on_pull(&a.map.map, b.peer().origin, &summary, core::iter::empty());
     assert!(reply.unexplained);
-    let told = Vec::from([VectorItem::Complete(None, None)]);
+    let advertised = Vec::from([VectorItem::Complete(None, None)]);
     b.map
         .receiving
-        .ask_back(&b.context.env, &mut b.context.effects, a.peer(), told);
+        .counter_request(&b.context.env, &mut b.context.effects, a.peer(), advertised);
     assert!(b.messages().is_empty());
-    b.tend(None);
+    b.maintain(None);
     deliver(&mut a, &mut b);
     assert!(b.get("k19").is_some());
 }

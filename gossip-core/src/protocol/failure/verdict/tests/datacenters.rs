@@ -14,7 +14,7 @@ impl Scene {
         }
         for member in members {
             self.table
-                .apply(id(member), Instant::ORIGIN, &log.claim_after(0));
+                .apply(id(member), Instant::ORIGIN, &log.delta_after(0));
         }
         self
     }
@@ -23,10 +23,10 @@ impl Scene {
 #[test]
 fn the_observers_of_a_member_are_in_its_datacenter() {
     let scene = Scene::new(40).elsewhere(20..40);
-    for (subject, home) in [(0, 0..20), (5, 0..20), (20, 20..40), (33, 20..40)] {
+    for (subject, datacenter) in [(0, 0..20), (5, 0..20), (20, 20..40), (33, 20..40)] {
         let observers = scene.evidence().observers(id(subject));
         assert_eq!(observers.len(), 8);
-        assert!(observers.iter().all(|id| home.contains(&id.as_u64())));
+        assert!(observers.iter().all(|id| datacenter.contains(&id.as_u64())));
     }
 }
 
@@ -47,7 +47,7 @@ fn votes_of_foreign_bridges_make_a_member_doubtful_and_not_down() {
 }
 
 #[test]
-fn votes_of_the_home_datacenter_count_everywhere() {
+fn votes_from_the_subjects_datacenter_count_everywhere() {
     let scene = Scene::new(40).elsewhere(20..40).votes(28..33, 30);
     assert_eq!(
         scene.verdict(30),
@@ -130,25 +130,25 @@ fn in_a_small_datacenter_the_bridges_of_others_are_observers() {
 }
 
 #[test]
-fn a_member_elsewhere_that_is_down_without_votes_is_probed_again() {
+fn remote_down_member_without_votes_is_probed_again() {
     let scene = Scene::new(40)
         .elsewhere(20..40)
         .holds_down(30, Instant::ORIGIN);
-    assert_eq!(scene.evidence().unvoted_elsewhere(), [id(30)]);
+    assert_eq!(scene.evidence().unvoted_remote(), [id(30)]);
     let voted = scene.votes([31], 30);
     assert_eq!(
-        voted.evidence().unvoted_elsewhere(),
+        voted.evidence().unvoted_remote(),
         [],
         "somebody there says so"
     );
     let here = Scene::new(40)
         .elsewhere(20..40)
         .holds_down(10, Instant::ORIGIN);
-    assert_eq!(here.evidence().unvoted_elsewhere(), []);
+    assert_eq!(here.evidence().unvoted_remote(), []);
     let all = (20..40).fold(Scene::new(40).elsewhere(20..40), |scene, n| {
         scene.holds_down(n, Instant::ORIGIN)
     });
-    assert_eq!(all.evidence().unvoted_elsewhere(), [], "out of reach");
+    assert_eq!(all.evidence().unvoted_remote(), [], "out of reach");
 }
 
 #[test]

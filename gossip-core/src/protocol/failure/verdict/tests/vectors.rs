@@ -9,7 +9,7 @@ use crate::spec_tests::document::{assert_holds, lines};
 type Case = (u64, Vec<(u64, u64)>, Vec<u64>, Vec<u64>);
 
 #[test]
-fn verdicts_are_those_of_the_vectors() {
+fn verdicts_match_the_test_vectors() {
     let against = |subject: u64, voters: &[u64]| -> Vec<(u64, u64)> {
         voters.iter().map(|voter| (*voter, subject)).collect()
     };
@@ -37,7 +37,7 @@ fn verdicts_are_those_of_the_vectors() {
         (40, against(20, &[16, 17, 18, 19]), [24].into(), [].into()),
         (40, chain.concat(), [].into(), [].into()),
     ];
-    let told = cases.into_iter().map(|(members, votes, silent, heard)| {
+    let results = cases.into_iter().map(|(members, votes, silent, heard)| {
         let mut scene = Scene::new(members);
         for (observer, subject) in &votes {
             scene.vote(*observer, *subject);
@@ -60,6 +60,6 @@ fn verdicts_are_those_of_the_vectors() {
         docs/protocol/failure-detection.md in the repository.";
     assert_holds(
         "vectors/verdicts.json",
-        &lines(about, &[("cases", told.collect())]),
+        &lines(about, &[("cases", results.collect())]),
     );
 }

@@ -22,14 +22,14 @@ fn put_and_push(side: &mut Side, key: &str) -> Vec<u8> {
     side.put(key, "value");
     side.flush();
     let messages = side.messages();
-    let [MapOutgoing::Push { runs, .. }, ..] = &messages[..] else {
+    let [MapOutgoing::Push { batches, .. }, ..] = &messages[..] else {
         panic!("{messages:?}");
     };
     let mut body = vec![0; 500];
     let (tree, segment) = (0, Segment::ALL);
     let head = Message::Push(PushHead { tree, segment });
     let mut encoder = Encoder::new(Space::all(&mut body), side.context.env.sender(), head).unwrap();
-    assert!(encoder.item(&Item::MapRun(runs[0].run())));
+    assert!(encoder.item(&Item::MapRun(batches[0].batch())));
     let len = encoder.len();
     body.truncate(len);
     body
@@ -38,11 +38,11 @@ fn put_and_push(side: &mut Side, key: &str) -> Vec<u8> {
 /// The number of batches in each push.
 fn pushed(side: &mut Side) -> Vec<usize> {
     let messages = side.messages();
-    let runs = messages.iter().map(|message| match message {
-        MapOutgoing::Push { runs, .. } => runs.len(),
+    let batches = messages.iter().map(|message| match message {
+        MapOutgoing::Push { batches, .. } => batches.len(),
         other => panic!("{other:?}"),
     });
-    runs.collect()
+    batches.collect()
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn the_latest_batches_are_advertised_when_idle() {
     assert!(!a.messages().is_empty(), "and they are lost");
     a.wait(50);
     a.map
-        .on_tell_runs_due(&a.context.env, &a.context.members, &mut a.context.effects);
+        .on_advertise_due(&a.context.env, &a.context.members, &mut a.context.effects);
     deliver(&mut a, &mut b);
     b.wait(70);
     b.map
@@ -75,7 +75,7 @@ fn the_latest_batches_are_advertised_when_idle() {
     deliver(&mut a, &mut b);
     assert_eq!(b.get("second").unwrap(), b"2");
     a.map
-        .on_tell_runs_due(&a.context.env, &a.context.members, &mut a.context.effects);
+        .on_advertise_due(&a.context.env, &a.context.members, &mut a.context.effects);
     assert!(a.messages().is_empty(), "once");
 }
 
@@ -90,24 +90,24 @@ fn a_push_advertises_preceding_batches() {
     let [(_, body)] = &a.datagrams()[..] else {
         panic!("one push")
     };
-    let told = Datagram::decode(body)
+    let advertised = Datagram::decode(body)
         .unwrap()
         .items
         .filter_map(|item| match item {
             Item::MapTold(VectorItem::Frontier(origin, upto)) => Some((origin, upto)),
             _ => None,
         });
-    assert_eq!(told.collect::<Vec<_>>(), [(b.peer().origin, 1)]);
+    assert_eq!(advertised.collect::<Vec<_>>(), [(b.peer().origin, 1)]);
 }
 
 #[test]
 fn simultaneous_batches_share_datagrams() {
     let (mut a, mut b) = pair(|_| ());
     b.context.learn(3);
-    for (key, goes_on) in [("1", true), ("2", false), ("3", false)] {
+    for (key, is_forwarded) in [("1", true), ("2", false), ("3", false)] {
         let push = put_and_push(&mut a, key);
         b.take(a.peer(), &push);
-        let expected: &[usize] = if goes_on { &[1, 1] } else { &[] };
+        let expected: &[usize] = if is_forwarded { &[1, 1] } else { &[] };
         assert_eq!(pushed(&mut b), expected, "the first is rare");
     }
     b.flush();
@@ -124,8 +124,8 @@ fn a_repaired_batch_is_forwarded_while_fresh() {
         }
         let wait_until_b_serves = |a: &mut Side, b: &mut Side| {
             while served(&b.context.env, &b.context.members, 0).is_none() {
-                a.wait(INTERVAL);
-                b.wait(INTERVAL);
+                a.wait(INTERVAL_MS);
+                b.wait(INTERVAL_MS);
             }
         };
         wait_until_b_serves(&mut a, &mut b);
@@ -133,7 +133,7 @@ fn a_repaired_batch_is_forwarded_while_fresh() {
         a.flush();
         a.messages();
         if !is_new {
-            b.wait(2 * INTERVAL);
+            b.wait(2 * INTERVAL_MS);
             wait_until_b_serves(&mut a, &mut b);
         }
         let mut body = [0; 500];
@@ -143,9 +143,9 @@ fn a_repaired_batch_is_forwarded_while_fresh() {
             Message::MapRuns,
         )
         .unwrap();
-        let (origin, upto) = a.map.repair.runs.latest().next().unwrap();
-        let run = a.map.repair.runs.get(origin, upto).unwrap();
-        assert!(encoder.item(&Item::MapRun(run)));
+        let (origin, upto) = a.map.repair.batches.latest().next().unwrap();
+        let batch = a.map.repair.batches.get(origin, upto).unwrap();
+        assert!(encoder.item(&Item::MapRun(batch)));
         let len = encoder.len();
         b.take(a.peer(), &body[..len]);
         assert_eq!(b.get("k").unwrap(), b"v");
@@ -174,21 +174,21 @@ fn loss_on_the_first_tree_enables_all_trees() {
     a.messages();
     a.wait(50);
     a.map
-        .on_tell_runs_due(&a.context.env, &a.context.members, &mut a.context.effects);
+        .on_advertise_due(&a.context.env, &a.context.members, &mut a.context.effects);
     deliver(&mut a, &mut b);
     b.wait(70);
     b.map
         .on_repair_due(&b.context.env, &b.context.members, &mut b.context.effects);
     deliver(&mut a, &mut b);
     assert!(b.get("lost").is_some());
-    b.tend(None);
+    b.maintain(None);
     assert_eq!(trees(&mut b, "2"), [0], "it may yet come");
-    b.tend(None);
+    b.maintain(None);
     for key in ["3", "4", "5", "6"] {
         let mut trees = trees(&mut b, key);
         trees.sort_unstable();
         assert_eq!(trees, [0, 1], "{key}");
-        b.tend(None);
+        b.maintain(None);
     }
     assert_eq!(trees(&mut b, "7"), [0]);
 }
@@ -203,7 +203,7 @@ fn a_repair_response_in_progress_defers_new_requests() {
     a.messages();
     a.wait(50);
     a.map
-        .on_tell_runs_due(&a.context.env, &a.context.members, &mut a.context.effects);
+        .on_advertise_due(&a.context.env, &a.context.members, &mut a.context.effects);
     deliver(&mut a, &mut b);
     b.wait(15);
     b.map
@@ -214,9 +214,9 @@ fn a_repair_response_in_progress_defers_new_requests() {
     // The RTT estimate is 20 ms, and the link takes 30 ms per datagram.
     let answer = a.datagrams();
     assert!(answer.len() > 10);
-    for (_, runs) in &answer[..8] {
+    for (_, batches) in &answer[..8] {
         b.wait(30);
-        b.take(a.peer(), runs);
+        b.take(a.peer(), batches);
         b.map
             .on_repair_due(&b.context.env, &b.context.members, &mut b.context.effects);
         assert_eq!(b.context.effects.metrics.map_repairs_asked, 1);
@@ -232,17 +232,17 @@ fn a_repair_response_in_progress_defers_new_requests() {
 }
 
 /// A node with `writes` writes, a node that has requested a delta from it, and the delta's chunks.
-fn on_its_way(writes: u32) -> (Side, Side, Vec<(SocketAddr, Vec<u8>)>) {
+fn delta_in_flight(writes: u32) -> (Side, Side, Vec<(SocketAddr, Vec<u8>)>) {
     let (mut a, mut b) = pair(|_| ());
     for n in 0..writes {
         a.put(&n.to_string(), &"v".repeat(300));
     }
     for _ in 0..10 {
         // Age out the recent batches, so that the response is a delta.
-        a.tend(None);
+        a.maintain(None);
     }
     a.messages();
-    b.hear_summary(&a, ModeTag::PushPull);
+    b.receive_summary(&a, ModeTag::PushPull);
     for (_, ask) in b.datagrams() {
         a.take(b.peer(), &ask);
     }
@@ -252,7 +252,7 @@ fn on_its_way(writes: u32) -> (Side, Side, Vec<(SocketAddr, Vec<u8>)>) {
 
 #[test]
 fn a_delta_completes_if_its_first_chunk_arrives_last() {
-    let (a, mut b, chunks) = on_its_way(10);
+    let (a, mut b, chunks) = delta_in_flight(10);
     assert!(chunks.len() > 3);
     for (_, chunk) in chunks[1..].iter().chain(&chunks[..1]) {
         assert!(b.get("9").is_none());
@@ -264,7 +264,7 @@ fn a_delta_completes_if_its_first_chunk_arrives_last() {
 
 #[test]
 fn a_delta_with_a_gap_is_requested_again_when_chunks_stop() {
-    let (a, mut b, chunks) = on_its_way(60);
+    let (a, mut b, chunks) = delta_in_flight(60);
     assert!(chunks.len() >= 16);
     let asks = |b: &mut Side| {
         b.map

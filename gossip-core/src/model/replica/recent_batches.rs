@@ -52,7 +52,7 @@ const BATCH_OVERHEAD_BYTES: usize = 224;
 const EARLY_BATCH_OVERHEAD_BYTES: usize = 160;
 
 /// A batch's origin and last version.
-type RunId = (Origin, u64);
+type BatchId = (Origin, u64);
 
 /// The least origin in sort order.
 const MIN_ORIGIN: Origin = Origin {
@@ -66,14 +66,14 @@ type Dot = (Origin, u64);
 /// Recent write batches: early ones that wait for a dependency, and applied ones that peers may
 /// request. Uses at most 1 MiB.
 #[derive(Clone, Debug, Default)]
-pub struct RecentRuns {
-    runs: BTreeMap<RunId, RecentRun>,
+pub struct RecentBatches {
+    batches: BTreeMap<BatchId, RecentBatch>,
     /// The applied batches, oldest first.
-    order: VecDeque<RunId>,
+    order: VecDeque<BatchId>,
     /// The dependency of each early batch.
-    waits: BTreeSet<(Dot, RunId)>,
+    waits: BTreeSet<(Dot, BatchId)>,
     /// Frontiers that peers have advertised and that are ahead of the local ones.
-    told: BTreeMap<Origin, u64>,
+    advertised: BTreeMap<Origin, u64>,
     bytes: usize,
     early_bytes: usize,
     round: u32,
@@ -83,7 +83,7 @@ pub struct RecentRuns {
 const FIRST_TREE: u8 = 1;
 
 #[derive(Clone, Debug)]
-struct RecentRun {
+struct RecentBatch {
     after: u64,
     writes: Arc<[u8]>,
     /// A bit set of the push trees on which it has been forwarded.
@@ -97,7 +97,7 @@ struct RecentRun {
 
 /// The result of receiving a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Taken {
+pub struct BatchOutcome {
     /// The result of applying it.
     pub pushed: Pushed,
     /// Whether this is its first arrival on this tree, so that it may be forwarded.
@@ -130,16 +130,16 @@ pub fn write_wanted(wanted: &[Wanted], buffer: &mut [u8]) -> usize {
     writer.len()
 }
 
-impl RecentRuns {
+impl RecentBatches {
     /// Applies a valid batch and the batches that it unblocks, or buffers it if it is early. `tree`
     /// is the push tree on which it arrived.
-    pub fn take(&mut self, map: &mut Map, run: &Run<'_>, tree: Option<u8>) -> Taken {
+    pub fn take(&mut self, map: &mut Map, batch: &Run<'_>, tree: Option<u8>) -> BatchOutcome {
         let bit = tree.map_or(0, |tree| 1_u8.checked_shl(u32::from(tree)).unwrap_or(0));
-        let id = (run.origin, run.upto);
+        let id = (batch.origin, batch.upto);
         // The replica may have lost an applied batch, if its log was pruned and forgotten.
-        let is_settled = map.known(run.origin) >= run.upto;
-        if let Some(known) = self.runs.get_mut(&id)
-            && known.after <= run.after
+        let is_settled = map.known(batch.origin) >= batch.upto;
+        if let Some(known) = self.batches.get_mut(&id)
+            && known.after <= batch.after
             && (is_settled || known.waits_for.is_some())
         {
             let is_first = known.trees & bit == 0 && bit != 0;
@@ -148,31 +148,31 @@ impl RecentRuns {
             let pushed = known.waits_for.map_or(Pushed::Known, |(origin, version)| {
                 Pushed::Early(origin, version)
             });
-            return Taken {
+            return BatchOutcome {
                 pushed,
                 is_first,
                 is_new: false,
             };
         }
-        let before = map.known(run.origin);
-        let pushed = map.apply_push(run);
-        let has_risen = map.known(run.origin) > before;
+        let before = map.known(batch.origin);
+        let pushed = map.apply_push(batch);
+        let has_risen = map.known(batch.origin) > before;
         let waits_for = match pushed {
             Pushed::Early(origin, version) => Some((origin, version)),
             Pushed::Applied | Pushed::Known => None,
             Pushed::Refused | Pushed::Own => {
-                return Taken {
+                return BatchOutcome {
                     pushed,
                     is_first: false,
                     is_new: false,
                 };
             }
         };
-        let is_kept = self.keep(id, run.after, run.writes.into(), bit, waits_for);
+        let is_kept = self.keep(id, batch.after, batch.writes.into(), bit, waits_for);
         if has_risen {
-            self.release(map, run.origin);
+            self.release(map, batch.origin);
         }
-        Taken {
+        BatchOutcome {
             pushed,
             is_first: is_kept && bit != 0,
             is_new: is_kept && pushed != Pushed::Known,
@@ -180,33 +180,33 @@ impl RecentRuns {
     }
 
     /// Marks a batch as forwarded on a tree on which it did not arrive.
-    pub fn note_served(&mut self, origin: Origin, upto: u64, tree: u8) {
-        if let Some(run) = self.runs.get_mut(&(origin, upto)) {
-            run.trees |= 1_u8.checked_shl(u32::from(tree)).unwrap_or(0);
+    pub fn mark_forwarded(&mut self, origin: Origin, upto: u64, tree: u8) {
+        if let Some(batch) = self.batches.get_mut(&(origin, upto)) {
+            batch.trees |= 1_u8.checked_shl(u32::from(tree)).unwrap_or(0);
         }
     }
 
     /// Stores a locally written batch. Returns its bytes, which several messages can share.
-    pub fn keep_own(&mut self, run: &Run<'_>) -> Arc<[u8]> {
-        let writes: Arc<[u8]> = run.writes.into();
-        let id = (run.origin, run.upto);
-        self.keep(id, run.after, Arc::clone(&writes), u8::MAX, None);
+    pub fn keep_own(&mut self, batch: &Run<'_>) -> Arc<[u8]> {
+        let writes: Arc<[u8]> = batch.writes.into();
+        let id = (batch.origin, batch.upto);
+        self.keep(id, batch.after, Arc::clone(&writes), u8::MAX, None);
         writes
     }
 
     /// Stores a batch, evicting the oldest applied ones if necessary. Returns whether it fit.
     fn keep(
         &mut self,
-        id: RunId,
+        id: BatchId,
         after: u64,
         writes: Arc<[u8]>,
         trees: u8,
         waits_for: Option<Dot>,
     ) -> bool {
-        if self.runs.contains_key(&id) {
+        if self.batches.contains_key(&id) {
             // A longer batch with the same last version replaces it.
             self.order.retain(|other| *other != id);
-            self.drop_run(id);
+            self.drop_batch(id);
         }
         let is_early = waits_for.is_some();
         let size = size(&writes, is_early);
@@ -217,7 +217,7 @@ impl RecentRuns {
             let Some(oldest) = self.order.pop_front() else {
                 return false;
             };
-            self.drop_run(oldest);
+            self.drop_batch(oldest);
         }
         match waits_for {
             Some(dot) => {
@@ -227,7 +227,7 @@ impl RecentRuns {
             None => self.order.push_back(id),
         }
         self.bytes = self.bytes.saturating_add(size);
-        let run = RecentRun {
+        let batch = RecentBatch {
             after,
             writes,
             trees,
@@ -235,17 +235,17 @@ impl RecentRuns {
             round: self.round,
             waits_for,
         };
-        self.runs.insert(id, run);
+        self.batches.insert(id, batch);
         true
     }
 
-    fn drop_run(&mut self, id: RunId) {
-        let Some(run) = self.runs.remove(&id) else {
+    fn drop_batch(&mut self, id: BatchId) {
+        let Some(batch) = self.batches.remove(&id) else {
             return;
         };
-        let size = size(&run.writes, run.waits_for.is_some());
+        let size = size(&batch.writes, batch.waits_for.is_some());
         self.bytes = self.bytes.saturating_sub(size);
-        if let Some(dot) = run.waits_for {
+        if let Some(dot) = batch.waits_for {
             self.waits.remove(&(dot, id));
             self.early_bytes = self.early_bytes.saturating_sub(size);
         }
@@ -265,7 +265,7 @@ impl RecentRuns {
     }
 
     /// The first batch that waits for a version of `origin` up to `upto`.
-    fn first_waiting(&self, origin: Origin, upto: u64) -> Option<RunId> {
+    fn first_waiting(&self, origin: Origin, upto: u64) -> Option<BatchId> {
         let next = self.waits.range(((origin, 0), (MIN_ORIGIN, 0))..).next();
         let (dot, id) = *next?;
         (dot <= (origin, upto)).then_some(id)
@@ -273,21 +273,21 @@ impl RecentRuns {
 
     /// Retries an early batch. Returns whether any of it was applied. A remainder that is still
     /// early waits for its next dependency.
-    fn retry_early(&mut self, map: &mut Map, id: RunId) -> bool {
-        let Some(run) = self.runs.get_mut(&id) else {
+    fn retry_early(&mut self, map: &mut Map, id: BatchId) -> bool {
+        let Some(batch) = self.batches.get_mut(&id) else {
             debug_assert!(false, "a run that waits is kept");
             return false;
         };
-        if let Some(dot) = run.waits_for.take() {
+        if let Some(dot) = batch.waits_for.take() {
             self.waits.remove(&(dot, id));
         }
         let before = map.known(id.0);
-        let pushed = map.apply_push(&run.to_run(id));
+        let pushed = map.apply_push(&batch.to_run(id));
         if let Pushed::Early(origin, version) = pushed {
-            run.waits_for = Some((origin, version));
+            batch.waits_for = Some((origin, version));
             self.waits.insert(((origin, version), id));
         } else {
-            let size = size(&run.writes, true);
+            let size = size(&batch.writes, true);
             self.early_bytes = self.early_bytes.saturating_sub(size);
             self.bytes = self.bytes.saturating_sub(EARLY_BATCH_OVERHEAD_BYTES);
             self.order.push_back(id);
@@ -297,13 +297,13 @@ impl RecentRuns {
 
     /// Retries all early batches. Call this after any other change to the replica, such as a delta.
     pub fn release_all(&mut self, map: &mut Map) {
-        let waiting: Vec<RunId> = self.waits.iter().map(|(_, id)| *id).collect();
+        let waiting: Vec<BatchId> = self.waits.iter().map(|(_, id)| *id).collect();
         for id in waiting {
             // An earlier retry may have released it.
             if self
-                .runs
+                .batches
                 .get(&id)
-                .is_some_and(|run| run.waits_for.is_some())
+                .is_some_and(|batch| batch.waits_for.is_some())
                 && self.retry_early(map, id)
             {
                 self.release(map, id.0);
@@ -313,41 +313,42 @@ impl RecentRuns {
 
     /// Records a frontier that a peer has advertised. Returns whether this replica lacks writes
     /// below it.
-    pub fn note_told(&mut self, map: &Map, origin: Origin, upto: u64) -> bool {
+    pub fn record_advertised(&mut self, map: &Map, origin: Origin, upto: u64) -> bool {
         if map.known(origin) >= upto || origin == map.own() || map.rejects_origin(origin) {
             return false;
         }
-        if self.told.len() >= MAX_ADVERTISED_ORIGINS && !self.told.contains_key(&origin) {
+        if self.advertised.len() >= MAX_ADVERTISED_ORIGINS && !self.advertised.contains_key(&origin)
+        {
             return false;
         }
-        let told = self.told.entry(origin).or_default();
-        *told = upto.max(*told);
-        !self.runs.contains_key(&(origin, upto))
+        let advertised = self.advertised.entry(origin).or_default();
+        *advertised = upto.max(*advertised);
+        !self.batches.contains_key(&(origin, upto))
     }
 
     /// Forgets an origin's advertised frontier, because no peer could supply the writes.
-    pub fn forget_told(&mut self, origin: Origin) {
-        self.told.remove(&origin);
+    pub fn forget_advertised(&mut self, origin: Origin) {
+        self.advertised.remove(&origin);
     }
 
     /// The version ranges that are known to exist but are neither applied nor buffered.
     pub fn missing(&mut self, map: &Map) -> Vec<Wanted> {
-        self.told
+        self.advertised
             .retain(|origin, upto| map.known(*origin) < *upto && !map.rejects_origin(*origin));
-        let mut upto: BTreeMap<Origin, u64> = self.told.clone();
+        let mut upto: BTreeMap<Origin, u64> = self.advertised.clone();
         for ((origin, version), _) in &self.waits {
-            let told = upto.entry(*origin).or_default();
-            *told = (*told).max(*version);
+            let advertised = upto.entry(*origin).or_default();
+            *advertised = (*advertised).max(*version);
         }
         let mut missing = Vec::new();
         for (origin, upto) in upto {
             let mut known = map.known(origin);
             let from = known.saturating_add(1);
-            for ((_, last), run) in self.runs.range((origin, from)..=(origin, u64::MAX)) {
+            for ((_, last), batch) in self.batches.range((origin, from)..=(origin, u64::MAX)) {
                 if known >= upto {
                     break;
                 }
-                let hole = run.after.min(upto);
+                let hole = batch.after.min(upto);
                 if known < hole {
                     missing.push(Wanted {
                         origin,
@@ -371,10 +372,10 @@ impl RecentRuns {
     /// The batches that overlap a range.
     pub fn holding(&self, wanted: Wanted) -> impl Iterator<Item = Run<'_>> {
         let from = wanted.after.saturating_add(1);
-        self.runs
+        self.batches
             .range((wanted.origin, from)..=(wanted.origin, u64::MAX))
-            .take_while(move |(_, run)| run.after < wanted.upto)
-            .map(|(id, run)| run.to_run(*id))
+            .take_while(move |(_, batch)| batch.after < wanted.upto)
+            .map(|(id, batch)| batch.to_run(*id))
     }
 
     /// Whether the batches cover a range exactly, and their contexts name only origins in the
@@ -382,11 +383,14 @@ impl RecentRuns {
     #[must_use]
     pub fn cover(&self, map: &Map, wanted: Wanted) -> bool {
         let mut covered = wanted.after;
-        for run in self.holding(wanted) {
-            if run.after > covered || run.upto > wanted.upto || !map.has_logs_in_contexts(&run) {
+        for batch in self.holding(wanted) {
+            if batch.after > covered
+                || batch.upto > wanted.upto
+                || !map.has_logs_in_contexts(&batch)
+            {
                 return false;
             }
-            covered = run.upto.max(covered);
+            covered = batch.upto.max(covered);
         }
         covered >= wanted.upto
     }
@@ -395,15 +399,15 @@ impl RecentRuns {
     #[must_use]
     pub fn get(&self, origin: Origin, upto: u64) -> Option<Run<'_>> {
         let id = (origin, upto);
-        self.runs.get(&id).map(|run| run.to_run(id))
+        self.batches.get(&id).map(|batch| batch.to_run(id))
     }
 
     /// The bytes of the batch that ends at `upto`, which several messages can share.
     #[must_use]
     pub fn share(&self, origin: Origin, upto: u64) -> Option<Arc<[u8]>> {
-        self.runs
+        self.batches
             .get(&(origin, upto))
-            .map(|run| Arc::clone(&run.writes))
+            .map(|batch| Arc::clone(&batch.writes))
     }
 
     /// The origin and last version of each applied batch, newest first.
@@ -414,11 +418,14 @@ impl RecentRuns {
     /// The origin and last version of the last applied batch of the next origin after `after`.
     #[must_use]
     pub fn last_of_next(&self, after: Option<Origin>) -> Option<(Origin, u64)> {
-        let applied = |(id, run): (&RunId, &RecentRun)| run.waits_for.is_none().then_some(*id);
+        let applied =
+            |(id, batch): (&BatchId, &RecentBatch)| batch.waits_for.is_none().then_some(*id);
         let from = after.map_or((MIN_ORIGIN, 0), |origin| (origin, u64::MAX));
-        let rest = self.runs.range((Bound::Excluded(from), Bound::Unbounded));
+        let rest = self
+            .batches
+            .range((Bound::Excluded(from), Bound::Unbounded));
         let (next, _) = rest.filter_map(applied).next()?;
-        let of_next = self.runs.range((next, 0)..=(next, u64::MAX));
+        let of_next = self.batches.range((next, 0)..=(next, u64::MAX));
         of_next.filter_map(applied).next_back()
     }
 
@@ -447,53 +454,61 @@ impl RecentRuns {
     /// from the last round may still do so.
     pub fn begin_round(&mut self, map: &mut Map) -> bool {
         let before = self.round.wrapping_sub(1);
-        let astray = |run: &RecentRun| run.round == before && run.missed_first_tree;
-        let have_strayed = self.runs.values().any(astray);
+        let missed_tree = |batch: &RecentBatch| batch.round == before && batch.missed_first_tree;
+        let any_missed_tree = self.batches.values().any(missed_tree);
         self.round = self.round.wrapping_add(1);
-        let old: Vec<RunId> = self
-            .runs
+        let old: Vec<BatchId> = self
+            .batches
             .iter()
-            .filter(|(_, run)| {
-                let stays = if run.waits_for.is_some() {
+            .filter(|(_, batch)| {
+                let max_age = if batch.waits_for.is_some() {
                     EARLY_BATCH_ROUNDS
                 } else {
                     RECENT_BATCH_ROUNDS
                 };
-                self.round.wrapping_sub(run.round) > stays
+                self.round.wrapping_sub(batch.round) > max_age
             })
             .map(|(id, _)| *id)
             .collect();
         for (origin, upto) in old {
             let was_early = map.known(origin) < upto;
-            self.drop_run((origin, upto));
+            self.drop_batch((origin, upto));
             // Its dependency never arrived. If nodes kept requesting the batch, they would fetch it
             // from each other forever.
-            if was_early && self.told.get(&origin).is_some_and(|told| *told <= upto) {
-                self.told.remove(&origin);
+            if was_early
+                && self
+                    .advertised
+                    .get(&origin)
+                    .is_some_and(|advertised| *advertised <= upto)
+            {
+                self.advertised.remove(&origin);
             }
         }
-        self.order.retain(|id| self.runs.contains_key(id));
+        self.order.retain(|id| self.batches.contains_key(id));
         if self.order.is_empty() {
             self.order = VecDeque::new();
         }
         self.release_all(map);
-        have_strayed
+        any_missed_tree
     }
 
     /// Checks the invariants.
     #[cfg(test)]
     pub(super) fn check(&self, map: &Map) {
-        let size = |run: &RecentRun| size(&run.writes, run.waits_for.is_some());
-        assert_eq!(self.bytes, self.runs.values().map(size).sum::<usize>());
-        let early = self.runs.iter().filter(|(_, run)| run.waits_for.is_some());
+        let size = |batch: &RecentBatch| size(&batch.writes, batch.waits_for.is_some());
+        assert_eq!(self.bytes, self.batches.values().map(size).sum::<usize>());
+        let early = self
+            .batches
+            .iter()
+            .filter(|(_, batch)| batch.waits_for.is_some());
         let waits: BTreeSet<_> = early
             .clone()
-            .map(|(id, run)| (run.waits_for.unwrap(), *id))
+            .map(|(id, batch)| (batch.waits_for.unwrap(), *id))
             .collect();
         assert_eq!(waits, self.waits);
         assert_eq!(
             self.early_bytes,
-            early.map(|(_, run)| size(run)).sum::<usize>()
+            early.map(|(_, batch)| size(batch)).sum::<usize>()
         );
         assert!(
             waits
@@ -506,17 +521,17 @@ impl RecentRuns {
 
 /// The memory usage of a batch, in bytes.
 fn size(writes: &[u8], is_early: bool) -> usize {
-    let beside = if is_early {
+    let extra = if is_early {
         EARLY_BATCH_OVERHEAD_BYTES
     } else {
         0
     };
-    let run = writes.len().saturating_add(BATCH_OVERHEAD_BYTES);
-    run.saturating_add(beside)
+    let batch = writes.len().saturating_add(BATCH_OVERHEAD_BYTES);
+    batch.saturating_add(extra)
 }
 
-impl RecentRun {
-    fn to_run(&self, (origin, upto): RunId) -> Run<'_> {
+impl RecentBatch {
+    fn to_run(&self, (origin, upto): BatchId) -> Run<'_> {
         Run {
             origin,
             after: self.after,

@@ -12,7 +12,7 @@ use super::step::{ExchangeStep, FIRST_EXCHANGE_STEP};
 use crate::api::config::Mode;
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
-use crate::context::recent_changes::CAPACITY;
+use crate::context::recent_changes::MAX_RECENT_CHANGES;
 use crate::context::{Env, Members, Planned};
 use crate::model::membership::Record;
 use crate::model::membership::Region;
@@ -31,7 +31,7 @@ const CHANGES_PER_MISS: f64 = 1000.0;
 /// The maximum number of unrequested deltas in a response, as far as they fit in one datagram. The
 /// most recent changes are sent, since they best explain a difference. Large ones are only
 /// summarised, because the peer may have them.
-pub(super) const GIVEN: usize = 12;
+pub(super) const MAX_UNREQUESTED_DELTAS: usize = 12;
 
 impl AntiEntropy {
     /// Handles an unexplained difference by planning to send recent changes or to narrow it down.
@@ -40,16 +40,16 @@ impl AntiEntropy {
         env: &Env,
         members: &Members,
         path_mtu: &PathMtu,
-        leg: &mut ExchangeStep,
+        step: &mut ExchangeStep,
         loss: f64,
     ) {
         self.differed = Some(env.now);
-        if leg.head.leg == FIRST_EXCHANGE_STEP
-            && self.plan_recent_changes(env, members, path_mtu, leg, loss)
+        if step.head.leg == FIRST_EXCHANGE_STEP
+            && self.plan_recent_changes(env, members, path_mtu, step, loss)
         {
             return;
         }
-        leg.differing.push(Region::ALL);
+        step.differing.push(Region::ALL);
     }
 
     /// Plans to send the recent changes that the peer did not mention. Returns whether they can
@@ -59,36 +59,37 @@ impl AntiEntropy {
         env: &Env,
         members: &Members,
         path_mtu: &PathMtu,
-        leg: &mut ExchangeStep,
+        step: &mut ExchangeStep,
         loss: f64,
     ) -> bool {
-        let news = self.advertising_period(env, members, env.now, loss);
-        let recent = members.recent_changes.since(env.now, news);
-        let unnamed: SmallVec<[NodeId; 16]> = recent.filter(|id| !leg.named.contains(id)).collect();
+        let period = self.advertising_period(env, members, env.now, loss);
+        let recent = members.recent_changes.since(env.now, period);
+        let unmentioned: SmallVec<[NodeId; 16]> =
+            recent.filter(|id| !step.mentioned.contains(id)).collect();
         let fresh = members.changed_within(env, ADVERTISE_INTERVALS).count();
         // If every slot is recent, the list is probably incomplete.
-        if unnamed.is_empty() || fresh >= CAPACITY {
+        if unmentioned.is_empty() || fresh >= MAX_RECENT_CHANGES {
             return false;
         }
-        let mut room = path_mtu.fill_to(env, leg.from);
-        for (n, origin) in unnamed.into_iter().enumerate() {
+        let mut remaining = path_mtu.fill_to(env, step.from);
+        for (n, origin) in unmentioned.into_iter().enumerate() {
             let (_, frontier) = members.known(origin);
             let after = frontier.saturating_sub(1);
-            let rest = room.checked_sub(delta_size(members, origin, after));
-            if let Some(rest) = rest.filter(|_| leg.may_give && n < GIVEN) {
+            let rest = remaining.checked_sub(delta_size(members, origin, after));
+            if let Some(rest) = rest.filter(|_| step.may_send && n < MAX_UNREQUESTED_DELTAS) {
                 // The peer did not mention the change, so it probably lacks it. Sending it saves
                 // two steps.
-                leg.give(origin, after);
-                room = rest;
+                step.send_delta(origin, after);
+                remaining = rest;
             } else {
-                leg.plan.push(Planned::Summary(origin));
+                step.plan.push(Planned::Summary(origin));
             }
         }
         true
     }
 
     /// Whether a log has changed or tables have differed recently.
-    pub(crate) fn has_news(&self, env: &Env, members: &Members) -> bool {
+    pub(crate) fn has_updates(&self, env: &Env, members: &Members) -> bool {
         let lately = env.intervals_ago(ADVERTISE_INTERVALS);
         let mut changes = members.changed_within(env, ADVERTISE_INTERVALS);
         changes.next().is_some() || self.differed.is_some_and(|at| at >= lately)
@@ -114,8 +115,8 @@ impl AntiEntropy {
         match env.config.mode {
             _ if self.differs(env, now) => env.intervals(MAX_ADVERTISE_INTERVALS),
             Mode::Push => {
-                let live = members.table.home(env.own_id).live().len();
-                let fresh = rounds_of_pushing(live, env.config.fanout, loss);
+                let live = members.table.local_ring(env.own_id).live().len();
+                let fresh = push_mode_rounds(live, env.config.fanout, loss);
                 env.config.interval.mul_f64(fresh)
             }
             Mode::Pull | Mode::PushPull => env.intervals(ADVERTISE_INTERVALS),
@@ -129,10 +130,10 @@ impl AntiEntropy {
 /// Once most members have a change, each receives it `fanout * (1 - loss)` times per round, and
 /// misses it for `h` rounds with probability `exp(-h * fanout * (1 - loss))`. The result reaches
 /// every member for all but one in [`CHANGES_PER_MISS`] changes.
-fn rounds_of_pushing(members: usize, fanout: u8, loss: f64) -> f64 {
+fn push_mode_rounds(members: usize, fanout: u8, loss: f64) -> f64 {
     let members = f64::from(u32::try_from(members).unwrap_or(u32::MAX).max(1));
-    let told = f64::from(fanout) * (1.0 - loss);
-    let rounds = libm::log(members * CHANGES_PER_MISS) / told.max(0.1);
+    let reached = f64::from(fanout) * (1.0 - loss);
+    let rounds = libm::log(members * CHANGES_PER_MISS) / reached.max(0.1);
     rounds.clamp(
         f64::from(ADVERTISE_INTERVALS),
         f64::from(MAX_ADVERTISE_INTERVALS),
@@ -157,7 +158,7 @@ pub(super) fn delta_size(members: &Members, origin: NodeId, after: u64) -> usize
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::anti_entropy::step::testing::leg;
+    use crate::protocol::anti_entropy::step::testing::step;
     use crate::protocol::testing::{Context, at, context};
     use crate::wire::message::ModeTag;
     use std::vec::Vec;
@@ -167,61 +168,61 @@ mod tests {
     /// The plan in response to a SYN that does not explain the difference.
     fn explained(context: &Context) -> (Vec<Planned>, usize) {
         let mut sync = AntiEntropy::default();
-        let mut leg = leg(context, 1, MODE, 5);
+        let mut step = step(context, 1, MODE, 5);
         sync.explain(
             &context.env,
             &context.members,
             &context.path_mtu,
-            &mut leg,
+            &mut step,
             0.0,
         );
-        (leg.plan, leg.differing.len())
+        (step.plan, step.differing.len())
     }
 
     #[test]
-    fn the_latest_changes_are_given_and_further_ones_are_named() {
+    fn newest_changes_are_sent_and_older_ones_summarised() {
         let mut context = context(|_| ());
         for member in 1..=15 {
             let id = context.learn(member);
-            context.members.recent_changes.note(id, context.env.now);
+            context.members.recent_changes.record(id, context.env.now);
         }
         let (plan, differing) = explained(&context);
         assert_eq!((plan.len(), differing), (15, 0));
-        let given = |planned: &Planned| matches!(planned, Planned::Delta { after: 1, .. });
-        assert!(plan[..GIVEN].iter().all(given));
-        let named = [3, 2, 1].map(|n| Planned::Summary(NodeId::from_u64(n)));
-        assert_eq!(plan[GIVEN..], named);
+        let is_delta = |planned: &Planned| matches!(planned, Planned::Delta { after: 1, .. });
+        assert!(plan[..MAX_UNREQUESTED_DELTAS].iter().all(is_delta));
+        let mentioned = [3, 2, 1].map(|n| Planned::Summary(NodeId::from_u64(n)));
+        assert_eq!(plan[MAX_UNREQUESTED_DELTAS..], mentioned);
     }
 
     #[test]
-    fn what_would_not_fit_one_datagram_is_named() {
+    fn changes_beyond_one_datagram_are_summarised() {
         let mut context = context(|_| ());
         for member in 1..=4 {
             let id = context.learn(member);
-            context.members.recent_changes.note(id, context.env.now);
+            context.members.recent_changes.record(id, context.env.now);
             context.members.table.change_log(id, |log| {
                 log.write(0, b"large", Some(&[b'v'; 500]));
             });
         }
         let (plan, _) = explained(&context);
-        let given = |planned: &&Planned| matches!(planned, Planned::Delta { .. });
-        assert_eq!(plan.iter().filter(given).count(), 2);
+        let is_delta = |planned: &&Planned| matches!(planned, Planned::Delta { .. });
+        assert_eq!(plan.iter().filter(is_delta).count(), 2);
         assert_eq!(plan.len(), 4);
     }
 
     #[test]
-    fn without_news_or_with_too_much_of_it_the_difference_is_narrowed_down() {
+    fn narrows_if_recent_changes_are_none_or_too_many() {
         let mut context = context(|_| ());
         assert_eq!(explained(&context), (Vec::new(), 1));
-        for member in 0..u16::try_from(CAPACITY).unwrap() {
+        for member in 0..u16::try_from(MAX_RECENT_CHANGES).unwrap() {
             let id = context.learn(member);
-            context.members.recent_changes.note(id, context.env.now);
+            context.members.recent_changes.record(id, context.env.now);
         }
         assert_eq!(explained(&context), (Vec::new(), 1));
     }
 
     #[test]
-    fn a_change_is_told_for_longer_while_tables_differ() {
+    fn changes_are_advertised_longer_while_tables_differ() {
         let mut context = context(|_| ());
         let mut sync = AntiEntropy::default();
         let interval = context.env.config.interval;
@@ -234,7 +235,7 @@ mod tests {
             &context.env,
             &context.members,
             &context.path_mtu,
-            &mut leg(&context, 2, MODE, 5),
+            &mut step(&context, 2, MODE, 5),
             0.0,
         );
         let lasts = |after| {
@@ -250,8 +251,8 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_only_pushes_tells_a_change_for_longer_the_more_is_lost() {
-        let rounds = |members, loss| rounds_of_pushing(members, 3, loss);
+    fn push_mode_advertises_longer_under_loss() {
+        let rounds = |members, loss| push_mode_rounds(members, 3, loss);
         assert!(rounds(1_000, 0.0) < rounds(1_000, 0.3));
         assert!(rounds(10, 0.0) < rounds(10_000, 0.0));
         assert_eq!(rounds(0, 0.0), f64::from(ADVERTISE_INTERVALS));

@@ -3,7 +3,7 @@
 use super::*;
 
 /// The size of the writes that have a value.
-fn living(side: &Side) -> usize {
+fn live_bytes(side: &Side) -> usize {
     side.map.map().bytes() - side.map.map().dead_bytes()
 }
 
@@ -20,10 +20,10 @@ fn fill(side: &mut Side) -> u64 {
 }
 
 #[test]
-fn a_full_map_is_emptied_by_deletes_and_filled_anew_at_once() {
-    const MAX: u32 = 65_536;
-    let (mut a, mut b) = pair(|config| config.max_map = MAX);
-    let max = usize::try_from(MAX).unwrap();
+fn deletes_free_a_full_map_immediately() {
+    const MAX_MAP_BYTES: u32 = 65_536;
+    let (mut a, mut b) = pair(|config| config.max_map = MAX_MAP_BYTES);
+    let max = usize::try_from(MAX_MAP_BYTES).unwrap();
     for _ in 0..3 {
         let n = fill(&mut a);
         for n in 0..n {
@@ -39,10 +39,10 @@ fn a_full_map_is_emptied_by_deletes_and_filled_anew_at_once() {
             let bytes = a.map.map().bytes();
             assert!(bytes <= max + max / 16, "{bytes} bytes");
         }
-        assert_eq!(living(&a), 0);
-        b.hear_summary(&a, ModeTag::PushPull);
+        assert_eq!(live_bytes(&a), 0);
+        b.receive_summary(&a, ModeTag::PushPull);
         deliver(&mut a, &mut b);
-        assert_eq!(living(&b), 0);
+        assert_eq!(live_bytes(&b), 0);
         assert!(b.map.map().bytes() <= max + max / 16);
         let again = fill(&mut a);
         // Later writes have longer version numbers, by one byte.

@@ -27,32 +27,32 @@ const REQUEST_LINGER_INTERVALS: u32 = 10;
 
 /// The requests that this node has received. See the [module](self).
 #[derive(Debug, Default)]
-pub(crate) struct Answering {
+pub(crate) struct Responder {
     /// Oldest first.
-    questions: Vec<Question>,
+    requests: Vec<ReceivedRequest>,
 }
 
 #[derive(Debug)]
-struct Question {
+struct ReceivedRequest {
     /// The requester, with the generation and address of its latest retransmission.
-    asker: Origin,
+    requester: Origin,
     address: SocketAddr,
     ticket: Ticket,
     /// The size of its topic and payload, in bytes.
     size: usize,
     /// The deadline for the answer.
     until: Instant,
-    answer: Answer,
+    answer: AnswerState,
     /// Whether the answer is waiting for address validation.
     is_held: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Answer {
+enum AnswerState {
     /// The application has not answered yet.
     Awaited,
     /// The cached answer.
-    Given(Value),
+    Cached(Value),
     /// The answer has been evicted or has expired.
     Dropped,
 }
@@ -71,51 +71,55 @@ pub(crate) struct QueryRequest<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reply {
     pub(crate) to: SocketAddr,
-    pub(crate) asker: Origin,
+    pub(crate) requester: Origin,
     pub(crate) ticket: Ticket,
     /// Whether the answer is no longer than the request, so it may go to an unvalidated address.
     pub(crate) is_short: bool,
 }
 
-impl Answering {
+impl Responder {
     /// Handles a request. Emits it if it is new; for a duplicate, returns the cached answer, if
     /// any.
-    pub(crate) fn on_question(
+    pub(crate) fn on_request(
         &mut self,
         env: &Env,
         effects: &mut Effects,
         address: SocketAddr,
-        asker: Origin,
-        said: QueryRequest<'_>,
+        requester: Origin,
+        incoming: QueryRequest<'_>,
     ) -> Option<Reply> {
-        let is_known = |question: &&mut Question| question.is(asker, said.ticket);
-        if let Some(question) = self.questions.iter_mut().find(is_known) {
-            (question.asker, question.address) = (asker, address);
-            return question.reply();
+        let is_known = |request: &&mut ReceivedRequest| request.is(requester, incoming.ticket);
+        if let Some(request) = self.requests.iter_mut().find(is_known) {
+            (request.requester, request.address) = (requester, address);
+            return request.reply();
         }
         self.forget(env);
-        if self.questions.len() >= MAX_REMEMBERED_REQUESTS {
+        if self.requests.len() >= MAX_REMEMBERED_REQUESTS {
             count(&mut effects.metrics.questions_refused);
             return None;
         }
-        let payload = Value::new(said.payload).ok()?;
-        let left = Duration::from_millis(said.left.into()).min(MAX_QUERY_TIMEOUT);
-        self.questions.push(Question {
-            asker,
+        let payload = Value::new(incoming.payload).ok()?;
+        let left = Duration::from_millis(incoming.left.into()).min(MAX_QUERY_TIMEOUT);
+        self.requests.push(ReceivedRequest {
+            requester,
             address,
-            ticket: said.ticket,
-            size: said.name.as_str().len().saturating_add(said.payload.len()),
+            ticket: incoming.ticket,
+            size: incoming
+                .name
+                .as_str()
+                .len()
+                .saturating_add(incoming.payload.len()),
             until: env.now.saturating_add(left),
-            answer: Answer::Awaited,
+            answer: AnswerState::Awaited,
             is_held: false,
         });
         effects.emit(Event::Query {
-            from: asker.id,
+            from: requester.id,
             token: AnswerToken {
-                asker: asker.id,
-                ticket: said.ticket,
+                requester: requester.id,
+                ticket: incoming.ticket,
             },
-            name: said.name,
+            name: incoming.name,
             payload,
         });
         None
@@ -136,120 +140,125 @@ impl Answering {
         if size > limit {
             return Err(CommandError::EntryTooLarge { size, limit });
         }
-        let is_open = |question: &&mut Question| {
-            let is_meant = question.asker.id == token.asker && question.ticket == token.ticket;
-            is_meant && question.answer == Answer::Awaited && env.now < question.until
+        let is_open = |request: &&mut ReceivedRequest| {
+            let is_match =
+                request.requester.id == token.requester && request.ticket == token.ticket;
+            is_match && request.answer == AnswerState::Awaited && env.now < request.until
         };
-        let question = self.questions.iter_mut().find(is_open);
-        let question = question.ok_or(CommandError::QuestionOver)?;
-        question.answer = Answer::Given(payload);
-        let reply = question.reply().ok_or(CommandError::QuestionOver)?;
+        let request = self.requests.iter_mut().find(is_open);
+        let request = request.ok_or(CommandError::QuestionOver)?;
+        request.answer = AnswerState::Cached(payload);
+        let reply = request.reply().ok_or(CommandError::QuestionOver)?;
         self.bound(token);
         Ok(reply)
     }
 
     /// Evicts the oldest answers, except `but`, until the rest fit in `MAX_CACHED_ANSWER_BYTES`.
     fn bound(&mut self, but: AnswerToken) {
-        let sizes = self.questions.iter().map(|question| question.kept());
+        let sizes = self.requests.iter().map(|request| request.cached_bytes());
         let mut held: usize = sizes.fold(0, usize::saturating_add);
-        for question in &mut self.questions {
+        for request in &mut self.requests {
             if held <= MAX_CACHED_ANSWER_BYTES {
                 break;
             }
-            if question.kept() > 0 && question.ticket != but.ticket {
-                held = held.saturating_sub(question.kept());
-                question.answer = Answer::Dropped;
+            if request.cached_bytes() > 0 && request.ticket != but.ticket {
+                held = held.saturating_sub(request.cached_bytes());
+                request.answer = AnswerState::Dropped;
             }
         }
     }
 
     /// Holds an answer until the requester has validated its address.
     pub(crate) fn hold(&mut self, reply: &Reply) {
-        let mut questions = self.questions.iter_mut();
-        if let Some(question) = questions.find(|question| question.is(reply.asker, reply.ticket)) {
-            question.is_held = true;
+        let mut requests = self.requests.iter_mut();
+        if let Some(request) = requests.find(|request| request.is(reply.requester, reply.ticket)) {
+            request.is_held = true;
         }
     }
 
     /// Returns the answers that were waiting for this address to be validated.
-    pub(crate) fn release(&mut self, address: SocketAddr, asker: Origin) -> Vec<Reply> {
-        let held = self.questions.iter_mut();
-        let released = held.filter(|question| question.awaits_proof(address, asker));
-        let released = released.filter_map(|question| {
-            question.is_held = false;
-            question.reply()
+    pub(crate) fn release(&mut self, address: SocketAddr, requester: Origin) -> Vec<Reply> {
+        let held = self.requests.iter_mut();
+        let released = held.filter(|request| request.awaits_proof(address, requester));
+        let released = released.filter_map(|request| {
+            request.is_held = false;
+            request.reply()
         });
         released.collect()
     }
 
     /// The deadline of a request that has been emitted.
-    pub(crate) fn deadline(&self, asker: Origin, ticket: Ticket) -> Option<Instant> {
-        let mut questions = self.questions.iter();
-        Some(questions.find(|question| question.is(asker, ticket))?.until)
+    pub(crate) fn deadline(&self, requester: Origin, ticket: Ticket) -> Option<Instant> {
+        let mut requests = self.requests.iter();
+        Some(
+            requests
+                .find(|request| request.is(requester, ticket))?
+                .until,
+        )
     }
 
     /// The cached answer to a request.
-    pub(super) fn given(&self, asker: Origin, ticket: Ticket) -> Option<&Value> {
-        let mut questions = self.questions.iter();
-        match &questions
-            .find(|question| question.is(asker, ticket))?
+    pub(super) fn cached(&self, requester: Origin, ticket: Ticket) -> Option<&Value> {
+        let mut requests = self.requests.iter();
+        match &requests
+            .find(|request| request.is(requester, ticket))?
             .answer
         {
-            Answer::Given(answer) => Some(answer),
-            Answer::Awaited | Answer::Dropped => None,
+            AnswerState::Cached(answer) => Some(answer),
+            AnswerState::Awaited | AnswerState::Dropped => None,
         }
     }
 
     /// Extends all deadlines by the length of a process pause, because duplicates may have been
     /// queued in the socket for that long.
     pub(crate) fn on_pause(&mut self, gap: Duration) {
-        for question in &mut self.questions {
-            question.until = question.until.saturating_add(gap);
+        for request in &mut self.requests {
+            request.until = request.until.saturating_add(gap);
         }
     }
 
     /// Drops expired answers, and forgets requests whose duplicates can no longer arrive.
     pub(crate) fn forget(&mut self, env: &Env) {
         let (now, lingers) = (env.now, env.intervals(REQUEST_LINGER_INTERVALS));
-        self.questions
-            .retain(|question| now < question.until.saturating_add(lingers));
-        for question in &mut self.questions {
-            if question.until <= now {
-                question.answer = Answer::Dropped;
+        self.requests
+            .retain(|request| now < request.until.saturating_add(lingers));
+        for request in &mut self.requests {
+            if request.until <= now {
+                request.answer = AnswerState::Dropped;
             }
         }
-        if self.questions.is_empty() {
-            self.questions = Vec::new();
+        if self.requests.is_empty() {
+            self.requests = Vec::new();
         }
     }
 }
 
-impl Question {
+impl ReceivedRequest {
     /// Whether this is the member's request with this ticket, in any generation.
-    fn is(&self, asker: Origin, ticket: Ticket) -> bool {
-        self.asker.id == asker.id && self.ticket == ticket
+    fn is(&self, requester: Origin, ticket: Ticket) -> bool {
+        self.requester.id == requester.id && self.ticket == ticket
     }
 
-    fn awaits_proof(&self, address: SocketAddr, asker: Origin) -> bool {
-        self.is_held && self.asker == asker && self.address == address
+    fn awaits_proof(&self, address: SocketAddr, requester: Origin) -> bool {
+        self.is_held && self.requester == requester && self.address == address
     }
 
     /// The size of its cached answer.
-    fn kept(&self) -> usize {
+    fn cached_bytes(&self) -> usize {
         match &self.answer {
-            Answer::Given(answer) => answer.as_bytes().len(),
-            Answer::Awaited | Answer::Dropped => 0,
+            AnswerState::Cached(answer) => answer.as_bytes().len(),
+            AnswerState::Awaited | AnswerState::Dropped => 0,
         }
     }
 
     /// The reply to send, if an answer is cached.
     fn reply(&self) -> Option<Reply> {
-        let Answer::Given(answer) = &self.answer else {
+        let AnswerState::Cached(answer) = &self.answer else {
             return None;
         };
         Some(Reply {
             to: self.address,
-            asker: self.asker,
+            requester: self.requester,
             ticket: self.ticket,
             // A request has a few more bytes of overhead than an answer.
             is_short: answer.as_bytes().len() <= self.size,

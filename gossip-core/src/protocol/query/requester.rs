@@ -16,7 +16,9 @@ use crate::base::backoff::Backoff;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
-use crate::base::query_id::{MAX_QUERIES, MAX_QUERY_TIMEOUT, QueryId, TICKET, Targets, Ticket};
+use crate::base::query_id::{
+    MAX_QUERIES, MAX_QUERY_TIMEOUT, QueryId, TICKET_BYTES, Targets, Ticket,
+};
 use crate::base::rtt::RttEstimator;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, Timer};
@@ -42,7 +44,7 @@ const QUERY_BACKOFF: Backoff = Backoff {
 
 /// The open queries. See the [module](self).
 #[derive(Debug)]
-pub(crate) struct Asking {
+pub(crate) struct Requester {
     open: Vec<Query>,
     /// Includes the time that applications take to answer.
     rtt: RttEstimator,
@@ -50,7 +52,7 @@ pub(crate) struct Asking {
     pauses_until: Instant,
 }
 
-impl Default for Asking {
+impl Default for Requester {
     fn default() -> Self {
         Self {
             open: Vec::new(),
@@ -100,7 +102,7 @@ pub(crate) struct NewQuery<'a> {
     pub(crate) timeout: Duration,
 }
 
-impl Asking {
+impl Requester {
     /// Starts a query and sends the first requests.
     ///
     /// # Errors
@@ -171,7 +173,7 @@ impl Asking {
         let mut next: Option<Instant> = None;
         for query in &mut self.open {
             let secret = query.secret;
-            for (place, target) in query.targets.iter_mut().enumerate() {
+            for (index, target) in query.targets.iter_mut().enumerate() {
                 let TargetState::Awaited { times, at } = &mut target.state else {
                     continue;
                 };
@@ -180,7 +182,7 @@ impl Asking {
                     left = left.saturating_sub(1);
                     (*times, *at) = (times.saturating_add(1), now);
                     due = now.saturating_add(timeout_after(&self.rtt, *times));
-                    let (to, ticket) = (target.id, ticket(place, secret));
+                    let (to, ticket) = (target.id, ticket(index, secret));
                     effects.send(Outgoing::Query(QueryOutgoing::Ask { to, ticket }));
                 }
                 next = Some(next.map_or(due, |next| next.min(due)));
@@ -197,9 +199,9 @@ impl Asking {
 
     /// The target that holds a ticket, while its query is open.
     pub(crate) fn recognise(&self, table: &Table, ticket: Ticket) -> Option<Origin> {
-        let (place, secret) = parts(ticket);
+        let (index, secret) = parts(ticket);
         let query = self.open.iter().find(|query| query.secret == secret)?;
-        let record = table.get(query.targets.get(place)?.id)?;
+        let record = table.get(query.targets.get(index)?.id)?;
         Some(Origin {
             id: record.id(),
             generation: record.log().generation(),
@@ -215,12 +217,12 @@ impl Asking {
         ticket: Ticket,
         payload: &[u8],
     ) {
-        let (place, secret) = parts(ticket);
+        let (index, secret) = parts(ticket);
         let mut open = self.open.iter_mut();
         let Some(query) = open.find(|query| query.secret == secret) else {
             return;
         };
-        let targets = query.targets.get_mut(place);
+        let targets = query.targets.get_mut(index);
         let Some(target) = targets.filter(|target| target.id == from) else {
             return;
         };
@@ -258,8 +260,8 @@ impl Asking {
     ) {
         for query in &mut self.open {
             for target in &mut query.targets {
-                let is_meant = one.is_none_or(|one| one == target.id);
-                if is_meant && target.is_awaited() && has_gone(members.table.get(target.id)) {
+                let is_match = one.is_none_or(|one| one == target.id);
+                if is_match && target.is_awaited() && has_gone(members.table.get(target.id)) {
                     target.state = TargetState::Gone;
                     query.awaited = query.awaited.saturating_sub(1);
                 }
@@ -302,12 +304,12 @@ impl Asking {
 
     /// The topic, payload and remaining milliseconds of a ticket's request. `None` if it is no
     /// longer awaited.
-    pub(super) fn question(&self, now: Instant, ticket: Ticket) -> Option<(&Key, &Value, u16)> {
-        let (place, secret) = parts(ticket);
+    pub(super) fn request(&self, now: Instant, ticket: Ticket) -> Option<(&Key, &Value, u16)> {
+        let (index, secret) = parts(ticket);
         let query = self.open.iter().find(|query| query.secret == secret)?;
         let left = query.until.saturating_since(now).as_millis();
         let left = u16::try_from(left).ok().filter(|left| *left > 0)?;
-        let is_awaited = query.targets.get(place)?.is_awaited();
+        let is_awaited = query.targets.get(index)?.is_awaited();
         is_awaited.then_some((&query.name, &query.payload, left))
     }
 }
@@ -319,16 +321,19 @@ impl Target {
 }
 
 /// The ticket of the target at this index.
-fn ticket(place: usize, [c, d, e, f]: [u8; 4]) -> Ticket {
-    let place = u16::try_from(place);
-    debug_assert!(place.is_ok(), "`choose` leaves out the others");
-    let [a, b] = place.unwrap_or(u16::MAX).to_le_bytes();
+fn ticket(index: usize, [c, d, e, f]: [u8; 4]) -> Ticket {
+    let index = u16::try_from(index);
+    debug_assert!(index.is_ok(), "`choose` leaves out the others");
+    let [a, b] = index.unwrap_or(u16::MAX).to_le_bytes();
     Ticket([a, b, c, d, e, f])
 }
 
 /// Splits a ticket into the target's index and the query's secret.
 fn parts(Ticket([a, b, c, d, e, f]): Ticket) -> (usize, [u8; 4]) {
-    const _: () = assert!(TICKET == 6, "two bytes of a place and four of a secret");
+    const _: () = assert!(
+        TICKET_BYTES == 6,
+        "two bytes of a place and four of a secret"
+    );
     (usize::from(u16::from_le_bytes([a, b])), [c, d, e, f])
 }
 
@@ -338,7 +343,7 @@ fn choose(env: &Env, members: &Members, targets: &Targets) -> Vec<Target> {
     // Match the views, so that no member is awaited that was never reported as up.
     let is_up = |record: &Record| {
         record.id() != own
-            && record.condition() == MemberState::Live
+            && record.state() == MemberState::Live
             && record.declared() == Declared::Up
             && record.reported() == Reported::Up
     };
@@ -357,11 +362,11 @@ fn choose(env: &Env, members: &Members, targets: &Targets) -> Vec<Target> {
             ids
         }
     };
-    let target = |(place, id)| {
+    let target = |(index, id)| {
         // A ticket holds a 16-bit index, which is enough for the 10,000 members of a cluster.
-        let can_be_asked = table.get(id).is_some_and(is_up) && u16::try_from(place).is_ok();
+        let is_eligible = table.get(id).is_some_and(is_up) && u16::try_from(index).is_ok();
         let (times, at) = (0, Instant::ORIGIN);
-        let state = if can_be_asked {
+        let state = if is_eligible {
             TargetState::Awaited { times, at }
         } else {
             TargetState::Gone
@@ -374,7 +379,7 @@ fn choose(env: &Env, members: &Members, targets: &Targets) -> Vec<Target> {
 /// Whether a member can no longer answer. One that has restarted still can.
 fn has_gone(record: Option<&Record>) -> bool {
     record.is_none_or(|record| {
-        record.condition() != MemberState::Live
+        record.state() != MemberState::Live
             || matches!(record.declared(), Declared::Leaving | Declared::Left)
     })
 }

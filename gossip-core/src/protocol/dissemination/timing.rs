@@ -16,16 +16,16 @@ use crate::model::membership::peers::sample;
 use crate::model::membership::{MemberState, Record};
 
 /// How long data must be missing before it is requested, to allow for reordering.
-pub(crate) const GRACE: Duration = Duration::from_millis(15);
+pub(crate) const REPAIR_GRACE: Duration = Duration::from_millis(15);
 
 /// The initial RTT estimate. `MIN_REPAIR_RTT` is the lower bound.
 const INITIAL_REPAIR_RTT: Duration = Duration::from_millis(20);
 const MIN_REPAIR_RTT: Duration = Duration::from_millis(5);
 
 /// The retry delay doubles after this many attempts.
-pub(crate) const TRIES: u32 = 8;
+pub(crate) const REPAIR_ATTEMPTS_PER_DOUBLING: u32 = 8;
 const REPAIR_BACKOFF: Backoff = Backoff {
-    attempts_per_doubling: TRIES,
+    attempts_per_doubling: REPAIR_ATTEMPTS_PER_DOUBLING,
     max_doublings: u32::MAX,
 };
 
@@ -33,7 +33,7 @@ const REPAIR_BACKOFF: Backoff = Backoff {
 const MAX_REPAIR_BACKOFF_INTERVALS: u32 = 4;
 
 /// The maximum number of requests sent at once.
-pub(crate) const MESSAGES: usize = 8;
+pub(crate) const MAX_REPAIR_REQUESTS: usize = 8;
 
 /// Intervals for which pushes carry summaries after data was missed.
 const PIGGYBACK_INTERVALS: u32 = 3;
@@ -44,40 +44,40 @@ pub(crate) const ADVERTISED_ROTATING: usize = 2;
 
 /// The timing of repair requests. See the [module](self).
 #[derive(Debug)]
-pub(crate) struct Asking {
+pub(crate) struct RepairTiming {
     /// The receiver and time of the last request.
     last: Option<(NodeId, Instant)>,
     /// The smoothed RTT.
     rtt: RttEstimator,
     /// Until when pushes carry summaries.
-    telling: Instant,
+    piggyback_until: Instant,
 }
 
-impl Default for Asking {
+impl Default for RepairTiming {
     fn default() -> Self {
         Self {
             last: None,
             rtt: RttEstimator::new(INITIAL_REPAIR_RTT),
-            telling: Instant::ORIGIN,
+            piggyback_until: Instant::ORIGIN,
         }
     }
 }
 
-impl Asking {
+impl RepairTiming {
     /// Records a request to a peer.
-    pub(crate) fn note_asked(&mut self, env: &Env, to: NodeId) {
+    pub(crate) fn record_request(&mut self, env: &Env, to: NodeId) {
         self.last = Some((to, env.now));
-        self.note_missed(env);
+        self.record_miss(env);
     }
 
     /// Records that this node or a peer is missing data.
-    pub(crate) fn note_missed(&mut self, env: &Env) {
-        self.telling = env.in_intervals(PIGGYBACK_INTERVALS);
+    pub(crate) fn record_miss(&mut self, env: &Env) {
+        self.piggyback_until = env.in_intervals(PIGGYBACK_INTERVALS);
     }
 
     /// Whether data was missed recently.
-    pub(crate) fn has_missed(&self, now: Instant) -> bool {
-        now < self.telling
+    pub(crate) fn has_recent_miss(&self, now: Instant) -> bool {
+        now < self.piggyback_until
     }
 
     /// Updates the RTT estimate from a response. One that takes an interval or more is not a
@@ -95,7 +95,7 @@ impl Asking {
 
     /// The timeout for a response.
     #[cfg(feature = "map")]
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn timeout(&self) -> Duration {
         self.rtt.smoothed().saturating_mul(3)
     }
 
@@ -115,30 +115,30 @@ pub(crate) fn earliest(now: Instant) -> Instant {
 
 /// Selects a random other live member of the local datacenter.
 pub(crate) fn any_other(env: &Env, members: &Members, effects: &mut Effects) -> Option<NodeId> {
-    let live = members.table.home(env.own_id).live();
+    let live = members.table.local_ring(env.own_id).live();
     let drawn = sample(live, env.own_id, 1, &mut effects.rng);
     drawn.first().copied()
 }
 
 /// Selects the peer for an attempt: first the node that revealed the gap, then `other`, and every
 /// third time the writer.
-pub(crate) fn whom(
+pub(crate) fn pick_peer(
     env: &Env,
     members: &Members,
     tries: u32,
-    shown_by: NodeId,
+    source: NodeId,
     writer: NodeId,
     other: Option<NodeId>,
 ) -> Option<NodeId> {
     let named = match tries {
-        0 => Some(shown_by),
+        0 => Some(source),
         _ if tries.is_multiple_of(3) => Some(writer),
         _ => None,
     };
-    let lives =
-        |record: &&Record| record.condition() == MemberState::Live && record.id() != env.own_id;
+    let is_live =
+        |record: &&Record| record.state() == MemberState::Live && record.id() != env.own_id;
     let is_reachable = |id: &NodeId| {
-        let record = members.table.get(*id).filter(lives);
+        let record = members.table.get(*id).filter(is_live);
         record.and_then(Record::address).is_some()
     };
     let named = named.filter(is_reachable);
@@ -154,36 +154,36 @@ mod tests {
     const OTHER: NodeId = NodeId::from_u64(3);
 
     #[test]
-    fn the_pace_follows_round_trips_and_no_late_answer() {
+    fn rtt_estimate_ignores_late_responses() {
         let mut context = context(|_| ());
-        let mut asking = Asking::default();
-        asking.note_asked(&context.env, MEMBER);
+        let mut timing = RepairTiming::default();
+        timing.record_request(&context.env, MEMBER);
         context.env.now = at(5);
-        asking.on_answer(&context.env, OTHER);
+        timing.on_answer(&context.env, OTHER);
         assert_eq!(
-            asking.rtt.smoothed(),
+            timing.rtt.smoothed(),
             INITIAL_REPAIR_RTT,
             "it was not asked"
         );
-        asking.on_answer(&context.env, MEMBER);
-        assert!(asking.rtt.smoothed() < INITIAL_REPAIR_RTT);
-        let quick = asking.rtt.smoothed();
-        asking.note_asked(&context.env, MEMBER);
+        timing.on_answer(&context.env, MEMBER);
+        assert!(timing.rtt.smoothed() < INITIAL_REPAIR_RTT);
+        let quick = timing.rtt.smoothed();
+        timing.record_request(&context.env, MEMBER);
         context.env.now = context.env.in_intervals(1);
-        asking.on_answer(&context.env, MEMBER);
-        assert_eq!(asking.rtt.smoothed(), quick, "that is no answer");
+        timing.on_answer(&context.env, MEMBER);
+        assert_eq!(timing.rtt.smoothed(), quick, "that is no answer");
     }
 
     #[test]
-    fn the_pause_doubles_after_every_eighth_request_up_to_a_bound() {
+    fn backoff_doubles_every_eighth_attempt_up_to_a_bound() {
         let context = context(|_| ());
-        let asking = Asking::default();
+        let timing = RepairTiming::default();
         let pause = |tries| {
-            let next = asking.next(&context.env, tries);
+            let next = timing.next(&context.env, tries);
             next.saturating_since(context.env.now)
         };
-        for (tries, trips) in [(0, 2), (7, 2), (8, 4), (23, 8), (24, 16)] {
-            assert_eq!(pause(tries), INITIAL_REPAIR_RTT * trips, "{tries}");
+        for (tries, rtts) in [(0, 2), (7, 2), (8, 4), (23, 8), (24, 16)] {
+            assert_eq!(pause(tries), INITIAL_REPAIR_RTT * rtts, "{tries}");
         }
         assert_eq!(
             pause(u32::MAX),
@@ -195,8 +195,8 @@ mod tests {
     fn repair_asks_the_sender_first_and_the_writer_every_third_time() {
         let mut context = context(|_| ());
         let (by, writer, other) = (context.learn(2), context.learn(3), context.learn(4));
-        let asked = |tries| {
-            whom(
+        let requested = |tries| {
+            pick_peer(
                 &context.env,
                 &context.members,
                 tries,
@@ -206,10 +206,10 @@ mod tests {
             )
         };
         let expected = [by, other, other, writer, other, other, writer].map(Some);
-        assert_eq!([0, 1, 2, 3, 4, 5, 6].map(asked), expected);
+        assert_eq!([0, 1, 2, 3, 4, 5, 6].map(requested), expected);
         let own = context.env.own_id;
         assert_eq!(
-            whom(&context.env, &context.members, 0, own, writer, Some(other)),
+            pick_peer(&context.env, &context.members, 0, own, writer, Some(other)),
             Some(other)
         );
     }

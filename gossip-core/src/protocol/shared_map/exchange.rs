@@ -1,0 +1,185 @@
+//! Anti-entropy for the map: digests in SYNs, delta requests and their responses.
+
+use smallvec::SmallVec;
+
+use super::machine::SharedMap;
+use super::sending::{Peer, summary_of};
+use crate::api::config::Mode;
+use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing};
+use crate::model::replica::{Ask, Pull, VectorItem, read_pull};
+use crate::wire::datagram::{Encoder, Items};
+use crate::wire::message::{Item, MapSummary, ModeTag};
+
+/// A peer's request for a delta, with the part of its version vector that it sent.
+#[derive(Clone, Copy)]
+struct DeltaRequest<'a> {
+    pull: &'a Pull,
+    frontiers: &'a [VectorItem],
+}
+
+impl SharedMap {
+    /// Adds the map's digest to a SYN.
+    pub(crate) fn write_summary(&self, encoder: &mut Encoder<'_>) {
+        self.sending.write_summary(&self.map, encoder);
+    }
+
+    /// Whether the map has changed recently.
+    pub(crate) fn has_updates(&self) -> bool {
+        self.sending.has_updates(&self.map)
+    }
+
+    /// Whether the sender of a SYN has the same map.
+    pub(crate) fn agrees(&self, advertised: Option<MapSummary>) -> bool {
+        summary_of(advertised) == self.map.summary()
+    }
+
+    /// Handles the map digest in a SYN.
+    pub(super) fn on_summary(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        peer: Peer,
+        mode: ModeTag,
+        advertised: Option<MapSummary>,
+        items: Items<'_>,
+    ) {
+        if self.agrees(advertised) {
+            return;
+        }
+        let frontiers: SmallVec<[VectorItem; 16]> = items
+            .filter_map(|item| match item {
+                Item::MapTold(advertised) => Some(advertised),
+                _ => None,
+            })
+            .collect();
+        let (may_send, may_request) = match mode {
+            ModeTag::PushPull => (true, true),
+            ModeTag::Push => (false, true),
+            ModeTag::Pull => (true, false),
+        };
+        let pull = summary_of(advertised).to_pull(may_send);
+        // Send only one datagram: several nodes may answer the peer, and it continues with just
+        // one.
+        let request = DeltaRequest {
+            pull: &pull,
+            frontiers: &frontiers,
+        };
+        self.answer_pull(env, effects, peer, request, Some(1), may_request);
+    }
+
+    /// Handles a delta request.
+    pub(super) fn on_pull(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        peer: Peer,
+        items: Items<'_>,
+    ) {
+        let Some((pull, advertised)) = read_pull(items.bytes()) else {
+            return;
+        };
+        let advertised: SmallVec<[VectorItem; 64]> = advertised.collect();
+        let may_request = env.config.mode == Mode::PushPull || pull.ask == Ask::Nothing;
+        let request = DeltaRequest {
+            pull: &pull,
+            frontiers: &advertised,
+        };
+        self.answer_pull(env, effects, peer, request, None, may_request);
+    }
+
+    fn answer_pull(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        peer: Peer,
+        request: DeltaRequest<'_>,
+        window: Option<u32>,
+        may_request: bool,
+    ) {
+        let (pull, advertised) = (request.pull, request.frontiers);
+        // Small gaps are requested by version range, which recovers quickly from a lost datagram.
+        for advertised in advertised {
+            self.repair
+                .record_advertised(env, effects, &self.map, *advertised, peer.origin.id);
+        }
+        let may_request = may_request && !self.map.is_busy();
+        let may_request = may_request && !self.receiving.avoids(env, peer.origin);
+        let sessions = &mut self.sending.sessions;
+        let reply = sessions.on_pull(&self.map, peer.origin, pull, advertised.iter().copied());
+        if let Some(number) = reply.serve {
+            let window =
+                window.unwrap_or_else(|| self.sending.window(env.now, peer.origin, reply.resumed));
+            self.send_missing(env, effects, peer, number, pull, window);
+        }
+        let is_full_vector =
+            (advertised.iter()).any(|item| matches!(item, VectorItem::Complete(..)));
+        if let Some(differs) = reply.ask {
+            if may_request {
+                self.receiving.counter_request(env, effects, peer, differs);
+            }
+        } else if reply.unexplained && !is_full_vector && !peer.awaits_vector {
+            effects.send(Outgoing::Map(MapOutgoing::Vector {
+                to: peer.receiver(),
+                after: None,
+                ask: may_request && !self.receiving.is_busy(),
+            }));
+        }
+    }
+
+    /// Sends a peer what it lacks, in at most `window` datagrams: batches if it missed only recent
+    /// writes, otherwise a delta.
+    fn send_missing(
+        &self,
+        env: &Env,
+        effects: &mut Effects,
+        peer: Peer,
+        number: u32,
+        pull: &Pull,
+        window: u32,
+    ) {
+        let session = (peer.origin, number);
+        // Only a delta can mark its receiver as synced.
+        let is_delta = pull.ask == Ask::Delta && self.map.is_synced();
+        let lacking = (pull.session == 0 && !is_delta)
+            .then(|| self.sending.sessions.lacking(&self.map, session))
+            .flatten();
+        let datagrams = usize::try_from(window).unwrap_or(usize::MAX);
+        let bytes = env.max_batch_bytes().saturating_mul(datagrams);
+        let is_served = lacking.is_some_and(|lacking| {
+            let to = peer.receiver();
+            self.repair
+                .send_missing(effects, &self.map, to, &lacking, bytes)
+        });
+        if !is_served {
+            effects.send(Outgoing::Map(MapOutgoing::Chunks {
+                to: peer.receiver(),
+                session,
+                left: window,
+            }));
+        }
+    }
+
+    /// Handles a chunk of a delta.
+    pub(super) fn on_chunk(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        peer: Peer,
+        items: Items<'_>,
+    ) {
+        if self.map.is_busy() || self.sending.sessions.is_rebuilding() {
+            return;
+        }
+        let before = self.map.latest_position();
+        self.receiving
+            .on_chunk(env, members, effects, &mut self.map, peer, items.bytes());
+        self.receiving.watch(effects, self.repair.timing.timeout());
+        if self.map.latest_position() != before && !self.map.is_busy() {
+            self.repair.batches.release_all(&mut self.map);
+            self.reclaim.enforce_limit(env, &mut self.map);
+        }
+        self.emit_changes(effects);
+        self.emit_synced(members, effects);
+    }
+}
