@@ -253,11 +253,11 @@ fn replicas_agree_on_the_member_tombstone_version() {
     );
     log.skip_tombstone_version();
     assert_eq!(log.write(0, b"c", None), tombstone.frontier() + 1);
-    let served = [2, removed_at.frontier()].map(|known| log.serve_from(generation(1), known));
+    let served = [2, tombstone.frontier()].map(|known| log.serve_from(generation(1), known));
     assert_eq!(served, [2, 0], "a tombstone is not continued");
-    removed_at.make_tombstone(0);
+    tombstone.make_tombstone(0);
     assert!(
-        removed_at.frontier() > log.frontier(),
+        tombstone.frontier() > log.frontier(),
         "it can be buried again"
     );
     let mut forged = Log::new(generation(1));
