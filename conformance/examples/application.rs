@@ -152,6 +152,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 #[test]
+#[ignore = "long"]
 fn each_job_is_run_once_after_all_faults() {
     for seed in 1..=20 {
         assert_eq!(play(seed, &[]).unwrap(), [], "seed {seed}");

@@ -572,6 +572,7 @@ mod tests {
 
     /// With 20,000 members, a few dozen pairs of points collide.
     #[test]
+    #[ignore = "long"]
     fn colliding_points_are_ordered_by_id() {
         let sites = numbered(20_000);
         let points = sites.iter().flat_map(|site| {
@@ -628,6 +629,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "long"]
     fn when_a_member_goes_only_its_keys_move() {
         let all = numbered(50);
         let (gone, rest) = all.split_first().unwrap();

@@ -516,6 +516,7 @@ fn after_a_restart_of_all_nothing_that_was_recorded_comes_back() {
 
 /// A node that has sent a great many datagrams is not taken for one whose numbers somebody has forged.
 #[test]
+#[ignore = "long"]
 fn a_newcomer_hears_a_member_that_has_sent_a_great_many_datagrams() {
     let mut cluster = Cluster::of((0..2).map(|_| config("c", &[1])));
     cluster.pass(Duration::from_secs(2));

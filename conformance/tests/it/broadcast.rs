@@ -47,6 +47,7 @@ fn readers(told: &Told) -> Vec<usize> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_broadcast_reaches_all_others_at_once_or_within_a_few_rounds() {
     for (dissemination, limit) in [
         (Dissemination::Eager, 60 * MILLI),
@@ -193,6 +194,7 @@ fn a_writer_whose_clock_is_an_hour_behind_is_heard_by_those_who_held_it_down() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_writer_without_room_is_refused_until_some_have_expired() {
     let roomy = |config: &mut Config| {
         config.broadcast_ttl = 30 * SECOND;

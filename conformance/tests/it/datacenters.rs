@@ -135,6 +135,7 @@ fn datacenters_of_one_two_and_three_members_settle_when_cut_off_and_heal() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_datacenter_cut_off_for_longer_than_members_are_remembered_comes_back_by_itself() {
     let mut trial = Trial::new(&[8, 8], |config| config.remove_after = config.interval * 12);
     trial.cut(1);

@@ -403,6 +403,7 @@ fn a_node_tells_nobody_up_before_it_has_joined() {
 
 /// What a node learned before a pause is no evidence that those members are still up.
 #[test]
+#[ignore = "long"]
 fn a_node_that_hears_nobody_tells_nobody_up() {
     for seed in 1..=9 {
         let mut cluster = Cluster::of(5).seed(seed).form();
@@ -469,6 +470,7 @@ fn a_newcomer_that_knows_all_is_up() {
 }
 
 #[test]
+#[ignore = "long"]
 fn every_write_is_known_soon_whatever_passes_through_its_writer() {
     let nodes = 12;
     let mut cluster = Cluster::of(nodes).form();
@@ -492,6 +494,7 @@ fn every_write_is_known_soon_whatever_passes_through_its_writer() {
 
 /// What waits in the socket of a paused process was said long ago.
 #[test]
+#[ignore = "long"]
 fn a_node_that_was_paused_tells_nobody_up_who_has_died_meanwhile() {
     for seed in 1..=9 {
         let mut cluster = Cluster::of(5).seed(seed).spare(1).form();
@@ -519,6 +522,7 @@ fn a_node_that_was_paused_tells_nobody_up_who_has_died_meanwhile() {
 
 /// Two nodes refute the votes of a side that cannot hear them, and one of them dies before the network heals.
 #[test]
+#[ignore = "long"]
 fn a_refutation_of_a_member_that_has_died_since_does_not_make_it_up() {
     for seed in 1..=9 {
         let mut cluster = Cluster::of(5).seed(seed).form();

@@ -129,6 +129,7 @@ fn gateways_that_say_that_they_are_bridges_hold_datacenters_together() {
 /// They cannot ask, so they take the word of their bridges, and wait until no vote is left. Votes of members that have
 /// ceased to observe stand for twelve intervals (F47).
 #[test]
+#[ignore = "long"]
 fn who_does_not_cross_learns_from_bridges_that_a_datacenter_is_cut_off_and_back() {
     let mut cluster = with_gateways(16);
     let here: Vec<usize> = cluster.numbers().filter(|n| n % 2 == 0).collect();

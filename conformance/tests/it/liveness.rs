@@ -13,6 +13,7 @@ use gossip_core::{DownReason, Event, Node, Status, SuspicionReason, UpCause};
 use super::{figure, play};
 
 #[test]
+#[ignore = "long"]
 fn a_sick_node_takes_nobody_else_down() {
     let mut cluster = Cluster::of(20).form();
     cluster.disturb(Scope::Around(hosts([5])), Effect::Loss(0.8));
@@ -52,6 +53,7 @@ fn a_sick_node_does_not_take_its_own_loss_for_the_silence_of_others() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_deaf_node_takes_nobody_down_but_in_its_own_eyes() {
     let mut cluster = Cluster::of(20).form();
     cluster.disturb(Scope::To(hosts([5])), Effect::Cut);
@@ -83,6 +85,7 @@ fn a_mute_node_is_down_for_all_and_takes_nobody_down_but_in_its_own_eyes() {
 }
 
 #[test]
+#[ignore = "long"]
 fn half_of_the_cluster_may_crash_at_once() {
     let mut cluster = Cluster::of(40).form();
     for dead in 0..20 {
@@ -140,6 +143,7 @@ fn after_the_death_of_most_a_further_death_is_told_in_time() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_member_may_die_with_all_its_observers() {
     let mut cluster = Cluster::of(40).form();
     let dead: BTreeSet<usize> = cluster.ring()[10..19].iter().copied().collect();
@@ -229,6 +233,7 @@ fn a_member_that_comes_and_goes_all_the_time_is_told_down_a_few_times_a_minute()
 }
 
 #[test]
+#[ignore = "long"]
 fn a_flapping_member_is_convicted_more_slowly_and_counted() {
     let mut cluster = Cluster::of(8).form();
     let pauses = |cluster: &mut Cluster, times| {

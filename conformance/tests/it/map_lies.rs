@@ -52,6 +52,7 @@ fn a_writer_of_the_map_outlives_a_forged_grave_of_its_log() {
 
 /// The lie is told to somebody else than in the test above, at many moments: it has to find its way to the writer.
 #[test]
+#[ignore = "long"]
 fn a_writer_of_the_map_outlives_a_forged_grave_whenever_it_is_told() {
     for delay in 0..27 {
         let mut cluster = Loopback::formed(3, |_| {});

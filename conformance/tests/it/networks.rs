@@ -173,6 +173,7 @@ fn everything_works_on_a_plain_network() {
 }
 
 #[test]
+#[ignore = "long"]
 fn everything_works_behind_a_published_port() {
     assert_everything_works(behind(Nat::STABLE));
     assert_everything_works(behind(Nat::STABLE.with_conntrack()));

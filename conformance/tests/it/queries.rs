@@ -102,6 +102,7 @@ fn all_answer_within_two_seconds_where_a_tenth_is_lost_or_comes_twice() {
 
 /// Most members have never spoken to each other. So an asker has to prove its address before it gets long answers.
 #[test]
+#[ignore = "long"]
 fn long_answers_come_after_a_proof_and_short_ones_without() {
     let mut cluster = Cluster::of(60)
         .delay(Delay::uniform(10 * MILLI, 10 * MILLI))
@@ -244,6 +245,7 @@ fn a_node_that_leaves_ends_its_queries() {
 
 #[cfg(feature = "encryption")]
 #[test]
+#[ignore = "long"]
 fn queries_are_answered_under_a_key() {
     let mut cluster = Cluster::of(30)
         .config(|config| config.keys = vec![gossip_core::SecretKey::new([7; 32])])

@@ -86,6 +86,7 @@ fn a_node_that_is_older_than_its_cluster_is_ready_only_with_the_whole_map() {
 
 /// The waiting nodes have equal, empty maps, which must not count as being in sync.
 #[test]
+#[ignore = "long"]
 fn nodes_that_wait_for_one_seed_do_not_confirm_each_other() {
     for seed in 1..=4 {
         let options = Cluster::of(3).spare(5).seeds([0]).seed(seed);

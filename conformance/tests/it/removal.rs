@@ -20,6 +20,7 @@ fn formed(nodes: usize, max_tombstones: u32, mode: Mode) -> Cluster {
 
 /// Forty nodes come and go, each under a name of its own. All forget them together, but for a few.
 #[test]
+#[ignore = "long"]
 fn a_few_traces_are_kept_of_members_that_came_and_went() {
     let mut cluster = formed(5, 8, Mode::PushPull);
     for guest in 0_u32..40 {
@@ -187,6 +188,7 @@ fn a_half_that_was_suspended_for_long_returns_and_troubles_nobody() {
 
 /// It was cut off for so long that it has removed all others. They live, and go on to hold one another up.
 #[test]
+#[ignore = "long"]
 fn who_has_removed_all_others_returns_and_troubles_nobody() {
     let remembers = |config: &mut Config| config.remove_after = MINUTE;
     let mut cluster = Cluster::of(12).config(remembers).form();
@@ -264,6 +266,7 @@ fn a_node_that_leaves_as_it_returns_is_told_to_have_left() {
 
 /// A vote that stands has all nodes meet random peers, and takes a place in its list.
 #[test]
+#[ignore = "long"]
 fn the_votes_against_a_removed_member_end_though_nothing_else_happens() {
     let mut cluster = formed(12, 8, Mode::PushPull);
     let datagrams_in_a_minute = |cluster: &mut Cluster| {

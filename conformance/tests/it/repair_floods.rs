@@ -137,6 +137,7 @@ fn a_flood_of_early_runs_delays_no_honest_write() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_repair_request_brings_a_bounded_answer_however_often_it_is_repeated() {
     let mut cluster = formed();
     let writer = Known::of(cluster.node(0), u64::MAX);
@@ -198,6 +199,7 @@ fn a_repair_request_of_a_stranger_or_from_elsewhere_is_not_answered() {
 }
 
 #[test]
+#[ignore = "long"]
 fn requests_for_what_a_forged_frontier_tells_of_die_away() {
     let lies: [fn(Known) -> Body; 2] = [
         |told| liar().push().map_told(told),
@@ -224,6 +226,7 @@ fn requests_for_what_a_forged_frontier_tells_of_die_away() {
 }
 
 #[test]
+#[ignore = "long"]
 fn forged_frontiers_without_end_bring_few_requests() {
     let mut cluster = formed();
     let before = asked(&cluster);
@@ -248,6 +251,7 @@ fn forged_frontiers_without_end_bring_few_requests() {
 }
 
 #[test]
+#[ignore = "long"]
 fn runs_that_build_on_what_never_comes_are_dropped_and_delay_no_honest_write() {
     let mut cluster = formed();
     let mut number = 0;

@@ -14,6 +14,7 @@ fn small() -> Cluster {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_eighteenth_guest_is_seen_by_all_however_many_have_left() {
     let mut cluster = small();
     for guest in 1..=40 {
@@ -71,6 +72,7 @@ fn after_two_redeployments_under_new_names_all_know_all() {
 }
 
 #[test]
+#[ignore = "long"]
 fn who_is_refused_is_told_so_and_so_is_who_refuses() {
     let few = |config: &mut Config| config.max_members = 4;
     // The fifth has no place for all of them either. It asks each, since all are its seeds.

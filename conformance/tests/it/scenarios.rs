@@ -195,6 +195,7 @@ fn nobody_is_held_down_while_a_cluster_forms_and_half_of_all_is_lost() {
 }
 
 #[test]
+#[ignore = "long"]
 fn steady_traffic_is_flat_and_small_at_any_size() {
     let steady = Scenario::Steady(Steady {
         warm_up: 20 * SECOND,

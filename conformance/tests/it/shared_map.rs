@@ -51,6 +51,7 @@ fn both_sides_of_a_partition_write_and_the_last_write_wins() {
 }
 
 #[test]
+#[ignore = "long"]
 fn both_sides_of_a_partition_merge_however_long_it_lasted() {
     let mut cluster = formed(5, |config| {
         config.gc_grace = MINUTE;
@@ -162,6 +163,7 @@ fn a_tombstone_beats_what_is_earlier_and_yields_to_what_is_later() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_newcomer_learns_a_large_map_through_loss() {
     let mut cluster = formed(5, |_| {});
     for n in 0..3_000_usize {

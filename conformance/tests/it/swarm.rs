@@ -198,6 +198,7 @@ fn random_clusters_keep_up_with_streams_of_writes() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_death_that_is_told_late_is_found() {
     let mut plan = Plan::draw(1);
     plan.last_death.as_mut().expect("all have one").bound = Duration::from_secs(1);

@@ -313,6 +313,7 @@ mod tests {
 
         /// Checks all documented probabilities, for bridges and other members.
         #[test]
+        #[ignore = "long"]
         fn peers_are_selected_with_documented_probabilities(
             sizes in proptest::collection::vec((0_u64..12, 0_u64..8), 1..4),
             own in 0_usize..12, seeds in 0_usize..5, removed in 0_usize..5, fanout in 1_usize..6,

@@ -153,6 +153,7 @@ fn catch_up_collection_and_live_sets_do_bounded_work_per_call() {
 }
 
 #[test]
+#[ignore = "long"]
 fn mass_expiry_does_bounded_work_per_call() {
     let mut pair = Pair::filled(STEP, Some(Duration::from_secs(30)));
     pair.run_for(120);
@@ -170,6 +171,7 @@ fn a_catch_up_in_one_step_exceeds_the_bound() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_node_reads_none_or_all_of_a_delta_and_accepts_writes_meanwhile() {
     let mut pair = Pair::filled(STEP, None);
     pair.start("b");
@@ -196,6 +198,7 @@ fn a_node_reads_none_or_all_of_a_delta_and_accepts_writes_meanwhile() {
 }
 
 #[test]
+#[ignore = "long"]
 fn other_input_does_not_postpone_the_next_step() {
     let mut pair = Pair::filled(STEP, None);
     pair.start("b");

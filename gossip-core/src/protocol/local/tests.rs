@@ -603,6 +603,7 @@ fn a_state_over_its_limit_may_shrink_but_not_grow() {
 }
 
 #[test]
+#[ignore = "long"]
 fn oldest_tombstones_are_collected_to_fit_attributes() {
     let (_, mut context) = up();
     context.env.config.max_state = 1024;

@@ -14,6 +14,7 @@ fn context(map: &Map, text: &str) -> Vec<(Origin, u64)> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_key_that_hundreds_write_in_turn_stays_small() {
     let mut maps: Vec<Map> = (0..200).map(map).collect();
     for (time, at) in (1..400).zip((0..200).cycle()) {

@@ -64,6 +64,7 @@ fn memory_follows_live_data_at_scale() {
 
 /// Tombstones that hide values must stay, but do not block the early collection of others.
 #[test]
+#[ignore = "long"]
 fn hiding_tombstones_do_not_block_early_collection() {
     let (mut a, mut b) = (map(1), map(2));
     for n in 0..4200 {

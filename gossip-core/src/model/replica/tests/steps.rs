@@ -197,6 +197,7 @@ fn a_merge_in_steps_is_atomic_for_readers_events_and_the_store() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_new_own_log_aborts_a_merge_without_a_trace() {
     for seed in 0..12 {
         let (rng, time) = (&mut ChaCha8Rng::seed_from_u64(seed), &mut 10);

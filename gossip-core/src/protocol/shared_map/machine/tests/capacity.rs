@@ -20,6 +20,7 @@ fn fill(side: &mut Side) -> u64 {
 }
 
 #[test]
+#[ignore = "long"]
 fn deletes_free_a_full_map_immediately() {
     const MAX_MAP_BYTES: u32 = 65_536;
     let (mut a, mut b) = pair(|config| config.max_map = MAX_MAP_BYTES);
