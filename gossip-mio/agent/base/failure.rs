@@ -63,7 +63,7 @@ impl From<CommandError> for Failure {
 }
 
 impl From<io::Error> for Failure {
-    /// A bare I/O error always comes from writing to standard output.
+    /// Treats an I/O error without context as a failed write to standard output, its only source.
     fn from(error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Self::StdoutClosed,

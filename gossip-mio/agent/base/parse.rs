@@ -47,7 +47,8 @@ pub(crate) fn members(text: &str) -> Result<u16, String> {
         .map_err(|_| "expected a whole number from 0 to 65535".to_owned())
 }
 
-/// Wraps a parser for list elements, to allow a space after each comma in a variable.
+/// Wraps the parser of a list element, so that a comma-separated environment variable may have a
+/// space after each comma.
 pub(crate) fn item<T, E>(
     read: impl Fn(&str) -> Result<T, E> + Clone,
 ) -> impl Fn(&str) -> Result<T, E> + Clone {
@@ -153,7 +154,7 @@ pub(crate) fn quoted(message: &str) -> impl Iterator<Item = &str> {
     message.split('`').skip(1).step_by(2)
 }
 
-/// The known word that `wrong` is probably a typo of, if any.
+/// The word in `known` that `wrong` is probably a typo of, if any.
 pub(crate) fn nearest<'a>(wrong: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     /// The similarity that a suggestion must exceed, from 0 to 1.
     const MIN_SIMILARITY: f64 = 0.5;
@@ -173,7 +174,7 @@ pub(crate) enum Need {
 
 #[cfg(unix)]
 impl Need {
-    /// The required number, given that `all` members were queried.
+    /// The required number of answers, given that `all` members were queried.
     pub(crate) fn of(self, all: usize) -> usize {
         match self {
             Self::All => all,

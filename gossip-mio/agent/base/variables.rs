@@ -9,11 +9,12 @@ use std::ffi::OsStr;
 use clap::builder::Resettable;
 use clap::{Arg, ArgAction};
 
-/// The prefix of all variable names.
+/// The prefix of the environment variables that stand in for flags.
 const VARIABLE_PREFIX: &str = "GOSSIP_";
 
-/// Configures how a flag is read from its variable. An empty variable counts as unset, because
-/// container tooling often cannot omit one. A repeatable flag's variable is comma-separated.
+/// Configures how a flag is read from its environment variable. An empty variable counts as unset,
+/// because container tooling often cannot omit one. A repeatable flag's variable is
+/// comma-separated.
 pub(crate) fn read(option: Arg) -> Arg {
     let Some(value) = option.get_env().and_then(env::var_os) else {
         return option;
@@ -28,7 +29,7 @@ pub(crate) fn read(option: Arg) -> Arg {
     }
 }
 
-/// The source of an option's value, for error messages: the flag or its variable.
+/// Where an option's value came from, for error messages: the flag or its environment variable.
 pub(crate) fn source(option: &str) -> String {
     let name = option.trim_start_matches('-').to_uppercase();
     let variable = format!("{VARIABLE_PREFIX}{}", name.replace('-', "_"));

@@ -13,7 +13,8 @@ use crate::client::options::ClientOptions;
 use crate::control::http::HTTP_TIMEOUT;
 use crate::output::report::Tone;
 
-/// The longest wait for an outcome without `--wait`. The agent's port probe ends sooner.
+/// The longest wait for an outcome without `--wait`. The agent's test of whether a seed's port is
+/// closed ends sooner.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 
 /// Add seeds to a running agent and report whether they answer
@@ -91,8 +92,9 @@ fn peers(answer: &Value) -> Option<u64> {
     part(answer, "peers").as_u64()
 }
 
-/// Attributes new peers to the seeds whose silence has no known cause. A seed with several
-/// addresses can answer from another one, and then no member has the address that was given.
+/// Reports as joined every seed that is silent for no known reason. Called when the agent has
+/// gained peers, but none at a seed's address: a seed with several addresses can answer from
+/// another one.
 fn credit_open_ports(answer: &mut Value) {
     let outcomes = answer.get_mut("outcomes").and_then(Value::as_array_mut);
     for one in outcomes.into_iter().flatten() {

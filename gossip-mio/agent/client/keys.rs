@@ -17,7 +17,8 @@ use crate::output::report::{Report, Tone};
 use crate::output::table::Cell;
 use crate::storage::keys;
 
-/// The base interval at which a rotation polls the other members.
+/// The interval at which a key rotation polls the other members, before the delay per member is
+/// added.
 const ROTATION_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The time added to the polling interval per member.

@@ -44,7 +44,7 @@ impl Link {
         read_json(&mut self.ask("GET", target, &[])?).map_err(|e| self.broken(&e))
     }
 
-    /// Fetches a health check. A failing verdict is returned as a response, not as an error.
+    /// Fetches a health check. A failed check is returned as a response, not as an error.
     pub(crate) fn probe(&self, target: &str) -> Result<Value, Failure> {
         let sent = self.send("GET", target, &[]);
         let (status, mut stream) = sent.map_err(|e| self.broken(&e))?;

@@ -18,10 +18,10 @@ use crate::services::diagnosis::rejected;
 use crate::services::diagnosis::rejected::Rejected;
 use crate::services::peers::{PEER_QUERY_TIMEOUT, Question, Reply, millis};
 
-/// How long the members may take to converge.
+/// How long to wait for all members to have the same member table.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The interval at which their table hashes are polled.
+/// The interval at which the members are asked for the hash of their member table.
 const CONVERGENCE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The tolerated clock skew, in milliseconds.
@@ -115,8 +115,8 @@ impl Control {
         Ok(findings.iter().map(Finding::form).collect())
     }
 
-    /// Waits until all members have the same table hash. Returns their last replies and the time
-    /// taken, which is `None` on a timeout.
+    /// Waits until all members report the same hash of their member table. Returns their last
+    /// replies and the time taken, which is `None` on a timeout.
     fn settle(&self) -> Result<(Vec<Reply>, Option<Duration>), String> {
         let begun = Instant::now();
         loop {
@@ -256,7 +256,8 @@ fn check_answers(members: &[MemberSnapshot], own: NodeId, replies: &[Reply]) -> 
     )
 }
 
-/// Checks that each datacenter has three to five seeds, or only seeds if it is smaller.
+/// Checks that each datacenter has three to five seeds. In a smaller one, every member must be a
+/// seed.
 fn seeding(members: &[MemberSnapshot], seeds: &[SocketAddr]) -> Finding {
     let mut datacenters: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
     for member in members.iter().filter(|one| one.status == Status::Up) {
@@ -327,7 +328,8 @@ fn check_convergence(settled: Option<Duration>) -> Finding {
     )
 }
 
-/// Checks for flaps, which indicate premature down verdicts. A few are normal.
+/// Checks how often members that were marked down came back without a restart, which suggests that
+/// they were marked down too early. A few such cases are normal.
 fn check_flaps(metrics: &Metrics) -> Finding {
     let (flaps, verdicts) = (metrics.flaps, metrics.verdicts);
     let is_fine = flaps <= 3 || flaps * 100 <= verdicts;
@@ -390,8 +392,8 @@ fn check_state_size(members: &[MemberSnapshot], limit: u32) -> Finding {
     )
 }
 
-/// Also warns about a map beyond `max_map`, because only the nodes next to the missing keys refuse
-/// them.
+/// Checks that the shared map is within `max_map` and that no peer's writes are refused for lack of
+/// space. Both are needed, because only nodes that talk to a holder of the excess keys refuse them.
 fn map_capacity(metrics: &Metrics, limit: u32) -> Finding {
     let (bytes, overflows) = (metrics.map_bytes, metrics.map_overflow_peers > 0);
     let value = match overflows {
@@ -438,7 +440,7 @@ fn unreachable_members(node: &Node, replies: &[Reply]) -> Option<Finding> {
     })
 }
 
-/// One finding for each reason.
+/// Reports the datagrams that this node rejected recently, with one finding for each reason.
 fn check_refused_datagrams(rejected: &[Rejected]) -> Vec<Finding> {
     if rejected.is_empty() {
         return vec![Finding::new("refused", true, "nothing").advised("nothing", "")];

@@ -22,7 +22,8 @@ use crate::settings::ready::Ready;
 /// The minimum time without progress after which the event loop counts as hung.
 const MIN_HANG_TIME: Duration = Duration::from_secs(10);
 
-/// The same limit in intervals. The longer of the two applies.
+/// The minimum number of gossip intervals without progress after which the event loop counts as
+/// hung. `MIN_HANG_TIME` must have passed as well.
 const MIN_HANG_INTERVALS: u32 = 5;
 
 /// The severity of a check's result.
@@ -89,14 +90,14 @@ struct ReadinessInputs {
     readiness: Readiness,
     is_synced: bool,
     is_isolated: bool,
-    /// Whether it has seeds, but none answers and it knows no other member.
+    /// Whether the node has seeds, but none answers and it knows no other member.
     is_alone: bool,
     up: u64,
     down: u64,
     suspect: u64,
     /// Members that have not returned after a restart of the whole cluster.
     missing: u64,
-    /// How long its table hash has matched no peer's.
+    /// The time since the node's member table last matched a peer's.
     unsettled: Duration,
 }
 
@@ -105,7 +106,7 @@ struct ReadinessInputs {
 struct ProbeConditions {
     /// The maximum number of members that are down or missing.
     max_down: Option<u64>,
-    /// The maximum time since the table hash matched a peer's.
+    /// The maximum time since the node's member table last matched a peer's.
     unsettled: Option<Duration>,
 }
 
@@ -244,7 +245,8 @@ impl Control {
     }
 }
 
-/// Builds a response with the worst verdict. With `verbose`, it also lists each check.
+/// Builds a response with the worst result among `checks`. With the query parameter `verbose`, it
+/// also lists each check.
 fn probe_response(checks: &[CheckResult], request: &Request) -> Answer {
     let verdicts = checks.iter().map(|check| check.verdict);
     let verdict = verdicts.max().unwrap_or(Verdict::Ok);

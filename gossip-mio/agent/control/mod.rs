@@ -44,7 +44,7 @@ pub(crate) struct Control {
     started: Instant,
     /// The id of the latest query.
     queries: AtomicU64,
-    /// Held while a response is computed.
+    /// Held while an expensive response is computed, so that only one is computed at a time.
     turn: Mutex<()>,
     /// The address of the TCP listener.
     http: Option<SocketAddr>,

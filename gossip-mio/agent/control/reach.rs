@@ -25,7 +25,7 @@ const REACH_BATCH_MEMBERS: usize = 10;
 /// The pause between batches. A node sends no queries for 2 ms after a burst.
 const BATCH_PAUSE: Duration = Duration::from_millis(3);
 
-/// The pause between rounds, so that they sample different moments.
+/// The pause between rounds of pings, so that they sample different moments.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
 
 /// The largest cluster in which all pairs are tested, because the cost is quadratic.

@@ -44,7 +44,7 @@ pub(crate) enum Answer {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) status: u16,
-    /// The problem, followed by the remedy after the first colon.
+    /// The message, in the form `problem: remedy`. The remedy is optional.
     sentence: String,
 }
 

@@ -22,8 +22,9 @@ const MAX_CONNECTIONS: usize = 32;
 /// The limit on event streams, which can last forever. It leaves slots for probes and commands.
 const MAX_EVENT_STREAMS: usize = 24;
 
-/// The number of excess connections whose request is read before it is refused. A client that is
-/// refused without that usually sees a connection reset instead of the reason.
+/// How many connections beyond `MAX_CONNECTIONS` may have their request read before they are
+/// refused. A client whose request is not read usually sees a connection reset instead of the
+/// reason.
 const MAX_REFUSED_CONNECTIONS: usize = 8;
 
 /// How long a TCP connection keeps its slot after a malformed request. This limits the rate at
@@ -33,7 +34,8 @@ const MALFORMED_REQUEST_DELAY: Duration = Duration::from_millis(250);
 /// The interval at which an idle event stream checks for a disconnect, and `accept` is retried.
 const DISCONNECT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The reference count of an idle listener's slots: the server and the accepting thread.
+/// The reference count of a listener's connection counter when it has no connections: one for the
+/// server and one for the accepting thread.
 const IDLE_SLOT_REFERENCES: usize = 2;
 
 /// How long shutdown waits for clients to receive their remaining output.
@@ -73,9 +75,9 @@ impl Listener {
 struct ListenerSlots {
     listener: Listener,
     slots: Arc<()>,
-    /// Event streams hold one of these as well.
+    /// Counts the event streams, which also count in `slots`.
     followers: Arc<()>,
-    /// Connections over the limit hold one of these instead.
+    /// Counts the connections over the limit, which do not count in `slots`.
     refused: Arc<()>,
 }
 

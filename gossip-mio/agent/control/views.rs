@@ -27,7 +27,7 @@ const MAX_RESPONSE_KEYS: usize = 1000;
 /// The maximum number of down or suspect members listed in the status.
 const MAX_STATUS_MEMBERS: usize = 100;
 
-/// The number of intervals without a matching table hash that is still normal.
+/// For how many gossip intervals it is normal that no peer's member table matches this node's.
 const UNSETTLED_GRACE_INTERVALS: u32 = 5;
 
 /// Member counts by status.
@@ -159,7 +159,8 @@ impl Control {
         self.peers.roster().map(Roster::missing).unwrap_or_default()
     }
 
-    /// How long the table hash has matched no peer's, or zero if that is under `UNSETTLED_GRACE_INTERVALS` intervals.
+    /// The time since this node's member table last matched a peer's, or zero if that is under
+    /// `UNSETTLED_GRACE_INTERVALS` gossip intervals.
     pub(super) fn unsettled(&self) -> Duration {
         let unsettled = self.handle.unsettled();
         match unsettled < UNSETTLED_GRACE_INTERVALS * self.config.node.interval {
@@ -175,14 +176,15 @@ impl Control {
         members.into_iter().map(|one| self.form(one)).collect()
     }
 
-    /// The members that this node monitors, highest phi first.
+    /// The members that this node monitors, the most suspected (highest phi) first.
     pub(super) fn neighbours(&self) -> Value {
         let mut members = self.snapshots(|member| member.phi.is_some());
         members.sort_by(|a, b| b.phi.unwrap_or(0.0).total_cmp(&a.phi.unwrap_or(0.0)));
         members.into_iter().map(|one| self.form(one)).collect()
     }
 
-    /// One member, with its observers, the votes against it and its attributes' write times.
+    /// One member, with the nodes that monitor it, their votes to mark it down, and its attributes'
+    /// write times.
     pub(super) fn member(&self, name: &str) -> Result<Value, Refusal> {
         let (snapshot, more) = self.handle.read(|node| {
             let id = id_of(node, name)?;
@@ -223,7 +225,7 @@ impl Control {
         written.into_iter().map(MapValueCopy::form).collect()
     }
 
-    /// All siblings of a map key, newest first.
+    /// All concurrently written values of a map key, newest first.
     pub(super) fn values(&self, key: &Key) -> Result<Value, Refusal> {
         let written: Vec<_> = self.handle.read(|node| {
             let readings = node.siblings(key);

@@ -70,7 +70,8 @@ pub(crate) struct Options {
     prefixes: Vec<Key>,
 }
 
-/// The interval of the periodic checks: faults, the roster and the key file.
+/// The interval at which the agent checks for faults, updates its saved member list and polls the
+/// key file.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A send failure is logged only after this long without one.
@@ -80,7 +81,8 @@ const SEND_FAILURE_QUIET_PERIOD: Duration = Duration::from_secs(60);
 /// and clients.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Signals within this time count as one.
+/// Shutdown signals within this time count as one, so that a duplicate does not cut a graceful
+/// leave short. Also how long the agent waits for event handlers before it exits.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
 pub(crate) fn run(options: Options) -> Result<ExitCode, Failure> {
@@ -387,8 +389,8 @@ impl Agent {
         }
     }
 
-    /// The periodic check: updates the roster and status times, and logs new seed, store and send
-    /// faults.
+    /// Updates the saved member list and the times of status changes, and logs new failures of seed
+    /// lookups, the store and sends.
     fn run_periodic_checks(&mut self, before: &mut Faults) {
         self.log_suppressed_conflicts();
         self.peers.fetch_status_history();

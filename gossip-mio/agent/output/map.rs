@@ -76,7 +76,7 @@ pub(crate) fn nothing_under(node: &Node, key: &Key) -> String {
 }
 
 impl Line {
-    /// The output of `get`: one line per sibling, each with its writer.
+    /// The output of `get`: one line for each concurrently written value, with its writer.
     pub(crate) fn values(node: &Node, key: &Key) -> Vec<Self> {
         let readings = node.siblings(key);
         let line = || Self::new("value", "value", Tone::Plain);

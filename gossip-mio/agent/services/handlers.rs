@@ -38,7 +38,7 @@ const CHILD_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// program whose environment is too large.
 const MAX_VARIABLE_BYTES: usize = 4096;
 
-/// An active rule.
+/// A configured event handler: a program, and the events that trigger it.
 #[derive(Debug)]
 struct Handler {
     rule: Rule,

@@ -33,7 +33,7 @@ pub(crate) struct Journal {
 #[derive(Debug, Default)]
 struct JournalState {
     entries: VecDeque<Arc<Entry>>,
-    /// The sequence number before that of the first event.
+    /// One less than the sequence number of the first event of this process.
     begin: u64,
     /// The sequence number of the latest event.
     latest: u64,
@@ -97,8 +97,8 @@ impl Journal {
         entry
     }
 
-    /// Updates the propagation latency from an event of node `own`. For an attribute, `written`
-    /// supplies the write time, which the event lacks.
+    /// Records how long another node's write took to arrive, if `event` reports one. `own` is this
+    /// node. For an attribute, `written` supplies the write time, which the event lacks.
     pub(crate) fn follow(&self, own: NodeId, event: &Event, written: Option<UnixTime>) {
         let now = SystemTime::now().into();
         self.lock().propagation.follow(own, event, written, now);

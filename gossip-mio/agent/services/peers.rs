@@ -34,10 +34,11 @@ const QUERY_DONE_GRACE: Duration = Duration::from_secs(2);
 /// The maximum number of member ids in a payload, which is limited to 1024 bytes.
 const MAX_IDS_PER_PAYLOAD: usize = 40;
 
-/// The number of longest-running members that are asked about changes before this agent joined.
+/// How many of the longest-running members are asked when other members went down or left, if that
+/// was before this agent joined.
 const HISTORY_QUERY_MEMBERS: usize = 3;
 
-/// The first id for these queries. Those from the control socket are numbered from 1.
+/// The first id for queries between agents. Those from the control socket are numbered from 1.
 const FIRST_PEER_QUERY_ID: u64 = 1 << 63;
 
 /// A query from one agent to others.
@@ -49,7 +50,7 @@ pub(crate) enum Question {
     Reach,
     /// Asks for the fingerprints of the receiver's keys.
     Keys,
-    /// Asks for the receiver's table hash, wall-clock time and version.
+    /// Asks for the hash of the receiver's member table, its wall-clock time and its version.
     Health,
     /// Asks the receiver to leave. It sends an empty answer first.
     Leave,

@@ -15,7 +15,8 @@ pub(super) struct Propagation {
 }
 
 impl Propagation {
-    /// Records an event of node `own`. `written` is the write time, for attribute events.
+    /// Records how long another node's write took to arrive, if `event` reports one. `own` is this
+    /// node, and `written` is the write time for attribute events.
     pub(super) fn follow(
         &mut self,
         own: NodeId,

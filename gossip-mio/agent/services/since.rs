@@ -50,7 +50,8 @@ impl Since {
         Some(age.unwrap_or_default().as_secs())
     }
 
-    /// The members in `gone` that other agents still need to be asked about.
+    /// The members in `gone` for which other agents have yet to be asked when they went down or
+    /// left.
     pub(crate) fn unknown(&self, gone: Vec<NodeId>) -> Vec<NodeId> {
         let is_open = |id: &NodeId| !self.times.contains_key(id) && !self.asked.contains(id);
         gone.into_iter().filter(is_open).collect()

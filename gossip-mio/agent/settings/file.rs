@@ -9,7 +9,7 @@ use super::Settings;
 use crate::base::parse::{nearest, quoted};
 
 impl Settings {
-    /// Reads a file.
+    /// Reads the settings from a TOML config file.
     pub(crate) fn read(path: &Path) -> Result<Self, String> {
         let shown = path.display();
         let text = fs::read_to_string(path)

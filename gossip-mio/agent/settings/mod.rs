@@ -266,7 +266,7 @@ impl Settings {
             .transpose()
     }
 
-    /// Opens the roster, if a state directory is set.
+    /// Opens the saved list of the previous run's members, if a state directory is set.
     pub(crate) fn roster(&self) -> Result<Option<Roster>, Failure> {
         let name = self.name()?;
         let directory = self.state_dir.as_deref();

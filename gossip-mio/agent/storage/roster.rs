@@ -20,7 +20,7 @@ use crate::base::durable;
 pub(crate) struct Entry {
     pub(crate) name: Name,
     pub(crate) address: SocketAddr,
-    /// When it joined, which distinguishes its incarnations.
+    /// When the member joined, which tells one run of its process from the next.
     up_since_ms: Option<UnixTime>,
 }
 

@@ -35,7 +35,7 @@ pub(crate) fn file(directory: &Path, name: &Name) -> PathBuf {
     directory.join(file_name(&stem, name, STORE_SUFFIX))
 }
 
-/// The path of the roster beside a store.
+/// The path of the saved member list, which lies beside the store.
 pub(crate) fn roster_file(store: &Path) -> PathBuf {
     let file = store.file_name().and_then(|file| file.to_str());
     let stem = file.and_then(|file| Name::new(file.strip_suffix(STORE_SUFFIX)?).ok());
@@ -126,7 +126,8 @@ fn shell_argument(path: &Path) -> String {
     }
 }
 
-/// Whether a file is named or begins like a store. A damaged store can contain anything.
+/// Whether a file has a store's suffix or its magic bytes. The suffix is enough, because a damaged
+/// store can contain anything.
 fn is_store(file: &Path) -> bool {
     let mut start = [0; STORE_MAGIC.len()];
     file.to_string_lossy().ends_with(STORE_SUFFIX)

@@ -410,7 +410,7 @@ impl Demo {
     }
 
     /// Prints events until `wanted` holds for every node. Returns the time taken, or `None` on a
-    /// timeout or a violation of `watch`.
+    /// timeout or if a node that `watch` requires to stay up is marked down.
     fn wait(
         &mut self,
         begun: Instant,

@@ -13,7 +13,7 @@ use crate::output::report::{Format, Line, Names, Report, Tone, rounded};
 /// The number of nodes whose views are printed as text.
 const MAX_PRINTED_NODES: usize = 8;
 
-/// One node's view of another.
+/// One node's view of another: its suspicion level (phi), its status and the votes to mark it down.
 pub(crate) struct Level {
     pub(crate) observer: String,
     pub(crate) phi: Option<f64>,
@@ -54,8 +54,9 @@ pub(crate) struct Story {
     /// The number of members that each node has seen join.
     met: HashMap<String, usize>,
     steps: Vec<Step>,
-    /// When the next table of phi is due. `pace` is the interval between tables.
+    /// When the next table of suspicion levels (phi) is due.
     next_levels: Instant,
+    /// The interval between those tables.
     pace: Duration,
 }
 
@@ -224,7 +225,7 @@ impl Story {
         })
     }
 
-    /// Whether the next table of phi is due.
+    /// Whether the next table of suspicion levels (phi) is due.
     pub(crate) fn wants_levels(&self) -> bool {
         Instant::now() >= self.next_levels
     }
@@ -258,7 +259,7 @@ impl Story {
         }
     }
 
-    /// Prints the final table of phi, which stays on the screen.
+    /// Prints the final table of suspicion levels (phi), which stays on the screen.
     pub(crate) fn last_levels(&mut self, id: NodeId, levels: &[Level]) -> io::Result<()> {
         self.levels(id, levels)?;
         self.report.settle();

@@ -333,7 +333,8 @@ impl Board {
         self.member.as_ref().filter(same).or(row)
     }
 
-    /// The time since the last status change, or `None` while a member is in transition.
+    /// The time since any member last changed status, or `None` while one is suspect, joining or
+    /// leaving.
     pub(super) fn settled(&self) -> Option<String> {
         let is_moving = ["suspect", "joining", "leaving"].map(|status| self.count(status) > 0);
         if is_moving.contains(&true) {

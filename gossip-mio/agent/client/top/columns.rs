@@ -11,7 +11,7 @@ use super::view::{ITEM_GAP_COLUMNS, NARROW_SCREEN_COLUMNS, lines, split, style};
 use crate::output::report::Tone;
 use crate::output::table::{fit, shortened};
 
-/// The width of a phi bar.
+/// The width of the bar that shows phi, the failure detector's suspicion level for a member.
 const PHI_BAR_COLUMNS: u16 = 8;
 
 /// The columns to drop on a narrow screen, in that order.
@@ -138,7 +138,7 @@ fn put(buffer: &mut Buffer, area: Rect, x: u16, text: &str, style: Style) {
     }
 }
 
-/// Draws a phi bar, which is full at the suspicion threshold.
+/// Draws a member's suspicion level (phi) as a bar, which is full when the member becomes suspect.
 fn draw_bar(share: f64, area: Rect, x: u16, buffer: &mut Buffer) {
     const PARTIAL_BLOCKS: [&str; 8] = ["", "▏", "▎", "▍", "▌", "▋", "▊", "▉"];
     let tone = match share {

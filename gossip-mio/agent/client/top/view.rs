@@ -17,7 +17,7 @@ use super::columns::Columns;
 use crate::output::report::Tone;
 use crate::output::table::{amount, span};
 
-/// The minimum screen width at which the pane is beside the member table.
+/// The minimum screen width at which the details pane is beside the member table.
 const WIDE_SCREEN_COLUMNS: u16 = 140;
 
 /// The space between columns or header items.

@@ -39,7 +39,8 @@ pub(super) enum Input {
     End,
 }
 
-/// Starts the threads. The returned channel selects the member whose details are polled.
+/// Starts the threads that feed the dashboard. The returned channel selects the member whose
+/// details are polled.
 pub(super) fn start(
     link: &Link,
     interval: Duration,

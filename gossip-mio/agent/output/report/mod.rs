@@ -233,8 +233,8 @@ impl Line {
         Self::new("ready", "ready", Tone::Good).with_details("this node is ready to serve")
     }
 
-    /// Rewords `joined` and `map_synced` for a node that has not found its cluster, which emits
-    /// them too.
+    /// Rewords a `joined` or `map_synced` line as "not ready" if the node has not found its
+    /// cluster. Such a node emits these events too.
     pub(crate) fn qualified_by(mut self, readiness: Readiness) -> Self {
         use Readiness::{NoSeedAnswered, SeedsUnresolved, Syncing};
         let (label, details) = match (self.event, readiness) {
@@ -367,7 +367,7 @@ impl Report {
             && AutoStream::choice(&stdout) != ColorChoice::Never
     }
 
-    /// Logs a line. `agent` is the subject of lines that have none.
+    /// Logs a line. If it is not about a particular member, it is shown under the name `agent`.
     ///
     /// The agent must keep running if the reader has gone or the disk is full. A write error is
     /// therefore reported once, and later lines are still attempted.
@@ -451,5 +451,5 @@ impl Report {
     }
 }
 
-/// The next step for a seed name that does not resolve.
+/// The advice to print when a seed name does not resolve.
 pub(crate) const UNRESOLVED_REMEDY: &str = "check the seed's spelling and its DNS record";

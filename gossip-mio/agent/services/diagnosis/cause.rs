@@ -21,13 +21,14 @@ pub(crate) enum Cause {
     PortClosed,
     NoRoute,
     LocalFirewall,
-    /// A member at the seed's address is down, so the settings once matched.
+    /// A known member at the seed's address is down. It once joined, so its settings matched then.
     MemberDown(Name),
     /// A seed never answers a node that it rejects, so several causes look the same from here.
     Unknown(Hints),
 }
 
-/// The local facts that rank the causes of an unexplained silence.
+/// What this node knows locally, used to list the likely causes when a seed is silent for no known
+/// reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hints {
     pub(super) cluster: String,

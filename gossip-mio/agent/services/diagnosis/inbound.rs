@@ -8,19 +8,23 @@ use std::time::{Duration, Instant};
 
 use gossip_mio::gossip_core::{Node, NodeId, Standing, Status};
 
-/// Intervals without any heartbeat after which packet loss is an unlikely explanation.
+/// The number of gossip intervals without any heartbeat after which packet loss is an unlikely
+/// explanation.
 const MISSED_INTERVALS: u32 = 8;
 
-/// A neighbour that answers pings is silent for fewer intervals than this.
+/// A monitored member counts as answering pings if it was heard from within this many gossip
+/// intervals.
 const ANSWERING_INTERVALS: u32 = 3;
 
-/// The most that the time between two samples counts for. A longer gap is a pause of this process.
+/// The maximum time that is counted between two samples. A longer gap means that this process was
+/// paused.
 const MAX_STEP: Duration = Duration::from_secs(2);
 
 /// The latest heartbeat counter of each neighbour.
 type Counters = Vec<(NodeId, Option<u64>)>;
 
-/// The heartbeat counters, or `None` if no neighbour answers.
+/// The latest heartbeat counters of the monitored members that are up. `None` if none of them
+/// answers, or if this node is not up.
 pub(super) fn sample(node: &Node, interval: Duration) -> Option<Counters> {
     let neighbours = node.observers(node.id());
     let neighbours = neighbours.iter().filter_map(|id| node.member(*id));

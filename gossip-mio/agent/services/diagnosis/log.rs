@@ -12,25 +12,26 @@ use super::rejected::Rejected;
 use super::{Diagnosis, Silent};
 use crate::output::report::{Line, Tone};
 
-/// The minimum time between two lines for one rejection reason, or about the advertised address.
+/// The minimum time between two log lines about datagrams rejected for the same reason, or about an
+/// unreachable advertised address.
 const MIN_GAP: Duration = Duration::from_secs(60);
 
-/// Intervals that a seed has to answer before it is logged as silent.
+/// The number of gossip intervals that a seed has to answer before it is logged as silent.
 const GRACE_INTERVALS: u32 = 2;
 
-/// What has been logged so far.
+/// The connectivity problems that have been logged so far, so that they are not repeated.
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     /// For each silent seed, since when it is silent and the codes of the causes logged for it.
     silent: HashMap<SocketAddr, (Instant, Vec<&'static str>)>,
-    /// For each reason, the time of its last line and the senders in it.
+    /// For each reason for rejecting datagrams, when it was last logged and with which senders.
     rejected: HashMap<RejectReason, (Instant, Vec<SocketAddr>)>,
     unreachable_at: Option<Instant>,
     is_unreachable_logged: bool,
 }
 
 impl Log {
-    /// The lines that are due.
+    /// Returns the log lines for connectivity problems that should be reported now.
     pub(crate) fn poll(&mut self, now: Instant, diagnosis: &Diagnosis) -> Vec<Line> {
         let grace = diagnosis.interval * GRACE_INTERVALS;
         let mut lines = self.on_silent(now, grace, &diagnosis.silent_seeds());
@@ -59,7 +60,8 @@ impl Log {
         lines
     }
 
-    /// Logs a reason again only for a new sender.
+    /// The log line for datagrams rejected for one reason. It is repeated only if there is a new
+    /// sender and `MIN_GAP` has passed.
     fn on_rejected(&mut self, now: Instant, rejected: &Rejected) -> Option<Line> {
         let senders = rejected.addresses();
         if let Some((at, logged)) = self.rejected.get(&rejected.reason)

@@ -23,7 +23,8 @@ use inbound::{Inbound, Unreachable};
 use probe::{Port, Probes};
 use rejected::Rejected;
 
-/// A rejection explains a seed's silence for this many intervals. It may have been fixed since.
+/// For this many gossip intervals, a rejected datagram from a seed counts as the reason why the
+/// seed seems silent. After that, the problem may have been fixed.
 const REJECTION_INTERVALS: u32 = 10;
 
 /// The result of contacting a seed.
@@ -45,7 +46,7 @@ pub(crate) enum Outcome {
 pub(crate) struct Silent {
     pub(crate) seed: SocketAddr,
     pub(crate) cause: Cause,
-    /// Whether a port probe may still give a better cause.
+    /// Whether a test of the seed's UDP port is still running, and may find a more specific cause.
     pub(crate) is_pending: bool,
 }
 
@@ -64,7 +65,8 @@ impl Silent {
 /// What the node's state says about a seed.
 enum Evidence {
     Settled(Outcome),
-    /// The cause to report unless a port probe finds a better one.
+    /// The state does not explain the silence. Holds the cause to report unless a test of the
+    /// seed's UDP port finds a more specific one.
     Inconclusive(Option<Cause>),
 }
 

@@ -8,7 +8,8 @@ use gossip_mio::gossip_core::{Node, RejectReason, Rejection, Status};
 /// A sender is reported for this long after its last rejected datagram.
 const REJECTION_WINDOW: Duration = Duration::from_secs(600);
 
-/// Intervals without a rejection after which a sender that has become a member counts as fixed.
+/// A sender that has become a member is no longer reported after this many gossip intervals without
+/// a rejected datagram.
 const FIXED_AFTER_INTERVALS: u32 = 3;
 
 /// The recent senders of datagrams that were rejected for one reason.
