@@ -38,21 +38,22 @@ pub mod message {
 
 /// The kinds of items in exchanges and pushes, in the order in which the core declares them.
 pub mod item {
-    /// The sender's frontier for an origin.
+    /// The latest version that the sender has of one member's log.
     pub const SUMMARY: u8 = 0;
-    /// A request for an origin's newer entries.
+    /// A request for the newer entries of one member's log.
     pub const WANT: u8 = 1;
-    /// An origin's newer entries.
+    /// The newer entries of one member's log.
     pub const DELTA: u8 = 2;
-    /// The hashes of the equal subdivisions of a region.
+    /// The hashes of the equal parts of a range of node ids.
     pub const SPLIT: u8 = 3;
-    /// A marker that the sender has listed all it holds in a region.
+    /// A marker that the sender has listed all member logs that it holds in a range of node ids.
     pub const COMPLETE: u8 = 4;
     /// A notice that the sender has removed the receiver.
     pub const REMOVED: u8 = 5;
     /// The hash of the shared map.
     pub const MAP_SUMMARY: u8 = 6;
-    /// The sender's frontier for a map origin, or a range without any origins.
+    /// The latest version that the sender has of one map writer's log, or a range without any
+    /// writers.
     pub const MAP_TOLD: u8 = 7;
     /// A batch of map writes.
     pub const MAP_RUN: u8 = 8;
@@ -66,9 +67,10 @@ pub mod item {
     pub const CLOCK: u8 = 12;
     /// A token that the receiver must echo in its reply.
     pub const PROVE: u8 = 13;
-    /// A filter of the logs that the sender holds in a region.
+    /// A Bloom filter of the member logs that the sender holds in a range of node ids.
     pub const FILTER: u8 = 14;
-    /// The counter of the heartbeat that a SYN replaces.
+    /// A heartbeat counter, in an exchange's opening message (SYN) that is sent in place of that
+    /// heartbeat.
     pub const BEAT: u8 = 15;
     /// The first unassigned kind.
     pub const UNKNOWN: u8 = 16;
@@ -76,9 +78,9 @@ pub mod item {
 
 /// The kinds of entries in a `MAP_TOLD` item.
 pub mod told {
-    /// The sender's frontier for an origin.
+    /// The latest version that the sender has of one writer's log.
     pub const FRONTIER: u8 = 0;
-    /// There is no other origin between two given ones.
+    /// The sender knows no other writer between two given ones.
     pub const COMPLETE: u8 = 1;
 }
 
@@ -141,19 +143,19 @@ pub fn token(ping: &[u8]) -> Option<&[u8]> {
 #[derive(Clone, Debug, Default)]
 pub struct Body(pub Vec<u8>);
 
-/// An origin and a frontier in its log.
+/// A writer (a node id and a generation), and the latest known version of its log.
 #[derive(Clone, Copy, Debug)]
 pub struct Known {
-    /// The origin's id.
+    /// The writer's node id.
     pub origin: u64,
-    /// The origin's generation.
+    /// The writer's generation.
     pub generation: u64,
     /// The highest known version.
     pub frontier: u64,
 }
 
 impl Known {
-    /// The origin of a running node, with the given frontier.
+    /// A running node as a writer, with `frontier` as the latest version of its log.
     #[must_use]
     pub fn of(node: &Node, frontier: u64) -> Self {
         Self {
@@ -229,14 +231,15 @@ impl Body {
         self.byte(message::CLAIM).fixed(born)
     }
 
-    /// Appends the header of a push down the first tree, for the whole id space.
+    /// Appends the header of a push along the first dissemination tree, to be forwarded to all node
+    /// ids.
     #[must_use]
     pub fn push(self) -> Self {
         self.byte(message::PUSH).byte(0).fixed(0).fixed(u64::MAX)
     }
 
-    /// Appends a last-write-wins map write that replaces its origin's earlier writes, with no TTL
-    /// and an empty causal context.
+    /// Appends a last-write-wins map write that replaces the same writer's earlier writes, with no
+    /// TTL and an empty causal context.
     #[must_use]
     pub fn write(self, whose: Known, key: &[u8], value: Option<&[u8]>) -> Self {
         self.write_after(whose, key, value, &[])
@@ -288,7 +291,7 @@ impl Body {
         body.byte(told::COMPLETE).byte(0).byte(0)
     }
 
-    /// Appends a request for all map writes of an origin, up to its frontier.
+    /// Appends a request for all of one writer's map writes up to version `known.frontier`.
     #[must_use]
     pub fn map_want(self, known: Known) -> Self {
         self.byte(message::MAP_WANT).range(known, 0)
@@ -301,7 +304,8 @@ impl Body {
         body.varint(after).varint(known.frontier)
     }
 
-    /// Appends the frontier of a map origin to a SYN or a push.
+    /// Appends the latest version of a map writer's log to a push, or to an exchange's opening
+    /// message (SYN).
     #[must_use]
     pub fn map_told(self, known: Known) -> Self {
         let body = self.byte(item::MAP_TOLD).byte(told::FRONTIER);
@@ -320,7 +324,8 @@ impl Body {
         self.chunk(taker, 9, 0, 1)
     }
 
-    /// Appends the header of a chunk that is a complete map delta, with live sets.
+    /// Appends the header of a chunk that is a complete map delta, including the lists of each
+    /// writer's versions that are still current.
     #[must_use]
     pub fn map_delta(self, taker: Known) -> Self {
         self.chunk(taker, 10, 1, 2)
@@ -338,7 +343,8 @@ impl Body {
         body.varint(1).fixed(0).byte(extent)
     }
 
-    /// Appends to a chunk an empty live set: no version up to the frontier is live.
+    /// Appends to a chunk the statement that none of a writer's versions up to `known.frontier` is
+    /// still current.
     #[must_use]
     pub fn listed(self, known: Known) -> Self {
         let body = self
@@ -358,13 +364,14 @@ impl Body {
         body.varint(total.into()).varint(offset.into()).bytes(bytes)
     }
 
-    /// Appends an origin's frontier to a chunk.
+    /// Appends the latest version of a writer's log to a chunk.
     #[must_use]
     pub fn frontier(self, known: Known) -> Self {
         self.byte(piece::FRONTIER).known(known).varint(0)
     }
 
-    /// Appends to a chunk an origin that was pruned and has no live writes.
+    /// Appends to a chunk a writer that has no current writes and was pruned from the version
+    /// vector.
     #[must_use]
     pub fn gone(self, known: Known) -> Self {
         self.byte(piece::PRUNED).known(known)
@@ -377,7 +384,7 @@ impl Body {
         body
     }
 
-    /// Appends the entries of an origin in `(after, upto]`.
+    /// Appends the entries of a member's log with versions in `(after, upto]`.
     #[must_use]
     pub fn delta(self, known: Known, after: u64, upto: u64, floor: u64, entries: &[u8]) -> Self {
         let body = self
@@ -388,13 +395,15 @@ impl Body {
         body.varint(floor).bytes(entries)
     }
 
-    /// Appends a marker that the sender has listed all it holds in a region.
+    /// Appends a marker that the sender has listed all member logs that it holds for the node ids
+    /// that start with the first `bits` bits of `prefix`.
     #[must_use]
     pub fn complete(self, prefix: u64, bits: u8) -> Self {
         self.byte(item::COMPLETE).fixed(prefix).byte(bits)
     }
 
-    /// Appends a filter of the sender's logs in a region, which requests all others.
+    /// Appends a Bloom filter of the member logs that the sender holds in a range of node ids,
+    /// which requests all other logs in that range.
     #[must_use]
     pub fn filter(self, prefix: u64, bits: u8, filter: &[u8]) -> Self {
         let region = Self::default().fixed(prefix).byte(bits).0;
@@ -417,13 +426,14 @@ impl Body {
         }
     }
 
-    /// Appends one vote, for the value of the key `[4]`. The voter has not removed the subject.
+    /// Appends one vote to mark `subject` down, for the value of the reserved key `[4]` that holds
+    /// a node's votes. The voter has not removed the subject.
     #[must_use]
     pub fn ballot(self, subject: Known, age: u64) -> Self {
         self.known(subject).varint(age).byte(0)
     }
 
-    /// Appends an origin and its frontier.
+    /// Appends a writer's id and generation, and the latest version of its log.
     #[must_use]
     pub fn known(self, known: Known) -> Self {
         let body = self.fixed(known.origin).fixed(known.generation);

@@ -5,7 +5,8 @@ use core::time::Duration;
 
 use super::reflection::{Liar, told};
 
-/// The marker lines above and below the table.
+/// The marker lines above and below the table of traffic amplification figures in the
+/// documentation.
 pub const MARKS: [&str; 2] = ["<!-- figures -->", "<!-- end of figures -->"];
 
 const HOUR: Duration = Duration::from_secs(3600);

@@ -117,8 +117,9 @@ fn tell(cluster: &mut Loopback, by: Liar) -> usize {
     length(&syn) + length(&proof) + length(&news)
 }
 
-/// Sends random datagrams from the victim's address. Returns the most bytes by which the replies to
-/// one exceeded their budget, which is the request's size plus the allowance for a ping.
+/// Sends random datagrams from the victim's address. Returns the largest number of bytes by which
+/// the replies to one datagram exceeded its size. A ping from a member is allowed `SLACK` bytes
+/// more.
 #[must_use]
 pub fn answered(victim: Victim, seed: u64) -> usize {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);

@@ -16,7 +16,7 @@ use rand_chacha::ChaCha8Rng;
 use crate::invariant::View;
 use crate::testkit::{Loopback, MILLI, SECOND, address, key};
 
-/// The statistics of one plan.
+/// The statistics of one simulated replay attack.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// The number of datagrams recorded.
@@ -27,7 +27,7 @@ pub struct Tally {
     pub beyond: usize,
 }
 
-/// A node whose view differs between the two clusters.
+/// A node whose view differs between the runs with and without the attacker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
     /// The nodes' actions, in order.
@@ -192,7 +192,8 @@ impl Played {
     }
 }
 
-/// Runs one plan.
+/// Runs the random sequence of actions that `seed` determines, with and without a replaying
+/// attacker.
 ///
 /// # Errors
 /// If the attacker changed a node's view.

@@ -40,7 +40,7 @@ const KEEPERS: [u8; 3] = [204, 206, 217];
 /// With these, disks lose what was stored last.
 const FORGETFUL: [u8; 3] = [203, 207, 235];
 
-/// Runs the plan that the bytes encode.
+/// Target `script`: runs a small cluster through the commands and faults that the bytes encode.
 ///
 /// # Panics
 /// If a node panics or an invariant is violated.

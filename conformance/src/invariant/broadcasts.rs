@@ -10,7 +10,7 @@ use super::Violation;
 /// Tracks each process's broadcasts, and the deliveries to each process since it last removed the
 /// sender.
 ///
-/// Times may use any fixed origin.
+/// Times may be measured from any fixed starting point.
 #[derive(Debug, Default)]
 pub struct Broadcasts {
     /// Each writer's lives, the present one last.

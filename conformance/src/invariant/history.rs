@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Attribute, Mark, MemberView, View, Violation};
 
-/// Tracks what every origin wrote, and every node's latest view.
+/// Tracks what every node wrote in each of its generations, and every node's latest view.
 ///
 /// Pass it each node's view after each of that node's steps.
 #[derive(Debug, Default)]

@@ -284,7 +284,7 @@ pub enum Held {
     State,
 }
 
-/// An aspect of a member in a view.
+/// The property of a member that a violation is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Facet {
     /// Whether the view contains the member.

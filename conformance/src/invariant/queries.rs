@@ -13,7 +13,7 @@ const SLACK: Duration = Duration::from_millis(5);
 
 /// Tracks the queries that every process sends and receives.
 ///
-/// Times may use any fixed origin.
+/// Times may be measured from any fixed starting point.
 #[derive(Debug, Default)]
 pub struct Queries {
     /// The open queries of each process.

@@ -22,7 +22,8 @@ pub struct Limits {
     pub transmits: usize,
     /// Events produced by one input.
     pub events: usize,
-    /// Members that are live or down. As many again may have left or been removed.
+    /// Members that are live or down. The table may also hold the same number of members that have
+    /// left or been removed.
     pub members: u64,
     /// Bytes of state of one member.
     pub state: u64,

@@ -11,7 +11,7 @@ pub struct View {
     pub viewer: NodeId,
     /// Its lifecycle state.
     pub standing: Standing,
-    /// Its table hash.
+    /// The hash of its member table.
     pub table_hash: u128,
     /// Its count of live members.
     pub live: u64,

@@ -124,7 +124,7 @@ pub struct Teller {
     pub standing: Standing,
     /// The number of datagrams that it has accepted.
     pub taken: u64,
-    /// Its interval.
+    /// Its gossip interval.
     pub interval: Duration,
 }
 

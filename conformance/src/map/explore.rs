@@ -14,7 +14,7 @@ use gossip_core::{Key, Policy};
 use super::replica::Replica;
 use super::{Flaw, Missing, Replicas};
 
-/// The maximum number of each action.
+/// The maximum number of times that each kind of action occurs in an explored run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Budget {
     /// Writes of a value.

@@ -112,8 +112,8 @@ struct Flight {
 }
 
 /// The first seed whose schedules use repair: replicas cache recent write batches, request missing
-/// ones from each other, and omit long contexts. Lower seeds do not, so that recorded seeds keep
-/// their schedules.
+/// ones from each other, and omit long causal contexts. Lower seeds do not, so that recorded seeds
+/// keep their schedules.
 pub const REPAIR: u64 = 1 << 40;
 
 /// The first seed whose schedules also collect tombstones early, as a node with a full map does.
@@ -127,8 +127,9 @@ pub const STORE: u64 = 1 << 42;
 /// tombstones that hide values without waiting for their grace period.
 pub const EXPIRY: u64 = 1 << 43;
 
-/// The first seed whose schedules also merge deltas, build live sets and move logs in steps of a
-/// few writes, interleaved with other actions.
+/// The first seed whose schedules also split long operations into steps of a few writes,
+/// interleaved with other actions: merging deltas, listing the versions that are still current, and
+/// moving logs.
 pub const STEPS: u64 = 1 << 44;
 
 /// Runs the schedule of a seed, with the rule `missing` disabled. Returns the failure, if any.

@@ -25,11 +25,11 @@ pub struct Setup {
     pub nodes: u32,
     /// The number of datacenters. Nodes are assigned to them round-robin.
     pub datacenters: u32,
-    /// The number of nodes per datacenter that are configured as bridges.
+    /// The number of nodes per datacenter that are designated to gossip with other datacenters.
     pub named_bridges: u32,
     /// The number of peers contacted per round.
     pub fanout: u8,
-    /// The number of observers per node.
+    /// The number of nodes that monitor each node.
     pub neighbours: u8,
     /// The interval of rounds and heartbeats.
     pub interval: Duration,
@@ -160,13 +160,14 @@ impl Setup {
         Ok(cluster)
     }
 
-    /// The site of a node: its datacenter, or one of two halves if there is only one datacenter.
+    /// The group that a node belongs to: its datacenter, or one of two halves of the cluster if
+    /// there is only one datacenter.
     #[must_use]
     pub fn site(&self, number: u32) -> u32 {
         number % self.datacenters.max(2)
     }
 
-    /// Converts seconds to intervals.
+    /// Converts seconds to gossip intervals.
     #[must_use]
     pub fn rounds(&self, seconds: f64) -> f64 {
         seconds / self.interval.as_secs_f64()
@@ -225,7 +226,7 @@ impl From<SetupError> for Unplayable {
     }
 }
 
-/// A simulated cluster of identical nodes, with a record of their verdicts.
+/// A simulated cluster of identical nodes, with a record of when they marked each other down or up.
 #[derive(Debug)]
 pub struct Subject {
     pub(crate) world: World,

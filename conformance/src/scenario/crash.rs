@@ -14,11 +14,11 @@ use crate::stats::Sample;
 /// Several nodes of an idle cluster crash at the same time.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Crash {
-    /// How long the cluster runs before the crash. Detection improves with more samples.
+    /// How long the cluster runs before the crash. Detection improves with more heartbeat samples.
     pub warm_up: Duration,
     /// The number of nodes that crash.
     pub victims: u32,
-    /// The maximum time to wait for the verdicts.
+    /// The maximum time to wait for the crashed nodes to be marked down.
     pub limit: Duration,
 }
 

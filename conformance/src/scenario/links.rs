@@ -19,7 +19,8 @@ pub struct MissingLinks {
     pub warm_up: Duration,
     /// The links that fail.
     pub links: Links,
-    /// Whether the gateways are configured as bridges.
+    /// Whether the hosts that can reach the other datacenter (see `Links::Gateways`) have
+    /// `Config::bridge` set.
     pub named: bool,
     /// The time that views are given to settle.
     pub settles: Duration,

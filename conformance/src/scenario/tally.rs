@@ -4,22 +4,22 @@ use gossip_core::{Event, Generation, UpCause};
 
 use crate::sim::{HostId, Step, Time, World};
 
-/// A change in one node's verdict on another.
+/// A record of one node marking another down, or up again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sighting {
     /// The time of the change.
     pub at: Time,
-    /// The node whose verdict changed.
+    /// The node that marked the member.
     pub observer: HostId,
-    /// The member that the verdict is about.
+    /// The member that was marked.
     pub subject: HostId,
     /// The subject's generation.
     pub generation: Generation,
-    /// The new verdict.
+    /// How the member was marked.
     pub verdict: Verdict,
 }
 
-/// One node's verdict on another, classified against the ground truth.
+/// How one node marked another: rightly down, wrongly down, or up again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Correctly marked down: the member is not running or is unreachable.
@@ -30,7 +30,8 @@ pub enum Verdict {
     UpAgain(UpCause),
 }
 
-/// All verdict changes, except the first time that a node sees a member.
+/// A record of every time that a node marked a member down or up again. The first time that a node
+/// sees a member does not count.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     sightings: Vec<Sighting>,
@@ -68,19 +69,19 @@ impl Tally {
         }
     }
 
-    /// All verdict changes, in chronological order.
+    /// All recorded changes, in chronological order.
     #[must_use]
     pub fn sightings(&self) -> &[Sighting] {
         &self.sightings
     }
 
-    /// The down verdicts on members that were alive and reachable at the time.
+    /// The cases in which a member was marked down although it was alive and reachable.
     pub fn wrong_downs(&self) -> impl Iterator<Item = &Sighting> {
         let wrong = |sighting: &&Sighting| sighting.verdict == Verdict::WronglyDown;
         self.sightings.iter().filter(wrong)
     }
 
-    /// All down verdicts, correct or not.
+    /// All cases in which a member was marked down, rightly or not.
     pub fn downs(&self) -> impl Iterator<Item = &Sighting> {
         let down = |s: &&Sighting| matches!(s.verdict, Verdict::Down | Verdict::WronglyDown);
         self.sightings.iter().filter(down)

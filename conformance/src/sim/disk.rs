@@ -7,7 +7,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::{chance, pick};
 
-/// What happens to the latest batches in a crash.
+/// What happens in a crash to the latest batches written to a simulated disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
     /// Each batch is durable before anything else happens.

@@ -254,7 +254,8 @@ impl Host {
         self.attachment.shape()
     }
 
-    /// Its site.
+    /// The number of its location, such as a datacenter. Traffic between sites is counted
+    /// separately.
     #[must_use]
     pub const fn site(&self) -> u32 {
         self.site

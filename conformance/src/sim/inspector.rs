@@ -67,7 +67,7 @@ pub(crate) struct Inspector {
     is_majority_of_clocks_wrong: bool,
 }
 
-/// A node's latest negative event about a member.
+/// What a node last reported about a member that it doubts: suspected or down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Word {
     /// The member is suspected.

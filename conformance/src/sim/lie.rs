@@ -44,10 +44,10 @@ pub enum Said {
     Syn,
 }
 
-/// A range of an origin's versions.
+/// A range of versions in one map writer's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claimed {
-    /// The origin: that of the node on this host if it is running, and otherwise an unknown one.
+    /// The writer: the node on this host if it is running, and otherwise an unknown one.
     pub of: Option<HostId>,
     /// The exclusive start of the range.
     pub after: Number,

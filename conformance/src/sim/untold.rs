@@ -21,7 +21,8 @@ impl Untold {
     /// - have been running for at least `settled`, because a new node may not know the member yet;
     /// - have joined and are not leaving;
     /// - see the member as up or suspect;
-    /// - have not already reported it as down, as a node that still doubts its recovery has.
+    /// - have not already reported it as down. Such a report stands while a node still doubts that
+    ///   the member has recovered.
     #[must_use]
     pub fn of(world: &World, victim: HostId, settled: Duration) -> Self {
         let about = world.host(victim).node_id();
@@ -70,8 +71,9 @@ impl Untold {
         &self.by
     }
 
-    /// The factor by which flap damping may extend the remaining nodes' detection time. Each flap
-    /// after the first doubles it, up to 4 (rule F43).
+    /// The factor by which the nodes that have yet to report the crash may take longer, because the
+    /// member has been marked down and recovered before. Each such recovery after the first doubles
+    /// it, up to 4 (rule F43).
     #[must_use]
     pub fn patience(&self, world: &World) -> u32 {
         match self.flaps(world) {
@@ -81,7 +83,8 @@ impl Untold {
         }
     }
 
-    /// The member's highest flap count in the view of any remaining node.
+    /// How often the member has been marked down and recovered: the highest count among the nodes
+    /// that have yet to report the crash.
     #[must_use]
     pub fn flaps(&self, world: &World) -> u16 {
         let nodes = self.by.iter().filter_map(|host| world.host(*host).node());

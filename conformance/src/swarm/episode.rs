@@ -13,7 +13,8 @@ use crate::sim::{Action, HostId, Lie, Time, WallClock};
 /// A fault or command, with its start and end.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Episode {
-    /// Its index in the original plan, which identifies it after shrinking.
+    /// Its index in the original plan, which still identifies it after other episodes have been
+    /// removed to minimise a failure.
     pub number: usize,
     /// When it begins.
     pub begins: Time,

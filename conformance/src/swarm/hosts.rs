@@ -25,7 +25,8 @@ pub struct HostSettings {
     pub map_step: Option<usize>,
     /// How the host is attached to the network.
     pub shape: Shape,
-    /// The addresses that the plan's seeds resolve to on this host, if they differ.
+    /// The addresses that the cluster's seeds resolve to on this host, if they differ from those on
+    /// other hosts.
     pub seeds: Option<Vec<SocketAddr>>,
     /// Until when the seeds resolve to dead addresses.
     pub stale_dns_until: Option<Time>,

@@ -15,12 +15,13 @@ use super::sustained::{Sustained, reach};
 use crate::sim::network::Links;
 use crate::sim::{Host, HostId, Seeds, Stream, World, pick};
 
-/// A final crash after a plan, and its detection bound.
+/// A crash of one more node at the end of a run, and the time allowed for detecting it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LastDeath {
     /// The quiet period before the crash.
     pub quiet: Duration,
-    /// The time within which all nodes must report it, unless the member has flapped.
+    /// The time within which all nodes must report the crash. It is extended if the member has
+    /// repeatedly been marked down and recovered.
     pub bound: Duration,
 }
 

@@ -38,7 +38,7 @@ pub struct Plan {
     pub starts: Vec<Time>,
     /// Whether hosts have disks, and of which kind.
     pub disks: Option<Durability>,
-    /// The episodes, in no particular order.
+    /// The faults and commands, in no particular order.
     pub episodes: Vec<Episode>,
     /// When all faults have ended.
     pub ends: Time,
@@ -46,7 +46,7 @@ pub struct Plan {
     pub sustained: Option<Sustained>,
     /// The links that break after convergence.
     pub links: Option<Links>,
-    /// The final crash and its detection bound.
+    /// A crash of one more node at the end of the run, and the time allowed for detecting it.
     pub last_death: Option<LastDeath>,
     /// How applications answer queries.
     pub answers: Answers,
@@ -64,7 +64,8 @@ enum Dimensions {
 }
 
 impl Plan {
-    /// Draws a plan. [`Trial::draw`](super::Trial::draw) draws from more dimensions.
+    /// Generates a random plan from a seed. [`Trial::draw`](super::Trial::draw) varies more
+    /// parameters.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         Self::draw_with(seed, Dimensions::Base)

@@ -342,7 +342,7 @@ impl Cluster {
         host.expect("a node of this cluster").position()
     }
 
-    /// The node numbers in the order of the observer ring.
+    /// The node numbers in the order of the ring that determines which nodes monitor each other.
     #[must_use]
     pub fn ring(&self) -> Vec<usize> {
         let mut ring: Vec<usize> = self.numbers().collect();
@@ -395,7 +395,7 @@ impl Cluster {
         Some(String::from_utf8_lossy(bytes).into_owned())
     }
 
-    /// All siblings of a map key at a node, newest first.
+    /// All concurrent values of a map key at a node, newest first.
     #[track_caller]
     #[must_use]
     pub fn read(&self, number: usize, name: &str) -> Vec<String> {
@@ -404,7 +404,7 @@ impl Cluster {
         siblings.iter().map(|reading| says(reading.value)).collect()
     }
 
-    /// Asserts that all nodes read these siblings for a map key.
+    /// Asserts that all nodes read these concurrent values for a map key.
     ///
     /// # Panics
     /// If a node reads something else or is not running.

@@ -28,7 +28,7 @@ pub fn address(number: usize) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port.expect("there are not so many ports")))
 }
 
-/// The stamp `millis` after the start of a [`Loopback`].
+/// The hybrid logical clock timestamp `millis` after the start of a [`Loopback`].
 #[must_use]
 pub const fn stamp(millis: u64) -> u64 {
     WALL.saturating_add(millis) << 16
@@ -175,7 +175,7 @@ impl Loopback {
         self.gauge = Some(Gauge { number, read, held });
     }
 
-    /// The gauge's current value.
+    /// The bytes retained by the node that `gauge` measures, or 0 if there is none.
     #[must_use]
     pub fn held(&self) -> usize {
         self.gauge.as_ref().map_or(0, |gauge| gauge.held)
@@ -397,7 +397,7 @@ impl Loopback {
         self.now
     }
 
-    /// Whether all nodes see each other as up and have the same table hash.
+    /// Whether all nodes see each other as up and have the same member table hash.
     #[must_use]
     pub fn is_well(&self) -> bool {
         let is_up = |viewer: &Node, about: &Node| {

@@ -11,15 +11,15 @@ use crate::invariant::Violation;
 pub struct MapView {
     /// The node.
     pub viewer: NodeId,
-    /// The origin under which it writes.
+    /// The writer identity (node id and generation) of its own writes.
     pub own: Origin,
-    /// The replica's hash and prune stamp.
+    /// The hash of its version vector, and the generation up to which it rejects unknown writers.
     pub summary: ReplicaSummary,
-    /// Its frontier for each origin.
+    /// The latest version that it has of each writer's log.
     pub frontiers: Vec<(Origin, u64)>,
     /// Every write that it holds.
     pub held: Vec<Held>,
-    /// The siblings of each key, newest first, sorted by key.
+    /// The concurrent values of each key, newest first, sorted by key.
     pub read: Vec<(String, Vec<Vec<u8>>)>,
 }
 
@@ -30,13 +30,13 @@ pub struct Held {
     pub key: String,
     /// The writer.
     pub origin: Origin,
-    /// The version in the origin's log.
+    /// The version in the writer's log.
     pub version: u64,
-    /// The timestamp, by the origin's clock.
+    /// The timestamp, by the writer's clock.
     pub stamp: Stamp,
     /// The policy for concurrent writes.
     pub policy: Policy,
-    /// The TTL, in milliseconds after the stamp.
+    /// The TTL, in milliseconds after `stamp`.
     pub lifetime: Option<u64>,
     /// The value, or `None` for a tombstone.
     pub value: Option<Vec<u8>>,

@@ -298,7 +298,7 @@ impl World {
         self.marker.look_for(bytes);
     }
 
-    /// The count of marked datagrams.
+    /// The number of datagrams that contained the bytes passed to `mark`.
     #[must_use]
     pub const fn marked(&self) -> u64 {
         self.marker.datagrams()
@@ -312,7 +312,7 @@ impl World {
             .fold(Traffic::default(), |sum, host| sum.with(host.traffic))
     }
 
-    /// Sets a host's site. The default is 0.
+    /// Sets the number of a host's location, such as a datacenter. The default is 0.
     pub fn set_site(&mut self, id: HostId, site: u32) {
         if let Some(host) = self.host_mut(id) {
             host.site = site;
@@ -336,7 +336,7 @@ impl World {
         Ok(())
     }
 
-    /// The traffic between different sites.
+    /// The traffic between hosts in different locations (see `set_site`).
     #[must_use]
     pub const fn crossing(&self) -> Traffic {
         self.crossing
