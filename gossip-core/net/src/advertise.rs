@@ -8,7 +8,8 @@ use gossip_core::adapter::{AdvertiseError, AdvertisedHost, Config};
 use crate::interfaces::{self, Interface};
 use crate::mapping::is_link_local;
 
-/// What the choice needs from the operating system.
+/// The operating system's interface list and name lookup, from which the address to advertise is
+/// chosen.
 pub(crate) trait Network {
     fn interfaces(&self) -> io::Result<Vec<Interface>>;
     fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>>;
@@ -107,7 +108,7 @@ impl Choice {
         only(candidates, AdvertiseError::WrongFamily(name.to_owned()))
     }
 
-    /// The most suitable of the candidates that the socket can serve.
+    /// The most suitable of the candidate addresses at which the bound socket can receive.
     fn best(&self, all: impl IntoIterator<Item = Candidate>) -> Vec<Candidate> {
         let is_dual = self.bound == Ipv6Addr::UNSPECIFIED;
         let mut best: Vec<_> = all.into_iter().collect();

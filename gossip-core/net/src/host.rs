@@ -19,9 +19,9 @@ pub struct Started {
     pub socket: UdpSocket,
     /// The event loop's side of the node.
     pub driver: Driver,
-    /// The basis of the adapter's `Handle`.
+    /// What the adapter wraps in its `Handle`.
     pub owner: Owner,
-    /// The basis of the adapter's `Events`.
+    /// What the adapter wraps in its `Events`.
     pub events: EventStream,
 }
 

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 #[derive(Clone, Debug)]
 pub struct AddressMap {
     is_ipv6: bool,
-    /// The scope id of the link, or 0 while it is unknown.
+    /// The IPv6 scope id of the link that link-local members share, or 0 while it is unknown.
     link: Arc<AtomicU32>,
 }
 

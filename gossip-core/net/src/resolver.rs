@@ -19,11 +19,11 @@ use crate::mapping::AddressMap;
 const MAX_LOOKUPS: usize = 16;
 /// The delay after a failed lookup, and the minimum of `Config::resolve_every`.
 const RETRY: Duration = Duration::from_secs(2);
-/// The first delay while no seed answers.
+/// The initial delay between lookups of a name while no seed answers.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
-/// The maximum delay while the node has no live peer.
+/// The maximum delay between lookups of a name while the node has no live peer.
 const MAX_BACKOFF_ALONE: Duration = Duration::from_secs(8);
-/// The minimum time between two scans of the member table.
+/// The minimum time between two scans of the member table for live seeds and peers.
 const CONTACT_PERIOD: Duration = Duration::from_secs(1);
 
 type Answer = io::Result<Vec<SocketAddr>>;
@@ -41,7 +41,8 @@ type Answer = io::Result<Vec<SocketAddr>>;
 #[derive(Debug)]
 pub struct Resolver {
     seeds: SeedList,
-    /// The list that the node has, or `None` if it must get the current one in any case.
+    /// The seed list that was last passed to the node. `None` forces the next `poll` to pass it
+    /// again.
     published: Option<SeedList>,
     schedules: BTreeMap<String, Schedule>,
     /// The names with a lookup in progress, including those that are no longer seeds.
@@ -60,7 +61,7 @@ pub struct Resolver {
     waker: Waker,
 }
 
-/// Whom the node is in contact with.
+/// Whether the node's live peers include a seed, only other members, or nobody.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Contact {
     Seed,
@@ -83,13 +84,13 @@ impl Contact {
     }
 }
 
-/// When one name is resolved.
+/// The state that determines when one seed name is next resolved.
 #[derive(Clone, Copy, Debug, Default)]
 struct Schedule {
     /// When the latest lookup ended.
     ended: Option<Instant>,
     has_failed: bool,
-    /// The delay while no seed answers.
+    /// The current delay between lookups while no seed answers.
     backoff: Duration,
 }
 

@@ -8,17 +8,18 @@ use crate::api::metrics::Metrics;
 use crate::base::time::Instant;
 use crate::node::Node;
 
-/// Measures the time from a change in a node's member table until an exchange finds a peer with the
-/// same table, and the time since the last such exchange.
+/// Measures the time from a change in a node's member table until a gossip exchange finds a peer
+/// with the same table, and the time since the last such exchange.
 #[derive(Debug, Default)]
 pub struct Convergence {
-    /// The table hash at the previous sample.
+    /// The hash of the member table at the previous sample.
     hash: u128,
     /// The number of exchanges that had found equal tables at the previous sample.
     agreed: u64,
-    /// The time of the last such exchange, or else of the first peer. `None` while alone.
+    /// When an exchange last found equal member tables, or else when the first peer appeared.
+    /// `None` while the node has no live peer.
     settled: Option<Instant>,
-    /// The time of the first change that has not converged yet.
+    /// When the member table first changed after the last exchange that found equal tables.
     changed: Option<Instant>,
     times: Durations,
 }

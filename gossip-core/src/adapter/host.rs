@@ -118,7 +118,7 @@ impl Host {
         self.lock().is_running()
     }
 
-    /// The time since the event loop's last turn.
+    /// The time since the event loop's last iteration.
     #[must_use]
     pub fn last_turn(&self) -> Duration {
         let state = self.lock();

@@ -9,7 +9,8 @@ use crate::node::Node;
 /// The maximum number of keys without a value that are skipped per lock acquisition.
 const MAX_SKIPPED: usize = 4096;
 
-/// How often an applied delta may restart a page before it is read under a single lock.
+/// How often reading a page may start over because a peer's changes were merged meanwhile. After
+/// that, the page is read without releasing the lock.
 const MAX_RESTARTS: u32 = 4;
 
 /// Reads the first `limit` entries of [`Node::entries_after`], each converted by `convert`.

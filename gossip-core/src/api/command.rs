@@ -156,7 +156,7 @@ pub enum Command {
         /// The prefixes, at most [`MAX_WATCHED`].
         prefixes: Vec<Key>,
     },
-    /// Replaces all siblings of a map key with one value.
+    /// Replaces all concurrently written values (siblings) of a map key with one value.
     Resolve {
         /// The key.
         key: Key,
@@ -286,7 +286,7 @@ pub enum CommandError {
     /// This node was built without the shared map.
     #[error("the shared map is disabled: build gossip-core with the `map` feature")]
     NoMap,
-    /// The map key has unresolved siblings.
+    /// The map key has concurrently written values (siblings) that must be resolved first.
     #[error(
         "this key has {siblings} concurrent values: read them with siblings(), then send Resolve"
     )]

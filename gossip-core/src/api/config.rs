@@ -46,8 +46,8 @@ pub enum Mode {
 /// How updates spread through the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Dissemination {
-    /// Updates are pushed immediately along trees over the id ring. Periodic anti-entropy repairs
-    /// what the push missed.
+    /// Updates are pushed immediately along trees that span the members, ordered by node id.
+    /// Periodic anti-entropy repairs what the push missed.
     #[default]
     Eager,
     /// Updates spread by periodic anti-entropy only.

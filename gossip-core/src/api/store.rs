@@ -43,10 +43,11 @@ pub(crate) const FORMAT: u8 = 1;
 /// [append](Self::append) the next. The result stays within a small multiple of the node's state.
 #[derive(Clone, Debug, Default)]
 pub struct StoreBatch {
-    /// Segments let a batch grow, or be joined with another, without moving its changes.
+    /// The changes, in pieces of bounded size, so that a batch can grow or be joined with another
+    /// without moving them.
     segments: Vec<BatchSegment>,
     len: usize,
-    /// The number of changes after the last `settle`.
+    /// The number of changes that remained after the batch was last compacted by `settle`.
     settled: usize,
 }
 
@@ -58,8 +59,9 @@ struct BatchSegment {
     values: Vec<u8>,
 }
 
-/// A segment is full when it has this many changes, or this many bytes of values.
+/// The number of changes at which a `BatchSegment` is full.
 const MAX_SEGMENT_CHANGES: usize = 4096;
+/// The bytes of values at which a `BatchSegment` is full.
 const MAX_SEGMENT_BYTES: usize = 256 * 1024;
 
 impl BatchSegment {
@@ -261,7 +263,7 @@ pub(crate) enum RecordKey {
 }
 
 impl RecordKey {
-    /// Encodes the kind in one byte and each number in eight big-endian bytes, so that an origin's
+    /// Encodes the kind in one byte and each number in eight big-endian bytes, so that one writer's
     /// writes are adjacent and sorted by version.
     fn encode(self) -> KeyBytes {
         let of = |origin: Origin| (origin.id.as_u64(), origin.generation.stamp().to_bits());

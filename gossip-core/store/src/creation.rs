@@ -11,16 +11,17 @@ use crate::backend::Shared;
 
 const CREATION_MARKER: &[u8] = b"gossip store: creation in progress\n";
 
-/// Beyond the end of an empty database. A complete store is a whole number of pages long, so it
-/// never ends within the marker.
+/// Where `CREATION_MARKER` is written: beyond the end of an empty database. A complete store is a
+/// whole number of pages long, so it never ends within the marker.
 const MARKER_OFFSET: u64 = 1 << 20;
 
 const PAGE_SIZE: u64 = 4096;
 
-/// The offset of the field "region header pages" in redb's file header, and its value in stores
-/// that release 0.2.0 creates. Current redb accepts any value and writes 0, but release 0.2.0
-/// (redb 2.6) panics when it grows such a file. The pages are unused, and stay sparse.
+/// The offset of the field "region header pages" in redb's file header.
 const REGION_HEADER_FIELD: u64 = 16;
+/// The value of that field in stores that release 0.2.0 creates. Current redb accepts any value and
+/// writes 0, but release 0.2.0 (redb 2.6) panics when it grows such a file. The pages are unused,
+/// and stay sparse.
 const REGION_HEADER_PAGES: u32 = 130;
 
 /// Whether the file is empty, or the remains of an interrupted [`create`].

@@ -63,7 +63,8 @@ pub use error::{NotStored, OpenError};
 use file::File;
 use writer::Writer;
 
-/// Upper limit of the pace, so that adding it to an `Instant` cannot overflow.
+/// The upper limit of the time between two batches, so that adding it to an `Instant` cannot
+/// overflow.
 const MAX_PACE: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// A node's store file and its writer thread. Dropping the store [closes](Self::close) it.
@@ -132,8 +133,9 @@ impl Store {
         std::mem::take(&mut self.records)
     }
 
-    /// Queues the node's pending changes if the pace allows it. Otherwise returns the time left:
-    /// call again after that time or after the next input, whichever comes first.
+    /// Queues the node's pending changes if the `pace` given to `open` has passed since the last
+    /// batch. Otherwise returns the time left: call again after that time or after the next input,
+    /// whichever comes first.
     ///
     /// Call [`catch_up`](Self::catch_up) before closing the store, to queue the remaining changes.
     pub fn follow(&self, node: &mut Node) -> Option<Duration> {
@@ -153,7 +155,8 @@ impl Store {
         None
     }
 
-    /// Queues the node's pending changes regardless of the pace. Returns the latest batch number.
+    /// Queues the node's pending changes now, however recent the last batch is. Returns the latest
+    /// batch number.
     pub fn catch_up(&self, node: &mut Node) -> u64 {
         match node.poll_store() {
             Some(batch) => self.append(batch),

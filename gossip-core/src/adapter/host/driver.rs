@@ -43,7 +43,7 @@ pub struct Driver {
     receive_errors: u32,
     /// The deadline that the previous turn set.
     deadline: Option<Instant>,
-    /// When the resolver needs the next turn.
+    /// When the seed resolver must next be polled.
     seed_deadline: Option<Instant>,
 }
 
@@ -201,8 +201,8 @@ impl Driver {
         Next::Wait(self.deadline.map(|deadline| deadline.saturating_since(now)))
     }
 
-    /// Ready if a handle has given the loop work since the turn began. Otherwise the next one to do
-    /// so wakes `waker`.
+    /// Returns `Ready` if a handle has given the event loop work since `begin_turn`. Otherwise
+    /// `waker` is woken when one does.
     pub fn poll_work(&self, waker: &Waker) -> Poll<()> {
         self.waiter.poll(waker, |state| match state.needs_turn {
             true => Poll::Ready(()),

@@ -45,9 +45,11 @@ pub trait Network: Debug + Send {
 pub trait Storage: Debug + Send + Sync {
     /// Takes the records that were loaded when the store was opened.
     fn take_records(&mut self) -> Vec<(Vec<u8>, Vec<u8>)>;
-    /// Queues the node's changes if the pace allows it. Otherwise returns the time left.
+    /// Queues the node's changes if the store's minimum time between batches has passed. Otherwise
+    /// returns the time left.
     fn follow(&self, node: &mut Node) -> Option<Duration>;
-    /// Queues the node's changes regardless of the pace. Returns the latest batch number.
+    /// Queues the node's changes now, however recent the last batch is. Returns the latest batch
+    /// number.
     fn catch_up(&self, node: &mut Node) -> u64;
     /// Blocks until a batch is durable. Returns `None` if `timeout` elapses first.
     fn wait(&self, batch: u64, timeout: Duration) -> Option<()>;

@@ -36,7 +36,7 @@ pub(super) struct State {
     pub(super) waiters: Waiters,
     /// Whether the event loop has been given work since its current turn began.
     pub(super) needs_turn: bool,
-    /// Behind the lock, so that the times which reach the node are in order.
+    /// Read only under the lock, so that the times passed to the node never go backwards.
     clock: Clock,
     origin: std::time::Instant,
 }
@@ -157,7 +157,8 @@ impl State {
     }
 }
 
-/// Requests a turn of the event loop. The reference is weak because the state owns this waker.
+/// A waker that makes the event loop run again. The reference is weak because the state owns this
+/// waker.
 struct TurnWaker(Weak<Mutex<State>>);
 
 impl Wake for TurnWaker {
@@ -168,7 +169,8 @@ impl Wake for TurnWaker {
     }
 }
 
-/// The only way to reach the [`State`]. It wakes and drops released wakers after unlocking.
+/// The lock guard of the [`State`]. It wakes or drops the wakers that were removed under the lock
+/// only after unlocking.
 pub(super) struct Guard<'a> {
     // Fields are dropped in this order.
     state: MutexGuard<'a, State>,

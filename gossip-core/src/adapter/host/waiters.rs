@@ -85,7 +85,7 @@ impl Waiters {
     }
 }
 
-/// Wakers that have left the registry. Dropping this wakes or drops them.
+/// Wakers that were removed from `Waiters` under the lock. Dropping this wakes or drops them.
 #[derive(Debug, Default)]
 pub(super) struct Released {
     to_wake: SmallVec<[Waker; 2]>,

@@ -10,8 +10,9 @@ use core::str::FromStr;
 
 use crate::base::identity::{Name, NodeId};
 
-/// The bits of an IPv6 address. `IPV4_MAPPED_PREFIX_BITS` is the prefix length of IPv4-mapped addresses.
+/// The length of an IPv6 address in bits.
 const IPV6_BITS: u8 = 128;
+/// The prefix length of IPv4-mapped IPv6 addresses.
 const IPV4_MAPPED_PREFIX_BITS: u8 = 96;
 
 /// An allowlist of node names and address ranges. See [`Config::admit`](super::Config::admit).
