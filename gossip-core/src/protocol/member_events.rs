@@ -67,8 +67,8 @@ pub(crate) struct Suspicion {
     pub(crate) votes: usize,
 }
 
-/// The reported generations of members that restarted while reported as up. They are few, so the
-/// record has no field for it.
+/// For members that restarted while reported as up, the generation that the application still
+/// knows. They are few, so the member record has no field for it.
 #[derive(Debug, Default)]
 pub(crate) struct ReportedGenerations(Vec<(NodeId, Generation)>);
 

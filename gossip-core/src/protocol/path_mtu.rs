@@ -52,17 +52,19 @@ const MIN_PATH_ACTIVE_INTERVALS: u8 = 3;
 /// have finished by then.
 const MIN_PATH_SPAN_INTERVALS: u32 = 10;
 
-/// The gap, in intervals, after which counting restarts. In a cluster of 1000 nodes, two members
-/// exchange about once in 160 intervals.
+/// After this many intervals without large datagrams on a path, its count of active intervals
+/// restarts. In a cluster of 1000 nodes, two members exchange about once in 160 intervals.
 const MAX_PATH_GAP_INTERVALS: u32 = 300;
 
-/// Intervals before a path is searched again. `LOW_MTU_RECHECK_INTERVALS` applies if its MTU is low, since an
-/// entry may be waiting for it to rise.
+/// Intervals before a path's MTU is measured again.
 const PATH_RECHECK_INTERVALS: u32 = 300;
+/// Intervals before a low MTU is measured again. Shorter, since an entry may be waiting for it to
+/// rise.
 const LOW_MTU_RECHECK_INTERVALS: u32 = 60;
 
-/// The maximum number of candidates for a search. `MAX_LOW_MTU_PATHS` bounds the paths with a known low MTU.
+/// The maximum number of paths that are tracked as candidates for an MTU search.
 const MAX_PATH_CANDIDATES: usize = 32;
+/// The maximum number of paths whose low MTU is remembered.
 const MAX_LOW_MTU_PATHS: usize = 4096;
 
 /// The datagram size limits for an address, in bytes.
@@ -96,19 +98,21 @@ pub(crate) struct PathMtu {
     limits: BTreeMap<SocketAddr, usize>,
     /// The paths that recently carried large datagrams, or any datagram if their MTU is low.
     candidates: Vec<PathCandidate>,
-    /// Whether any suspect has ever reached [`MIN_PATH_ACTIVE_INTERVALS`]. Until then, rounds skip the list.
+    /// Whether any candidate has ever reached [`MIN_PATH_ACTIVE_INTERVALS`]. Until then, rounds
+    /// skip the list.
     has_frequent: bool,
     search: Option<Search>,
     /// When the next search may begin.
     next: Instant,
 }
 
-/// A candidate for a search.
+/// A path whose traffic is tracked to decide whether to measure its MTU.
 #[derive(Debug)]
 struct PathCandidate {
     to: SocketAddr,
-    /// When the traffic began, and the number of intervals with traffic. A search resets both.
+    /// When the traffic began. A search resets it.
     since: Instant,
+    /// The number of intervals with traffic since then.
     intervals: u8,
     /// When `intervals` was last incremented.
     counted: Instant,
@@ -220,8 +224,8 @@ impl PathMtu {
         self.candidates.push(candidate);
     }
 
-    /// Removes and returns the suspect for an address. If there is none, creates one, evicting the
-    /// least recently active if the list is full.
+    /// Removes and returns the candidate for an address. If there is none, creates one, evicting
+    /// the least recently active if the list is full.
     fn take_candidate(&mut self, now: Instant, to: SocketAddr) -> PathCandidate {
         if let Some(at) = self
             .candidates
@@ -276,7 +280,7 @@ impl PathMtu {
         (found, self.search.as_mut().map(Search::probe))
     }
 
-    /// Starts a search of the due path with the most traffic.
+    /// Starts an MTU search on the busiest of the paths that are due for one.
     fn begin(
         &self,
         now: Instant,
@@ -381,7 +385,7 @@ impl Search {
         (self.length < *first).then_some(self.length)
     }
 
-    /// The probes of a turn.
+    /// Returns this interval's small and large probe, and records them as sent.
     fn probe(&mut self) -> [PathProbe; 2] {
         let turn = u32::try_from(self.sent.len()).unwrap_or(u32::MAX);
         let short = self.token.wrapping_add(turn.saturating_mul(2));
@@ -408,7 +412,8 @@ impl Search {
         }
     }
 
-    /// Evaluates the last turn.
+    /// Evaluates the responses so far: keeps the probe size, moves to a smaller one or ends the
+    /// search.
     fn step(&mut self, required_pings: Option<u32>) -> SearchStep {
         if self.arrived.is_some() {
             return SearchStep::Over;

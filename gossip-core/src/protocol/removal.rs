@@ -14,7 +14,7 @@
 //!
 //! - it has held a tombstone for longer than `forget_after`;
 //! - it holds more than `max_tombstones` tombstones; or
-//! - tombstones and members that left use more than half of [their capacity](super::places).
+//! - tombstones and members that left use more than half of their capacity.
 //!
 //! Members that left at or before the prune time are pruned too; their logs record when they left.
 //!
@@ -41,8 +41,8 @@ use crate::wire::message::Delta;
 /// The minimum number of intervals for which a tombstone is kept, regardless of the limits.
 const MIN_TOMBSTONE_INTERVALS: u32 = 64;
 
-/// The minimum number of records checked per round. It can be small, because removal and tombstone
-/// collection take days.
+/// The minimum number of member records checked per round for removal and garbage collection. It
+/// can be small, because both take days.
 const MIN_RECORDS_PER_ROUND: usize = 4;
 
 /// The maximum number of rounds for one pass over the table, so that churn cannot outpace it.
@@ -63,7 +63,7 @@ pub(crate) struct Removal {
 }
 
 impl Removal {
-    /// The prune time, in Unix seconds.
+    /// The Unix time, in seconds, up to which the records of departed members are pruned.
     pub(crate) const fn prune_time(&self) -> u64 {
         self.prune_time
     }
@@ -236,7 +236,8 @@ pub(crate) fn collectable(env: &Env, log: &Log) -> Option<u64> {
     log.has_tombstone(age).then_some(age)
 }
 
-/// Returns the prune time that the limits on departed members require, or 0 if there is none (N15).
+/// Returns the Unix time, in seconds, up to which departed members must be pruned to meet the
+/// limits on their age and number, or 0 if none must (N15).
 pub(crate) fn due_prune_time(env: &Env, members: &Members) -> u64 {
     let second = second(&env.clock, env.now);
     let lingers = second.saturating_sub(env.intervals(MIN_TOMBSTONE_INTERVALS).as_secs());
@@ -266,8 +267,8 @@ const fn is_gone(state: MemberState) -> bool {
     matches!(state, MemberState::Left | MemberState::Removed)
 }
 
-/// Returns the prune time that drops the oldest matching records if there are more than `max`, or
-/// 0.
+/// Returns the Unix time, in seconds, up to which to prune so that at most `max` records remain in
+/// a state that `counts`. 0 if there are no more than that.
 fn excess_prune_time(
     env: &Env,
     members: &Members,

@@ -24,7 +24,8 @@ pub(crate) const NEW_MEMBER_BYTES: usize = 112;
 pub(crate) struct IncomingDelta<'a> {
     pub(crate) delta: &'a Delta<'a>,
     pub(crate) sent: Sent,
-    /// Whether it describes a member at or before the prune time.
+    /// Whether it describes a member that left or was removed so long ago that such records are
+    /// already pruned.
     pub(crate) is_pruned: bool,
 }
 

@@ -81,7 +81,7 @@ fn count_entries(effects: &mut Effects, delta: &CompleteDelta<'_>, old: &Log) {
     add(&mut effects.metrics.entries_applied, n);
 }
 
-/// The condition of a member whose log is not a member tombstone.
+/// The state of a member after a delta that did not remove it. `was` is its state before.
 fn state_of(record: &Record, was: MemberState, restarted: bool) -> MemberState {
     if record.declared() == Declared::Left {
         MemberState::Left

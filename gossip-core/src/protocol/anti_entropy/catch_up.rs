@@ -40,7 +40,8 @@ const MAX_CATCH_UP_TIMEOUTS: usize = 8;
 /// The number of consecutive timeouts after which the timeout starts to double.
 const TIMEOUTS_BEFORE_BACKOFF: usize = 3;
 
-/// The number of full passes without new data after which the rest is left to regular rounds.
+/// The number of passes over the whole id space without new data, after which catch-up stops and
+/// leaves the rest to regular rounds.
 const MAX_FRUITLESS_PASSES: u8 = 3;
 
 /// The maximum size of a filter in bytes. With a SYN header, it fits in a datagram of any allowed
@@ -50,9 +51,9 @@ const MAX_FILTER_BYTES: usize = 320;
 /// The catch-up state of a node. See the [module](self).
 #[derive(Debug)]
 pub(super) struct CatchUp {
-    /// The outstanding regions. Empty if the node is not behind.
+    /// The id ranges that are still to be fetched. Empty if the node is not behind.
     parts: Vec<PendingRegion>,
-    /// The number of full passes since new data last arrived.
+    /// The number of passes over the whole id space since new data last arrived.
     fruitless_passes: u8,
     /// The number of consecutive timeouts.
     silent: usize,
@@ -60,7 +61,7 @@ pub(super) struct CatchUp {
     rtt: RttEstimator,
 }
 
-/// An outstanding region.
+/// A range of node ids whose logs are still to be fetched.
 #[derive(Debug)]
 struct PendingRegion {
     region: Region,
@@ -85,7 +86,7 @@ impl CatchUp {
         !self.parts.is_empty()
     }
 
-    /// The region that was requested from a peer, if any.
+    /// The id range that is being fetched from a peer, if any.
     pub(super) fn requested_region(&self, peer: SocketAddr) -> Option<Region> {
         let mut parts = self.parts.iter();
         Some(parts.find(|part| part.is_requested_from(peer))?.region)
@@ -156,7 +157,8 @@ impl CatchUp {
         }
     }
 
-    /// Queues a region, or its quarters if its filter would be too large.
+    /// Queues an id range for fetching, or its quarters if a Bloom filter of its logs would be too
+    /// large.
     fn begin(&mut self, table: &Table, region: Region) {
         if filter::fits(table, region, MAX_FILTER_BYTES) {
             let requested = None;
@@ -166,7 +168,7 @@ impl CatchUp {
         }
     }
 
-    /// Queues the quarters of a region.
+    /// Queues the four quarters of an id range for fetching.
     fn divide(&mut self, table: &Table, region: Region) {
         for quarter in region.quarters() {
             self.begin(table, quarter);
@@ -219,8 +221,8 @@ impl CatchUp {
         parts.filter(|part| part.requested.is_some()).count()
     }
 
-    /// Requests an unassigned region from an unused peer. Returns false if there is no such region
-    /// or peer.
+    /// Requests a queued id range from a peer that has no request in progress. Returns false if
+    /// there is no such range or peer.
     fn request_next(&mut self, env: &Env, members: &Members, effects: &mut Effects) -> bool {
         let Some(at) = self.parts.iter().position(|part| part.requested.is_none()) else {
             return false;

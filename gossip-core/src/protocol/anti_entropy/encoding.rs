@@ -22,8 +22,8 @@ use crate::protocol::trust::{Source, Trust};
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::message::{ExchangeHead, Extent, Item, Message, ModeTag, Resume, Split, Summary};
 
-/// The maximum number of recent changes in a SYN. This keeps it short; the response covers the
-/// rest.
+/// The maximum number of recently changed logs that a SYN advertises. This keeps it short; the
+/// response covers the rest.
 const MAX_CHANGES_IN_SYN: usize = 16;
 
 /// A SYN to encode, and the facts from other components that decide its contents.
@@ -32,7 +32,7 @@ pub(crate) struct Syn<'a> {
     /// The time of the poll.
     pub(crate) now: Instant,
     pub(crate) to: Receiver,
-    /// An echo or a heartbeat.
+    /// The item to put first, if any: the echo of an address validation token, or a heartbeat.
     pub(crate) first: Option<Item<'a>>,
     pub(crate) prune_time: u64,
     pub(crate) node: NodeFacts,
@@ -228,8 +228,8 @@ impl AntiEntropy {
         }
     }
 
-    /// The request for an origin: the rest of its partial delta if there is one, otherwise the
-    /// entries above its frontier.
+    /// Builds the request for a member's log: for the rest of a partly received delta if there is
+    /// one, otherwise for the entries above the latest local version.
     fn wanted(&self, members: &Members, origin: NodeId) -> Item<'static> {
         match self.resume(members, origin) {
             Some(prefix) => Item::Resume(Resume {
@@ -253,7 +253,7 @@ fn head(members: &Members, prune_time: u64, leg: u8, mode: ModeTag, extent: Exte
     })
 }
 
-/// Advertises the origins that changed recently in a SYN.
+/// Adds the recently changed logs to a SYN, as summaries or, in push mode, the first few as deltas.
 fn write_changes(
     env: &Env,
     members: &Members,

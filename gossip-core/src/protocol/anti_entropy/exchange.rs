@@ -43,16 +43,16 @@ use crate::wire::message::{ExchangeHead, Extent, Item, Summary};
 /// seeds do not carry a whole mass join.
 const RESPONSE_BYTES_PER_ROUND: usize = 500_000;
 
-/// What a step means for a node that is joining (N2).
+/// What an incoming exchange step means for a node that is joining (N2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JoinProgress {
     /// The node knows the whole table.
     Complete,
     /// The node knows the whole table and the sender's log, which holds the sender's votes.
     CompleteWithVotes,
-    /// The rest should have arrived by this time, so the node asks again then.
+    /// The rest of the response should have arrived by this time, so the node asks again then.
     RetryAt(Instant),
-    /// The node has learned a part.
+    /// The node has learned something new, but perhaps not the whole table.
     Advanced,
     /// There is nothing to do.
     Unchanged,
@@ -140,7 +140,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Requests the log for a summary of an unknown origin or generation.
+    /// Requests the log that a peer's summary refers to, when this node does not know that member
+    /// or generation.
     fn on_unrecognised(&self, step: &mut ExchangeStep, summary: Summary) {
         if !step.may_request {
             return;
@@ -153,7 +154,7 @@ impl AntiEntropy {
         });
     }
 
-    /// Resolves a summary to an origin with a staged partial delta.
+    /// Returns the member that a summary refers to, if a delta of its log is partly received.
     fn recognise_partial(&self, salt: Salt, summary: Summary) -> Option<NodeId> {
         let mut partials = self.staging.origins();
         let hinted = |(id, generation): &(NodeId, Generation)| {
@@ -206,9 +207,10 @@ impl AntiEntropy {
         }
     }
 
-    /// Whether to look for differences that this step leaves unexplained (E10). In a large, busy
-    /// cluster tables always differ, so only the SYN and the ACK qualify, and the ACK not during
-    /// catch-up. Other steps cover only part of the table.
+    /// Whether to search further when the logs mentioned in step number `step` do not account for
+    /// the difference between the table hashes (E10). In a large, busy cluster tables always
+    /// differ, so only the SYN and the ACK qualify, and the ACK not during catch-up. Other steps
+    /// cover only part of the table.
     const fn may_explain(&self, members: &Members, step: u8) -> bool {
         let covers_all = step == FIRST_EXCHANGE_STEP + 1 && !self.catch_up.is_behind();
         step == FIRST_EXCHANGE_STEP || covers_all || !members.table.is_large()
@@ -299,8 +301,8 @@ impl AntiEntropy {
         }
     }
 
-    /// The address at which catch-up is waiting for the sender of `source`, or else the source
-    /// address itself.
+    /// Returns the address to which a pending catch-up request for this sender went, which may be
+    /// another of its addresses. Without such a request, returns the source address.
     pub(crate) fn contacted_address(
         &self,
         members: &Members,
@@ -321,7 +323,8 @@ impl AntiEntropy {
     }
 }
 
-/// Sends a member its tombstone. If it is alive, it refutes the removal (N11).
+/// Sends a removed member the tombstone that records its removal. If it is alive, it refutes the
+/// removal (N11).
 pub(crate) fn send_member_tombstone(effects: &mut Effects, id: NodeId) {
     let tombstone = Answer::unsolicited(id, LAST_EXCHANGE_STEP, vec![Planned::Tombstone(id)], 1);
     effects.send(Outgoing::Answer(tombstone));

@@ -31,16 +31,17 @@ const MIN_FILTER_BYTES: usize = 8;
 /// The bytes of a filter item besides its bits: kind, length and region.
 const FILTER_HEADER_BYTES: usize = 1 + 2 + 9;
 
-/// The number of earlier frontiers that a peer tests. A member writes a few entries while a cluster
-/// forms or heals.
+/// How many versions below its own latest one a node looks up in a peer's filter, to find how much
+/// of a log the peer has. A member writes a few entries while a cluster forms or heals.
 const FILTER_EARLIER_FRONTIERS: u64 = 4;
 
-/// A peer's filter of the logs that it holds in a region. See the [module](self).
+/// A Bloom filter of the member logs that a peer holds in one range of node ids. See the
+/// [module](self).
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Filter<'a> {
     pub(super) region: Region,
     salt: Salt,
-    /// Empty if the peer holds nothing there.
+    /// The filter's bits. Empty if the peer holds no log in the range.
     bits: &'a [u8],
 }
 
@@ -51,8 +52,8 @@ impl<'a> Filter<'a> {
         region.is_valid().then_some(Self { region, salt, bits })
     }
 
-    /// Returns the peer's frontier of a log: the highest of `frontier` and the `FILTER_EARLIER_FRONTIERS` ones
-    /// before it that the filter contains, or 0.
+    /// Returns the peer's latest version of a log: the highest that the filter contains among
+    /// `frontier` and the `FILTER_EARLIER_FRONTIERS` versions before it, or 0.
     pub(super) fn known(&self, origin: NodeId, generation: Generation, frontier: u64) -> u64 {
         let min = frontier.saturating_sub(FILTER_EARLIER_FRONTIERS).max(1);
         let mut frontiers = (min..=frontier).rev();
@@ -68,10 +69,11 @@ impl<'a> Filter<'a> {
     }
 }
 
-/// A filter element: a log's origin, generation and frontier.
+/// What identifies a log's state in a filter: its writer, generation and latest version.
 type FilterElement = (NodeId, Generation, u64);
 
-/// Encodes a filter of the table's logs in a region, for a datagram with `remaining` bytes left.
+/// Encodes a Bloom filter of the table's logs in an id range, for a datagram with `remaining` bytes
+/// left.
 pub(crate) fn write(table: &Table, region: Region, salt: Salt, remaining: usize) -> Vec<u8> {
     let records = table.region(region);
     let logs = records.map(|r| (r.id(), r.log().generation(), r.log().frontier()));
@@ -109,7 +111,7 @@ pub(crate) fn bits_of(
     bits
 }
 
-/// Whether a filter of the table's logs in a region fits in `max_bytes` bytes.
+/// Whether a Bloom filter of the table's logs in an id range fits in `max_bytes` bytes.
 pub(super) fn fits(table: &Table, region: Region, max_bytes: usize) -> bool {
     let logs = table.region(region).len();
     logs.saturating_mul(MIN_FILTER_BITS_PER_LOG).div_ceil(8) <= max_bytes

@@ -17,32 +17,33 @@ use crate::context::recent_changes::MAX_RECENT_CHANGES;
 use crate::context::{Effects, Env, Members, Timer};
 use crate::model::membership::{MemberState, Record};
 
-/// The wait is an interval divided by this: enough for pings to go around the ring, and pushes down
-/// the trees.
+/// After a partition heals or many nodes join, catch-up waits for an interval divided by this:
+/// enough for pings to go around the ring, and pushes down the trees.
 const HEALING_WAIT_DIVISOR: u32 = 4;
 
-/// The minimum number of intervals between two waits. Under partial connectivity, down members are
-/// heard constantly.
+/// The minimum number of intervals from a catch-up after a healed partition or mass join to the
+/// next wait for one. Under partial connectivity, down members are heard constantly.
 const HEALING_SPACING_INTERVALS: u32 = 12;
 
-/// The maximum number of further passes while tables differ. Peers catch up concurrently and
-/// filters have false positives, but in a busy cluster tables always differ.
+/// The maximum number of times that a catch-up is repeated while tables still differ. Peers catch
+/// up concurrently and filters have false positives, but in a busy cluster tables always differ.
 const MAX_HEALING_PASSES: u8 = 4;
 
-/// The wait before a catch-up. See the [module](self).
+/// Delays the catch-up after a healed partition or a mass join. See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct Healing {
     awaited: Option<Awaited>,
     /// The earliest start of the next wait.
     next: Instant,
-    /// The remaining number of passes.
+    /// How many more times the catch-up may be repeated.
     repeats: u8,
 }
 
 /// What a node waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Awaited {
-    /// The withdrawal of votes. There is no narrowing in the meantime.
+    /// The withdrawal of the votes cast during a partition. Meanwhile, exchanges do not search id
+    /// ranges for differences.
     Withdrawals,
     /// The end of a burst of joins. Holds the number of joins so far.
     JoinBurst(usize),
@@ -91,7 +92,8 @@ impl AntiEntropy {
         begins
     }
 
-    /// Handles a pushed delta. `before` is the generation and frontier of its log until then.
+    /// Notes a join if a pushed delta introduced a new member. `before` is the generation and
+    /// latest version of that member's log before the delta.
     pub(crate) fn on_pushed_delta(
         &mut self,
         env: &Env,

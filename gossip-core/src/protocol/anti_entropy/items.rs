@@ -45,7 +45,7 @@ pub(super) fn write_clock(env: &Env, encoder: &mut Encoder<'_>) -> bool {
     encoder.item(&Item::Clock(&wall.to_bytes()))
 }
 
-/// Whether the list of all origins of a region fits.
+/// Whether the summaries of all logs in an id range fit in the datagram.
 pub(super) fn list_fits(members: &Members, region: Region, encoder: &Encoder<'_>) -> bool {
     let in_region = members.table.region(region).len();
     in_region
@@ -54,7 +54,8 @@ pub(super) fn list_fits(members: &Members, region: Region, encoder: &Encoder<'_>
         <= encoder.remaining()
 }
 
-/// Encodes a summary of every origin in a region. The caller has checked that the list fits.
+/// Encodes a summary of every log in an id range, and marks the list as complete. The caller has
+/// checked that it fits.
 pub(super) fn write_list(members: &Members, encoder: &mut Encoder<'_>, region: Region) {
     let salt = salt(members);
     for record in members.table.region(region) {
@@ -67,7 +68,8 @@ pub(super) fn write_list(members: &Members, encoder: &mut Encoder<'_>, region: R
     debug_assert!(fits, "the caller has checked that");
 }
 
-/// Encodes an origin's live entries above `after`, or as many as fit if `cut` allows.
+/// Encodes the live entries of a member's log above version `after`, or as many as fit if `cut`
+/// allows.
 pub(crate) fn write_delta(
     members: &Members,
     encoder: &mut Encoder<'_>,
@@ -86,7 +88,8 @@ pub(super) fn salt(members: &Members) -> Salt {
     Salt::of(&members.table.hash().to_le_bytes())
 }
 
-/// The summary of an origin's log.
+/// The summary of a member's log: an id prefix, a hash of id and generation, and the latest
+/// version.
 pub(crate) fn summary_of(members: &Members, salt: Salt, origin: NodeId) -> Summary {
     let (generation, frontier) = members.known(origin);
     summary(salt, origin, generation, frontier)

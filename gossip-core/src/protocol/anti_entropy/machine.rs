@@ -18,7 +18,8 @@ use crate::model::membership::{MemberState, Record, Region, Table};
 #[derive(Debug, Default)]
 pub(crate) struct AntiEntropy {
     pub(super) staging: Staging,
-    /// When an exchange last found a difference that the peer had not explained.
+    /// When the table hashes in an exchange last differed by more than the logs that the peer
+    /// mentioned.
     pub(super) differed: Option<Instant>,
     pub(super) catch_up: CatchUp,
     pub(super) healing: Healing,
@@ -67,12 +68,12 @@ impl AntiEntropy {
         self.catch_up.is_behind()
     }
 
-    /// The region that was requested from a peer during catch-up, if any.
+    /// The id range that catch-up is fetching from a peer, if any.
     pub(super) fn requested_region(&self, peer: SocketAddr) -> Option<Region> {
         self.catch_up.requested_region(peer)
     }
 
-    /// The number of partial deltas evicted from staging.
+    /// The number of partly received deltas that were evicted to make room for others.
     pub(crate) const fn dropped(&self) -> u64 {
         self.staging.dropped()
     }
@@ -82,14 +83,15 @@ impl AntiEntropy {
         self.staging.discard(id);
     }
 
-    /// Returns the staged prefix of an origin's delta that a peer could continue.
+    /// Returns how much of a member's partly received delta has arrived without gaps, so that a
+    /// peer can send the rest.
     pub(super) fn resume(&self, members: &Members, origin: NodeId) -> Option<StagedPrefix> {
         let held = held(&members.table, origin);
         self.staging.resume(origin, held)
     }
 }
 
-/// Returns an origin's log if a delta can extend it. A member tombstone cannot be extended.
+/// Returns a member's log if a delta can extend it. That of a removed member cannot be extended.
 pub(super) fn held(table: &Table, origin: NodeId) -> Option<&Log> {
     let held = |record: &&Record| record.state() != MemberState::Removed;
     table.get(origin).filter(held).map(Record::log)

@@ -6,13 +6,13 @@
 //! - [round] decides when rounds run and which peers they contact.
 //! - [encoding] decides what a SYN contains and encodes the steps, using [items].
 //! - [exchange] is the session between two nodes, and [step] one step of it.
-//! - [news] advertises recent changes.
+//! - [updates] advertises recent changes.
 //! - [narrowing] locates other differences, using a [filter] if most of a region differs.
 //! - [accept] validates deltas, and [staging] holds their parts until they are complete.
 //! - [catch_up] fetches regions from several peers in parallel when this node is far behind.
 //! - [healing] starts a catch-up shortly after a partition heals or a mass join.
 //! - [relocations] checks a member's old address before accepting a new one.
-//! - [apply] applies a complete delta to the table and emits events.
+//! - [apply] applies a complete delta to the table.
 //!
 //! # Invariants
 //!

@@ -14,8 +14,9 @@ use crate::model::membership::region::REGION_PARTS;
 use crate::protocol::path_mtu::PathMtu;
 use crate::wire::frame::MAX_FRAME_OVERHEAD_BYTES;
 
-/// The maximum size, in members, of a region that is listed instead of split when few regions
-/// differ. Such a list takes about twice the bytes of a split and saves a step.
+/// The maximum number of members in an id range for which their logs are listed, instead of the
+/// hashes of its parts, when few ranges differ. Such a list takes about twice the bytes and saves a
+/// step.
 const MAX_LISTED_MEMBERS: usize = 32;
 
 /// The typical size of a summary in bytes.
@@ -24,8 +25,9 @@ const TYPICAL_SUMMARY_BYTES: usize = 8;
 /// The minimum size of a delta in bytes: kind, origin, generation and five numbers.
 const MIN_DELTA_BYTES: usize = 1 + 8 + 8 + 5;
 
-/// Plans to send the logs that the peer's complete list of a region omits (E9). Starts at a random
-/// one, so that a new node that asks several peers gets different logs from each.
+/// Plans to send the logs that are missing from the peer's complete list of an id range (E9).
+/// Starts at a random one, so that a new node that asks several peers gets different logs from
+/// each.
 pub(super) fn send_unlisted_logs(
     env: &Env,
     members: &Members,
@@ -52,8 +54,9 @@ pub(super) fn send_unlisted_logs(
     }
 }
 
-/// Plans to send the logs that the peer's filter does not contain. Starts at a random one, like
-/// [`send_unlisted_logs`]. Only one filter per step is read, since each scans a whole region.
+/// Plans to send the logs that the peer's Bloom filter does not contain. Starts at a random one,
+/// like [`send_unlisted_logs`]. Only one filter per step is read, since each scans a whole id
+/// range.
 pub(super) fn send_logs_not_in_filter(
     env: &Env,
     members: &Members,
@@ -80,7 +83,8 @@ pub(super) fn send_logs_not_in_filter(
     }
 }
 
-/// Lists the small differing regions and splits the large ones.
+/// Plans the response for each id range that differs: a list of its logs if it is small, otherwise
+/// the hashes of its parts.
 ///
 /// Takes as many as fit in one datagram, from a random start, so that exchanges with several peers
 /// deliver different data (E8). Each datagram gets a full step in response, so sending more would
@@ -133,16 +137,16 @@ pub(super) fn narrow_down(
     }
 }
 
-/// Whether the lists of all differing regions fit in a datagram of `fill` bytes.
+/// Whether the summaries of all logs in the differing id ranges fit in a datagram of `fill` bytes.
 fn lists_fit(members: &Members, step: &ExchangeStep, fill: usize) -> bool {
     let in_region = |region: &Region| members.table.region(*region).len();
     let in_region: usize = step.differing.iter().map(in_region).sum();
     in_region.saturating_mul(TYPICAL_SUMMARY_BYTES) <= fill
 }
 
-/// Plans a filter of the largest region around a difference that fits in one datagram. The peer
-/// requests what it lacks in its own exchanges, so little is transferred twice when many nodes are
-/// behind.
+/// Plans to send a Bloom filter of the local logs, for the largest id range around a difference
+/// whose filter fits in one datagram. The peer requests what it lacks in its own exchanges, so
+/// little is transferred twice when many nodes are behind.
 fn request_by_filter(members: &Members, step: &mut ExchangeStep, fill: usize) {
     let remaining = fill.saturating_sub(MAX_FRAME_OVERHEAD_BYTES + MAX_MESSAGE_HEADER_BYTES);
     let fits = |region: &Region| filter::fits(&members.table, *region, remaining);
@@ -156,7 +160,7 @@ pub(super) fn max_planned(env: &Env) -> usize {
     capacity(env).div_euclid(MIN_DELTA_BYTES)
 }
 
-/// The maximum number of origins that can be listed in a datagram of `fill` bytes.
+/// The maximum number of log summaries that fit in a datagram of `fill` bytes.
 fn list_limit(fill: usize) -> usize {
     let remaining = fill.saturating_sub(MAX_FRAME_OVERHEAD_BYTES + MAX_MESSAGE_HEADER_BYTES);
     remaining.div_euclid(MAX_SUMMARY_BYTES).saturating_sub(1)

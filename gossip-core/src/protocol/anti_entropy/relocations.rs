@@ -22,7 +22,8 @@ use crate::model::member_log::attribute::last_address;
 use crate::model::membership::{MemberState, Record};
 use crate::wire::message::Delta;
 
-/// The maximum number of concurrent checks. More members move only if a network is renumbered.
+/// The maximum number of address changes that are checked at once. More members move only if a
+/// network is renumbered.
 const MAX_RELOCATIONS: usize = 8;
 
 /// The number of pings to the old address. At 50 % loss, a response arrives in two cases out of
@@ -39,14 +40,14 @@ const RELOCATION_RESULT_INTERVALS: u32 = 3;
 #[derive(Clone, Copy, Debug)]
 struct Relocation {
     id: NodeId,
-    /// The address in the later log.
+    /// The new address, from the log of the member's later generation.
     to: SocketAddr,
     state: RelocationState,
     /// When the current state expires.
     until: Instant,
 }
 
-/// The state of a check.
+/// The state of the check whether a member still responds at its old address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RelocationState {
     /// The number of unanswered pings to the old address so far.

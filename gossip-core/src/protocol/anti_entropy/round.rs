@@ -16,8 +16,8 @@ use crate::protocol::removal::may_return;
 /// within it is still found immediately.
 const STARTUP_INTERVALS: u64 = 10;
 
-/// Rounds per interval during a mass startup (N2b). With two, one in 25 starts of 100 nodes takes
-/// over 4 s at delays of up to 900 ms.
+/// Rounds per interval while many nodes start at once (N2b). With two, one in 25 starts of 100
+/// nodes takes over 4 s at delays of up to 900 ms.
 const MASS_STARTUP_ROUNDS: u32 = 3;
 
 /// The first round of a node that has found no member lasts an interval divided by this. Each
@@ -56,7 +56,8 @@ pub(crate) enum Demand {
 
 impl AntiEntropy {
     /// Returns when the next round is due. Rounds are faster for a joining node that has found no
-    /// member, since it may have started before its seeds (N2a), and during a mass startup (N2b).
+    /// member, since it may have started before its seeds (N2a), and while many nodes start at once
+    /// (N2b).
     pub(crate) fn next_round(
         &self,
         env: &Env,
@@ -88,8 +89,9 @@ impl AntiEntropy {
     /// Returns the number of random members to contact in a round (E18a).
     ///
     /// A node without updates contacts one, since nodes with updates contact more and deliver them
-    /// in those exchanges. That does not suffice under loss, or in push or pull mode. If the ring
-    /// suffices, it contacts none, and a heartbeat starts the exchange instead (E18b).
+    /// in those exchanges. That does not suffice under loss, or in push or pull mode. If exchanges
+    /// with ring neighbours suffice, it contacts none, and a heartbeat starts the exchange instead
+    /// (E18b).
     pub(crate) fn fanout(
         &self,
         env: &Env,
@@ -107,9 +109,9 @@ impl AntiEntropy {
     }
 }
 
-/// Whether this is a mass startup (N2b): the node has just started, and more logs change than a
-/// SYN can advertise. Pushes reach only known members, so it must pull. A table that exceeds
-/// one step is left to catch-up instead.
+/// Whether many nodes are starting at once (N2b): this node has just started, and more logs change
+/// than a SYN can advertise. Pushes reach only known members, so it must pull. A table too large
+/// for one exchange step is left to catch-up instead.
 pub(super) fn is_mass_startup(env: &Env, members: &Members, node: NodeFacts) -> bool {
     node.has_just_started()
         && env.config.mode != Mode::Push
@@ -133,8 +135,9 @@ fn ring_suffices(env: &Env, node: NodeFacts, demand: Demand) -> bool {
         && config.neighbours >= DEFAULT_NEIGHBOURS
 }
 
-/// Starts exchanges with `fanout` live members, and with a random choice of down members, bridges
-/// and seeds. Returns which of the `removed_addresses` addresses of absent members to contact as well.
+/// Starts exchanges with `fanout` live members, and with a random choice of down members, members
+/// of other datacenters and seeds. `removed_addresses` is the number of remembered addresses of
+/// absent members; returns the indices of those to contact as well.
 pub(crate) fn contact_peers(
     env: &Env,
     members: &Members,

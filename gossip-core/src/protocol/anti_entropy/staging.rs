@@ -34,7 +34,7 @@ const MAX_PARTIAL_DELTAS: usize = 32;
 /// datagrams, and an evicted fragment is sent again.
 const MAX_FRAGMENTS: usize = 16;
 
-/// The staged parts of one origin's delta.
+/// The parts received so far of a delta of one member's log.
 #[derive(Debug)]
 struct Partial {
     origin: NodeId,
@@ -49,11 +49,11 @@ struct Partial {
 struct Fragment {
     after: u64,
     upto: u64,
-    /// The highest frontier among the source replicas.
+    /// The highest of the latest versions that the senders of the parts held.
     frontier: u64,
-    /// The lowest frontier among the source replicas.
+    /// The lowest of the latest versions that the senders of the parts held.
     least_frontier: u64,
-    /// The highest GC watermark among the source replicas.
+    /// The highest version up to which a sender of a part had garbage-collected tombstones.
     floor: u64,
     entries: Vec<u8>,
 }
@@ -77,13 +77,13 @@ impl AssembledDelta {
     }
 }
 
-/// The staged prefix of a delta.
+/// The beginning of a partly received delta, up to its first gap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StagedPrefix {
     pub(crate) generation: Generation,
     /// The version up to which everything has arrived.
     pub(crate) upto: u64,
-    /// The lowest frontier among the source replicas.
+    /// The lowest of the latest versions held by the replicas that this data came from.
     pub(crate) least_frontier: u64,
 }
 
@@ -94,15 +94,15 @@ pub(crate) enum Acceptance<'a> {
     Whole(CompleteDelta<'a>),
     /// It completes a partial delta.
     Completed(AssembledDelta),
-    /// It is staged until the rest arrives.
+    /// It is buffered until the rest arrives.
     Kept,
     /// It contains nothing new.
     Stale,
-    /// It duplicates a staged part, and the rest is still missing.
+    /// It duplicates a buffered part, and the rest is still missing.
     Duplicate,
     /// It is not contiguous with the local log, and was dropped.
     Gap,
-    /// The log would exceed its size limit. The caller should discard all staged parts.
+    /// The log would exceed its size limit. The caller should discard all buffered parts.
     TooLarge,
 }
 
@@ -115,7 +115,7 @@ pub(crate) enum Sent {
     InParts,
 }
 
-/// The partial deltas of one node.
+/// Buffers the parts of deltas until they are complete.
 #[derive(Debug, Default)]
 pub(crate) struct Staging {
     partials: Vec<Partial>,
@@ -128,8 +128,9 @@ impl Staging {
         self.dropped
     }
 
-    /// Returns the staged prefix that a peer can continue, given the local log. If there are
-    /// several, returns the most recently extended one, since some peer was able to continue it.
+    /// Returns the gapless beginning of a partly received delta, which a peer can continue. `held`
+    /// is the local log. If there are several, returns the most recently extended one, since some
+    /// peer was able to continue it.
     pub(crate) fn resume(&self, origin: NodeId, held: Option<&Log>) -> Option<StagedPrefix> {
         let partial = self.partials.iter().find(|p| p.origin == origin)?;
         let begins = |fragment: &&Fragment| fragment.attaches(partial.generation, held);
@@ -150,7 +151,8 @@ impl Staging {
         self.partials.iter().map(|p| (p.origin, p.generation))
     }
 
-    /// Processes a delta, given the local log of its origin.
+    /// Decides whether a delta is complete, completes earlier parts, must be buffered or is
+    /// dropped. `held` is the local copy of its log.
     pub(crate) fn accept<'a>(
         &mut self,
         held: Option<&Log>,
@@ -224,14 +226,15 @@ impl Staging {
         Acceptance::Kept
     }
 
-    /// Discards the staged parts of an origin.
+    /// Discards the buffered parts of a member's delta.
     pub(crate) fn discard(&mut self, origin: NodeId) {
         self.partials.retain(|partial| partial.origin != origin);
     }
 }
 
-/// Whether the entries above `after` can be applied to a log. A log whose frontier is below `floor`
-/// may hold an entry whose tombstone was collected.
+/// Whether the entries above `after` can be applied to the local log, `held`. The sender has
+/// garbage-collected tombstones up to version `floor`, so a log that ends below it may hold an
+/// entry whose deletion it would never learn.
 fn follows(after: u64, floor: u64, generation: Generation, held: Option<&Log>) -> bool {
     after == 0
         || held.is_some_and(|log| {
@@ -343,7 +346,8 @@ impl Fragment {
             && self.floor <= other.floor
     }
 
-    /// Whether the two are adjacent or overlap, and can be combined (T7).
+    /// Whether the two are adjacent or overlap, and no sender of one had garbage-collected beyond
+    /// the latest version held by a sender of the other (T7).
     fn joins(&self, other: &Self) -> bool {
         self.after.max(other.after) <= self.upto.min(other.upto)
             && self.floor.max(other.floor) <= self.least_frontier.min(other.least_frontier)

@@ -1,6 +1,6 @@
 //! One incoming exchange step, and the plan of the response.
 //!
-//! A [`ExchangeStep`] overlays the local table with every frontier that the datagram mentions. If the hash
+//! An [`ExchangeStep`] overlays the local table with every frontier that the datagram mentions. If the hash
 //! of the overlay equals the sender's table hash, the difference is explained (E1).
 //!
 //! # Invariants
@@ -29,7 +29,7 @@ use crate::wire::message::{
     Delta, ExchangeHead, Extent, MAX_DELTA_HEADER_BYTES, ModeTag, Resume, Split, Summary,
 };
 
-/// The SYN.
+/// The step number of the SYN, which opens an exchange.
 pub(crate) const FIRST_EXCHANGE_STEP: u8 = 1;
 
 /// The last step, which is never answered. Narrowing a difference among a million members takes
@@ -40,7 +40,8 @@ pub(crate) const LAST_EXCHANGE_STEP: u8 = 8;
 /// and limits the sender's load, yet lets a new node catch up in a second or two.
 pub(crate) const MAX_STEP_DATAGRAMS: u32 = 12;
 
-/// A datagram is a large gain if it delivers more than `1 / LARGE_GAIN_DIVISOR` of all known bytes (E11a).
+/// A datagram that delivers more than `1 / LARGE_GAIN_DIVISOR` of all known bytes suggests that
+/// this node is far behind (E11a).
 const LARGE_GAIN_DIVISOR: usize = 16;
 
 /// The maximum size of a summary in bytes.
@@ -49,7 +50,7 @@ pub(crate) const MAX_SUMMARY_BYTES: usize = 1 + 4 + 2 + 10;
 /// The maximum expected delay of a reordered datagram.
 pub(crate) const MAX_REORDER_DELAY: Duration = Duration::from_millis(50);
 
-/// The maximum number of origins examined per 32-bit id prefix. With 10,000 origins, one cluster in
+/// The maximum number of members examined per 32-bit id prefix. With 10,000 members, one cluster in
 /// a hundred has two that share a prefix.
 const MAX_ORIGINS_PER_PREFIX: usize = 4;
 
@@ -81,32 +82,34 @@ pub(crate) struct ExchangeStep {
     pub(super) head: ExchangeHead,
     pub(super) from: SocketAddr,
     pub(super) sender: Origin,
-    /// Whether the sender is not a live member under its generation.
+    /// Whether the table has no live member with the sender's id and generation.
     pub(super) is_stranger: bool,
     /// The salt of the sender's truncated hashes.
     pub(super) salt: Salt,
-    /// The hash of the local table, overlaid with the sender's frontiers.
+    /// The hash that the local table would have if each log mentioned so far were at the sender's
+    /// version.
     overlay: u128,
-    /// The origins that the sender mentioned.
+    /// The members whose logs the sender mentioned.
     pub(super) mentioned: SmallVec<[NodeId; 16]>,
-    /// The origins that the sender requested as unknown. It may still mention another generation of
-    /// them.
+    /// The members whose whole logs the sender requested because it does not know them. It may
+    /// still mention another generation of them.
     unknown: SmallVec<[NodeId; 8]>,
-    /// The regions that the sender listed completely.
+    /// The id ranges for which the sender listed every log that it holds.
     pub(super) complete: SmallVec<[Region; 2]>,
     /// Whether the sender sent a filter, and so waits for a response.
     pub(super) is_filtered: bool,
-    /// Whether the step narrows down a difference, or mentions something that can only be
-    /// requested.
+    /// Whether the step concerns only part of the table, or mentions a log that this node cannot
+    /// compare. The table hashes are then not expected to match.
     pub(super) narrows: bool,
-    /// The bytes of all deltas in the step, and of those that were new.
+    /// The bytes of all deltas in the step.
     pub(super) received_bytes: usize,
+    /// The bytes of the deltas that were new to this node.
     pub(super) new_bytes: usize,
     /// Whether the step exceeded the memory budget of a datagram.
     pub(super) full: bool,
-    /// The regions that differ.
+    /// The id ranges in which the two tables differ.
     pub(super) differing: SmallVec<[Region; REGION_PARTS]>,
-    /// How many regions the sender compared.
+    /// The number of id ranges whose hashes the sender sent.
     pub(super) compared: usize,
     /// Whether the plan omits something for lack of space.
     pub(super) truncated: bool,
@@ -125,7 +128,7 @@ pub(crate) struct ExchangeStep {
 pub(crate) enum DeltaOutcome {
     /// It was applied, or needs no further action.
     Done,
-    /// It is staged until its other parts, which are in flight, arrive.
+    /// It is buffered until its other parts, which are in flight, arrive.
     Staged,
     /// Other parts are missing and should be requested.
     Lacks,
@@ -151,7 +154,8 @@ pub(super) enum CatchUpProgress {
     Continues,
     /// The exchange ends.
     Ends,
-    /// The exchange ends with a large gain, so other peers may have more.
+    /// The exchange ends after delivering a large share of all known data, so other peers may have
+    /// more.
     LargeGain,
     /// The exchange ends, but the response was truncated or exceeded this node's memory budget.
     Incomplete,
@@ -203,7 +207,8 @@ impl ExchangeStep {
         u128::from_le_bytes(self.head.hash)
     }
 
-    /// Whether the sender's table needs no further explanation now.
+    /// Whether there is no need to search for further differences: the mentioned logs account for
+    /// the sender's table hash, or the step is too partial to tell.
     pub(super) fn is_explained(&self) -> bool {
         self.overlay == self.theirs() || self.narrows || self.head.extent != Extent::Whole
     }
@@ -263,7 +268,8 @@ impl ExchangeStep {
         }
     }
 
-    /// Adds the sender's frontier of an origin to the overlay.
+    /// Records that the sender holds a member's log up to version `frontier`, and adjusts `overlay`
+    /// to match.
     fn name(&mut self, members: &Members, origin: NodeId, generation: Generation, frontier: u64) {
         let theirs = members.table.contribution(origin, generation, frontier);
         let ours = if self.unknown.contains(&origin) {
@@ -275,22 +281,22 @@ impl ExchangeStep {
         self.mentioned.push(origin);
     }
 
-    /// Plans to send an origin's entries above `after`, if the mode allows.
+    /// Plans to send the entries of a member's log above version `after`, if the mode allows.
     pub(super) fn send_delta(&mut self, origin: NodeId, after: u64) {
         if self.may_send {
             self.plan.push(Planned::Delta { origin, after });
         }
     }
 
-    /// Plans to request an origin's newer entries, if the mode allows.
+    /// Plans to request the newer entries of a member's log, if the mode allows.
     pub(super) fn request(&mut self, origin: NodeId) {
         if self.may_request {
             self.plan.push(Planned::Want(origin));
         }
     }
 
-    /// Call before applying a delta. Returns the origin's current generation and frontier, for
-    /// [`ExchangeStep::applied`].
+    /// Records the sender's version of a delta's log; call it before applying the delta. Returns
+    /// the local generation and latest version of that log, for [`ExchangeStep::applied`].
     pub(crate) fn before_delta(
         &mut self,
         members: &Members,
@@ -328,7 +334,8 @@ impl ExchangeStep {
         self.new_bytes = self.new_bytes.saturating_add(if is_new { size } else { 0 });
     }
 
-    /// Handles the sender's summary of a known origin.
+    /// Handles the sender's summary of a log that this node knows, by planning to send or request
+    /// the difference.
     pub(super) fn on_known(
         &mut self,
         env: &Env,
@@ -341,7 +348,7 @@ impl ExchangeStep {
         self.compare(env, members, origin, (generation, frontier));
     }
 
-    /// Handles a request for the entries above the sender's frontier.
+    /// Handles a request for the entries of a log above the sender's latest version.
     pub(super) fn on_want(&mut self, members: &Members, summary: Summary) {
         let known = self.recognise(members, summary);
         let Some((origin, generation)) = known.filter(|_| summary.frontier > 0) else {
@@ -376,7 +383,8 @@ impl ExchangeStep {
         }
     }
 
-    /// Compares the sender's digests of the parts of a region.
+    /// Compares the sender's hashes of the parts of an id range with the local ones, and records
+    /// the parts that differ.
     pub(super) fn on_split(&mut self, members: &Members, split: Split<'_>) {
         self.narrows = true;
         let (digests, _) = split.digests.as_chunks::<REGION_DIGEST_BYTES>();
@@ -392,13 +400,14 @@ impl ExchangeStep {
         debug_assert!(self.differing.len() <= self.compared);
     }
 
-    /// Records that the sender has listed a region completely.
+    /// Records that the sender has listed every log that it holds in an id range.
     pub(super) fn on_complete(&mut self, region: Region) {
         self.narrows = true;
         self.complete.push(region);
     }
 
-    /// Plans to send what the sender lacks of an origin, or to request what this node lacks.
+    /// Plans to send what the sender lacks of a member's log, or to request what this node lacks.
+    /// `theirs` is the sender's generation and latest version of it.
     fn compare(&mut self, env: &Env, members: &Members, origin: NodeId, theirs: (Generation, u64)) {
         let ours = members.known(origin);
         if origin == env.own_id && theirs > ours {
@@ -416,7 +425,8 @@ impl ExchangeStep {
         }
     }
 
-    /// Plans to send the whole logs of the origins with an id prefix that the sender does not know.
+    /// Plans to send the whole log of each member with this id prefix, which the sender could not
+    /// identify or lacks.
     fn send_logs_with_prefix(&mut self, members: &Members, prefix: u32) {
         let region = Region::with_prefix(prefix);
         for record in members.table.region(region).take(MAX_ORIGINS_PER_PREFIX) {
@@ -426,7 +436,8 @@ impl ExchangeStep {
         }
     }
 
-    /// Resolves a summary to an origin that this node knows under the same generation.
+    /// Returns the member that a summary refers to, if this node knows it under the same
+    /// generation.
     pub(super) fn recognise(
         &self,
         members: &Members,
@@ -435,9 +446,9 @@ impl ExchangeStep {
         recognise(members, self.salt, summary)
     }
 
-    /// Whether a joining node has learned the whole table (N2): a member has the same table, or a
-    /// response explains the whole difference and leaves nothing to request in a mode that allows
-    /// requests.
+    /// Whether a joining node has learned the whole table (N2): a member has the same table, or the
+    /// logs in a response account for the whole difference between the table hashes and leave
+    /// nothing to request, in a mode that allows requests.
     ///
     /// The last of several datagrams may arrive first, and others may be lost, so it is not proof.
     pub(super) fn learned(&self, members: &Members) -> Learned {
@@ -478,7 +489,7 @@ pub(crate) fn capacity(env: &Env) -> usize {
     datagrams.saturating_mul(env.fill_bytes())
 }
 
-/// Resolves a summary to an origin that this node knows under the same generation.
+/// Returns the member that a summary refers to, if this node knows it under the same generation.
 pub(crate) fn recognise(
     members: &Members,
     salt: Salt,

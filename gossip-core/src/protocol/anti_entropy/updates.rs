@@ -25,7 +25,8 @@ const ADVERTISE_INTERVALS: u32 = 4;
 /// Intervals for which a change is advertised while tables differ.
 const MAX_ADVERTISE_INTERVALS: u32 = 60;
 
-/// In push mode, one change in this many may miss a member and be left to narrowing.
+/// In push mode, changes are advertised long enough that only one in this many misses a member.
+/// Comparing the hashes of id ranges finds those.
 const CHANGES_PER_MISS: f64 = 1000.0;
 
 /// The maximum number of unrequested deltas in a response, as far as they fit in one datagram. The
@@ -34,7 +35,8 @@ const CHANGES_PER_MISS: f64 = 1000.0;
 pub(super) const MAX_UNREQUESTED_DELTAS: usize = 12;
 
 impl AntiEntropy {
-    /// Handles an unexplained difference by planning to send recent changes or to narrow it down.
+    /// Handles table hashes that differ by more than the logs that the peer mentioned: plans to
+    /// send the recent changes, or else to search the whole id space.
     pub(super) fn explain(
         &mut self,
         env: &Env,
@@ -95,7 +97,8 @@ impl AntiEntropy {
         changes.next().is_some() || self.differed.is_some_and(|at| at >= lately)
     }
 
-    /// Whether an exchange in the last two intervals found an unexplained difference.
+    /// Whether, in the last two intervals, a peer's table differed by more than the logs that it
+    /// mentioned.
     pub(super) fn differs(&self, env: &Env, now: Instant) -> bool {
         self.differed >= Some(now.saturating_sub(env.intervals(2)))
     }
@@ -140,8 +143,9 @@ fn push_mode_rounds(members: usize, fanout: u8, loss: f64) -> f64 {
     )
 }
 
-/// Returns the start version of a delta, lowered past dead versions that the peer may have missed
-/// (P8d). Zero, the whole log, if the GC watermark has passed `after` since it was planned.
+/// Returns the start version of a delta, lowered past overwritten or deleted versions that the peer
+/// may have missed (P8d). Zero, the whole log, if tombstones above `after` were garbage-collected
+/// since the delta was planned.
 pub(crate) fn lowest_equivalent_start(members: &Members, origin: NodeId, after: u64) -> u64 {
     let record = members.table.get(origin);
     record.map_or(0, |record| record.log().lowest_equivalent_start(after))

@@ -112,7 +112,8 @@ impl ClockSkew {
             .agree(now, env.clock.wall(now), peers, max_skew)
     }
 
-    /// How far ahead the next stamp would be, if peers would reject it (C3).
+    /// How far this node's next timestamp would be ahead of the peers' clocks, if it is so far that
+    /// they would reject it (C3).
     #[cfg(feature = "map")]
     pub(crate) fn next_stamp_excess(
         &self,

@@ -45,7 +45,7 @@ impl Offset {
 #[derive(Debug, Default)]
 pub(super) struct PeerClocks {
     offsets: heapless::Vec<Offset, MAX_CLOCK_SAMPLES>,
-    /// The local clock before its last step.
+    /// The local wall clock as it ran before it last jumped.
     before: Option<Offset>,
     /// Whether a deviation of the local clock has been reported.
     is_reported: bool,
@@ -75,7 +75,7 @@ impl PeerClocks {
     }
 
     /// Records that the local clock was set from `before` to `wall`. Ignores the tiny adjustments
-    /// that adapters make routinely.
+    /// that the I/O layer makes routinely.
     pub(super) fn record_step(
         &mut self,
         now: Instant,
@@ -129,7 +129,7 @@ impl PeerClocks {
     }
 
     /// Returns the earliest and latest of `time` and the known clocks of peers. Without samples,
-    /// the latest may be the local clock before its last step.
+    /// the latest may be the local clock as it ran before it last jumped.
     pub(super) fn range(&self, now: Instant, time: UnixTime) -> [UnixTime; 2] {
         let own = time.as_millis();
         let shown = |ahead: i64| own.saturating_add_signed(ahead.saturating_neg());

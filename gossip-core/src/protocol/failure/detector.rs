@@ -67,7 +67,8 @@ pub(super) use super::window::Window;
 use super::window::{Moments, micros};
 use crate::api::config::PhiModel;
 
-/// Below this sample count, pseudo-samples make up the difference.
+/// Below this number of samples, assumed ones of one heartbeat interval each make up the
+/// difference.
 const MIN_PHI_SAMPLES: u8 = 8;
 
 /// The parameters shared by all links of a node: the model, the prior and the thresholds.

@@ -9,21 +9,22 @@ use crate::model::membership::ownership::{FlapFields, Group};
 /// Intervals after which a recovered member no longer counts as flapping.
 pub(super) const STEADY_INTERVALS: u32 = 300;
 
-/// The permission to write a member's flap history.
+/// The permission to write a member's flap history: how often it went down and came back up.
 pub(crate) struct FlapKey(());
 
 impl Group for FlapFields {
     type Key = FlapKey;
 }
 
-/// Forgets the recent flaps of a live member that is about to go down, if it has been steady.
+/// Resets the count of recent recoveries of a member that is about to go down, if it has been up
+/// for more than `STEADY_INTERVALS`.
 pub(super) fn on_down(env: &Env, record: &mut Record) {
     if env.now.saturating_since(record.since()) > env.intervals(STEADY_INTERVALS) {
         record.forget_recent_flaps(FlapKey(()));
     }
 }
 
-/// Counts a flap of a member that has come up again.
+/// Counts a flap: a down member has come up again.
 pub(super) fn on_recovery(members: &mut Members, id: NodeId) {
     if let Some(record) = members.table.get_mut(id) {
         record.count_flap(FlapKey(()));
@@ -37,7 +38,8 @@ pub(super) fn on_restart(members: &mut Members, id: NodeId) {
     }
 }
 
-/// Returns the flap damping for a member.
+/// Returns how much a member's timeouts are extended because it has repeatedly gone down and come
+/// back up.
 pub(super) fn damping(env: &Env, members: &Members, id: NodeId) -> Damping {
     members
         .table

@@ -33,7 +33,8 @@ const MAX_FORMER_NEIGHBOURS: usize = 32;
 /// a billion times.
 const HEARING_INTERVALS: u32 = 30;
 
-/// The maximum number of pings in a burst. All are sent within half a second.
+/// The maximum number of pings in the burst to a suspected member. All are sent within half a
+/// second.
 const MAX_BURST_PINGS: u32 = 40;
 
 impl Failure {
@@ -128,7 +129,7 @@ impl Failure {
         })
     }
 
-    /// Resolves a heartbeat's hint to a member and its known generation.
+    /// Returns the member and generation that match the abbreviated sender id in a heartbeat.
     pub(crate) fn recognise(&self, table: &Table, hint: Hint) -> Option<Origin> {
         let is_match = |(id, generation): &(NodeId, Generation)| Hint::at(*id, *generation) == hint;
         // The sender is usually a neighbour.

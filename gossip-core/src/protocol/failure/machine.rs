@@ -18,8 +18,9 @@ use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::MAX_VOTES;
 use crate::protocol::member_events::ReportedGenerations;
 
-/// Intervals after which a down observer is replaced on the ring for verdicts. By then its
-/// replacements have had time to find the subject silent themselves (F23).
+/// Intervals after which a down member no longer counts as an observer of its ring neighbours. By
+/// then the members that replace it have had time to find a failed neighbour silent themselves
+/// (F23).
 pub(super) const SETTLING_INTERVALS: u32 = 12;
 
 /// The maximum number of observed members, including down ones, since each may need a slot in the
@@ -49,12 +50,13 @@ pub(crate) struct Failure {
     /// Members with evidence of liveness since the last evaluation. Those that are down may come
     /// back up.
     pub(super) revivable: SmallVec<[NodeId; 8]>,
-    /// The earliest time of the next evaluation of the verdicts.
+    /// The earliest time at which this node next decides which members are down.
     pub(super) next_verdicts: Instant,
     /// Whether all other members are down.
     pub(super) isolated: bool,
     pub(super) up_reports: UpReports,
-    /// Held here because a verdict emits `MemberDown` at once.
+    /// The generations under which restarted members were reported as up. Held here because marking
+    /// a member down emits `MemberDown` at once.
     pub(super) reported_generations: ReportedGenerations,
 }
 

@@ -1,9 +1,11 @@
 //! The failure detector's state for one observed member.
 //!
-//! An observation has four states: `Alive → Overdue → Suspect → Silent`. Any message returns it to
-//! `Alive`, but from `Silent` only one that proves that the member hears this node.
+//! An observation has four states: `Alive → Overdue → Suspect → Silent`. Evidence of liveness
+//! returns it to `Alive`.
 //!
-//! - Any message is evidence of liveness. Only heartbeats are samples.
+//! - A message that proves that the member hears this node is always evidence of liveness. Any
+//!   other message is evidence only within `HEARING_INTERVALS` of the last such proof (or of the
+//!   start of the observation), and never in `Silent`. Only heartbeats are samples.
 //! - *Overdue*: the heartbeat is late, and the node pings the member once. If only the heartbeat
 //!   was lost, the response arrives a second before the member would be suspected, and a subsequent
 //!   pause does not add to the loss.
@@ -33,15 +35,16 @@ use crate::base::time::{Instant, nanos, part};
 use crate::context::Receiver;
 use crate::model::membership::{Record, Table};
 
-/// The duration of a ping burst.
+/// The time over which the pings to a suspected member are spread.
 const BURST_TIME: Duration = Duration::from_millis(400);
 /// The maximum counter increase that is interpreted as loss (F10). Beyond it counting restarts, or
 /// one forged counter would make all later heartbeats look like duplicates.
 const MAX_COUNTER_STEP: u64 = 64;
 /// The maximum reordering of heartbeats, which are sent an interval apart.
 const MAX_REORDERED_HEARTBEATS: u64 = 4;
-/// The maximum number of times that flaps double a member's timeouts (F43). The first flap has no
-/// effect, because a partition makes every member flap.
+/// The maximum number of times that a member's timeouts are doubled because it keeps going down and
+/// coming back up (F43). The first recovery has no effect, because a partition causes one for every
+/// member.
 const MAX_FLAP_DOUBLINGS: u32 = 2;
 
 /// Heartbeat statistics of an observed member, and the timeouts that follow from them.
@@ -113,7 +116,7 @@ const _: () = assert!(
     "what is read of all observations fits a cache line"
 );
 
-/// Flap damping: the extension of the timeouts for a member that recently flapped.
+/// The extension of the timeouts for a member that has repeatedly gone down and come back up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Damping {
     /// How many times the timeouts are doubled.
@@ -333,9 +336,9 @@ impl Observation {
         }
     }
 
-    /// Starts or speeds up the ping burst when the member goes down, because this node appears to
-    /// vouch for it until it votes (F15). Does nothing if heartbeats arrive on time. The ping for
-    /// an overdue heartbeat counts as the first of the burst.
+    /// Starts or speeds up the ping burst when the member goes down, because until this node votes,
+    /// peers assume that it still hears the member (F15). Does nothing if heartbeats arrive on
+    /// time. The ping for an overdue heartbeat counts as the first of the burst.
     pub(super) fn expedite(&mut self, now: Instant) {
         let answered = now.saturating_add(BURST_TIMEOUT);
         let (pinged, next) = match self.state {
@@ -377,7 +380,8 @@ impl Observation {
         self.damping = Damping::default();
     }
 
-    /// Extends the timeouts after the member has flapped.
+    /// Sets how much the timeouts are extended for a member that keeps going down and coming back
+    /// up.
     pub(super) const fn damp(&mut self, damping: Damping) {
         self.damping = damping;
     }

@@ -28,11 +28,11 @@ use crate::model::membership::{MemberState, Record, Reported};
 const WITHDRAWALS_PER_INTERVAL: u32 = 5;
 
 /// The maximum encoded size of a vote in its author's first year, against a member that was
-/// mistakenly removed at most seven times: id 8, generation 8, frontier 5, age 5, plus one byte. If
-/// longer votes do not fit, the list is truncated.
+/// mistakenly removed at most seven times: id 8, generation 8, log version 5, age 5, plus one byte.
+/// If longer votes do not fit, the list is truncated.
 pub(super) const MAX_VOTE_BYTES: usize = 27;
 
-/// How an author's log has changed.
+/// How a voter's log has changed, which decides what it means if a vote is no longer in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogChange {
     /// The log was extended or is new. Missing votes were withdrawn.
@@ -245,7 +245,8 @@ impl Failure {
     }
 }
 
-/// Creates a vote against a member's currently known generation and frontier.
+/// Creates a vote against a member, tied to the generation and latest version of its log as known
+/// now.
 fn vote_against(env: &Env, subject: &Record) -> PublishedVote {
     PublishedVote {
         subject: subject.id(),
@@ -265,8 +266,9 @@ fn is_long_down(env: &Env, members: &Members, vote: &PublishedVote) -> bool {
 }
 
 /// Returns a function that gives the time at which an arriving vote takes effect (F20). A late vote
-/// is delayed by an interval, so that its refutation can arrive first. A vote against an unreported
-/// member takes effect immediately, since there is no event to retract.
+/// is delayed by an interval, so that its refutation can arrive first. A vote against a member that
+/// was never reported to the application takes effect immediately, since there is no event to
+/// retract.
 fn counts_from<'a>(
     env: &'a Env,
     members: &'a Members,

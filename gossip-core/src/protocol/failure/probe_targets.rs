@@ -12,10 +12,11 @@ use crate::model::membership::datacenter::DatacenterId;
 use crate::model::membership::ring::IdRing;
 
 impl Evidence<'_> {
-    /// Returns the live members that have lost half of the observers that could vouch for them.
+    /// Returns the live members for which half of the observers are down, silent or otherwise
+    /// unable to confirm that they are alive.
     ///
-    /// The remaining observers may be too few for a verdict, and without observers there are no
-    /// votes.
+    /// The remaining observers may be too few to mark such a member down, and without observers
+    /// there are no votes.
     pub(super) fn members_that_lost_observers(&self) -> Vec<NodeId> {
         let lost = self
             .recently_down()
@@ -31,8 +32,8 @@ impl Evidence<'_> {
         beside
     }
 
-    /// Returns the members to probe in datacenters whose bridges are all silent, since votes cast
-    /// there cannot reach this node (D7).
+    /// Returns the members to probe in datacenters whose bridges (the members that link them to
+    /// other datacenters) are all silent, since votes cast there cannot reach this node (D7).
     ///
     /// For a large datacenter this is a sample, different on each node. If any member there is
     /// heard after all, it is the whole datacenter.
@@ -52,11 +53,12 @@ impl Evidence<'_> {
         to_probe
     }
 
-    /// Returns the members of unreachable datacenters: the bridges are silent, a full sample was
-    /// probed without response, and no member there was heard recently.
+    /// Returns the members of unreachable datacenters: the bridges (the members that link them to
+    /// others) are silent, a full sample was probed without response, and no member there was heard
+    /// recently.
     ///
     /// If one member in ten were reachable, a sample would miss them all once in 800 times. A node
-    /// that does not cross datacenters relies on its bridges' votes.
+    /// that does not contact other datacenters relies on the votes of its own bridges.
     pub(super) fn unreachable_members(&self) -> Vec<NodeId> {
         let crosses = self.table.may_cross(self.own);
         let out_of_reach = self.behind_silent_bridges().filter(|(datacenter, ring)| {
@@ -69,7 +71,8 @@ impl Evidence<'_> {
             .collect()
     }
 
-    /// Whether a bridge of the local datacenter votes against a member.
+    /// Whether a member has a vote against it from a bridge: one of the members that link the local
+    /// datacenter to others.
     pub(super) fn is_silent_to_own_bridges(&self, id: NodeId) -> bool {
         let datacenters = self.table.datacenters();
         let bridges = datacenters.bridges_of(self.table.datacenter_of(self.own));
@@ -77,8 +80,9 @@ impl Evidence<'_> {
             .any(|vote| bridges.contains(&vote.observer))
     }
 
-    /// Returns the other datacenters that have live members but only silent bridges. A node that
-    /// does not cross datacenters judges silence by its own bridges' votes.
+    /// Returns the other datacenters that have live members, but whose bridges (the members that
+    /// link them to others) are all silent. A node that does not contact other datacenters judges
+    /// silence by the votes of its own bridges.
     fn behind_silent_bridges(&self) -> impl Iterator<Item = (DatacenterId, &IdRing)> {
         let (datacenters, crosses) = (self.table.datacenters(), self.table.may_cross(self.own));
         let others = datacenters.others(self.table.datacenter_of(self.own), 0);
@@ -123,7 +127,8 @@ impl Evidence<'_> {
         down.filter(|id| !self.has_valid_vote(*id))
     }
 
-    /// Whether a down member's own datacenter supports the verdict. This is the case if:
+    /// Whether a member is known to be down within its own datacenter, not just unreachable from
+    /// here. This is the case if:
     ///
     /// - this node is in that datacenter;
     /// - the datacenter is small enough to be observed from outside (D6); or
@@ -139,7 +144,7 @@ impl Evidence<'_> {
 
     /// Whether a down member may be removed. This is the case if:
     ///
-    /// - its own datacenter supports the verdict; or
+    /// - it is known to be down within its own datacenter; or
     /// - other members there are live, and it did not answer this node's probe.
     ///
     /// If a whole datacenter is unreachable, no node here knows which of its members are alive, and

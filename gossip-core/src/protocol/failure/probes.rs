@@ -30,20 +30,21 @@ use crate::base::time::{Instant, nanos};
 
 /// The time between two pings to the same member.
 const PROBE_PING_SPACING: Duration = Duration::from_millis(80);
-/// The time between two probe turns. A turn sends as many pings as one full probe takes, so 25
-/// members are probed per second regardless of loss.
+/// The time between two turns (batches of probe pings). A turn sends as many pings as one full
+/// probe takes, so 25 members are probed per second regardless of loss.
 pub(super) const PROBE_TURN_PERIOD: Duration = Duration::from_millis(40);
 /// The maximum number of pings per turn: a full probe at 33 % loss. This amounts to 500 pings or 16
 /// kB per second.
 const MAX_PINGS_PER_TURN: usize = 20;
 
-/// The number of members of a datacenter that must fail a full probe before the silence of the
-/// others is inferred.
+/// The number of members of a datacenter that must fail a full probe before the others are assumed
+/// to be silent after fewer pings.
 ///
-/// At 25 members per second, this takes no longer than a single verdict. If one member in ten were
-/// reachable, a sample would miss them all once in 800 times.
+/// At 25 members per second, this takes no longer than detecting a single failure. If one member in
+/// ten were reachable, a sample would miss them all once in 800 times.
 pub(super) const PROBE_SAMPLE_MEMBERS: usize = 64;
-/// The ping count that marks an inferred silence. A higher loss estimate never reopens it.
+/// A sentinel ping count for a member that is assumed to be silent without a full probe. Being the
+/// maximum, it keeps a higher loss estimate from resuming the probe.
 const INFERRED_PINGS: u32 = u32::MAX;
 
 /// What can be inferred about a probed member from other evidence.
@@ -98,7 +99,7 @@ impl Probe {
 #[derive(Debug, Default)]
 pub(super) struct Probes(alloc::vec::Vec<(NodeId, Probe)>);
 
-/// The outcome of a probe turn.
+/// The outcome of one periodic step of all probes.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Turn {
     /// The members to ping now.
@@ -164,7 +165,7 @@ impl Probes {
         }
     }
 
-    /// Counts the pings of a probe in progress that are older than the timeout `timeout`.
+    /// Counts the pings of a probe in progress that are older than `timeout`.
     pub(super) fn unanswered(&self, id: NodeId, timeout: Duration) -> Option<u32> {
         let Probe::Pinging { pings, .. } = *self.get(id)? else {
             return None;
@@ -178,7 +179,8 @@ impl Probes {
         self.remove(id).is_some_and(|probe| probe.is_silent())
     }
 
-    /// Ends an inferred silence because the member has published something new (F46).
+    /// Stops assuming that a member is silent, because it has published something new (F46). A
+    /// silence that a full probe established stays.
     pub(super) fn refuted(&mut self, id: NodeId) {
         if self.get(id).is_some_and(Probe::is_inferred) {
             self.remove(id);
@@ -266,14 +268,14 @@ impl Probes {
         }
     }
 
-    /// Runs one turn: marks members silent and selects the next pings.
+    /// Advances all probes by one step: marks members silent and selects the next pings.
     ///
-    /// A member is silent after `required_pings` unanswered pings and the timeout `timeout`. If `required_pings` is
-    /// `None`, all probes are suspended.
+    /// A member is silent after `required_pings` unanswered pings and a further `timeout`. If
+    /// `required_pings` is `None`, all probes are suspended.
     ///
-    /// Members that follow `own` on the ring come first. Until the sample is complete, their probes
-    /// finish before others start. After that, every member gets its first ping before any gets its
-    /// second. Members known to be down or alive get the remaining pings.
+    /// Members that follow `own` on the ring come first. Until `PROBE_SAMPLE_MEMBERS` have failed a
+    /// full probe, their probes finish before others start. After that, every member gets its first
+    /// ping before any gets its second. Members known to be down or alive get the remaining pings.
     pub(super) fn turn(
         &mut self,
         now: Instant,

@@ -16,15 +16,16 @@ use crate::model::membership::{Record, Reported};
 use crate::protocol::clock_skew::ClockSkew;
 use crate::protocol::member_events::{ReportKind, Suspicion, emit_up};
 
-/// The permission to write whether a member is doubted.
+/// The permission to write whether a member is doubted: not reported as up yet, and probed to check
+/// that it is alive.
 pub(crate) struct DoubtKey(());
 
 impl Group for DoubtFields {
     type Key = DoubtKey;
 }
 
-/// Event queue slots reserved per member. A batch reports at most `event_queue / EVENT_SLOTS_PER_MEMBER`
-/// members.
+/// Event queue slots reserved for each member that is reported as up. A batch reports at most
+/// `event_queue / EVENT_SLOTS_PER_MEMBER` members.
 const EVENT_SLOTS_PER_MEMBER: u16 = 16;
 
 impl Failure {
@@ -50,7 +51,7 @@ impl Failure {
         self.reported_generations.of(record)
     }
 
-    /// Returns what a member event says about the suspicion of a member.
+    /// Returns a member's phi and the number of votes against it, for inclusion in an event.
     pub(super) fn suspicion(&self, env: &Env, members: &Members, id: NodeId) -> Suspicion {
         Suspicion {
             phi: self.phi(env.now, id),
@@ -58,12 +59,12 @@ impl Failure {
         }
     }
 
-    /// Returns when the next batch is due, if the last one was truncated.
+    /// Returns when the next batch of `MemberUp` events is due, if the last one was truncated.
     pub(crate) fn next_up_reports(&self) -> Option<Instant> {
         self.up_reports.next_batch()
     }
 
-    /// Schedules a scan if the member is unreported.
+    /// Schedules a scan for members to report as up, if this one has yet to be reported.
     pub(crate) fn record_unreported(&mut self, members: &Members, id: NodeId) {
         if members.table.get(id).is_some_and(Record::is_unreported) {
             self.up_reports.schedule_scan();
@@ -162,8 +163,8 @@ impl Failure {
 }
 
 /// Whether a newly learned member may be dead without a vote against it, because more members of
-/// the local datacenter have died than a survivor can vote against. Its observers would appear to
-/// vouch for it while being dead themselves.
+/// the local datacenter have died than a survivor can vote against. Its observers may be dead too,
+/// so the absence of their votes proves nothing.
 fn may_lack_votes(env: &Env, members: &Members, evidence: &Evidence<'_>, record: &Record) -> bool {
     record.reported() == Reported::Never
         && evidence.lacks_votes_around(env.own_id)

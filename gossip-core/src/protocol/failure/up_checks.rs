@@ -19,17 +19,19 @@ use crate::context::{Env, Members};
 use crate::model::member_log::entry::Entry;
 use crate::model::membership::Record;
 
-/// Intervals to wait for synchronisation before probing the member directly.
+/// Intervals to wait for a table sync with any peer, before a member that is not yet reported as up
+/// is probed directly.
 const SYNC_WAIT_INTERVALS: u32 = 3;
 
-/// Intervals after which a doubted member is reported anyway, if it has neither responded nor gone
-/// down. A verdict takes twelve, and several times that under partial connectivity.
+/// Intervals after which a member whose liveness is in doubt is reported as up anyway, if it has
+/// neither responded nor gone down. Marking a member down takes twelve, and several times that
+/// under partial connectivity.
 const DOUBT_INTERVALS: u32 = 12 * 4;
 
 /// State for the members that have yet to be reported as up.
 #[derive(Debug, Default)]
 pub(super) struct UpReports {
-    /// Whether any member may be unreported.
+    /// Whether any member may still have to be reported as up.
     are_due: bool,
     /// Whether the last batch was truncated so that the application can drain its events.
     is_truncated: bool,
@@ -37,8 +39,9 @@ pub(super) struct UpReports {
     next: Instant,
     /// When this node last synchronised with a member.
     learned_at: Option<Instant>,
-    /// When this node last heard any member. `hears_since` is the end of the last long gap.
+    /// When this node last heard any member.
     heard_at: Option<Instant>,
+    /// When this node began to hear members again after the last long gap.
     hears_since: Instant,
     /// A member that this node has heard, preferably one in its own datacenter.
     heard: Option<NodeId>,
@@ -48,7 +51,7 @@ pub(super) struct UpReports {
 }
 
 impl UpReports {
-    /// Whether any member may be unreported.
+    /// Whether any member may still have to be reported as up.
     pub(super) const fn are_due(&self) -> bool {
         self.are_due
     }
@@ -58,12 +61,12 @@ impl UpReports {
         self.next
     }
 
-    /// When the next batch is due, if the last one was truncated.
+    /// When the next batch of `MemberUp` events is due, if the last one was truncated.
     pub(super) fn next_batch(&self) -> Option<Instant> {
         self.is_truncated.then_some(self.next)
     }
 
-    /// Records that a member is unreported.
+    /// Records that a member has yet to be reported as up.
     pub(super) const fn schedule_scan(&mut self) {
         self.are_due = true;
     }
@@ -108,7 +111,7 @@ impl UpReports {
         self.heard.map(datacenter) != Some(datacenter(env.own_id))
     }
 
-    /// Decides what to do with an unreported member.
+    /// Decides whether to report a member as up now, to wait or to probe it.
     pub(super) fn next_step(
         &self,
         env: &Env,
@@ -147,7 +150,7 @@ impl UpReports {
     }
 }
 
-/// What to do with an unreported member.
+/// What to do with a member that has yet to be reported as up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReportAction {
     Report,
@@ -155,7 +158,7 @@ pub(super) enum ReportAction {
     SendProbe,
 }
 
-/// The outcome of a scan for unreported members.
+/// The outcome of a scan for members to report as up.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scan {
     /// Whether more members were ready than fit in a batch.

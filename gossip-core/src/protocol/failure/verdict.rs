@@ -32,7 +32,7 @@ use crate::model::membership::observers::{down_since, observers};
 use crate::model::membership::ring::{Liveness, Neighbours};
 use crate::model::membership::{MemberState, Record, Table};
 
-/// The inputs of a verdict.
+/// Everything from which this node decides which members are down.
 #[derive(Debug)]
 pub(super) struct Evidence<'a> {
     pub(super) own: NodeId,
@@ -53,7 +53,7 @@ pub(super) struct Evidence<'a> {
     pub(super) heard_after: Instant,
 }
 
-/// What this node concludes about a contested member.
+/// What this node concludes about a member that some node finds silent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// A majority of witnesses is against the member.
@@ -70,12 +70,13 @@ struct Contested {
     subject: NodeId,
     tally: Tally,
     is_down: bool,
-    /// The index of the member's last testimony about others.
+    /// The index of the last `Testimony` that this member gives about others: the head of a linked
+    /// list.
     last_testimony: Option<usize>,
 }
 
-/// The evidence of one contested member as a witness of another. It stops counting if the witness
-/// is found down.
+/// The vote, or absence of a vote, of an observer that some node finds silent itself. It stops
+/// counting if that observer is found down.
 #[derive(Clone, Copy, Debug)]
 struct Testimony {
     /// The index of the contested member that it concerns.
@@ -85,13 +86,15 @@ struct Testimony {
     previous: Option<usize>,
 }
 
-/// The counts of witnesses for and against a member.
+/// The counts for and against a member among its witnesses: the nodes whose evidence about it
+/// counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Tally {
     witnesses: usize,
     /// The witnesses against the member, this node included.
     against: usize,
-    /// The observers that are witnesses and do not vote.
+    /// The observers that count as witnesses and do not vote against the member, which implies that
+    /// they hear it.
     vouching: usize,
     /// All observers, whether or not they are witnesses.
     observers: usize,
@@ -148,18 +151,17 @@ impl Tally {
     }
 
     /// Whether the evidence exceeds what one degraded observer could produce: there are two votes,
-    /// or at most half of the observers still vouch for the member.
+    /// or at most half of the observers still hear the member.
     ///
-    /// Votes from other datacenters count, because observers may vouch for a member that is
-    /// unreachable from outside. So do those of local non-observers, because all observers may be
-    /// dead.
+    /// Votes from other datacenters count, because observers may hear a member that is unreachable
+    /// from outside. So do those of local non-observers, because all observers may be dead.
     pub(super) fn is_doubtful(self) -> bool {
         let others = self.remote_votes.saturating_add(self.non_observer_votes);
         self.against.saturating_add(others) >= 2
             || self.vouching.saturating_mul(2) <= self.observers
     }
 
-    /// Returns the tally with the greater share against its member.
+    /// Returns the tally in which the greater share of witnesses is against the member.
     fn clearer(self, other: Self) -> Self {
         if other.is_clearer_than(self) {
             other
@@ -175,7 +177,7 @@ impl Tally {
 }
 
 impl Evidence<'_> {
-    /// Returns the verdict on each contested member, sorted by id.
+    /// Decides for each member that some node finds silent whether it is down. Sorted by id.
     ///
     /// Each tally is computed once. When a member is found down, only the tallies in which it is a
     /// witness are updated.
@@ -215,8 +217,8 @@ impl Evidence<'_> {
             .collect()
     }
 
-    /// Returns the contested members with their tallies, sorted by id, and their testimonies about
-    /// each other.
+    /// Returns the members that some node finds silent, with their tallies and sorted by id, and
+    /// their evidence about each other.
     fn contested(&self) -> (Vec<Contested>, Vec<Testimony>) {
         let subjects = self.contested_subjects();
         let case = |subject: &NodeId| Contested {
@@ -293,7 +295,8 @@ impl Evidence<'_> {
         })
     }
 
-    /// Counts the witnesses of a member while none of the contested members is down yet.
+    /// Counts the evidence for and against a member, before any of the `contested` members (those
+    /// that some node finds silent) is found down.
     ///
     /// Calls `testify` for each witness that is contested itself, with its position in `contested`
     /// and whether it votes against the member.
@@ -354,14 +357,14 @@ impl Evidence<'_> {
         tally
     }
 
-    /// Counts the witnesses of a member as if no other member were contested.
+    /// Counts the evidence for and against a member, without deciding on any other member first.
     pub(super) fn tally_alone(&self, subject: NodeId) -> Tally {
         self.tally(subject, &[], |_, _| ())
     }
 
-    /// Whether an observer is new or in doubt while more members have died than there are votes. A
-    /// new observer starts with the dead members that have no votes against them, and one in doubt
-    /// is probably dead itself.
+    /// Whether the absence of an observer's vote means nothing, because it is new or its liveness
+    /// is in doubt while more members have died than there are votes. A new observer starts with
+    /// the dead members that have no votes against them, and one in doubt is probably dead itself.
     fn is_new_among_dead(&self, observer: NodeId) -> bool {
         let is_new = |record: &Record| {
             record.state() == MemberState::Live
@@ -381,17 +384,17 @@ impl Evidence<'_> {
         self.votes.saturated().iter().any(is_live_there)
     }
 
-    /// Returns how many bridge votes decide on a remote member that this node cannot probe: two,
-    /// since one bridge may be degraded, or one if there is only one. `None` if this node can
-    /// probe.
+    /// Returns how many votes from bridges (the members that link this datacenter to others) take
+    /// down a remote member that this node cannot probe: two, since one bridge may be degraded, or
+    /// one if there is only one. `None` if this node can probe.
     fn votes_that_decide(&self) -> Option<usize> {
         let datacenter = self.table.datacenter_of(self.own);
         let bridges = self.table.datacenters().bridges_of(datacenter).len();
         (!self.table.may_cross(self.own)).then_some(bridges.clamp(1, 2))
     }
 
-    /// Whether an observer is excluded as a witness from the start: this node finds it silent, or
-    /// it is down and no longer contested.
+    /// Whether an observer's evidence is ignored from the start: this node finds it silent, or it
+    /// is down and not among the members being decided.
     fn is_out(&self, observer: NodeId, is_contested: bool) -> bool {
         self.finds_silent(observer)
             || !is_contested && self.recently_down().binary_search(&observer).is_ok()
@@ -445,8 +448,9 @@ impl Evidence<'_> {
         })
     }
 
-    /// Returns the members to probe about a doubted member: itself if it is local or has a vote
-    /// against it, and its bridges if it is remote.
+    /// Returns whom to probe to learn whether a member is alive: the member itself if it is local
+    /// or has a vote against it, and, if it is remote, the members that link its datacenter to
+    /// others.
     pub(super) fn probe_targets(&self, member: &Record) -> impl Iterator<Item = NodeId> + '_ {
         let is_local = member.datacenter_id() == self.table.datacenter_of(self.own);
         let bridges = self.table.datacenters().bridges_of(member.datacenter_id());
@@ -478,7 +482,8 @@ impl Evidence<'_> {
     }
 }
 
-/// Dismisses the testimonies of a member that was found down. `last` is the index of its last one.
+/// Removes the evidence of a member that was found down from the tallies of others. `last` is the
+/// index of its last `Testimony`.
 fn dismiss(contested: &mut [Contested], testimonies: &[Testimony], last: usize) {
     let mut at = Some(last);
     while let Some(position) = at {

@@ -23,15 +23,15 @@ use crate::protocol::member_events::emit_down;
 /// Intervals for which a message makes its sender count as heard.
 const HEARD_INTERVALS: u32 = 3;
 
-/// Intervals within which a live subject is expected to refute a vote.
+/// Intervals within which a live member is expected to refute a vote against it.
 const REFUTATION_INTERVALS: u32 = 2;
 
-/// The maximum number of evaluations per interval (F26). When half of a cluster fails, votes arrive
-/// by the hundred.
+/// How often per interval, at most, this node decides which members are down (F26). When half of a
+/// cluster fails, votes arrive by the hundred.
 pub(super) const MAX_EVALUATIONS_PER_INTERVAL: u32 = 50;
-/// The number of contested members up to which `MAX_EVALUATIONS_PER_INTERVAL` applies. Beyond it the rate
-/// drops proportionally, to ten per interval at 500, so that a mass failure does not saturate a
-/// core.
+/// `MAX_EVALUATIONS_PER_INTERVAL` applies while at most this many members are found silent by some
+/// node. Beyond that the rate drops proportionally, to ten per interval at 500, so that a mass
+/// failure does not saturate a core.
 const CONTESTED_PER_EVALUATION: usize = 100;
 
 impl Failure {
@@ -93,7 +93,9 @@ impl Failure {
         Some(by_heartbeats.max(self.answers.pings()?))
     }
 
-    /// Schedules the withdrawal of void or lapsed votes, and reviews old silences.
+    /// Schedules the withdrawal of votes against members that have restarted or are no longer
+    /// observed. Also rechecks members that have long been silent, and resumes probes that were too
+    /// short for the current loss rate.
     fn maintain_probes(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         effects.stale.own_votes |= self.votes.own.iter().any(|vote| {
             let observation = self.observation(vote.subject);
@@ -183,7 +185,7 @@ impl Failure {
         self.evidence(env, members).observers(id)
     }
 
-    /// Collects the inputs of the verdicts.
+    /// Collects the evidence from which this node decides which members are down.
     pub(super) fn evidence<'a>(&'a self, env: &'a Env, members: &'a Members) -> Evidence<'a> {
         Evidence {
             own: env.own_id,
@@ -199,7 +201,8 @@ impl Failure {
         }
     }
 
-    /// Re-evaluates the verdicts. If rate-limited, returns the time until which that is deferred.
+    /// Decides anew which members are down, and applies the result. If rate-limited, returns the
+    /// time until which that is deferred.
     pub(crate) fn evaluate_verdicts(
         &mut self,
         env: &Env,
@@ -222,7 +225,8 @@ impl Failure {
         None
     }
 
-    /// Applies the verdicts, which are sorted by id.
+    /// Marks members down, probes them or revives them according to `verdicts`, which are sorted by
+    /// id.
     fn act_on(
         &mut self,
         env: &Env,

@@ -22,7 +22,8 @@ use crate::model::member_log::log::Log;
 use crate::model::membership::ring::MAX_NEARBY_DOWN;
 use crate::model::membership::{Record, Table};
 
-/// The age in intervals beyond which an arriving vote is late (F20).
+/// The age in intervals beyond which an arriving vote is delayed, so that its refutation can arrive
+/// first (F20).
 pub(super) const LATE_VOTE_INTERVALS: u32 = 2;
 
 /// A vote as stored by this node.
@@ -55,8 +56,8 @@ impl HeldVote {
             && self.counts_from <= now
     }
 
-    /// Whether the subject has written beyond the vote's frontier in the same generation. The
-    /// author still does not hear it, or it would have withdrawn the vote.
+    /// Whether the accused member has written a newer entry, in the same generation, than the voter
+    /// knew. The voter still does not hear it, or it would have withdrawn the vote.
     pub(crate) fn is_refuted(&self, subject: &Log) -> bool {
         self.is_against_generation_of(subject) && self.frontier < subject.frontier()
     }
@@ -66,7 +67,8 @@ impl HeldVote {
         self.generation == subject.generation()
     }
 
-    /// Whether two votes of one author have the same generation and frontier.
+    /// Whether two votes of one author refer to the same generation and version of the accused
+    /// member's log.
     fn has_same_target(&self, other: &Self) -> bool {
         self.generation == other.generation && self.frontier == other.frontier
     }
@@ -94,8 +96,8 @@ pub(crate) struct Votes {
 }
 
 impl Votes {
-    /// Whether any member, including this node, votes against a member. Void votes of a down author
-    /// are ignored, since they are never withdrawn.
+    /// Whether any member, including this node, votes against a member. Outdated or refuted votes
+    /// of a down author are ignored, since they are never withdrawn.
     pub(crate) fn has_any_against(&self, table: &Table, id: NodeId) -> bool {
         let counts = |vote: &HeldVote| {
             let is_void = |log| !vote.is_against_generation_of(log) || vote.is_refuted(log);
@@ -208,7 +210,8 @@ impl Votes {
         self.by_subject().map(|(subject, _)| subject)
     }
 
-    /// The members that may have marked more members down than they vote against.
+    /// The members whose vote lists are so long that they may have marked more members down than
+    /// they vote against.
     pub(super) fn saturated(&self) -> &[NodeId] {
         &self.saturated
     }
@@ -218,7 +221,7 @@ impl Votes {
         self.full.binary_search(&author).is_ok()
     }
 
-    /// The votes against a member, void ones included.
+    /// The votes against a member, including those that are refuted, outdated or not yet in effect.
     pub(crate) fn against(&self, subject: NodeId) -> &[HeldVote] {
         self.find(subject).1
     }

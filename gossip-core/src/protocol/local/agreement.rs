@@ -85,7 +85,8 @@ struct Watch {
     shown: BTreeMap<NodeId, u64>,
     /// The number of members per digest.
     counts: BTreeMap<u64, u64>,
-    /// The agreed digest that was last reported.
+    /// The digest of the value in the last `AgreementReached` event, unless agreement was lost
+    /// since.
     reported: Option<u64>,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A broadcast is an entry in its writer's log, so it is pushed and repaired like any other, and a
 //! node that applies a complete delta sees it exactly once. The writer expires it by its own clock
-//! ([`state::broadcast`](crate::model::member_log::broadcast)), and every replica then drops it. Only if the
+//! ([`member_log::broadcast`](crate::model::member_log::broadcast)), and every replica then drops it. Only if the
 //! writer may be gone does a node decide expiry itself, by the earliest clock that it knows (B6).
 
 use alloc::collections::VecDeque;
@@ -22,14 +22,15 @@ use crate::model::member_log::log::Log;
 use crate::model::membership::{MemberState, Record};
 use crate::protocol::clock_skew::ClockSkew;
 
-/// The maximum number of writers whose delivery position is remembered ahead of their logs (B3).
+/// The maximum number of writers for which the last delivered broadcast is remembered because their
+/// current logs do not show it (B3).
 const MAX_DELIVERY_POSITIONS: usize = 32;
 
-/// This node's unexpired broadcasts, and its delivery positions for other writers.
+/// This node's unexpired broadcasts, and how far it has delivered those of other writers.
 #[derive(Debug, Default)]
 pub(crate) struct Broadcasts {
-    /// The incarnation start of the first broadcast. A clock correction changes the node's, but the
-    /// numbering continues.
+    /// The generation with which this process started, as of its first broadcast. It stays fixed
+    /// when a clock correction changes the node's own, so that the numbering continues.
     since: Option<Generation>,
     /// The number of the last broadcast.
     last: u64,
@@ -39,15 +40,17 @@ pub(crate) struct Broadcasts {
     /// writer's log. This prevents duplicates if the process rewrites its broadcasts after clocks
     /// were set back.
     delivered_ahead: Bounded<(NodeId, BroadcastNumber), MAX_DELIVERY_POSITIONS>,
-    /// Writers whose broadcasts look expired by the local clock alone, with the delivery position
-    /// before them. The decision waits for the clock of a peer.
+    /// Writers whose broadcasts look expired by the local clock alone, each with the last one
+    /// delivered. Whether to deliver or drop them is decided once a peer's clock is known.
     undecided: Vec<(NodeId, BroadcastNumber)>,
 }
 
 /// What decides whether the broadcasts in a log have expired.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ExpiryAuthority {
+    /// The writer does: whatever is still in its log is unexpired.
     Writer,
+    /// The expiry times do, compared with the earliest clock that this node knows.
     Clocks,
     /// The clocks decide up to this broadcast, and the writer for later ones.
     WriterAfter(BroadcastNumber),
@@ -149,7 +152,8 @@ impl Broadcasts {
         }
     }
 
-    /// Returns a member's last broadcast that was delivered before its log changed from `old`.
+    /// Returns a member's last broadcast that was delivered before its log changed from `old`, and
+    /// remembers it if the new log is behind that.
     fn last_delivered(&mut self, member: &Record, old: &Log) -> BroadcastNumber {
         let nothing = BroadcastNumber::default();
         let delivered_ahead = self
@@ -171,7 +175,8 @@ impl Broadcasts {
         last_delivered
     }
 
-    /// Expires the broadcasts that are due, with a single entry (B5).
+    /// Expires this node's broadcasts that are due, by publishing one entry with the number of the
+    /// last of them (B5).
     pub(crate) fn end(&mut self, env: &Env, members: &mut Members, effects: &mut Effects) {
         let over = self.expire.partition_point(|at| *at <= env.now);
         if over == 0 {
@@ -231,7 +236,9 @@ impl Broadcasts {
         }
     }
 
-    /// Reconsiders the broadcasts that only the local clock has found expired.
+    /// Retries the broadcasts that were held back because they looked expired while no peer's clock
+    /// was known. They are delivered if unexpired by the earliest known clock, dropped if the
+    /// peers' clocks confirm the expiry, and otherwise held back again.
     pub(crate) fn review_undecided(
         &mut self,
         env: &Env,

@@ -24,7 +24,7 @@ const MAX_JOIN_INTERVALS: u32 = 30;
 /// How many times `Left` is pushed. Three is reliable enough at 30 % loss.
 const LEAVE_PUSHES: u8 = 3;
 
-/// The action after a step of leaving.
+/// What the caller must do after a step of leaving the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LeaveStep {
     /// Push the departure.
@@ -248,7 +248,8 @@ impl Local {
         self.declare(env, members, effects);
     }
 
-    /// Refutes this node's removal by writing an entry above its member tombstone (N11).
+    /// Refutes this node's removal by writing an entry with a higher version than the tombstone
+    /// that records it (N11).
     pub(super) fn refute_removal(&self, env: &Env, members: &mut Members, effects: &mut Effects) {
         count(&mut effects.metrics.refutations);
         members
@@ -295,7 +296,7 @@ pub(crate) fn request_new_generation(
 }
 
 /// Takes a new generation from the clock and rewrites this node's log under it. It is above every
-/// stamp that the clock has seen, unless the clock [was reset](crate::base::hlc::Clock::begin_anew).
+/// stamp that the clock has seen, unless the clock [was reset](crate::base::hlc::HybridClock::reset).
 pub(crate) fn raise_generation(env: &mut Env, members: &mut Members, effects: &mut Effects) {
     count(&mut effects.metrics.outlived);
     let generation = Generation::new(effects.hlc.tick(&env.clock, env.now));

@@ -131,10 +131,12 @@ impl Default for Joining {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NameConflict {
     pub(super) address: SocketAddr,
-    /// The greatest generation under which peers hold more than this node has written.
+    /// The greatest generation in which peers hold entries under this node's id that it did not
+    /// write.
     pub(super) remembered: Option<Generation>,
     /// Whether the other node has responded and that was reported.
     pub(super) reported: bool,
-    /// Whether the other node claims to be older and has yet to echo a token.
+    /// Whether the other node claims to be older and has yet to prove its address by echoing a
+    /// token.
     pub(super) is_unproven: bool,
 }

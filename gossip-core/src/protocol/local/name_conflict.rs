@@ -4,7 +4,7 @@
 //! earlier process or to another live node, depending on its address:
 //!
 //! - With this node's address, or none, it belongs to an earlier process. This node [raises its
-//!   generation](super::request_new_generation) immediately.
+//!   generation](super::lifecycle::request_new_generation) immediately.
 //! - With another address, this node sends a `NameClaim` there, with its incarnation start. The
 //!   younger node repeats its own claim once and stops. It does not declare `Left`, which peers
 //!   would attribute to the older node. Without a response within [`NAME_CLAIM_TIMEOUT_INTERVALS`] intervals, the log
@@ -26,7 +26,7 @@ use crate::model::member_log::entry::Entries;
 use crate::model::member_log::log::{Log, has_member_tombstone};
 use crate::wire::message::Delta;
 
-/// The timeout of a name claim, in intervals.
+/// Intervals to wait for a response from another node that appears to have this node's name.
 const NAME_CLAIM_TIMEOUT_INTERVALS: u32 = 2;
 
 /// The outcome of a claim to this node's name.
@@ -113,8 +113,8 @@ impl Local {
         })
     }
 
-    /// Handles another node's claim to this name. The earlier incarnation start wins, and the lower
-    /// address breaks ties.
+    /// Handles another node's claim to this name. The process that started with the earlier
+    /// generation wins (`since` is the other's), and the lower address breaks ties.
     pub(crate) fn on_name_claim(
         &mut self,
         env: &Env,
@@ -175,8 +175,9 @@ impl Local {
     }
 }
 
-/// Whether a delta is the member tombstone that follows this node's log. A tombstone at any other
-/// version, or at the last possible one, requires a new generation instead.
+/// Whether a delta records this node's removal, at the tombstone version that follows its current
+/// log. A removal at any other version, or at the last possible one, requires a new generation
+/// instead.
 fn is_own_tombstone(env: &Env, members: &Members, delta: &Delta<'_>) -> bool {
     let is_next =
         |log: &Log| log.tombstone_version() == delta.frontier && delta.frontier < u64::MAX;

@@ -90,7 +90,7 @@ enum FirstSeed {
     Resolved(SocketAddr),
 }
 
-/// The state that readiness needs beyond the standing, the member table and the map.
+/// The state that readiness needs beyond the lifecycle state, the member table and the map.
 #[derive(Debug, Default)]
 pub(super) struct Tracker {
     was_ready: bool,
@@ -129,7 +129,7 @@ fn is_same(one: SocketAddr, other: SocketAddr) -> bool {
 }
 
 impl Local {
-    /// O(1).
+    /// Returns whether this node is ready to serve, or why not. O(1).
     pub(crate) fn readiness(&self, env: &Env, members: &Members, map: MapSync) -> Readiness {
         let is_alone = members.table.live_len() <= 1;
         match self.standing {
@@ -174,7 +174,8 @@ impl Local {
         self.readiness.first_seed = FirstSeed::Configured;
     }
 
-    /// A datagram that this node sent has come back from `from`.
+    /// Handles a datagram that this node sent and that has come back from `from`: records whether
+    /// the first seed is this node itself.
     pub(crate) fn on_own_datagram(&mut self, env: &Env, from: SocketAddr) {
         let Some(seed) = self.readiness.first_seed(env) else {
             return;

@@ -14,14 +14,14 @@ use crate::context::{Effects, Env, Members, count};
 use crate::model::member_log::attribute::{MEMBERSHIP_SETTINGS, SETTINGS, STATUS, decode_settings};
 use crate::model::member_log::log::Log;
 
-/// Two digests that differ.
+/// A member's settings digest and this node's, which differ.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Mismatch {
     theirs: SettingsDigest,
     ours: SettingsDigest,
 }
 
-/// The first digest in which a member's log differs from this node's.
+/// Returns the first settings digest in a member's log that differs from this node's, if any.
 pub(crate) fn mismatch(env: &Env, members: &Members, log: &Log) -> Option<Mismatch> {
     let [theirs, ours] = [log, members.own_log(env)?].map(|log| {
         let published = log.get(SETTINGS).and_then(decode_settings);
