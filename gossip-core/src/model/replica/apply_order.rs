@@ -18,7 +18,7 @@ use super::slab::WriteSlot;
 pub(super) enum Applied {
     /// A write.
     Write(WriteSlot),
-    /// A frontier advance.
+    /// The point at which the latest known version of this log last rose.
     Frontier(LogSlot),
 }
 
@@ -138,7 +138,8 @@ impl ApplyOrder {
             .map(|(packed, position)| (position, packed.unpack()))
     }
 
-    /// The entries at the [`MAX_RECENT_POSITIONS`] positions, latest first, each with its position.
+    /// The entries at the last [`MAX_RECENT_POSITIONS`] positions, latest first, each with its
+    /// position.
     pub(super) fn backwards(&self) -> impl Iterator<Item = (u64, Applied)> {
         let latest = self.latest();
         self.entries

@@ -17,7 +17,7 @@ pub enum MapChange {
     Value(Box<ValueChange>),
     /// A key has concurrent writes.
     Conflict(Box<Conflict>),
-    /// A value was dropped because a peer had pruned and forgotten its log.
+    /// A value was dropped because a peer had removed its writer's log and kept no record of it.
     Dropped(Box<DroppedValue>),
     /// The queue overflowed and changes were lost.
     Lagged,
@@ -33,7 +33,7 @@ pub struct ValueChange {
     pub old: Option<Value>,
     /// The new value.
     pub new: Option<Value>,
-    /// The node whose write caused the change, by being applied or by dying.
+    /// The node whose write caused the change, by being applied, dropped or expiring.
     pub writer: NodeId,
     /// The stamp of that write.
     pub stamp: Stamp,
@@ -45,7 +45,7 @@ pub struct ValueChange {
 pub struct Conflict {
     /// The key.
     pub key: Key,
-    /// The current siblings, newest first, at most
+    /// The concurrent writes that have not lost to another one, newest first, at most
     /// [`MAX_CONFLICT_VERSIONS`](super::MAX_CONFLICT_VERSIONS).
     pub standing: Vec<Version>,
     /// The last-write-wins losers, newest first, at most

@@ -17,8 +17,8 @@ impl Map {
         self.changes.pop()
     }
 
-    /// Queues the events for a new write. `first` is the first write of its key, `old` is the
-    /// previous value, and `concurrent` is whether the write has siblings from other origins.
+    /// Queues the events for a new write. `first` heads the list of its key's writes, `old` is the
+    /// previous value, and `concurrent` is whether the key also has writes from other writers.
     pub(super) fn queue_write_events(
         &mut self,
         key: Key,

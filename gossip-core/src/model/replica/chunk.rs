@@ -18,10 +18,11 @@ use crate::base::{codec, fixed};
 /// A position in a stream. It has a fixed-length encoding, so a chunk's header can be written last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
-    /// The number of the sender's live set, or 0 for none. It increases with every rebuild.
+    /// Identifies the live set (the list of versions that the sender still holds) sent in this
+    /// stream, or 0 for none. It increases with every rebuild.
     #[serde(with = "postcard::fixint::le")]
     pub live_set: u32,
-    /// The number of live set parts sent, including those that list later deaths.
+    /// The number of live set parts sent so far, including those that list versions dropped later.
     #[serde(with = "postcard::fixint::le")]
     pub segments: u32,
     /// The last position of the sender's apply order that has been sent.
@@ -54,7 +55,7 @@ pub enum ChunkEnd {
     Pause,
     /// The stream has caught up with its sender, and the delta is complete.
     Complete,
-    /// Like `Complete`, and the sender is synced, so the receiver becomes synced too.
+    /// Like `Complete`, and the sender has finished its initial sync, so the receiver now has too.
     Synced,
 }
 
@@ -72,8 +73,8 @@ pub struct ChunkHead {
     /// The sender's number for this stream.
     #[serde(with = "postcard::fixint::le")]
     pub session: u32,
-    /// The origin for which the delta was built. A later generation of the same node must not apply
-    /// it, because it knows less than the generation that sent the request.
+    /// The node and generation for which the delta was built. A later generation of the same node
+    /// must not apply it, because it knows less than the generation that sent the request.
     pub receiver: Origin,
     /// Where the chunk begins.
     pub after: Cursor,
@@ -83,7 +84,8 @@ pub struct ChunkHead {
     /// writes that were dead by then, so a chunk with an earlier `as_of` must not follow it: that
     /// chunk could complete the delta without the writes that replaced them.
     pub as_of: u64,
-    /// The sender's prune stamp.
+    /// The generation up to which the sender rejects unknown writers, because it may have removed
+    /// their logs and kept no record.
     #[serde(with = "fixed")]
     pub prune_stamp: Generation,
     /// What follows the chunk.
@@ -137,7 +139,7 @@ impl LiveSegment<'_> {
 /// A piece of a delta.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeltaPiece<'a> {
-    /// A part of the sender's live set.
+    /// A part of the live set: the list of versions that the sender still holds.
     #[serde(borrow)]
     Live(LiveSegment<'a>),
     /// A write, or a fragment of a write that is too large for one datagram.
@@ -152,17 +154,18 @@ pub enum DeltaPiece<'a> {
         #[serde(serialize_with = "codec::bytes")]
         bytes: &'a [u8],
     },
-    /// The sender's frontier for an origin.
+    /// The latest version that the sender knows of one writer's log, and that log's GC watermark.
     Frontier(Frontier),
-    /// A pruned origin, whose versions up to `upto` are all dead. Part of the live set.
+    /// A writer whose empty log the sender has removed, so its versions up to `upto` are all dead.
+    /// Part of the live set.
     Pruned {
         /// The origin.
         origin: Origin,
         /// The version at which it was pruned.
         upto: u64,
     },
-    /// Versions that have died since the live set was built. Says nothing about the other versions
-    /// in the segment.
+    /// Versions that the sender has dropped since it listed its live versions. Says nothing about
+    /// the other versions in the segment's range.
     Died(LiveSegment<'a>),
 }
 

@@ -32,8 +32,9 @@ use crate::base::identity::Generation;
 use crate::base::origin::Origin;
 
 impl Map {
-    /// Whether a delta has no live set because it was built for an empty replica, and this replica
-    /// has since gained writes and needs one.
+    /// Whether a delta must be rejected because it does not list the sender's live versions. It was
+    /// built for an empty replica, but this one has since gained writes, which the sender may have
+    /// deleted and garbage-collected.
     pub(super) fn has_outgrown(&self, delta: &ReceivedDelta) -> bool {
         let is_below =
             |(origin, received): (&Origin, &DeltaFrontier)| self.frontier(*origin) < received.floor;
@@ -109,8 +110,8 @@ impl Map {
         outcome
     }
 
-    /// Abandons the merge unless it has committed. A delta is valid only for the own log for which
-    /// it was built.
+    /// Abandons the merge unless it has committed. A delta is valid only for the generation of this
+    /// node for which it was built.
     pub(super) fn abort_merge(&mut self) {
         if let Some(mut merge) = self.merge.take() {
             if merge.phase != MergePhase::Sweep {
@@ -137,7 +138,9 @@ impl Map {
         self.slab.next_value_bytes() > limit.max(now)
     }
 
-    /// Filters the delta's frontiers, and finds or reserves a log for each one that advances.
+    /// Removes from the delta this replica's own log and the logs that either side has pruned.
+    /// Finds or reserves a local log for each remaining one that has new versions, and starts the
+    /// next phase.
     fn accept_frontiers(&mut self, merge: &mut Merge) {
         let own = self.own;
         let mut frontiers = core::mem::take(&mut merge.delta.frontiers);
@@ -176,8 +179,9 @@ impl Map {
         };
     }
 
-    /// Dooms the write in a slot if the peer knew it and does not list it, or has forgotten its
-    /// log. Skips the own log if it is contested.
+    /// Marks the write in a slot to be dropped at the commit, if the peer knew it and does not list
+    /// it as live, or has forgotten its log. Spares this replica's own writes if another process
+    /// has written to the same log.
     fn doom_if_unlisted(&mut self, merge: &mut Merge, slot: WriteSlot, budget: &mut Budget) {
         budget.spend(SCAN_COST);
         let Some(held) = self.slab.get(slot) else {
@@ -213,7 +217,7 @@ impl Map {
         self.record_next_hider(first);
     }
 
-    /// Removes a write from the next version.
+    /// Removes a write from the map as it will be after the commit.
     fn drop_at_commit(&mut self, key_pos: KeyPosition, slot: WriteSlot) {
         self.stage_removal(slot);
         if self.slab.is_hidden(slot) {
@@ -223,7 +227,8 @@ impl Map {
         }
     }
 
-    /// Adds a write of the delta to the next version, if it is new and within the frontiers.
+    /// Inserts a write of the delta, invisible until the commit. Skips it if it is already known,
+    /// dead, or above the latest version that the delta declares for its log.
     fn insert_hidden(&mut self, merge: &mut Merge, origin: Origin, bytes: Box<[u8]>) -> Option<()> {
         let write = postcard::from_bytes::<Write<'_>>(&bytes).ok();
         debug_assert!(write.is_some(), "the receiver has decoded every write");
@@ -269,7 +274,8 @@ impl Map {
         Some(())
     }
 
-    /// Updates the key counts before a visible write joins the list that starts at `first`.
+    /// Stops counting a key as having no writes, now or after the commit. Call this before a
+    /// visible write joins the key's list, which starts at `first`.
     pub(super) fn count_revived_key(&mut self, first: WriteSlot) {
         if self.hidden_keys > 0 && self.slab.siblings(first).next().is_none() {
             self.hidden_keys = self.hidden_keys.saturating_sub(1);
@@ -321,7 +327,8 @@ impl Map {
         }
     }
 
-    /// Removes the logs that the peer has pruned or forgotten. Returns the state of the own log.
+    /// Removes the logs that the peer has pruned or forgotten. Returns `OwnLog::Pruned` if the peer
+    /// has forgotten this replica's own log.
     fn remove_unlisted_logs(&mut self, merge: &mut Merge) -> OwnLog {
         let mut log_state = OwnLog::Sound;
         if !merge.delta.has_live_set {
@@ -361,7 +368,8 @@ impl Map {
         log_state
     }
 
-    /// Raises frontiers, GC watermarks and the prune stamp to the delta's values.
+    /// Raises each log's latest known version and GC watermark, and the generation up to which
+    /// unknown writers are rejected, to the delta's values.
     fn raise_to_delta(
         &mut self,
         frontiers: &BTreeMap<Origin, DeltaFrontier>,
@@ -381,7 +389,8 @@ impl Map {
         }
     }
 
-    /// Frees hidden writes and the rest of the merge. Returns whether everything is freed.
+    /// Frees the writes that the commit or abort has left invisible, then the merge's own data.
+    /// Returns whether everything is freed.
     fn free_hidden(&mut self, merge: &mut Merge, budget: &mut Budget) -> bool {
         while let Some(slot) = self.slab.first_hidden() {
             if !budget.has_remaining() {

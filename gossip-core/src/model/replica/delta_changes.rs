@@ -15,8 +15,8 @@ use crate::base::key_value::{Key, Value};
 use crate::base::origin::{Origin, Version};
 
 impl Map {
-    /// Records that the delta inserts or drops the write in `slot`. `first` is the first write of
-    /// its key.
+    /// Records that the delta inserts or drops the write in `slot`, so that the commit can emit a
+    /// change event. `first` heads the list of its key's writes.
     pub(super) fn record_delta_change(
         &self,
         changes: &mut DeltaChanges,
@@ -63,7 +63,7 @@ impl Map {
         }
     }
 
-    /// Switches the slab to its next version, and queues the events for what that changes.
+    /// Makes the delta's insertions and removals visible, and queues the resulting change events.
     pub(super) fn commit_slab(&mut self, changes: DeltaChanges) {
         if changes.has_overflowed {
             self.slab.commit();

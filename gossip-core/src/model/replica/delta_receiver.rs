@@ -26,9 +26,9 @@ use crate::base::origin::Origin;
 /// The result of accepting a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChunkOutcome {
-    /// The chunk is staged, and more are on their way.
+    /// The chunk is buffered, and more are on their way.
     Kept,
-    /// The chunk is staged, and the next ones must be requested.
+    /// The chunk is buffered, and the next ones must be requested.
     Ask,
     /// The delta is complete, and too large to merge in one step. [`Map::work`] continues.
     Merging,
@@ -36,14 +36,18 @@ pub enum ChunkOutcome {
     Applied {
         /// The delta's greatest stamp that is not in the future. Local writes must exceed it.
         latest: Stamp,
-        /// The state of the own log, which must be reopened unless it is sound.
+        /// What the delta revealed about this replica's own log. Unless it is `Sound`, the caller
+        /// must open a new log.
         own: OwnLog,
     },
-    /// The chunk does not continue the staged delta, which is kept.
+    /// The chunk is ignored, because it does not continue the partly received delta or the map is
+    /// busy. That delta is kept.
     Unrelated,
-    /// The delta has no live set, but this replica now needs one. The delta is dropped.
+    /// The delta does not list the sender's live versions, but this replica has since gained writes
+    /// and needs that list. The delta is dropped.
     Outdated,
-    /// The prune stamp of this sender is too far in the future. The delta is dropped.
+    /// This sender rejects unknown writers up to a generation (its prune stamp) that is too far in
+    /// the future. The delta is dropped.
     TooFarAhead(Origin, Stamp),
     /// The delta exceeds the limits and is dropped.
     TooLarge,
@@ -54,7 +58,8 @@ pub enum ChunkOutcome {
 /// Limits on what a replica accepts from peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ApplyLimits {
-    /// Later stamps are in the future: they advance no clock and are rejected as prune stamps.
+    /// The latest acceptable timestamp. Later ones are in the future: they advance no clock, and a
+    /// delta whose `prune_stamp` is later is rejected.
     pub stamp: Stamp,
     /// The maximum size of a delta, and of the values that it may grow the map to. As in the map
     /// itself, per-write memory overhead does not count.
@@ -66,7 +71,7 @@ pub struct ApplyLimits {
     pub room: usize,
 }
 
-/// Stages at most one incoming delta.
+/// Buffers the chunks of at most one incoming delta until it is complete.
 #[derive(Clone, Debug, Default)]
 pub struct DeltaReceiver {
     delta: Option<StagedDelta>,
@@ -80,12 +85,13 @@ struct StagedDelta {
     session: u32,
     /// Where the next chunk begins.
     cursor: Cursor,
-    /// The `as_of` of the last chunk.
+    /// The sender's position in its apply order when it built the last chunk. Chunks that were
+    /// built earlier are rejected.
     as_of: u64,
     /// The greatest stamp so far that is not in the future.
     latest: Stamp,
     fragments: Option<Fragments>,
-    /// The size of the live set. `content` counts only the writes.
+    /// The size of the sender's list of live versions. `content.bytes` counts only the writes.
     live_set_bytes: usize,
     content: ReceivedDelta,
 }
@@ -108,13 +114,13 @@ enum Assembled {
 }
 
 impl DeltaReceiver {
-    /// The sender of the staged delta.
+    /// The sender of the partly received delta.
     #[must_use]
     pub fn peer(&self) -> Option<Origin> {
         self.delta.as_ref().map(|delta| delta.peer)
     }
 
-    /// Whether a chunk belongs to the staged delta but has overtaken earlier chunks.
+    /// Whether a chunk belongs to the partly received delta but has overtaken earlier chunks.
     #[must_use]
     pub fn is_ahead(&self, peer: Origin, head: &ChunkHead) -> bool {
         let sort_key = |at: &Cursor| (at.live_set, at.segments, at.position, at.offset);
@@ -126,7 +132,7 @@ impl DeltaReceiver {
         })
     }
 
-    /// Whether a chunk from the staged delta's sender continues that delta.
+    /// Whether a chunk from the sender of the partly received delta continues that delta.
     #[must_use]
     pub fn continues_with(&self, head: &ChunkHead) -> bool {
         self.delta
@@ -134,13 +140,13 @@ impl DeltaReceiver {
             .is_some_and(|delta| delta.session == head.session && delta.continues_with(head))
     }
 
-    /// The number of staged bytes.
+    /// The size of the partly received delta, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.delta.as_ref().map_or(0, |delta| delta.bytes(0))
     }
 
-    /// Drops the staged delta.
+    /// Drops the partly received delta.
     pub fn discard(&mut self) {
         if let Some(delta) = self.delta.take() {
             self.free(delta.content);
@@ -275,7 +281,8 @@ impl StagedDelta {
         head.after.live_set > self.cursor.live_set && head.after.segments == 0
     }
 
-    /// Removes the live set, which the sender has rebuilt.
+    /// Takes the list of live versions received so far, which is obsolete because the sender has
+    /// rebuilt it. Returns it to be freed.
     fn take_live_set(&mut self) -> ReceivedDelta {
         self.live_set_bytes = 0;
         self.raise_gc_watermarks();
@@ -285,15 +292,16 @@ impl StagedDelta {
         }
     }
 
-    /// Raises the staged GC watermarks to their frontiers, because the sender has collected more
-    /// since it sent them (M6a, M18).
+    /// Assumes that the sender has garbage-collected each log of the partly received delta up to
+    /// its latest version. Called when the sender reports newly dropped writes or rebuilds its live
+    /// set in mid-transfer, since the watermarks that it sent may be outdated (rules M6a, M18).
     fn raise_gc_watermarks(&mut self) {
         for received in self.content.frontiers.values_mut() {
             received.floor = received.frontier;
         }
     }
 
-    /// Stages a chunk, unless any part of it is rejected.
+    /// Adds a chunk's pieces to the delta. After an error, the caller must drop the delta.
     fn add<'a>(
         &mut self,
         head: &ChunkHead,
@@ -319,7 +327,7 @@ impl StagedDelta {
         Ok(())
     }
 
-    /// Stages a piece and returns its memory overhead.
+    /// Adds a piece to the delta and returns its memory overhead.
     fn add_piece(&mut self, piece: DeltaPiece<'_>, limit: Stamp) -> Result<usize, ChunkOutcome> {
         match piece {
             DeltaPiece::Live(segment) => {
@@ -380,7 +388,7 @@ impl StagedDelta {
         Ok(overhead)
     }
 
-    /// The staged size, excluding the metadata of up to `free_logs` logs.
+    /// The size received so far, excluding the metadata of up to `free_logs` logs.
     fn bytes(&self, free_logs: usize) -> usize {
         let frontier_bytes = size_of::<Frontier>().saturating_mul(self.content.frontiers.len());
         let log_bytes = frontier_bytes.saturating_add(self.live_set_bytes);

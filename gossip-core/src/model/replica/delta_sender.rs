@@ -5,8 +5,8 @@
 //! peer repeats its request, and the stream resumes at its cursor.
 //!
 //! Invariants:
-//! - A peer has at most `MAX_DELTA_SESSIONS_PER_PEER` sessions. It needs several because the digests that it
-//!   sends during a transfer may open new ones.
+//! - A peer has at most `MAX_DELTA_SESSIONS_PER_PEER` sessions. It needs several because the
+//!   digests that it sends during a transfer may open new ones.
 //! - A session's cursor holds the number of its live set. The peer cannot choose that number once
 //!   the session exists.
 //! - Live set numbers are unique, although session numbers need not be. Otherwise a peer would
@@ -28,8 +28,9 @@ use super::slab::Held;
 use super::version_vector::VersionVector;
 use crate::base::origin::Origin;
 
-/// The maximum number of sessions, in total and per peer. The least recently used is evicted.
+/// The maximum number of sessions. The least recently used is evicted.
 const MAX_DELTA_SESSIONS: usize = 8;
+/// The maximum number of sessions for one peer.
 const MAX_DELTA_SESSIONS_PER_PEER: usize = 3;
 
 /// The result of handling a request or a digest.
@@ -37,22 +38,24 @@ const MAX_DELTA_SESSIONS_PER_PEER: usize = 3;
 pub struct PullReply {
     /// The session to send chunks for, if the peer lacks something and has requested it.
     pub serve: Option<u32>,
-    /// The frontiers to send in a request, if the peer has something that this replica lacks.
+    /// Set if the peer has something that this replica lacks: the entries of the local version
+    /// vector that differ from the peer's, to be sent in a request.
     pub ask: Option<Vec<VectorItem>>,
-    /// Whether the advertised frontiers fail to account for the peer's hash.
+    /// Whether the peer's version vector is still unknown: the entries that it advertised do not
+    /// reproduce its hash.
     pub unexplained: bool,
     /// Set if the peer is resuming a delta: whether everything sent so far has arrived.
     pub resumed: Option<bool>,
 }
 
-/// The sessions of one replica.
+/// Serves deltas to peers, with one session per transfer.
 #[derive(Clone, Debug, Default)]
 pub struct DeltaSender {
     /// Least recently used first.
     sessions: Vec<Session>,
     /// The number of the latest session.
     latest: u32,
-    /// The number of the latest live set.
+    /// The number given to the latest live set (a list of the versions that the map still holds).
     live_sets: u32,
     /// Whether a live set was discarded unfinished, and none has been finished since.
     was_interrupted: bool,
@@ -64,40 +67,44 @@ pub struct DeltaSender {
 struct Session {
     peer: Origin,
     number: u32,
-    /// What is known of the peer's frontiers.
+    /// The peer's version vector, as far as it has been reconstructed.
     vector: VersionVector,
-    /// The hash of the peer's frontiers. `vector` matches it once the peer has sent enough of them.
+    /// The hash of the peer's version vector. `vector` matches it once the peer has sent enough
+    /// entries.
     hash: [u8; 16],
     basis: DeathEvidence,
-    /// The live set that the peer needs first, followed by the deaths since it was built.
+    /// The list of live versions that the peer needs before any writes, followed by the versions
+    /// dropped since it was built.
     live_set: LiveSetBuilder,
     /// Whether the session has a live set of which no chunk has been written yet.
     has_unsent_live_set: bool,
     cursor: Cursor,
 }
 
-/// How the peer learns of dead writes that no held write covers.
+/// How the peer learns which of its writes have been deleted or replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DeathEvidence {
     /// Not determined yet.
     Unknown,
-    /// Contexts suffice: the peer was below no GC watermark in this epoch.
+    /// From the causal contexts of the writes that it is sent, because it has missed nothing that
+    /// was garbage-collected. Valid while `Map::epoch` equals `epoch`.
     Contexts { epoch: u64 },
-    /// A live set that was built with `parts` parts.
+    /// From a list of all live versions, which was built with `parts` parts.
     LiveSet {
         parts: usize,
         /// [`Map::unrecorded_deaths`](Map) when it was built.
         unrecorded_deaths: u64,
-        /// The map's death count when deaths were last appended.
+        /// The number of dropped writes that the map had recorded when the list was last updated.
         died: u64,
     },
 }
 
-/// A live set is rebuilt once the parts that list later deaths outnumber both this and its own.
+/// A list of live versions is rebuilt once the appended parts, which report writes dropped since,
+/// outnumber both this and its original parts.
 const MAX_DEATH_PARTS: usize = 256;
 
 impl DeltaSender {
-    /// Handles a peer's request or digest, with the frontiers that it advertises.
+    /// Handles a peer's request or digest, with the version vector entries that it advertises.
     pub fn on_pull(
         &mut self,
         map: &Map,
@@ -334,8 +341,8 @@ impl DeltaSender {
         !self.dropped.is_empty() || self.sessions.iter().any(is_building)
     }
 
-    /// Adds the latest deaths to the unsent live sets. The map records only a limited number of
-    /// deaths, so call this between garbage collection steps.
+    /// Appends the recently dropped writes to the lists of live versions that are not sent yet. The
+    /// map remembers only a limited number of them, so call this between garbage collection steps.
     pub fn follow_deaths(&mut self, map: &Map) {
         for session in &mut self.sessions {
             if session.has_unsent_live_set {
@@ -378,7 +385,7 @@ impl Session {
         }
     }
 
-    /// Whether `vector` is known to be the peer's.
+    /// Whether `vector` has the hash that the peer advertised, and so is the peer's version vector.
     fn is_known(&self) -> bool {
         self.vector.hash().to_le_bytes() == self.hash
     }
@@ -388,8 +395,8 @@ impl Session {
         (self.peer, self.number) == (peer, number) && self.is_known()
     }
 
-    /// Whether the peer needs a live set and the session has no current one. Appends the latest
-    /// deaths to a current one.
+    /// Whether the peer needs a list of live versions and the session has no usable one. Appends
+    /// the recently dropped writes to a usable one.
     fn needs_new_live_set(&mut self, map: &Map) -> bool {
         debug_assert!(self.is_known(), "the vector is the peer's");
         if self.basis == (DeathEvidence::Contexts { epoch: map.epoch }) || self.add_deaths(map) {
@@ -403,8 +410,8 @@ impl Session {
         is_needed
     }
 
-    /// Appends the deaths since the last call to the live set. Returns `false` if there is no live
-    /// set, or if it must be rebuilt.
+    /// Appends the writes dropped since the last call to the list of live versions. Returns `false`
+    /// if there is no such list, or if it must be rebuilt.
     fn add_deaths(&mut self, map: &Map) -> bool {
         let DeathEvidence::LiveSet {
             parts,
@@ -497,7 +504,8 @@ impl Session {
         true
     }
 
-    /// Writes the rest of the apply order. Returns whether the stream has caught up.
+    /// Encodes the writes and log versions that the peer lacks, from `cursor` on, in the order in
+    /// which this replica applied them. Returns whether the stream has caught up.
     ///
     /// The scan is bounded, so a chunk may be short or empty if the peer knows many entries.
     fn write_changes(&self, map: &Map, cursor: &mut Cursor, writer: &mut DeltaWriter<'_>) -> bool {

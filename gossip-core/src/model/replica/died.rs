@@ -13,15 +13,15 @@ use alloc::collections::VecDeque;
 
 use crate::base::origin::Origin;
 
-/// The maximum number of recorded dots: one second's worth at 1,000 overwrites per second. A live
-/// set that falls further behind is rebuilt.
+/// The maximum number of dropped writes that are remembered: one second's worth at 1,000 overwrites
+/// per second. A list of live versions that falls further behind is rebuilt.
 const MAX_RECORDED_DEATHS: usize = 1024;
 
-/// The dots of the most recently dead writes, oldest first.
+/// The writer and version of the most recently dropped writes, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RecentDeaths {
     dots: VecDeque<(Origin, u64)>,
-    /// The number of deaths before the first recorded one.
+    /// The number of older entries that have been evicted.
     before: u64,
 }
 
@@ -33,13 +33,14 @@ impl RecentDeaths {
         self.dots.push_back((origin, version));
     }
 
-    /// The total number of deaths.
+    /// The number of dropped writes ever recorded, including evicted entries.
     pub(super) fn count(&self) -> u64 {
         let kept = u64::try_from(self.dots.len()).unwrap_or(u64::MAX);
         self.before.saturating_add(kept)
     }
 
-    /// The deaths after the first `count`. `None` if some of them have been evicted.
+    /// The dropped writes recorded after the first `count`. `None` if some of them have been
+    /// evicted.
     pub(super) fn after(&self, count: u64) -> Option<impl Iterator<Item = (Origin, u64)>> {
         let known = count.checked_sub(self.before)?;
         let known = usize::try_from(known).unwrap_or(usize::MAX);

@@ -88,7 +88,8 @@ impl Map {
         self.pass_deadlines(uptime) || is_behind
     }
 
-    /// Moves the cursor towards the read time. Returns whether it is still short of it.
+    /// Moves the expiry index's cursor towards the time set by `tick`, and updates the count of
+    /// expired bytes. Returns whether it may have further to go.
     fn move_cursor(&mut self) -> bool {
         let target = end_of(self.wall);
         for _ in 0..self.writes_per_step() {
@@ -141,8 +142,9 @@ impl Map {
         true
     }
 
-    /// Erases values that had expired at `confirmed`, the earliest first, until the map has at most
-    /// `bytes`. Returns how many it has erased.
+    /// Erases values that had expired at `confirmed`, a time that other nodes' clocks have passed
+    /// too. Goes from the earliest on, until the map has at most `bytes`. Returns how many it has
+    /// erased.
     pub fn erase_expired(&mut self, confirmed: UnixTime, bytes: usize) -> usize {
         let end = end_of(confirmed.min(self.wall));
         let max = self.writes_per_step();

@@ -19,7 +19,7 @@ pub(super) const UNSCHEDULED: Deadline = 0;
 pub(super) struct Expiries {
     pub(super) by_expiry: BTreeMap<Position, Deadline>,
     pub(super) by_deadline: BTreeSet<(Deadline, WriteSlot)>,
-    /// Follows the read time in bounded steps. Values before it count as expired.
+    /// Follows the wall clock that reads use, in bounded steps. Values before it count as expired.
     pub(super) cursor: Position,
     /// Total size of the values before `cursor`.
     pub(super) expired_bytes: usize,

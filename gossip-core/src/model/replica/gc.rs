@@ -31,7 +31,8 @@ impl Map {
     }
 
     /// Collects the oldest tombstones early, until the map has at most `bytes`, or its tombstones
-    /// at most `kept` bytes. Returns how many it has collected or superseded.
+    /// at most `kept` bytes. Returns how many it has handled, including those for which it first
+    /// had to delete a concurrent value.
     pub fn relieve(&mut self, bytes: usize, kept: usize) -> usize {
         let mut retired = 0_usize;
         for tombstone in self.oldest_tombstones(u64::MAX) {
@@ -49,7 +50,8 @@ impl Map {
         oldest.take(self.writes_per_step()).copied().collect()
     }
 
-    /// Collects a tombstone, or supersedes it if it hides a value. Returns whether it did either.
+    /// Collects a tombstone or, if it wins over a concurrent value, deletes that value instead so
+    /// that it cannot reappear. Returns whether it did either.
     fn retire(&mut self, (at, slot): (u64, WriteSlot)) -> bool {
         // Superseding an earlier tombstone of the batch may have replaced this one.
         if !self.tombstones.contains(&(at, slot)) {
@@ -69,8 +71,9 @@ impl Map {
         !self.hiders.is_empty()
     }
 
-    /// Supersedes tombstones and expired values that hide concurrent values. Does nothing while the
-    /// own log [is outdated](Self::is_outdated).
+    /// Deletes the values that have lost to a concurrent tombstone or expired value, so that they
+    /// cannot reappear when the winner is collected. Does nothing while this replica's own log [is
+    /// outdated](Self::is_outdated).
     pub fn supersede_hiders(&mut self) {
         for _ in 0..self.writes_per_step() {
             if self.is_outdated() {
@@ -85,7 +88,8 @@ impl Map {
         }
     }
 
-    /// Records whether the key of the write in `slot` has a hider, after its siblings changed.
+    /// Adds to `hiders` the tombstone or expired value, if any, that wins over a concurrent value
+    /// of the key of the write in `slot`. Call this after the key's writes have changed.
     pub(super) fn record_hider(&mut self, slot: WriteSlot) {
         self.hiders.extend(self.find_hider(slot));
     }
@@ -97,7 +101,8 @@ impl Map {
         self.hiders.extend(hider);
     }
 
-    /// The hider among the write in `slot` and its siblings.
+    /// The tombstone or expired value, if any, that wins over a concurrent value of the key of the
+    /// write in `slot`.
     fn find_hider(&self, slot: WriteSlot) -> Option<WriteSlot> {
         let first = self.first_of(self.slab.get(slot)?.key())?;
         self.hider_among(|| self.slab.siblings(first))

@@ -19,7 +19,8 @@ use crate::base::origin::Origin;
 pub(super) struct Replaced {
     /// The writes that it replaces.
     pub(super) slots: SmallVec<[WriteSlot; 2]>,
-    /// The dots of the replaced writes whose contexts are lost with them.
+    /// The log and version of each replaced write whose own record of what it replaced is not
+    /// carried over by the new write. These count as garbage-collected.
     pub(super) collected: SmallVec<[(LogSlot, u64); 2]>,
     /// Whether a write of another origin remains.
     concurrent: bool,
@@ -28,18 +29,19 @@ pub(super) struct Replaced {
 }
 
 impl Map {
-    /// Merges a write that is above its log's frontier.
+    /// Merges a write that is later than every known version of its log.
     ///
     /// Does nothing if a held write replaces it. Otherwise stores it, drops the writes that it
-    /// replaces, and raises their GC watermarks if their contexts are lost. Queues events if the
-    /// key's value changes or the write has a concurrent sibling.
+    /// replaces, and raises their GC watermarks if their causal contexts are lost. Queues events if
+    /// the key's value changes or the key has a concurrent write.
     pub(super) fn insert(&mut self, log: LogSlot, bytes: Box<[u8]>) {
         let key_pos = self.key_index.find(&self.slab, write::key_of(&bytes));
         self.insert_at(key_pos, log, bytes, None);
     }
 
-    /// Like [`insert`](Self::insert), with the result of the key lookup in `key_pos`. Drops the
-    /// equivalent write in the slot `moved`. Returns the slot of the new write.
+    /// Like [`insert`](Self::insert), with the result of the key lookup in `key_pos`. If the write
+    /// is a copy of one from this node's earlier log, `moved` is the slot of the original, which is
+    /// dropped. Returns the slot of the new write.
     pub(super) fn insert_at(
         &mut self,
         key_pos: Result<KeyPosition, KeyPosition>,
@@ -192,7 +194,7 @@ impl Map {
         }
     }
 
-    /// Raises a frontier and records that in the apply order.
+    /// Raises the latest known version of a log, and records that in the apply order.
     pub(super) fn raise(&mut self, log: LogSlot, frontier: u64) {
         if self.logs.raise(log, frontier) {
             self.append_applied(Applied::Frontier(log));
@@ -213,7 +215,7 @@ impl Map {
     }
 
     /// Raises the GC watermark for a collected write. The record of what it replaced is lost, so a
-    /// replica that does not know it needs the live set.
+    /// replica that has not seen the write needs the full list of live versions.
     pub(super) fn record_collected(&mut self, log: LogSlot, version: u64) {
         if self.logs.raise_gc_watermark(log, version) {
             // The death itself is recorded when the write is dropped.
@@ -260,7 +262,8 @@ impl Map {
         self.mark_unstored(slot);
     }
 
-    /// Drops the write in a slot and raises the GC watermark, because its context is lost.
+    /// Drops the write in a slot and raises its log's GC watermark, because the record of what it
+    /// replaced is lost.
     pub(super) fn drop_collected(&mut self, slot: WriteSlot) {
         if let Some(held) = self.slab.get(slot) {
             let (log, version) = (held.log, held.version);

@@ -24,7 +24,7 @@ const MAX_PAGE_KEYS: usize = 256;
 pub(super) struct KeyIndex {
     pages: Vec<Page>,
     len: usize,
-    /// The heads of the lower bounds of all pages but the first.
+    /// The abbreviated lower bounds of all pages but the first.
     heads: Heads,
 }
 
@@ -73,7 +73,8 @@ impl Heads {
         heads
     }
 
-    /// The head of a key that starts with the prefix. Heads sort in the same order as their bytes.
+    /// The eight bytes of a key after the common prefix, zero-padded, as an integer that sorts in
+    /// the same order as the bytes.
     fn head(&self, key: &[u8]) -> u64 {
         let rest = key.get(self.prefix.len()..).unwrap_or_default();
         let mut head = [0; 8];
@@ -83,8 +84,8 @@ impl Heads {
         u64::from_be_bytes(head)
     }
 
-    /// The range of keys with the same head as `key`. Earlier keys are less, and later ones
-    /// greater.
+    /// The range of keys that have the same abbreviation as `key`. Earlier keys are less, and later
+    /// ones greater.
     fn same_head(&self, key: &[u8]) -> Range<usize> {
         if !key.starts_with(&self.prefix) {
             let at = if *key < *self.prefix {
@@ -100,8 +101,8 @@ impl Heads {
         start..start.saturating_add(rest.partition_point(|other| *other == head))
     }
 
-    /// Inserts a key's head. Returns `false` if the key lacks the prefix, in which case the caller
-    /// must rebuild the heads.
+    /// Inserts a key's abbreviation. Returns `false` if the list is empty or the key lacks the
+    /// common prefix, in which case the caller must rebuild the list.
     fn insert(&mut self, index: usize, key: &[u8]) -> bool {
         let fits = !self.list.is_empty() && key.starts_with(&self.prefix);
         if fits {
@@ -240,8 +241,8 @@ impl KeyIndex {
         self.set(key_pos, slot);
     }
 
-    /// Unlinks a write from the key at `key_pos`, without removing it from the slab. Returns whether
-    /// it was the last one, in which case the key is removed.
+    /// Unlinks a write from the key at `key_pos`, without removing it from the slab. Returns
+    /// whether it was the last one, in which case the key is removed.
     pub(super) fn take(&mut self, slab: &mut Slab, key_pos: KeyPosition, slot: WriteSlot) -> bool {
         let next = slab.get(slot).map_or(NO_SLOT, |held| held.next);
         let first = self.first(key_pos);

@@ -19,7 +19,7 @@ const MAX_LIVE_SEGMENT_BYTES: usize = 200;
 /// The maximum encoded size of a run: two varints.
 const MAX_VERSION_RUN_BYTES: usize = 20;
 
-/// An owned part of a live set, waiting to be sent or applied.
+/// An owned part of the list of versions that a replica still holds, waiting to be sent or applied.
 #[derive(Clone, Debug)]
 pub(super) struct LiveSetPart {
     origin: Origin,
@@ -37,7 +37,8 @@ pub(super) enum LivePartKind {
     Live,
     /// The versions in the runs have died.
     Died,
-    /// The origin is pruned, so all versions are dead. There are no runs.
+    /// The writer's log has been removed, so all its versions up to `upto` are dead. There are no
+    /// runs.
     Pruned,
 }
 
@@ -121,7 +122,8 @@ fn push_segments(
 /// A run-length encoder for the versions of one log.
 #[derive(Clone, Debug)]
 pub(super) struct SegmentWriter {
-    /// The unfinished segment. Its `upto` is that of the last segment.
+    /// The unfinished segment. Its `upto` is the end of the whole range, which only the final
+    /// segment keeps.
     part: LiveSetPart,
     /// The last version that is encoded.
     encoded: u64,
@@ -182,13 +184,14 @@ impl SegmentWriter {
     }
 }
 
-/// A received live set, indexed for lookups.
+/// A peer's list of the versions that it still holds, indexed for lookups.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LiveSet {
     origins: BTreeMap<Origin, LiveVersions>,
-    /// The deaths since the live set was built.
+    /// The versions that the sender has dropped since it built the list.
     died: BTreeMap<Origin, VersionRuns>,
-    /// The sender's pruned origins, each with the version up to which its writes are dead.
+    /// The writers whose logs the sender has removed, each with the version up to which its writes
+    /// are dead.
     pruned: BTreeMap<Origin, u64>,
 }
 
@@ -280,7 +283,7 @@ impl LiveSet {
         log.max(died).max(self.pruned_upto(origin))
     }
 
-    /// The sender's pruned origins.
+    /// The writers whose logs the sender has removed, each with its last known version.
     pub(super) fn pruned_origins(&self) -> impl Iterator<Item = (Origin, u64)> {
         self.pruned.iter().map(|(origin, upto)| (*origin, *upto))
     }

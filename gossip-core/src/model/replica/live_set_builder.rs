@@ -13,8 +13,8 @@ use super::paged::Paged;
 use super::slab::WriteSlot;
 use crate::base::origin::Origin;
 
-/// A live set under construction: one or more segments per log, ordered by origin, followed by the
-/// pruned origins.
+/// A list of the map's live versions under construction: one or more run-length encoded segments
+/// per log, ordered by writer, followed by the writers whose logs have been pruned.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LiveSetBuilder {
     /// The finished parts.

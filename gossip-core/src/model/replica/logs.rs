@@ -19,7 +19,7 @@ use crate::base::origin::Origin;
 use crate::base::time::UnixTime;
 use crate::model::member_log::table_hash::HashKey;
 
-/// A replica's frontier and GC watermark for one origin.
+/// How far a replica knows one writer's log, and how far it has garbage-collected it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Frontier {
     /// The origin.
@@ -38,17 +38,19 @@ pub(super) struct OriginLog {
     pub(super) floor: u64,
     /// The number of held writes, including tombstones.
     pub(super) held: u32,
-    /// Whether the index lists it.
+    /// Whether the log is in `Logs::index`, and so part of the version vector.
     is_listed: bool,
     /// The position in the apply order at which the frontier last rose, or 0.
     pub(super) position: u64,
-    /// When the log became empty, that is, closed and without writes.
+    /// When the log was found to have lost its writer and to hold no writes.
     pub(super) empty_since: Option<UnixTime>,
-    /// Pairs (frontier, position): versions above the frontier were applied after the position.
+    /// Pairs (version, position in the apply order): all later versions were applied after that
+    /// position. They let a delta skip what the peer already knows.
     marks: SmallVec<[(u64, u64); 1]>,
 }
 
-/// The maximum number of marks per log. Older marks are spaced further apart.
+/// The maximum number of (version, position) checkpoints per log. Older ones are spaced further
+/// apart.
 const MAX_LOG_MARKS: usize = 32;
 
 impl OriginLog {
@@ -81,7 +83,8 @@ impl OriginLog {
         mark.map_or(0, |(_, position)| *position)
     }
 
-    /// Adds a mark before the frontier rises. `position` is the latest in the apply order.
+    /// Records that all versions not known yet are applied after `position`, the latest in the
+    /// apply order. Call this before the frontier rises.
     fn mark(&mut self, position: u64) {
         debug_assert!(
             self.marks
@@ -159,7 +162,7 @@ impl Logs {
         self.index.len()
     }
 
-    /// The number of closed logs without writes.
+    /// The number of logs that have lost their writer and hold no writes.
     pub(super) const fn empty(&self) -> usize {
         self.empty
     }
@@ -169,7 +172,7 @@ impl Logs {
         self.hash
     }
 
-    /// The contribution of one frontier to the hash.
+    /// The term that one log, known up to version `frontier`, adds to the version vector's hash.
     pub(super) fn contribution(&self, origin: Origin, frontier: u64) -> u128 {
         self.hash_key
             .contribution(origin.id, origin.generation, frontier)
@@ -204,7 +207,7 @@ impl Logs {
         log
     }
 
-    /// The frontier of an origin, or 0 if it has no log.
+    /// The latest known version of a writer's log, or 0 if there is no such log.
     pub(super) fn frontier(&self, origin: Origin) -> u64 {
         self.get(origin).map_or(0, |log| log.frontier)
     }
@@ -219,8 +222,9 @@ impl Logs {
         Some(slot)
     }
 
-    /// Creates an unlisted log. The caller must [release](Self::release) it once, whether or not it
-    /// has [listed](Self::list) it. `None` if there are too many logs.
+    /// Creates a log that is not part of the version vector yet. The caller must
+    /// [release](Self::release) it once, whether or not it has [listed](Self::list) it. `None` if
+    /// there are too many logs.
     pub(super) fn reserve(&mut self, origin: Origin) -> Option<LogSlot> {
         let slot = self.allocate(origin)?;
         self.hold(slot);
@@ -266,7 +270,7 @@ impl Logs {
         }
     }
 
-    /// Raises a frontier. Returns whether it rose.
+    /// Raises the latest known version of a log and updates the hash. Returns whether it rose.
     pub(super) fn raise(&mut self, slot: LogSlot, frontier: u64) -> bool {
         let Some(log) = self.at(slot) else {
             return false;
@@ -323,7 +327,7 @@ impl Logs {
         }
     }
 
-    /// Counts one held write less. An unlisted log is freed with its last write.
+    /// Counts one held write less. A log outside the version vector is freed with its last write.
     pub(super) fn release(&mut self, slot: LogSlot) {
         if let Some(log) = self.at_mut(slot) {
             debug_assert!(log.held > 0, "every held write is counted");
@@ -368,7 +372,7 @@ impl Logs {
         Some(log)
     }
 
-    /// All listed logs, ordered by origin.
+    /// All logs in the version vector, ordered by origin.
     pub(super) fn iter(&self) -> impl Iterator<Item = &OriginLog> {
         self.index.iter().filter_map(|slot| self.at(*slot))
     }

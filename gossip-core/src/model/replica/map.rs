@@ -41,21 +41,24 @@ pub struct Map {
     /// Deletes and erased values, by the Unix millisecond at which their grace period starts.
     pub(super) tombstones: BTreeSet<(u64, WriteSlot)>,
     pub(super) expiries: Expiries,
-    /// Dead writes that hid a concurrent value when their key last changed: see [`gc`](super::gc).
+    /// Tombstones and expired values that won over a concurrent value when their key last changed:
+    /// see [`gc`](super::gc).
     pub(super) hiders: BTreeSet<WriteSlot>,
     pub(super) pruned_origins: PrunedOrigins,
-    /// Whether the replica has pruned or lost state that no prune marker covers yet: see
+    /// Whether the replica has removed a log, or adopted the effects of one that it does not keep,
+    /// and has yet to announce that with an empty version in its own log: see
     /// [`pruned_origins`](super::pruned_origins).
     pub(super) owes_marker: bool,
-    /// Incremented whenever a GC watermark or the prune stamp rises. A peer that needed no live set
-    /// in an earlier epoch may need one now.
+    /// Incremented whenever a GC watermark or the prune stamp rises. A peer that did not need the
+    /// list of live versions in an earlier epoch may need it now.
     pub(super) epoch: u64,
-    /// The most recent deaths.
+    /// The most recently dropped writes.
     pub(super) died: RecentDeaths,
-    /// Incremented whenever writes die without being recorded in `died`. This invalidates the live
-    /// sets that were built earlier.
+    /// Incremented whenever writes die without being recorded in `died`. This invalidates the lists
+    /// of live versions that were built earlier.
     pub(super) unrecorded_deaths: u64,
-    /// The number of logs removed since contexts were last trimmed.
+    /// The number of logs removed since the last pass that strips removed writers from causal
+    /// contexts.
     pub(super) pruned_since_trim: usize,
     pub(super) max_context: usize,
     pub(super) wall: UnixTime,
@@ -67,7 +70,7 @@ pub struct Map {
     /// The number of tombstones collected.
     pub(super) collected: u64,
     pub(super) is_synced: bool,
-    /// Whether a complete delta from a synced peer has been applied.
+    /// Whether a complete delta has been applied from a peer that had finished its initial sync.
     pub(super) has_synced_delta: bool,
     /// The budget of one [step](super::work).
     pub(super) step: usize,
@@ -77,9 +80,11 @@ pub struct Map {
     pub(super) hidden_keys: usize,
     /// How many keys in the index will have no visible write once the merge commits.
     pub(super) doomed_keys: usize,
-    /// The earlier own log whose writes are being moved to the current one.
+    /// This node's log of an earlier generation, while its writes are being moved to the current
+    /// one.
     pub(super) retiring: Option<RetiringLog>,
-    /// The slot at which trimming of contexts continues.
+    /// The slot at which the pass that strips removed writers from causal contexts continues.
+    /// `None` if no pass is running.
     pub(super) trim_from: Option<WriteSlot>,
 }
 
@@ -127,7 +132,7 @@ impl Map {
         self.is_synced
     }
 
-    /// Whether a complete delta from a synced peer has been applied.
+    /// Whether a complete delta has been applied from a peer that had finished its initial sync.
     pub(crate) const fn has_synced_delta(&self) -> bool {
         self.has_synced_delta
     }
@@ -137,8 +142,8 @@ impl Map {
         self.is_synced = true;
     }
 
-    /// Sets the maximum number of dots in a context that also lists indirectly replaced writes. Any
-    /// value is safe; tests vary it.
+    /// Sets the maximum number of entries in a causal context that also lists indirectly replaced
+    /// writes. Any value is safe; tests vary it.
     pub const fn limit_contexts(&mut self, dots: usize) {
         self.max_context = dots;
     }
@@ -167,7 +172,7 @@ impl Map {
         self.logs.len()
     }
 
-    /// The number of closed logs without writes.
+    /// The number of logs that have lost their writer and hold no writes.
     #[must_use]
     pub const fn empty_logs(&self) -> usize {
         self.logs.empty()
@@ -197,12 +202,13 @@ impl Map {
         self.collected
     }
 
-    /// The recorded pruned origins, each with the version up to which its writes are dead.
+    /// The writers whose empty logs have been removed but are still remembered, each with the
+    /// version up to which its writes are dead.
     pub fn pruned_origins(&self) -> impl Iterator<Item = (Origin, u64)> {
         self.pruned_origins.iter()
     }
 
-    /// The frontier of every log, ordered by origin.
+    /// The latest known version and GC watermark of every log, ordered by origin.
     pub fn frontiers(&self) -> impl Iterator<Item = Frontier> {
         self.logs.iter().map(OriginLog::to_frontier)
     }
@@ -215,8 +221,9 @@ impl Map {
         }
     }
 
-    /// Returns the log of an origin whose frontier is about to rise, after calling [`Logs::mark`].
-    /// Creates or unprunes the log if necessary. `None` if there are too many logs.
+    /// Returns the log of a writer whose new versions are about to be applied, after calling
+    /// [`Logs::mark`]. Creates the log, or restores a pruned one, if necessary. `None` if there are
+    /// too many logs.
     pub(super) fn open(&mut self, origin: Origin) -> Option<LogSlot> {
         let log = match self.logs.slot(origin) {
             Some(log) => log,
@@ -230,14 +237,15 @@ impl Map {
         Some(log)
     }
 
-    /// Starts the new log of an origin at the version up to which the origin was pruned.
+    /// Restores the log of a writer that was pruned and has new writes. The versions up to which it
+    /// was pruned count as known and garbage-collected.
     pub(super) fn unprune(&mut self, origin: Origin, log: LogSlot) {
         let upto = self.pruned_origins.remove(origin);
         self.logs.raise(log, upto);
         self.logs.raise_gc_watermark(log, upto);
     }
 
-    /// The frontier of an origin's log, or 0 if it has none.
+    /// The latest known version of a writer's log, or 0 if there is no such log.
     #[must_use]
     pub fn frontier(&self, origin: Origin) -> u64 {
         self.logs.frontier(origin)
@@ -250,8 +258,8 @@ impl Map {
             .filter_map(|(_, held)| Some((self.origin_of(held)?, held.write())))
     }
 
-    /// Whether peers would reject the own log. If so, it must be reopened under a later generation
-    /// before the next write.
+    /// Whether peers would reject this replica's writes, because its log may have been pruned and
+    /// forgotten. If so, it must open a log under a later generation before the next write.
     #[must_use]
     pub fn is_outdated(&self) -> bool {
         self.rejects_origin(self.own)
@@ -262,12 +270,14 @@ impl Map {
         self.logs.at(held.log).map(|log| log.origin)
     }
 
-    /// Whether an origin is unknown and may have been pruned and forgotten, here or by a peer.
+    /// Whether a writer's writes are rejected: it has no log here, and is so old that its log may
+    /// have been pruned and forgotten, here or by a peer.
     pub(super) fn rejects_origin(&self, origin: Origin) -> bool {
         self.pruned_origins.may_have_forgotten(origin) && self.logs.slot(origin).is_none()
     }
 
-    /// Invalidates existing live sets. Call this when a GC watermark or the prune stamp rises for a
+    /// Makes every delta session decide again whether its peer needs the list of live versions, and
+    /// invalidates existing lists. Call this when a GC watermark or the prune stamp rises for a
     /// reason that `died` does not record.
     pub(super) const fn begin_epoch(&mut self) {
         self.epoch = self.epoch.saturating_add(1);

@@ -19,7 +19,7 @@ use crate::base::origin::Origin;
 /// A fully received delta.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReceivedDelta {
-    /// Whether the delta includes a live set.
+    /// Whether the delta lists the versions that its sender still holds.
     pub(super) has_live_set: bool,
     pub(super) live_set: Paged<LiveSetPart>,
     pub(super) writes: Paged<(Origin, Box<[u8]>)>,
@@ -36,7 +36,7 @@ impl ReceivedDelta {
     }
 }
 
-/// The frontier and GC watermark that a delta asserts for one origin.
+/// The latest version and GC watermark that a delta declares for one writer's log.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DeltaFrontier {
     pub(super) frontier: u64,
@@ -47,7 +47,7 @@ pub(super) struct DeltaFrontier {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MergePhase {
     IndexLiveSet,
-    /// Dooms the writes that the live set does not list, from this slot on.
+    /// Marks the writes that the sender no longer holds to be dropped, from this slot on.
     DoomUnlisted(WriteSlot),
     InsertWrites,
     Sweep,
@@ -64,14 +64,15 @@ pub(super) struct Merge {
     pub(super) limit: usize,
     /// As in [`ChunkOutcome::Applied`](super::ChunkOutcome::Applied).
     pub(super) latest: Stamp,
-    /// Empty if the delta has none.
+    /// The versions that the sender still holds. Empty if the delta does not list them.
     pub(super) live_set: LiveSet,
-    /// The own frontier when the merge started. The delta cannot have seen later local writes.
+    /// The latest version of this replica's own log when the merge started. The delta cannot have
+    /// seen later local writes.
     pub(super) own_known: u64,
     /// The latest position in the apply order at the start.
     pub(super) position: u64,
-    /// The logs whose frontiers advance. The merge [holds](super::logs::Logs::hold) each once, and
-    /// new ones stay unlisted until the commit.
+    /// The logs that gain new versions. The merge [holds](super::logs::Logs::hold) each once, and
+    /// new ones stay out of the version vector until the commit.
     pub(super) rising: BTreeMap<Origin, LogSlot>,
     /// The GC watermarks that rise because writes are dropped.
     pub(super) gc_watermarks: BTreeMap<LogSlot, u64>,
@@ -79,7 +80,8 @@ pub(super) struct Merge {
     /// The number of new writes.
     pub(super) merged: u64,
     pub(super) is_contested: bool,
-    /// Whether the replica adopts the effects of a log that it does not keep.
+    /// Whether the replica adopts the effects of a log that it does not keep, which it must
+    /// announce with an empty version in its own log (a prune marker).
     pub(super) owes_marker: bool,
     pub(super) dropped_any: bool,
 }
@@ -100,7 +102,7 @@ impl Merge {
             && version <= live_set.pruned_upto(origin)
     }
 
-    /// Whether the merge holds a log.
+    /// Whether the merge adds versions to this writer's log, and so counts as one of its holders.
     #[cfg(test)]
     pub(super) fn holds(&self, origin: Origin) -> bool {
         self.rising.contains_key(&origin)

@@ -5,7 +5,7 @@
 
 use super::write::Write;
 
-/// The overhead of a staged live set part, in bytes.
+/// The overhead of one buffered part of a peer's list of live versions, in bytes.
 pub(super) const LIVE_SET_PART_OVERHEAD_BYTES: usize = 64;
 
 /// The size of a log, its index entry and its entry in the apply order, in bytes.

@@ -8,13 +8,14 @@ use crate::base::origin::Origin;
 pub enum OwnLog {
     /// Peers accept it.
     Sound,
-    /// A peer has pruned and forgotten it. Its writes must be rewritten under a later generation.
+    /// A peer has removed it and kept no record, so it rejects the log's writes. They must be
+    /// rewritten under a later generation.
     Pruned,
     /// Another process has written under the same generation.
     Contested,
 }
 
-/// An earlier own log whose writes are being moved to the current one.
+/// This node's log of an earlier generation, whose writes are being moved to the current one.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RetiringLog {
     pub(super) origin: Origin,

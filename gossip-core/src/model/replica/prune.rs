@@ -13,19 +13,22 @@ use crate::base::hlc::Stamp;
 use crate::base::origin::Origin;
 use crate::base::time::{UnixTime, millis};
 
-/// The number of removed logs that triggers a pass to trim their dots from all contexts.
+/// The number of removed logs that triggers a pass to strip their writers from the causal contexts
+/// of all writes.
 const PRUNED_LOGS_PER_TRIM: usize = 64;
 
-/// Retention limits for empty logs and pruned origins.
+/// Retention limits for the logs of departed writers, and for the records that remain once those
+/// logs are removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PruneLimits {
     /// How long an empty log stays in the version vector.
     pub after: Duration,
     /// The maximum number of empty logs.
     pub empty_logs: usize,
-    /// The maximum number of pruned origins.
+    /// The maximum number of removed logs that are remembered.
     pub pruned_origins: usize,
-    /// The current time, which the prune stamp never reaches.
+    /// The current time. The generation up to which unknown writers are rejected always stays
+    /// before it.
     pub now: Stamp,
 }
 
@@ -38,9 +41,9 @@ impl Map {
         }
     }
 
-    /// Prunes the empty logs that are due and the oldest of those beyond the limit, unless the own
-    /// log is outdated. Forgets the oldest pruned origins beyond their limit. Returns the number of
-    /// logs pruned.
+    /// Removes the empty logs that are due and the oldest of those beyond the limit, unless peers
+    /// would reject this replica's own log. Forgets the oldest records of removed logs beyond their
+    /// limit. Returns the number of logs removed.
     pub fn prune(&mut self, limits: PruneLimits) -> usize {
         if self.is_busy() {
             return 0;
@@ -94,21 +97,21 @@ impl Map {
         exceeds_with_slack(self.logs.empty(), max)
     }
 
-    /// Whether the pruned origins exceed `max` by enough to forget some.
+    /// Whether the records of removed logs exceed `max` by enough to forget some.
     #[must_use]
     pub fn has_more_pruned_origins_than(&self, max: usize) -> bool {
         self.pruned_origins.has_more_than(max)
     }
 
-    /// Turns a log without writes into a pruned origin.
+    /// Removes a log without writes, and remembers only its last version.
     pub(super) fn prune_log(&mut self, origin: Origin) {
         self.pruned_origins.insert(origin, self.frontier(origin));
         self.remove_log(origin);
     }
 
-    /// Writes a prune marker: an empty version of the own log, which raises its GC watermark. A
-    /// replica that lacks the marker is sent the live set, so one that has it has dropped every
-    /// unlisted write.
+    /// Writes a prune marker: an empty version of this replica's own log, which raises that log's
+    /// GC watermark. A replica that lacks the marker is sent the list of live versions, so one that
+    /// has it has dropped every unlisted write.
     pub(super) fn write_prune_marker(&mut self) {
         let version = self.known(self.own).saturating_add(1);
         let Some(log) = self.open(self.own) else {
@@ -141,7 +144,7 @@ impl Map {
         }
     }
 
-    /// Continues removing the dots of rejected origins from all contexts.
+    /// Continues the pass that strips forgotten writers from the causal contexts of all writes.
     pub(super) fn trim_contexts(&mut self, budget: &mut Budget) {
         while budget.has_remaining()
             && let Some(slot) = self.trim_from

@@ -23,7 +23,8 @@ pub(super) const fn exceeds_with_slack(count: usize, max: usize) -> bool {
     count > max.saturating_add(max.div_euclid(8))
 }
 
-/// The recorded pruned origins and the prune stamp.
+/// The writers whose empty logs have been removed, and the generation up to which such records may
+/// have been forgotten.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PrunedOrigins {
     prune_stamp: Generation,
@@ -62,7 +63,7 @@ impl PrunedOrigins {
         origin.generation <= self.prune_stamp && !self.origins.contains_key(&origin)
     }
 
-    /// Raises the prune stamp. Returns whether it rose.
+    /// Raises the generation up to which unknown writers are rejected. Returns whether it rose.
     pub(super) fn raise(&mut self, prune_stamp: Generation) -> bool {
         let rises = prune_stamp > self.prune_stamp;
         if rises {
@@ -111,10 +112,10 @@ impl PrunedOrigins {
         exceeds_with_slack(self.origins.len(), max)
     }
 
-    /// If there are too many records, keeps at most `max` of the latest generations. Returns
-    /// whether the prune stamp rose. The stamp stays before `now`, or it would reject new logs. If
-    /// too many origins are in the future, the latest of them are therefore forgotten without a
-    /// trace.
+    /// If there are too many records, keeps at most `max` of the latest generations, and raises the
+    /// prune stamp so that the forgotten writers are rejected. Returns whether it rose. The stamp
+    /// stays before `now`, or it would reject new logs. If too many generations are in the future,
+    /// the latest of them are therefore forgotten without a trace.
     pub(super) fn limit(&mut self, max: usize, now: Stamp) -> bool {
         if !self.has_more_than(max) {
             return false;

@@ -21,7 +21,8 @@ pub struct Pull {
     pub cursor: Cursor,
     /// The hash of the sender's version vector.
     pub hash: [u8; 16],
-    /// The sender's prune stamp.
+    /// The generation up to which the sender rejects unknown writers, because it may have removed
+    /// their logs and kept no record.
     #[serde(with = "fixed")]
     pub prune_stamp: Generation,
     /// What the sender asks for.
@@ -31,19 +32,19 @@ pub struct Pull {
 /// What a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ask {
-    /// Nothing: the sender only advertises its frontiers, so that the peer can send a request.
+    /// Nothing: the sender only advertises its version vector, so that the peer can send a request.
     Nothing,
     /// The writes that the sender lacks.
     News,
-    /// The writes that the sender lacks, as a delta. The sender is not synced, so a synced peer
-    /// responds even if the delta is empty.
+    /// The writes that the sender lacks, as a delta. The sender has not finished its initial sync,
+    /// so a peer that has responds even if the delta is empty.
     Delta,
 }
 
 /// A part of a version vector on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VectorItem {
-    /// The sender's frontier for an origin, or 0 if it does not know the origin.
+    /// The latest version that the sender knows of a writer's log, or 0 if it has no such log.
     Frontier(Origin, u64),
     /// The request lists all of the sender's origins in this range, which excludes the first bound
     /// and includes the second. `None` is unbounded.
@@ -94,8 +95,9 @@ impl Map {
         Pull { ask, ..pull }
     }
 
-    /// Encodes a request with as many of the frontiers after `after` as fit. Returns its length
-    /// and, if frontiers remain, the `after` of the next request. `None` if not even one fits.
+    /// Encodes a request with as many version vector entries as fit, starting after the writer
+    /// `after`. Returns its length and, if entries remain, the `after` of the next request. `None`
+    /// if not even one fits.
     #[must_use]
     pub fn write_vector(
         &self,

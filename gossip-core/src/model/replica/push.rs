@@ -87,12 +87,14 @@ pub enum Pushed {
     Applied,
     /// The replica already knew it.
     Known,
-    /// All or part of it is early: the replica lacks this version, which precedes the batch or is
-    /// in the next write's context.
+    /// All or part of it cannot be applied yet: the replica lacks this version, which precedes the
+    /// batch or is in the next write's causal context.
     Early(Origin, u64),
-    /// Its origin may have been pruned and forgotten.
+    /// The batch is rejected: its writer is unknown, and so old that its log may have been pruned
+    /// and forgotten.
     Refused,
-    /// It has this replica's origin, but another process wrote it. The own log must be reopened.
+    /// It has this replica's node id and generation, but another process wrote it. The replica must
+    /// open a new log.
     Own,
 }
 
@@ -115,9 +117,9 @@ impl Map {
         self.unpushed.writes.clear();
     }
 
-    /// Encodes the next batch into `buffer`: at most `target_bytes` bytes of writes, or a single write of
-    /// at most `max_bytes` bytes. `None` if the queue is empty, or if the next write is too large, in
-    /// which case the queue is left to anti-entropy.
+    /// Encodes the next batch into `buffer`: at most `target_bytes` bytes of writes, or a single
+    /// write of at most `max_bytes` bytes. `None` if the queue is empty, or if the next write is
+    /// too large, in which case the queue is left to anti-entropy.
     pub fn poll_push<'b>(
         &mut self,
         target_bytes: usize,
@@ -219,7 +221,7 @@ impl Map {
         pushed
     }
 
-    /// Whether the version vector contains every origin in the batch's contexts.
+    /// Whether this replica has a log for every writer that the batch's causal contexts name.
     pub(super) fn has_logs_in_contexts(&self, batch: &Run<'_>) -> bool {
         batch.writes().filter_map(Write::decode).all(|write| {
             let mut dots = CausalContext(write.context).into_iter();

@@ -15,7 +15,7 @@ use crate::base::origin::Origin;
 /// The maximum size of a write, excluding its key, value and context.
 const MAX_WRITE_HEADER_BYTES: usize = 48;
 
-/// The maximum size of a dot in a context: an origin and a varint.
+/// The maximum size of an entry in a causal context: an origin and a varint.
 const MAX_DOT_BYTES: usize = 26;
 
 /// The maximum number of last-write-wins siblings that a write replaces. Later writes replace the
@@ -66,7 +66,7 @@ pub(crate) struct Overwrite {
     pub(crate) freed_value_bytes: usize,
 }
 
-/// Adds a dot to a version vector.
+/// Adds a (writer, version) pair to a version vector, keeping the higher version per writer.
 fn add_dot(dots: &mut DotList, (origin, version): (Origin, u64)) {
     match dots.iter_mut().find(|(other, _)| *other == origin) {
         Some((_, upto)) => *upto = version.max(*upto),
@@ -100,7 +100,8 @@ impl Map {
         self.append(stamp, (key, key_pos), put, Replaces::Own, &dots, None)
     }
 
-    /// The context of [`put_beside`](Self::put_beside): what the last own write replaced.
+    /// The causal context for [`put_beside`](Self::put_beside): what this replica's last write of
+    /// the key replaced.
     fn context_beside(&self, first: WriteSlot) -> DotList {
         self.context_of(first, Replaces::Own, |origin, _| origin == self.own)
     }
@@ -194,8 +195,8 @@ impl Map {
         })
     }
 
-    /// The context of a write that replaces the `chosen` writes of a key: their dots, plus their
-    /// contexts if the total stays within `max_context`.
+    /// The causal context of a write that replaces the `chosen` writes of a key: the writer and
+    /// version of each, plus their own contexts if the total stays within `max_context` entries.
     pub(super) fn context_of(
         &self,
         first: WriteSlot,
@@ -229,8 +230,9 @@ impl Map {
         }
     }
 
-    /// Appends a write to the own log. `key_pos` is the result of the key lookup. Drops the
-    /// equivalent write in the slot `moved`.
+    /// Appends a write to this replica's own log and returns its version. `key_pos` is the result
+    /// of the key lookup. If the write is a copy of one from an earlier log, `moved` is the slot of
+    /// the original, which is dropped.
     pub(super) fn append(
         &mut self,
         stamp: Stamp,

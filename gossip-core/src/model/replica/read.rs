@@ -42,7 +42,7 @@ impl Map {
         self.latest_of(self.first_of(key)?)
     }
 
-    /// The first write of a key, if any is held.
+    /// The head of the list of a key's writes, if the key has a visible write.
     pub(super) fn first_of(&self, key: &[u8]) -> Option<WriteSlot> {
         let key_pos = self.key_index.find(&self.slab, key).ok()?;
         let first = self.key_index.first(key_pos);

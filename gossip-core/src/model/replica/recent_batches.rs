@@ -10,8 +10,8 @@
 //! # Invariants
 //!
 //! - Every early batch waits for one unknown version, under which `waits` lists it.
-//! - `bytes` is the size of all batches, at most [`MAX_RECENT_BATCH_BYTES`]; `early_bytes` that of the early
-//!   ones.
+//! - `bytes` is the size of all batches, at most [`MAX_RECENT_BATCH_BYTES`]; `early_bytes` that of
+//!   the early ones.
 //! - `order` lists every batch that is not early exactly once.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -32,23 +32,25 @@ use crate::base::origin::Origin;
 /// writes, and many seconds' worth under normal load.
 const MAX_RECENT_BATCH_BYTES: usize = 1 << 20;
 
-/// The maximum size of the early batches.
+/// The maximum size of the batches that wait for a dependency.
 const MAX_EARLY_BATCH_BYTES: usize = MAX_RECENT_BATCH_BYTES >> 1;
 
-/// The maximum number of origins for which advertised frontiers are tracked.
+/// The maximum number of writers for which the latest version advertised by peers is tracked.
 const MAX_ADVERTISED_ORIGINS: usize = 256;
 
 /// The number of rounds for which an applied batch is kept: longer than a peer needs to detect the
 /// loss and request it.
 const RECENT_BATCH_ROUNDS: u32 = 5;
 
-/// The number of rounds for which an early batch is kept. After that, a delta delivers its writes.
+/// The number of rounds for which a batch may wait for a dependency. After that, a delta delivers
+/// its writes.
 const EARLY_BATCH_ROUNDS: u32 = 16;
 
 /// The memory overhead of a batch, in bytes.
 const BATCH_OVERHEAD_BYTES: usize = 224;
 
-/// The additional overhead of an early batch, including the state of its repair request.
+/// The additional overhead of a batch that waits for a dependency, including the state of its
+/// repair request.
 const EARLY_BATCH_OVERHEAD_BYTES: usize = 160;
 
 /// A batch's origin and last version.
@@ -70,16 +72,16 @@ pub struct RecentBatches {
     batches: BTreeMap<BatchId, RecentBatch>,
     /// The applied batches, oldest first.
     order: VecDeque<BatchId>,
-    /// The dependency of each early batch.
+    /// Each batch that cannot be applied yet, ordered by the version that it waits for.
     waits: BTreeSet<(Dot, BatchId)>,
-    /// Frontiers that peers have advertised and that are ahead of the local ones.
+    /// For each writer, the latest version that peers have advertised, if this replica lacks it.
     advertised: BTreeMap<Origin, u64>,
     bytes: usize,
     early_bytes: usize,
     round: u32,
 }
 
-/// The bit of the first tree.
+/// The bit of the first push tree in `RecentBatch::trees`.
 const FIRST_TREE: u8 = 1;
 
 #[derive(Clone, Debug)]
@@ -131,8 +133,8 @@ pub fn write_wanted(wanted: &[Wanted], buffer: &mut [u8]) -> usize {
 }
 
 impl RecentBatches {
-    /// Applies a valid batch and the batches that it unblocks, or buffers it if it is early. `tree`
-    /// is the push tree on which it arrived.
+    /// Applies a valid batch and the batches that it unblocks, or buffers it if a dependency is
+    /// missing. `tree` is the push tree on which it arrived.
     pub fn take(&mut self, map: &mut Map, batch: &Run<'_>, tree: Option<u8>) -> BatchOutcome {
         let bit = tree.map_or(0, |tree| 1_u8.checked_shl(u32::from(tree)).unwrap_or(0));
         let id = (batch.origin, batch.upto);
@@ -251,7 +253,7 @@ impl RecentBatches {
         }
     }
 
-    /// Applies, transitively, the batches that were waiting for an origin's frontier to advance.
+    /// Applies, transitively, the batches that were waiting for new versions of the writer `risen`.
     fn release(&mut self, map: &mut Map, risen: Origin) {
         let mut risen = Vec::from([risen]);
         while let Some(origin) = risen.pop() {
@@ -271,8 +273,8 @@ impl RecentBatches {
         (dot <= (origin, upto)).then_some(id)
     }
 
-    /// Retries an early batch. Returns whether any of it was applied. A remainder that is still
-    /// early waits for its next dependency.
+    /// Retries a batch that was waiting for a dependency. Returns whether any of it was applied. A
+    /// remainder that is still blocked waits for its next dependency.
     fn retry_early(&mut self, map: &mut Map, id: BatchId) -> bool {
         let Some(batch) = self.batches.get_mut(&id) else {
             debug_assert!(false, "a run that waits is kept");
@@ -295,7 +297,8 @@ impl RecentBatches {
         map.known(id.0) > before
     }
 
-    /// Retries all early batches. Call this after any other change to the replica, such as a delta.
+    /// Retries all batches that wait for a dependency. Call this after any other change to the
+    /// replica, such as a delta.
     pub fn release_all(&mut self, map: &mut Map) {
         let waiting: Vec<BatchId> = self.waits.iter().map(|(_, id)| *id).collect();
         for id in waiting {
@@ -311,8 +314,8 @@ impl RecentBatches {
         }
     }
 
-    /// Records a frontier that a peer has advertised. Returns whether this replica lacks writes
-    /// below it.
+    /// Records that a peer knows a writer's log up to version `upto`. Returns whether this replica
+    /// should request missing writes.
     pub fn record_advertised(&mut self, map: &Map, origin: Origin, upto: u64) -> bool {
         if map.known(origin) >= upto || origin == map.own() || map.rejects_origin(origin) {
             return false;
@@ -326,7 +329,8 @@ impl RecentBatches {
         !self.batches.contains_key(&(origin, upto))
     }
 
-    /// Forgets an origin's advertised frontier, because no peer could supply the writes.
+    /// Forgets the version that peers advertised for a writer, because none could supply the
+    /// writes.
     pub fn forget_advertised(&mut self, origin: Origin) {
         self.advertised.remove(&origin);
     }
@@ -429,7 +433,7 @@ impl RecentBatches {
         of_next.filter_map(applied).next_back()
     }
 
-    /// Whether any batch is early.
+    /// Whether any batch waits for a dependency.
     #[cfg(test)]
     pub(super) fn has_early(&self) -> bool {
         !self.waits.is_empty()
@@ -441,17 +445,17 @@ impl RecentBatches {
         self.bytes
     }
 
-    /// The size of the early batches.
+    /// The size of the batches that wait for a dependency.
     #[cfg(test)]
     pub(super) const fn early_bytes(&self) -> usize {
         self.early_bytes
     }
 
-    /// Starts a round: drops old batches and retries early ones, because the replica may have
-    /// forgotten the origins that they wait for.
+    /// Starts a round: drops old batches and retries those that wait for a dependency, because the
+    /// replica may have forgotten the writers that they wait for.
     ///
-    /// Returns whether any batch from two rounds ago failed to arrive through the first tree. Those
-    /// from the last round may still do so.
+    /// Returns whether any batch from two rounds ago failed to arrive through the first push tree.
+    /// Those from the last round may still do so.
     pub fn begin_round(&mut self, map: &mut Map) -> bool {
         let before = self.round.wrapping_sub(1);
         let missed_tree = |batch: &RecentBatch| batch.round == before && batch.missed_first_tree;

@@ -47,12 +47,14 @@ impl Map {
         }
     }
 
-    /// Whether an origin is the own log, or an earlier one whose writes are moving there.
+    /// Whether an origin is this replica's current one, or an earlier one whose writes are being
+    /// moved to the current log.
     pub(super) fn is_own(&self, origin: Origin) -> bool {
         origin == self.own || self.retiring.is_some_and(|old| old.origin == origin)
     }
 
-    /// Continues to move the writes of the retiring log, and removes the log after the last one.
+    /// Continues to move the writes of this node's earlier log to the current one, and removes the
+    /// earlier log after the last write.
     pub(super) fn continue_retiring(&mut self, budget: &mut Budget) {
         let Some(mut old) = self.retiring else { return };
         let is_first_step = old.next == 0;
@@ -89,8 +91,8 @@ impl Map {
         }
     }
 
-    /// Moves the writes of one key out of the retiring log, oldest first. A local write of the key
-    /// must come after them.
+    /// Moves the writes of one key from this node's earlier log to the current one, oldest first. A
+    /// local write of the key must come after them.
     pub(super) fn move_retiring_key(&mut self, key: &[u8]) {
         let Some(old) = self.retiring else { return };
         let Some(first) = self.first_of(key) else {
@@ -106,7 +108,7 @@ impl Map {
         }
     }
 
-    /// Moves the write with this dot and slot to the own log.
+    /// Moves a write to this replica's current log. `dot` is its old origin and version.
     fn move_write(&mut self, dot: (Origin, u64), slot: WriteSlot, log_state: OwnLog) {
         let held = self.slab.get(slot);
         // A previously moved write may have replaced it, and its slot may have been reused.
@@ -142,9 +144,9 @@ impl Map {
         );
     }
 
-    /// Recovers from a clock that ran ahead of `limit`. If the own log's generation is later,
-    /// starts a new log at `now`. Resets a later prune stamp, which would reject all new logs.
-    /// Existing writes are unchanged.
+    /// Recovers from a clock that ran ahead of `limit`. If this replica's generation is later,
+    /// starts a new log at `now`. Also resets the generation up to which unknown writers are
+    /// rejected if it is later, since it would reject all new logs. Existing writes are unchanged.
     pub(crate) fn recover_from_clock_jump(&mut self, limit: Stamp, now: Generation) {
         // The delta was checked against the wrong clock, and may carry a future prune stamp.
         self.abort_merge();

@@ -25,7 +25,7 @@ pub(super) const NO_SLOT: WriteSlot = WriteSlot::MAX;
 /// The exclusive upper bound on slots. The apply order uses the top bit as a tag.
 const MAX: WriteSlot = 1 << 31;
 
-/// A write that is held.
+/// A write that the replica stores, with its bookkeeping.
 #[derive(Clone, Debug)]
 pub(super) struct Held {
     /// The write in wire format. Empty in a free slot.
@@ -121,7 +121,8 @@ impl Slab {
         WriteSlot::try_from(self.held.len()).unwrap_or(MAX)
     }
 
-    /// The write in a slot, unless it is hidden.
+    /// The write in a slot, unless a merge hides it because it is not committed yet or already
+    /// dropped.
     pub(super) fn get_visible(&self, slot: WriteSlot) -> Option<&Held> {
         self.get(slot).filter(|_| !self.is_hidden(slot))
     }
@@ -274,12 +275,13 @@ impl Slab {
         }
     }
 
-    /// Switches to the next version: hidden writes become visible, and doomed ones hidden. O(1).
+    /// Makes a merge take effect: hidden writes become visible, and those marked by `doom` become
+    /// hidden. O(1).
     pub(super) fn commit(&mut self) {
         self.hidden = core::mem::take(&mut self.doomed);
     }
 
-    /// Abandons the next version. Its new writes stay hidden.
+    /// Abandons a merge: no write is dropped, and its new writes stay hidden.
     pub(super) fn abort(&mut self) {
         self.doomed = Marks::default();
     }

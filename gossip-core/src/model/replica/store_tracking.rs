@@ -11,11 +11,11 @@ use crate::base::origin::Origin;
 
 /// The encoded changes are compacted when they exceed this many per slab slot, plus
 /// [`UNSTORED_SLACK_CHANGES`]. Compaction takes O(n log n), and happens only if the caller has
-/// stopped polling.
+/// stopped calling `poll_store`.
 const MAX_CHANGES_PER_SLOT: usize = 4;
 const UNSTORED_SLACK_CHANGES: usize = 65_536;
 
-/// Whether a store with these frontiers may hold a write.
+/// Whether a store may hold a write, given the latest stored version of each log.
 fn may_hold(frontiers: &BTreeMap<Origin, u64>, origin: Origin, version: u64) -> bool {
     frontiers.get(&origin) >= Some(&version)
 }
@@ -81,7 +81,8 @@ impl Map {
         }
     }
 
-    /// Stages the insertion of a write by the delta that is being merged.
+    /// Records for the store that the delta being merged inserts a write. The record is held back
+    /// until the delta commits.
     pub(super) fn stage_write(&mut self, slot: WriteSlot) {
         if self.unstored.is_tracking()
             && let Some(held) = self.slab.get(slot)
@@ -91,7 +92,8 @@ impl Map {
         }
     }
 
-    /// Stages the removal of a write by the delta that is being merged.
+    /// Records for the store that the delta being merged removes a write. The record is held back
+    /// until the delta commits.
     pub(super) fn stage_removal(&mut self, slot: WriteSlot) {
         if self.unstored.is_tracking()
             && let Some(held) = self.slab.get(slot)
@@ -101,7 +103,8 @@ impl Map {
         }
     }
 
-    /// Appends the staged changes to all earlier ones. Call this before the slab switches versions.
+    /// Releases the merged delta's store records, after all earlier changes. Call this before the
+    /// slab commits.
     pub(super) fn commit_staged(&mut self) {
         if self.unstored.staged.len() > 0 {
             self.encode_unstored();

@@ -30,7 +30,7 @@ struct StoredLog {
     empty_since: Option<u64>,
 }
 
-/// The header of the `Pruned` record. The origins follow, encoded like the dots of a context.
+/// The header of the `Pruned` record. The (origin, last version) pair of each removed log follows.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct StoredPruned {
     #[serde(with = "fixed")]

@@ -24,9 +24,9 @@ pub(super) struct Unstored {
     pub(super) slots: Vec<WriteSlot>,
     /// The changes of the delta that is being merged.
     pub(super) staged: Records,
-    /// The stored frontier of each log. The store has no write beyond it.
+    /// The latest version of each log according to the store, which has no write beyond it.
     pub(super) frontiers: BTreeMap<Origin, u64>,
-    /// The stored revision of the pruned origins, and the stored value of `owes_marker`.
+    /// The values of `PrunedOrigins::revision` and `Map::owes_marker` when they were last stored.
     pub(super) pruned: (u64, bool),
 }
 
@@ -41,7 +41,8 @@ impl Unstored {
         }
     }
 
-    /// Constantly `false` without the feature, so that tracking is compiled out.
+    /// Whether changes are recorded. Always `false` without the `store` feature, so that tracking
+    /// is compiled out.
     pub(super) const fn is_tracking(&self) -> bool {
         cfg!(feature = "store") && self.is_tracking
     }

@@ -44,8 +44,8 @@ impl ReplicaSummary {
     }
 }
 
-/// A peer's frontiers and prune stamp. They are assumed to equal the local ones until the peer
-/// advertises otherwise.
+/// The latest version that a peer knows of each log, and its prune stamp. They are assumed to equal
+/// the local ones until the peer advertises otherwise.
 #[derive(Clone, Debug)]
 pub(super) struct VersionVector {
     frontiers: BTreeMap<Origin, u64>,
@@ -54,7 +54,7 @@ pub(super) struct VersionVector {
 }
 
 impl VersionVector {
-    /// The frontiers of `map` itself.
+    /// The version vector of `map` itself.
     pub(super) fn of(map: &Map) -> Self {
         Self {
             frontiers: map
@@ -79,7 +79,7 @@ impl VersionVector {
         self.frontiers.iter().map(|(origin, upto)| (*origin, *upto))
     }
 
-    /// Sets a frontier and updates the hash.
+    /// Sets the latest known version of a log, or removes the log for 0, and updates the hash.
     fn set(&mut self, map: &Map, origin: Origin, frontier: u64) {
         let before = if frontier == 0 {
             self.frontiers.remove(&origin)
@@ -135,7 +135,8 @@ impl Map {
         self.apply_order.latest()
     }
 
-    /// Up to `limit` frontiers that advanced after a position, newest first.
+    /// The latest versions of up to `limit` logs that advanced after a position in the apply order,
+    /// most recent first.
     #[must_use]
     pub fn recent(&self, after: u64, limit: usize) -> SmallVec<[VectorItem; 16]> {
         self.apply_order
@@ -151,7 +152,7 @@ impl Map {
             .collect()
     }
 
-    /// The frontiers of all origins after `after`, in order.
+    /// The latest version of each log whose origin sorts after `after`, in order.
     pub fn frontiers_after(&self, after: Option<Origin>) -> impl Iterator<Item = VectorItem> {
         self.logs
             .after(after)
@@ -163,7 +164,8 @@ impl Map {
         self.logs.after(after).map(|log| log.origin)
     }
 
-    /// The frontiers of this replica that differ from a peer's.
+    /// The entries of this replica's version vector that differ from a peer's, with 0 for logs that
+    /// only the peer has.
     pub(super) fn difference(&self, peer: &VersionVector) -> Vec<VectorItem> {
         let local = self
             .logs
@@ -177,8 +179,8 @@ impl Map {
         local.chain(remote_only).collect()
     }
 
-    /// Whether a peer with this vector lacks a version, has a lower prune stamp, or does not know
-    /// that an origin has been pruned.
+    /// Whether a peer with this vector lacks a version, or has yet to learn that this replica has
+    /// removed or forgotten logs.
     pub(super) fn has_updates_for(&self, peer: &VersionVector) -> bool {
         let lacks = |log: &OriginLog| peer.frontier(log.origin) < log.frontier;
         self.logs.iter().any(lacks) || self.has_pruned_more_than(peer)
@@ -222,14 +224,15 @@ impl Map {
             || self.logs.iter().any(is_forgotten_by_peer)
     }
 
-    /// Whether a peer with this vector needs the live set: it is below a GC watermark, or does not
-    /// know that an origin has been pruned.
+    /// Whether a peer with this vector needs the list of live versions: it may have missed
+    /// garbage-collected tombstones, or does not know that a log has been pruned.
     pub(super) fn needs_live_set(&self, peer: &VersionVector) -> bool {
         let is_below = |log: &OriginLog| peer.frontier(log.origin) < log.floor;
         self.logs.iter().any(is_below) || self.has_pruned_more_than(peer)
     }
 
-    /// Whether this replica has a higher prune stamp than a peer, or has pruned one of its origins.
+    /// Whether this replica rejects unknown writers up to a later generation than a peer does, or
+    /// has removed a log that the peer still has.
     fn has_pruned_more_than(&self, peer: &VersionVector) -> bool {
         let is_gone = |(origin, upto)| self.is_pruned(origin, upto) || self.rejects_origin(origin);
         self.pruned_origins.prune_stamp() > peer.prune_stamp || peer.iter().any(is_gone)

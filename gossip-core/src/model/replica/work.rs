@@ -8,10 +8,10 @@ use super::delta_receiver::ChunkOutcome;
 use super::map::Map;
 
 impl Map {
-    /// Whether a delta is being merged, or the writes of an earlier own log are being moved.
+    /// Whether a delta is being merged, or the writes of this node's earlier log are being moved.
     ///
     /// Local reads and writes work as usual on a busy replica. It neither serves nor accepts
-    /// chunks, treats pushed batches as early, and postpones collection and pruning.
+    /// chunks, buffers pushed batches, and postpones collection and pruning.
     #[must_use]
     pub const fn is_busy(&self) -> bool {
         self.merge.is_some() || self.retiring.is_some()

@@ -28,8 +28,9 @@ pub enum Replaces {
     /// All earlier writes of its own origin, and those in its context.
     #[default]
     Own,
-    /// Only the writes in its context. Used by tombstones that remove hidden siblings (M15), so
-    /// that they leave other writes of their own origin intact.
+    /// Only the writes in its context. Used by tombstones that delete the values that have lost to
+    /// a concurrent delete or expired value (rule M15), so that they leave other writes of their
+    /// own origin intact.
     Context,
 }
 
@@ -135,7 +136,7 @@ pub(super) fn key_of(bytes: &[u8]) -> &[u8] {
 pub struct CausalContext<'a>(pub &'a [u8]);
 
 impl CausalContext<'_> {
-    /// Whether it covers the write with this dot.
+    /// Whether the context includes, and so replaces, the write with this origin and version.
     #[must_use]
     pub fn covers(self, origin: Origin, version: u64) -> bool {
         self.into_iter()
@@ -146,7 +147,7 @@ impl CausalContext<'_> {
         EncodedItems::read(self.0, |(_, version): &(Origin, u64)| *version > 0).is_some()
     }
 
-    /// Encodes a context from its dots.
+    /// Encodes a context from its (origin, version) pairs.
     #[must_use]
     pub fn encode(dots: &[(Origin, u64)]) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -166,7 +167,7 @@ impl<'a> IntoIterator for CausalContext<'a> {
     }
 }
 
-/// The dots of a [`CausalContext`].
+/// An iterator over the (origin, version) pairs of a [`CausalContext`].
 #[derive(Clone, Debug)]
 pub struct ContextDots<'a>(&'a [u8]);
 
@@ -186,8 +187,9 @@ impl Iterator for ContextDots<'_> {
 /// A small version vector: one version per origin.
 pub(super) type DotList = SmallVec<[(Origin, u64); 4]>;
 
-/// A context that would have more dots than this lists only the directly replaced writes. Each dot
-/// costs 20 bytes per datagram; omitting dots costs a live set if a peer needs a delta.
+/// A causal context that would have more entries than this lists only the directly replaced writes.
+/// Each entry costs 20 bytes per datagram; omitting entries means that a peer that needs a delta
+/// may be sent the whole list of live versions.
 pub(super) const MAX_CONTEXT_DOTS: usize = 2;
 
 #[cfg(test)]

@@ -16,11 +16,11 @@ use crate::context::{Effects, Env, Members, count};
 use crate::model::replica::{DroppedValue, MapChange, OwnLog, Put};
 use crate::protocol::clock_skew::ClockSkew;
 
-/// An overwrite whose value is not longer may exceed `max_map` by `max_map` divided by this,
-/// because the dots of the replaced writes take space too.
+/// An overwrite whose value is no longer than those that it replaces may exceed `max_map` by
+/// `max_map` divided by this, because its references to the replaced writes take space too.
 const OVERWRITE_SLACK_DIVISOR: usize = 8;
 
-/// How a write treats existing siblings.
+/// How a write treats the concurrent values that its key already has.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Siblings {
     Refuse,
@@ -44,7 +44,7 @@ struct LocalWrite<'a> {
     others: Siblings,
 }
 
-/// How a write with this policy treats existing siblings.
+/// How a write with this policy treats the concurrent values that its key already has.
 fn sibling_rule(policy: Policy) -> Siblings {
     match policy {
         Policy::LastWriteWins | Policy::KeepSiblings => Siblings::Refuse,
@@ -131,7 +131,7 @@ impl SharedMap {
         self.write(env, members, clocks, effects, write)
     }
 
-    /// Replaces all siblings.
+    /// Replaces all concurrent values of a key with `value`, or deletes them.
     pub(crate) fn resolve(
         &mut self,
         env: &Env,
@@ -153,8 +153,9 @@ impl SharedMap {
         self.write(env, members, clocks, effects, write)
     }
 
-    /// The policy of a key's value, falling back to a hidden value: the clock that hides it may be
-    /// wrong, and a delete must still hold once the clock is corrected.
+    /// The policy of a key's value, falling back to a value that is held but not readable, such as
+    /// an expired one: the local clock may be wrong, and a delete must still hold once it is
+    /// corrected.
     fn policy_of(&self, key: &Key) -> Option<Policy> {
         let key = key.as_str().as_bytes();
         let read = self.map.get(key).map(|reading| reading.policy);

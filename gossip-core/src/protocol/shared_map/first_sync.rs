@@ -19,15 +19,16 @@ use crate::model::membership::{MemberState, Record, Table};
 use crate::model::replica::Map;
 use crate::protocol::local::readiness::MapSync;
 
-/// The number of rounds after which a node treats its map as complete although no synced member has
-/// answered. The older members may be built without a map.
+/// The number of rounds after which a node treats its map as complete although no member with a
+/// complete map has answered. The older members may be built without a map.
 const MAX_FIRST_SYNC_ROUNDS: u8 = 30;
 
-/// The rounds without a delta in transit after which an equal digest confirms a late sync. Until
-/// then the peer may be another late node that is waiting for the same map.
+/// For a node that finished its initial sync alone: the number of rounds without a delta in transit
+/// after which a peer's equal digest confirms that it has caught up. Until then the peer may be
+/// another such node that is waiting for the same map.
 const QUIET_ROUNDS: u8 = 5;
 
-/// The age of a member that is not up: younger than any other.
+/// The start time assumed for a member that is not up, which makes it younger than any other.
 const NOT_UP: UnixTime = UnixTime::from_millis(u64::MAX);
 
 /// The state of the initial sync.
@@ -39,7 +40,8 @@ pub(super) enum FirstSync {
     /// The number of rounds spent requesting a delta, and the member to ask again. Each member is
     /// asked twice in a row, because the first request may only trigger address validation.
     Requesting(u8, Option<NodeId>),
-    /// The sync ended while no other member was live. Counts the idle rounds since one was found.
+    /// The sync ended while no other member was live, so the map may be incomplete. Counts the
+    /// rounds without a delta in transit since a member was found.
     Unconfirmed(u8),
     /// The node is synced and has emitted `MapSynced`.
     Done,
@@ -77,7 +79,7 @@ impl FirstSync {
         *self = Self::Requesting(0, None);
     }
 
-    /// Restarts the timeout, because a member has answered with a map that does not fit.
+    /// Restarts the timeout, because a member has answered with a map that exceeds the size limit.
     pub(super) const fn extend(&mut self) {
         if let Self::Requesting(rounds, _) | Self::Unconfirmed(rounds) = self {
             *rounds = 0;

@@ -33,8 +33,9 @@ use crate::protocol::local::readiness::MapSync;
 use crate::wire::datagram::Items;
 use crate::wire::message::{Item, PushHead};
 
-/// The maximum number of batches pushed at once, and the delay before the next ones: 2 MB/s.
+/// The maximum number of batches pushed at once. With `FLUSH_PACE`, this allows about 2 MB/s.
 const MAX_BATCHES_PER_FLUSH: usize = 8;
+/// The delay before further batches are pushed, if local writes remain.
 const FLUSH_PACE: Duration = Duration::from_millis(5);
 
 /// A node's shared map component. See the [module](super).
@@ -83,7 +84,7 @@ impl SharedMap {
         self.first_sync.progress(&self.map)
     }
 
-    /// A peer's summary equals this node's.
+    /// Handles a peer whose map digest equals this node's, which may confirm the initial sync.
     pub(super) fn on_equal_summary(&mut self, env: &Env, members: &Members, peer: NodeId) {
         self.first_sync.on_equal_summary(env, members, peer);
     }
@@ -118,10 +119,10 @@ impl SharedMap {
     }
 }
 
-/// Timers and the own log.
+/// Timers, and changes of this node's generation and clock.
 impl SharedMap {
-    /// Opens a new own log after this node has raised its generation. Discards any delta in
-    /// progress, which was built for the earlier generation.
+    /// Starts a new log for local writes after this node has raised its generation. Discards any
+    /// delta in progress, which was built for the earlier generation.
     pub(crate) fn reopen(&mut self, generation: Generation) {
         self.receiving.discard();
         self.map.reopen(generation, OwnLog::Sound);
@@ -145,7 +146,7 @@ impl SharedMap {
         self.reclaim.quorum.on_peer_clock(env, members, peer, wall);
     }
 
-    /// Whether freeing expired values waits for the clocks of more peers.
+    /// Whether expired values cannot be freed until the clocks of more peers confirm the expiry.
     pub(crate) const fn needs_clocks(&self) -> bool {
         self.reclaim.needs_clocks()
     }
@@ -192,8 +193,8 @@ impl SharedMap {
         }
     }
 
-    /// Runs one round: resumes a stalled delta, expires values and collects garbage. `max_retries` is as
-    /// in [`Receiving::resume_stalled`].
+    /// Runs one round: resumes a stalled delta, expires values and collects garbage. `max_retries`
+    /// is as in [`Receiving::resume_stalled`].
     pub(crate) fn maintain(
         &mut self,
         env: &Env,
@@ -377,7 +378,8 @@ impl SharedMap {
         self.emit_changes(effects);
     }
 
-    /// Handles the response to a repair request. Forwards the batches that are still fresh (M10f).
+    /// Handles the response to a repair request. Forwards the new batches that were written within
+    /// the last interval, since other nodes probably lack them too (rule M10f).
     pub(super) fn on_batches(
         &mut self,
         env: &Env,
@@ -411,7 +413,7 @@ impl SharedMap {
         self.emit_changes(effects);
     }
 
-    /// Queues a batch for forwarding to the members of a segment.
+    /// Queues a batch for forwarding to the members in the range of the ring that `head` names.
     fn serve(
         &mut self,
         env: &Env,
@@ -428,16 +430,17 @@ impl SharedMap {
         }
     }
 
-    /// Advertises the latest frontiers after a pause in new batches (M10e).
+    /// Tells one other node the latest versions received, after a pause in new batches, so that it
+    /// can detect a lost push (rule M10e).
     pub(super) fn on_advertise_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.pushing
             .advertise(env, members, effects, &self.repair.batches);
     }
 
-    /// Applies a received batch, or buffers it if it is early.
+    /// Applies a received batch, or buffers it if a dependency is missing.
     ///
     /// A batch is forwarded whether or not it could be applied. Otherwise a gap at one node would
-    /// spread to all the nodes that it serves.
+    /// spread to all the nodes that it forwards to.
     fn on_batch(
         &mut self,
         env: &Env,

@@ -1,6 +1,6 @@
 //! Replication of the shared map: local writes, eager push and anti-entropy.
 //!
-//! [`SharedMap`] owns this node's [replica] and routes every input to the module that handles it:
+//! [`SharedMap`] owns this node's replica and routes every input to the module that handles it:
 //! - `dispatch` is the entry point for messages and timers;
 //! - `commands` executes the application's commands and emits change events;
 //! - `sending` answers requests with deltas;
@@ -9,7 +9,7 @@
 //! - `repair` keeps the recent batches and requests missing ones;
 //! - `first_sync` detects when this node first has the complete map;
 //! - `stepping` schedules the steps of long operations, such as merging a large delta;
-//! - `writing` encodes the messages;
+//! - `encoding` encodes the messages;
 //! - `limits` derives the size limits from the configuration;
 //! - `overflow` reports peers whose writes exceed those limits;
 //! - `reclaim` frees expired values and tombstones, and `clock_quorum` confirms expiry for it;

@@ -16,7 +16,7 @@ const MAX_TRACKED_PEERS: usize = 16;
 /// Reports deltas that were rejected for their size.
 #[derive(Debug, Default)]
 pub(super) struct Overflow {
-    /// Each peer with the end of its report, oldest first.
+    /// Each peer with the time until which it counts as overflowing, oldest first.
     peers: Bounded<(NodeId, Instant), MAX_TRACKED_PEERS>,
     next_event: Instant,
 }

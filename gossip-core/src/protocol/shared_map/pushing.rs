@@ -25,9 +25,10 @@ use crate::wire::message::PushHead;
 /// The tree that batches use while none are lost.
 pub(super) const PRIMARY_TREE: u8 = 0;
 
-/// The idle time after which the latest batches are advertised to another node, and the maximum
-/// number advertised. Under sustained writes, the pushes themselves advertise them.
+/// The idle time after which the latest batches are advertised to another node. Under sustained
+/// writes, the pushes themselves advertise them.
 const IDLE_ADVERTISE_DELAY: Duration = Duration::from_millis(50);
+/// The maximum number of batches that one idle advertisement covers.
 const MAX_IDLE_ADVERTISED_BATCHES: usize = 64;
 
 /// The batches that this node has to forward.
@@ -59,7 +60,8 @@ impl Pushing {
         }
     }
 
-    /// Queues a batch for the members of a segment, coalescing it with others that arrive shortly.
+    /// Queues a batch for the members in the range of the ring that `head` names, coalescing it
+    /// with others that arrive shortly.
     pub(super) fn serve(
         &mut self,
         env: &Env,
@@ -108,7 +110,8 @@ impl Pushing {
         effects.timers.set(Timer::AdvertiseBatches, Some(at));
     }
 
-    /// Advertises the frontiers of the latest batches to one other node (M10e).
+    /// Tells one other node the writer and last version of the latest batches, so that it can
+    /// detect a lost push (rule M10e).
     pub(super) fn advertise(
         &mut self,
         env: &Env,

@@ -21,11 +21,13 @@ use crate::model::replica::{
 };
 use crate::protocol::dissemination::timing::REPAIR_GRACE;
 
-/// The maximum number of frontiers in a request. If more differ, the full version vector is sent.
+/// The maximum number of version vector entries in a request. If more differ, the full vector is
+/// sent.
 pub(super) const MAX_PULL_FRONTIERS: usize = 24;
 
 /// The number of intervals after which a delta is abandoned even if it is progressing, unless it
-/// has delivered [`MIN_DELTA_BYTES_PER_INTERVAL`] bytes per interval. Other peers may have updates too.
+/// has delivered [`MIN_DELTA_BYTES_PER_INTERVAL`] bytes per interval. Other peers may have updates
+/// too.
 const MAX_SLOW_DELTA_INTERVALS: u32 = 300;
 const MIN_DELTA_BYTES_PER_INTERVAL: usize = 32 * 1024;
 
@@ -42,12 +44,13 @@ const CHUNK_GAP_FACTOR: u32 = 4;
 /// The maximum number of buffered out-of-order chunks: one full window.
 const MAX_REORDERED_CHUNKS: usize = 64;
 
-/// The number of intervals for which a peer is avoided after its delta was too large, and the
-/// maximum number of such peers. Its next delta would most likely be the same.
+/// The number of intervals for which a peer is avoided after its delta was too large. Its next
+/// delta would most likely be the same.
 const AVOID_PEER_INTERVALS: u32 = 10;
+/// The maximum number of peers that are avoided at once.
 const MAX_AVOIDED_PEERS: usize = 16;
 
-/// The receiving side.
+/// Requests deltas, from one peer at a time, and requests their lost chunks again.
 #[derive(Debug, Default)]
 pub(super) struct Receiving {
     receiver: DeltaReceiver,
@@ -55,20 +58,22 @@ pub(super) struct Receiving {
     began: Instant,
     /// When the delta last grew.
     progress: Instant,
-    /// The number of rounds for which the delta has stalled since then.
+    /// The number of rounds in which the delta was found stalled since it last grew.
     tries: u32,
-    /// When a chunk last arrived or was requested again, and the number of retransmission requests
-    /// since the delta last grew.
+    /// When a chunk last arrived or was requested again.
     heard_at: Instant,
+    /// The number of retransmission requests since the delta last grew.
     retransmissions: u32,
     /// Whether the last chunk of a window has arrived out of order, with no request sent since.
     is_window_over: bool,
     /// The smoothed gap between two chunks.
     spacing: Duration,
-    /// When the outstanding request was sent, and the smoothed RTT of requests.
+    /// When the outstanding request was sent.
     requested_at: Option<Instant>,
+    /// The smoothed time from a request to its first chunk.
     rtt: RttEstimator,
-    /// When this node last answered a request with its own, if no delta has been applied since.
+    /// When this node last answered a peer's delta request with a request of its own, if no delta
+    /// has been applied since.
     counter_requested_at: Option<Instant>,
     /// The out-of-order chunks, with their senders.
     ahead: Vec<(Origin, ChunkHead, Vec<u8>)>,
@@ -98,8 +103,8 @@ impl Receiving {
 
     /// Requests a delta from a peer or, if `advertised` is empty, more of the one in progress. Does
     /// nothing while another delta is in progress, because its sender would abandon that one. A
-    /// request for a stalled delta may repeat the frontiers, because the sender may have forgotten
-    /// the session.
+    /// request for a stalled delta may repeat the version vector entries, because the sender may
+    /// have forgotten the session.
     pub(super) fn ask(
         &mut self,
         env: &Env,
@@ -338,7 +343,8 @@ impl Receiving {
         (self.heard_at, self.retransmissions) = (env.now, 0);
     }
 
-    /// Records the arrival of any chunk. While chunks keep arriving, the missing ones may too.
+    /// Records when a chunk arrived, in order or not. This postpones retransmission: while chunks
+    /// keep arriving, the missing ones may too.
     fn record_chunk(&mut self, now: Instant) {
         if self.retransmissions == 0 {
             let since = now.saturating_since(self.heard_at);

@@ -13,19 +13,20 @@ use crate::context::{Effects, Env, Members};
 use crate::model::replica::{Map, OwnLog};
 use crate::protocol::clock_skew::ClockSkew;
 
-/// A full map keeps `max_map` divided by this in tombstones.
+/// A full map stops collecting tombstones early once they take at most `max_map` divided by this.
 const TOMBSTONE_RESERVE_DIVISOR: usize = 16;
 
 /// A full map frees `max_map` divided by this beyond what it must, to collect in batches.
 const MARGIN_DIVISOR: usize = 64;
 
-/// Factor by which a node's chance to supersede hiding tombstones grows with each round.
+/// The factor by which a node's chance grows, with each round, of being the one that deletes values
+/// that have lost to a concurrent tombstone.
 const SUPERSEDE_GROWTH: usize = 4;
 
 /// Schedules expiry and garbage collection of the replica.
 #[derive(Debug, Default)]
 pub(super) struct Reclaim {
-    /// Origin of the monotonic clock on which the replica measures TTLs.
+    /// The zero point of the monotonic clock on which the replica measures TTLs.
     started: Option<Instant>,
     /// The largest cluster size that this process or its store has seen. Partitioned nodes
     /// eventually remove the others, and must not then mistake themselves for a majority.
@@ -35,7 +36,8 @@ pub(super) struct Reclaim {
     needs_clocks: bool,
     /// The map size below which early collection is not tried again in this round.
     retry_at_bytes: usize,
-    /// Rounds for which the replica has had hidden values.
+    /// The number of rounds for which values that have lost to a concurrent tombstone or expired
+    /// value have been waiting to be deleted.
     hidden_rounds: u32,
     is_superseding: bool,
     has_work: bool,
@@ -79,9 +81,10 @@ impl Reclaim {
         self.needs_clocks
     }
 
-    /// Decides whether this node supersedes the tombstones that hide values. One node is enough,
-    /// and its write reaches the others within a round, so the probability starts at one in the
-    /// number of members and grows until it is certain (M15).
+    /// Decides at random whether this node deletes the values that have lost to a concurrent
+    /// tombstone, which would reappear once it is collected. One node is enough, and its write
+    /// reaches the others within a round, so the probability starts at one in the number of members
+    /// and grows until it is certain (rule M15).
     fn draw_superseding(&mut self, members: &Members, effects: &mut Effects, map: &Map) {
         if !map.has_hidden_values() {
             self.hidden_rounds = 0;
@@ -118,7 +121,7 @@ impl Reclaim {
     }
 
     /// Frees expired values and tombstones early while the map exceeds `max_map`. A peer that has
-    /// missed a collected tombstone is sent the live set instead.
+    /// missed a collected tombstone is sent the list of live versions instead.
     pub(super) fn enforce_limit(&mut self, env: &Env, map: &mut Map) {
         let max = max_map(env);
         if map.bytes() <= max || map.bytes() < self.retry_at_bytes || map.is_busy() {

@@ -23,7 +23,7 @@ use crate::protocol::dissemination::timing::{
 /// eight succeeds, 96 % of repairs have succeeded by then.
 const REPAIR_ATTEMPTS_BEFORE_DELTA: u32 = 24;
 
-/// The number of requests after which an advertised frontier is discarded as wrong.
+/// The number of requests after which a version that a peer advertised is assumed not to exist.
 const MAX_MAP_REPAIR_ATTEMPTS: u32 = 64;
 
 /// The maximum number of ranges per request.
@@ -35,15 +35,17 @@ const MAX_REPAIR_RESPONSE_BYTES: usize = 16 * 1400;
 /// The maximum size of a batch's header in a response: its kind, its origin and three numbers.
 const MAX_BATCH_HEADER_BYTES: usize = 40;
 
-/// The number of latest origins that a push advertises while batches are being lost. At hundreds of
-/// writes per second, a lost batch is soon no longer among the latest. With 200 nodes, 300 writes
-/// per second and 1 % loss, p99 latency to all nodes is 0.27 s with two and 0.11 s with four.
+/// The number of most recent writers whose latest version a push advertises while batches are being
+/// lost. At hundreds of writes per second, a lost batch is soon no longer among the latest. With
+/// 200 nodes, 300 writes per second and 1 % loss, p99 latency to all nodes is 0.27 s with two and
+/// 0.11 s with four.
 const ADVERTISED_ORIGINS_UNDER_LOSS: usize = 4;
 
 /// The number of latest batches that are searched for origins to advertise.
 const MAX_SCANNED_BATCHES: usize = 16;
 
-/// The number of rounds for which local batches use all trees after a batch missed the first tree.
+/// The number of rounds for which local writes are pushed down all trees, after a received batch
+/// failed to arrive through the first tree.
 const ALL_TREES_ROUNDS: u32 = 4;
 
 /// The recent batches and the outstanding repair requests.
@@ -54,7 +56,8 @@ pub(super) struct Repair {
     pub(super) timing: RepairTiming,
     /// The remaining rounds for which to push down all trees.
     lossy: u32,
-    /// The origin most recently advertised in rotation.
+    /// The writer last advertised by the round-robin over all recent writers, which runs under
+    /// loss.
     turn: Option<Origin>,
 }
 
@@ -72,7 +75,8 @@ impl Repair {
         effects.timers.advance(Timer::Repair, next);
     }
 
-    /// Handles a frontier that a peer has advertised.
+    /// Handles a peer's report of the latest version of a log, and schedules a request if this node
+    /// lacks writes up to it.
     pub(super) fn record_advertised(
         &mut self,
         env: &Env,
@@ -88,7 +92,8 @@ impl Repair {
         }
     }
 
-    /// The frontiers to piggyback on a push, for origins other than those of the batches `beside`.
+    /// The latest versions of recent writers, to piggyback on a push so that its receiver can
+    /// detect losses. Omits the writers of the batches `beside`, which are in the push itself.
     pub(super) fn advertise(
         &mut self,
         now: Instant,
@@ -124,7 +129,8 @@ impl Repair {
         advertised
     }
 
-    /// Whether batches have recently missed the first tree, which indicates loss.
+    /// Whether batches have recently failed to arrive through the first push tree, which indicates
+    /// loss.
     pub(super) const fn is_lossy(&self) -> bool {
         self.lossy > 0
     }

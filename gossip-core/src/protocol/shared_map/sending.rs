@@ -12,10 +12,10 @@ use crate::model::replica::{DeltaSender, Map, ReplicaSummary, VectorItem};
 use crate::wire::datagram::Encoder;
 use crate::wire::message::{Item, MapSummary};
 
-/// The maximum number of frontiers in a SYN.
+/// The maximum number of version vector entries in a SYN.
 const MAX_SYN_FRONTIERS: usize = 8;
 
-/// The number of rounds for which an advanced frontier counts as recent.
+/// The number of rounds for which a log with new versions counts as recently changed.
 const RECENT_ROUNDS: usize = 4;
 
 /// The sender of a datagram.
@@ -34,7 +34,7 @@ impl Peer {
     }
 }
 
-/// The sending side.
+/// Advertises the map's digest and serves deltas to peers, with flow control.
 #[derive(Debug, Default)]
 pub(super) struct Sending {
     pub(super) sessions: DeltaSender,
@@ -42,7 +42,8 @@ pub(super) struct Sending {
     rounds: [u64; RECENT_ROUNDS],
     /// Each peer's flow control window, least recently used first.
     windows: Bounded<(Origin, ChunkWindow), MAX_CHUNK_WINDOWS>,
-    /// The responses that wait for a merge to end or for a live set, at most one per peer.
+    /// The responses that wait for a merge to end or for a list of live versions to be built, at
+    /// most one per peer.
     postponed: Bounded<Postponed, MAX_CHUNK_WINDOWS>,
 }
 
@@ -57,9 +58,9 @@ pub(super) struct Postponed {
 /// The flow control window: the number of chunks sent in response to one request (M6c).
 ///
 /// It grows by a quarter if the previous window arrived in full and the next request is quick:
-/// within [`QUICK_REQUEST_TIME`], or 1.5 times the fastest so far. It therefore holds little more than the link
-/// carries in that time, and does not delay other traffic. It shrinks by a quarter if chunks were
-/// lost and the request is late. Loss with a quick request is taken to be random.
+/// within [`QUICK_REQUEST_TIME`], or 1.5 times the fastest so far. It therefore holds little more
+/// than the link carries in that time, and does not delay other traffic. It shrinks by a quarter if
+/// chunks were lost and the request is late. Loss with a quick request is taken to be random.
 #[derive(Clone, Copy, Debug)]
 struct ChunkWindow {
     datagrams: u32,
@@ -68,10 +69,12 @@ struct ChunkWindow {
     min_rtt: Option<Duration>,
 }
 
-/// The initial, minimum and maximum window. 16 datagrams of 1400 bytes are 22 kB, which is small
-/// for a socket buffer but substantial for one RTT. Even 64 fit Linux's default socket buffer.
+/// The initial window. 16 datagrams of 1400 bytes are 22 kB, which is small for a socket buffer but
+/// substantial for one RTT.
 const INITIAL_WINDOW_CHUNKS: u32 = 16;
+/// The minimum window.
 const MIN_WINDOW_CHUNKS: u32 = 4;
+/// The maximum window, which still fits Linux's default socket buffer.
 const MAX_WINDOW_CHUNKS: u32 = 64;
 
 /// A request that arrives within this time always counts as quick.
@@ -145,19 +148,21 @@ impl Sending {
         });
     }
 
-    /// Whether a frontier has advanced within `RECENT_ROUNDS`.
+    /// Whether any log has gained versions within `RECENT_ROUNDS`.
     pub(super) fn has_updates(&self, map: &Map) -> bool {
         let [.., since] = self.rounds;
         since < map.latest_position()
     }
 
-    /// Up to `limit` frontiers that have advanced within `RECENT_ROUNDS`, newest first.
+    /// The latest versions of up to `limit` logs that have advanced within `RECENT_ROUNDS`, most
+    /// recent first.
     pub(super) fn recent(&self, map: &Map, limit: usize) -> Vec<VectorItem> {
         let [.., since] = self.rounds;
         map.recent(since, limit).into_vec()
     }
 
-    /// Adds the map's digest and recent frontiers to a SYN, unless the map is empty.
+    /// Adds the map's digest and the versions of recently changed logs to a SYN, unless the map is
+    /// empty.
     pub(super) fn write_summary(&self, map: &Map, encoder: &mut Encoder<'_>) {
         let summary = map.summary();
         if summary == ReplicaSummary::default() {
@@ -172,8 +177,8 @@ impl Sending {
         }
     }
 
-    /// Updates and returns a peer's window size. `resumed` is as in
-    /// [`PullReply`](super::replica::PullReply).
+    /// Updates and returns a peer's window size. `resumed` is set if the peer is continuing a
+    /// delta, and says whether the previous window arrived in full.
     pub(super) fn window(&mut self, now: Instant, peer: Origin, resumed: Option<bool>) -> u32 {
         let before = self.windows.take_first(|(known, _)| *known == peer);
         let before = before.map(|(_, window)| window);

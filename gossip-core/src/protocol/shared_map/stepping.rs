@@ -6,7 +6,8 @@ use core::time::Duration;
 
 use crate::base::time::Instant;
 
-/// The pause between two steps, during which an adapter's lock is free for the application.
+/// The pause between two steps, during which the runtime's lock on the node is free for the
+/// application.
 const STEP_PAUSE: Duration = Duration::from_millis(1);
 
 /// The schedule of steps.

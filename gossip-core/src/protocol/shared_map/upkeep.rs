@@ -28,7 +28,7 @@ pub(super) struct Upkeep {
 
 impl Upkeep {
     /// Closes those of the next few logs whose nodes are gone or have a later generation. Then
-    /// prunes empty logs, if this node is drawn.
+    /// prunes empty logs, if this node wins a random draw.
     pub(super) fn maintain_logs(
         &mut self,
         env: &Env,
@@ -61,8 +61,9 @@ fn is_drawn(members: &Members, effects: &mut Effects, rounds: usize) -> bool {
     rng::chance(&mut effects.rng, 1, nodes.saturating_mul(rounds))
 }
 
-/// Prunes empty logs if this node is drawn. It then writes a prune marker, and the other nodes
-/// adopt the change with its live set.
+/// Prunes empty logs if this node wins a random draw. It then writes an empty version to its own
+/// log (a prune marker), which makes the other nodes fetch its list of live versions and adopt the
+/// change.
 fn prune(env: &Env, members: &Members, effects: &mut Effects, map: &mut Map) {
     let max = usize::try_from(env.config.max_tombstones).unwrap_or(usize::MAX);
     let is_crowded = map.has_more_empty_logs_than(max);
@@ -80,7 +81,8 @@ fn prune(env: &Env, members: &Members, effects: &mut Effects, map: &mut Map) {
     }
 }
 
-/// Opens a new own log if peers would reject the current one, or if another process writes it too.
+/// Starts a new log for local writes, under a later generation, if peers would reject the current
+/// one or another process writes it too.
 pub(super) fn keep_own_log_open(
     env: &Env,
     effects: &mut Effects,
