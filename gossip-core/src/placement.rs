@@ -67,7 +67,8 @@ use crate::node::{Member, Node, Status};
 
 pub use agreed::AgreedRing;
 
-/// The number of probes per key.
+/// The number of positions on the circle to which a key is hashed. The member with the nearest
+/// point owns the key.
 const PROBES_PER_KEY: usize = 21;
 
 /// The number of points per unit of a member's weight.
@@ -128,8 +129,9 @@ pub struct Ring {
 #[derive(Clone, Copy, Debug)]
 struct Candidate {
     id: NodeId,
-    /// The indices of its datacenter and zone.
+    /// The index of its datacenter.
     datacenter: usize,
+    /// The index of its zone.
     zone: usize,
 }
 
@@ -400,8 +402,9 @@ const EXHAUSTED: u64 = u64::MAX;
 #[derive(Clone, Copy, Debug, Default)]
 struct RingCursor {
     from: u32,
-    /// The index of the next point, and the number of points left, including that one.
+    /// The index of the next point.
     next: u32,
+    /// The number of points left, including the next one.
     left: u32,
 }
 

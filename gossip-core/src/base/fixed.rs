@@ -1,7 +1,7 @@
 //! The wire encoding of ids, generations and stamps: eight little-endian bytes each.
 //!
 //! Mark such fields with `#[serde(with = "fixed")]`. The types' own serde implementations produce
-//! the human-readable form (`public_form`).
+//! the human-readable form.
 
 use serde::{Deserializer, Serializer};
 

@@ -6,9 +6,9 @@
 //!
 //! # Invariant
 //!
-//! Every stamp that a [`Clock`] issues is greater than all that it has issued or observed, even if
-//! the wall clock stalls or steps back. The only exception is [`Clock::reset`], which recovers
-//! from a wrong wall clock whose stamps peers reject.
+//! Every stamp that a [`HybridClock`] issues is greater than all that it has issued or observed,
+//! even if the wall clock stalls or steps back. The only exception is [`HybridClock::reset`], which
+//! recovers from a wrong wall clock whose stamps peers reject.
 
 use core::fmt;
 use core::time::Duration;

@@ -116,13 +116,13 @@ pub enum Policy {
     /// The write with the latest timestamp wins. The writer's id breaks ties.
     #[default]
     LastWriteWins,
-    /// All concurrent writes are kept as siblings until [`Command::Resolve`] replaces them. If the
+    /// All concurrent writes are kept as siblings until `Command::Resolve` replaces them. If the
     /// policies differ, the siblings are all writes with this policy plus the latest of the others.
     KeepSiblings,
     /// All concurrent writes are kept without a conflict: no event reports one, and the next write
-    /// needs no [`Command::Resolve`]. A delete removes only the writes that its node has seen, so
+    /// needs no `Command::Resolve`. A delete removes only the writes that its node has seen, so
     /// keys with a common prefix form an add-wins set. Counters use this policy; see
-    /// [`Command::Add`].
+    /// `Command::Add`.
     Merge,
 }
 

@@ -19,7 +19,8 @@ pub(crate) enum Arrival {
     Unnumbered,
     /// It is a duplicate, or too old for the window.
     Replay,
-    /// It is more than `MAX_SEQUENCE_JUMP` ahead, so its sender has to confirm it.
+    /// It is more than `MAX_SEQUENCE_JUMP` ahead, so its sender has to confirm it by echoing a
+    /// token.
     Leap,
 }
 

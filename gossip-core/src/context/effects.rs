@@ -37,8 +37,8 @@ const REPORT_PERIOD_INTERVALS: u32 = 60;
 /// The effects that components record, and the sources of random numbers and timestamps. The node
 /// applies the effects in order at the end of each input.
 ///
-/// Invariant: between inputs, no message or event is queued here, and only the verdicts may be
-/// stale.
+/// Invariant: between inputs, no message or event is queued here, and only `stale.verdicts` may be
+/// set.
 // A node is evicted from the caches between inputs, and each extra page that it reads costs as much
 // as processing a heartbeat. So what an idle node reads is inline, and the rest is boxed.
 #[derive(Debug)]
@@ -67,16 +67,16 @@ pub(crate) struct Effects {
 /// The derived state that must be recomputed at the end of an input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stale {
-    /// This node's generation, because peers know a greater one.
+    /// This node's generation must be raised, because peers know a greater one.
     pub(crate) generation: bool,
     /// The ring neighbours of this node.
     pub(crate) neighbours: bool,
-    /// The observation timer. Messages other than heartbeats postpone a deadline without setting
-    /// this, so the timer may fire once spuriously.
+    /// The timer for checking on silent neighbours. Messages other than heartbeats postpone a
+    /// deadline without setting this, so the timer may fire once spuriously.
     pub(crate) deadlines: bool,
-    /// The verdicts.
+    /// The decisions, from failure votes, on which members are down.
     pub(crate) verdicts: bool,
-    /// The votes that this node publishes.
+    /// The failure votes that this node publishes.
     pub(crate) own_votes: bool,
 }
 
@@ -154,14 +154,14 @@ impl Effects {
         self.messages.push(message);
     }
 
-    /// Queues a ping to a member. Its even token allows a reciprocal ping.
+    /// Queues a ping to a member. Its even token tells it apart from those of `ping_reciprocally`.
     pub(crate) fn ping(&mut self, to: NodeId) {
         let token = self.rng.next_u32() & !1;
         self.send(Outgoing::Ping { to, token });
     }
 
-    /// Queues a reciprocal ping (F4a). Its odd token asks only for a `Pong`, so that two nodes
-    /// cannot ping each other endlessly.
+    /// Queues a ping that tests whether a member hears this node (F4a). Its odd token asks only for
+    /// a `Pong`, so that two nodes cannot ping each other endlessly.
     pub(crate) fn ping_reciprocally(&mut self, to: NodeId) {
         let token = self.rng.next_u32() | 1;
         self.send(Outgoing::Ping { to, token });
@@ -238,7 +238,7 @@ impl Effects {
         self.emit(Event::SuspicionCleared { id, name });
     }
 
-    /// Counts and reports a member's stamp that was rejected as too far ahead.
+    /// Counts and reports a member's timestamp that was rejected as too far in the future.
     pub(crate) fn reject_stamp(
         &mut self,
         env: &Env,

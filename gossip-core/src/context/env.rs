@@ -69,7 +69,7 @@ impl Env {
         self.config.dissemination == Dissemination::Eager
     }
 
-    /// A multiple of the interval.
+    /// The duration of `n` gossip intervals.
     pub(crate) fn intervals(&self, n: u32) -> Duration {
         self.config.interval.saturating_mul(n)
     }
@@ -89,7 +89,7 @@ impl Env {
         self.now.saturating_add(Duration::from_nanos(1))
     }
 
-    /// Whether a member has come up again within the last interval.
+    /// Whether a member has recovered from being down within the last gossip interval.
     pub(crate) fn has_just_come_up(&self, member: &Record) -> bool {
         member.flaps() > 0
             && member.state() == MemberState::Live
@@ -101,7 +101,8 @@ impl Env {
         usize::from(self.config.max_datagram)
     }
 
-    /// The length up to which datagrams are filled.
+    /// The length up to which several items are packed into one datagram. A single item may exceed
+    /// it.
     pub(crate) fn fill_bytes(&self) -> usize {
         usize::from(self.config.safe_datagram).min(self.max_datagram())
     }

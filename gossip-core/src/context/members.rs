@@ -51,7 +51,8 @@ impl Members {
         record.map_or_else(Name::placeholder, Record::display_name)
     }
 
-    /// The known generation and frontier of a member's log. Both are zero for an unknown member.
+    /// The generation and latest known version of a member's log. Both are zero for an unknown
+    /// member.
     pub(crate) fn known(&self, id: NodeId) -> (Generation, u64) {
         let record = self.table.get(id);
         record.map_or((Generation::ZERO, 0), |record| record.log().known())
@@ -75,13 +76,13 @@ impl Members {
         self.recent_changes.record(env.own_id, env.now);
     }
 
-    /// Whether a large cluster is churning (P8g), as in a mass join or a healing partition. Every
-    /// datagram per change then matters.
+    /// Whether a large cluster is changing rapidly (P8g), as when many nodes join at once or a
+    /// partition heals. Every datagram per change then matters.
     pub(crate) fn is_churning(&self, env: &Env) -> bool {
         self.table.is_large() && self.has_many_changes(env)
     }
 
-    /// Whether the changes of the last interval fill the list of recent changes.
+    /// Whether at least `MAX_RECENT_CHANGES` member logs changed in the last gossip interval.
     pub(crate) fn has_many_changes(&self, env: &Env) -> bool {
         let changes = self.recent_changes.since(env.now, env.config.interval);
         changes.count() >= recent_changes::MAX_RECENT_CHANGES
@@ -102,8 +103,8 @@ impl Members {
         own.is_some_and(|own| own.declared() == Declared::Joining)
     }
 
-    /// The number of live members that this node contacts in rounds: those of its datacenter and,
-    /// for a bridge, the remote bridges.
+    /// The number of live members that this node may contact in gossip rounds: those of its
+    /// datacenter and, if it is a bridge to other datacenters, their bridges.
     pub(crate) fn exchange_peers(&self, env: &Env) -> usize {
         let datacenters = self.table.datacenters();
         let bridges = datacenters.bridges().live();

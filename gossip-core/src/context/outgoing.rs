@@ -39,11 +39,12 @@ pub(crate) enum Outgoing {
     Syn { to: Receiver },
     /// A SYN that is resent with the token of a challenge (V4).
     SynWithEcho { to: Receiver, token: u32 },
-    /// A SYN that doubles as the heartbeat to a neighbour (E18b).
+    /// A SYN (the first message of an exchange) that doubles as the heartbeat to a neighbour
+    /// (E18b).
     SynWithBeat { to: Receiver },
     /// A later step of an exchange.
     Answer(Answer),
-    /// Updates for the delegate of a segment in a push tree.
+    /// Updates for a member to forward to one id range, along a push tree.
     Push {
         tree: u8,
         delegation: Delegation,
@@ -57,7 +58,7 @@ pub(crate) enum Outgoing {
     Query(QueryOutgoing),
 }
 
-/// A probe to be sent.
+/// A path MTU probe to be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PathProbe {
     pub(crate) to: SocketAddr,
@@ -130,7 +131,8 @@ impl Outgoing {
         }
     }
 
-    /// Whether the message can be dropped, because rounds repair its loss or it is repeated soon.
+    /// Whether the message can be dropped, because anti-entropy makes up for its loss or it is
+    /// repeated soon.
     pub(crate) const fn is_repair(&self) -> bool {
         match self {
             Self::Answer(_) | Self::PathProbe(_) => true,
@@ -201,7 +203,7 @@ impl Receiver {
     }
 }
 
-/// Updated origins, each with the version above which its entries are new.
+/// The members whose logs were updated, each with the version above which its entries are new.
 pub(crate) type Updates = SmallVec<[(NodeId, u64); 2]>;
 
 /// An exchange step after the SYN. It may take several datagrams.
@@ -218,12 +220,13 @@ pub(crate) struct Answer {
     pub(crate) sent: u32,
     /// The maximum number of datagrams.
     pub(crate) max: u32,
-    /// Whether the plan omits something for lack of space.
+    /// Whether `plan` omits something for lack of space.
     pub(crate) truncated: bool,
 }
 
 impl Answer {
-    /// Creates a step of at most `max` datagrams that does not respond to an earlier one.
+    /// Creates an exchange step of at most `max` datagrams that does not respond to an earlier
+    /// step.
     pub(crate) const fn unsolicited(to: NodeId, leg: u8, plan: Vec<Planned>, max: u32) -> Self {
         Self {
             to: Receiver::Member(to),
@@ -241,25 +244,27 @@ impl Answer {
 /// An item planned for a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Planned {
-    /// The local frontier of an origin.
+    /// The latest version that this node has of a member's log.
     Summary(NodeId),
-    /// A request for an origin's newer entries.
+    /// A request for the newer entries of a member's log.
     Want(NodeId),
-    /// A request for the whole log of an origin, identified by the upper half of its id.
+    /// A request for the whole log of a member, identified by the upper half of its id.
     WantUnknown(u32),
-    /// An origin's entries above `after`, or its whole log if the GC watermark has passed that
-    /// version.
+    /// The entries of a member's log above `after`, or the whole log if the GC watermark has passed
+    /// that version.
     Delta { origin: NodeId, after: u64 },
-    /// An origin's entries above `after`, even below the GC watermark. The receiver has staged the
-    /// prefix, and checks whether the two can be combined (T7).
+    /// The entries of a member's log above `after`, even below the GC watermark. The receiver has
+    /// buffered the earlier part of the delta, and checks whether the two can be combined (T7).
     Rest { origin: NodeId, after: u64 },
-    /// The digests of the parts of a region.
+    /// The hashes of the member logs in each equal part of an id range.
     Split(Region),
-    /// A member tombstone, sent to its member although that is live in this node's view (N11).
+    /// The tombstone with which peers have removed a member, sent to that member because it is live
+    /// in this node's view (N11).
     Tombstone(NodeId),
-    /// A list of all origins in a region.
+    /// A list of all member logs that this node holds in an id range.
     List(Region),
-    /// A filter that requests all logs of a region that this node lacks.
+    /// A Bloom filter of the member logs that this node holds in an id range, which requests all
+    /// others.
     Filter(Region),
     /// The local wall clock.
     Clock,
@@ -283,27 +288,29 @@ pub(crate) enum MapOutgoing {
         peer: Origin,
         advertised: Vec<VectorItem>,
     },
-    /// The version vector from the origin after `after`, optionally with a request for a delta.
+    /// This node's version vector, starting after the writer `after`, optionally with a request for
+    /// a delta.
     Vector {
         to: Receiver,
         after: Option<Origin>,
         ask: bool,
     },
-    /// Write batches for the delegate of a segment. The first `sent` have already been sent.
+    /// Write batches for a member to forward to one id range. The first `sent` have already been
+    /// sent.
     Push {
         tree: u8,
         delegation: Delegation,
         batches: Arc<[SharedBatch]>,
         sent: usize,
     },
-    /// This node's latest versions for some origins.
+    /// The latest versions that this node has from some writers.
     Advertise {
         to: NodeId,
         advertised: Vec<VectorItem>,
     },
     /// A request for missing versions.
     Want { to: Receiver, wanted: Vec<Wanted> },
-    /// Requested write batches, each as its origin and last version, in reverse sending order.
+    /// Requested write batches, each as its writer and last version, in reverse sending order.
     Batches {
         to: Receiver,
         batches: Vec<(Origin, u64)>,

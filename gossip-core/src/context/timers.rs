@@ -10,20 +10,20 @@ use crate::base::time::Instant;
 pub(crate) enum Timer {
     /// The next heartbeat to the neighbours is due.
     Heartbeat,
-    /// The next step of an observation is due.
+    /// The failure detector's next check on a silent neighbour is due.
     Observation,
-    /// A delayed vote takes effect, deferred verdicts are due, or more members can be reported as
-    /// up.
+    /// A delayed failure vote takes effect, a postponed decision on which members are down is due,
+    /// or more members can be reported as up.
     Verdicts,
-    /// The batched vote list is due.
+    /// This node's batched failure votes are due to be published.
     OwnVotes,
-    /// The next pings to members in doubt are due.
+    /// The next pings are due to members that must respond before they are reported as up.
     Probe,
     /// A joining node contacts a seed again or declares itself up.
     Announce,
-    /// The name claim to another node times out.
+    /// A dispute with another node that uses this node's name times out.
     NameConflict,
-    /// The next round is due.
+    /// The next gossip round is due.
     Round,
     /// A catch-up exchange times out.
     CatchUp,

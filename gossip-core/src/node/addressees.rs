@@ -8,8 +8,8 @@ use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::wire::encryption::Addressee;
 
-/// The number of this process's latest generations that are accepted as addressee. After a raise,
-/// peers use the earlier one until they learn of it.
+/// For how many of this process's latest generations encrypted datagrams are accepted. After it
+/// raises its generation, peers address the earlier one until they learn of that.
 const MAX_OWN_ADDRESSEES: usize = 4;
 
 /// The maximum number of seeds whose id and generation are remembered.
@@ -24,12 +24,12 @@ pub(super) struct Keys {
     addressees: heapless::Deque<Addressee, MAX_OWN_ADDRESSEES>,
     /// The senders that responded from addresses with no known id, oldest first.
     seeds: Bounded<(SocketAddr, Origin), MAX_KNOWN_SEEDS>,
-    /// The address and time of the last [`Event::EncryptionMismatch`] since the keys changed.
+    /// The address and time of the last `Event::EncryptionMismatch` since the keys changed.
     pub(super) mismatch: Option<(SocketAddr, Instant)>,
 }
 
 impl Keys {
-    /// Adds a generation of this node as a valid addressee.
+    /// Starts accepting encrypted datagrams that are addressed to this generation of this node.
     pub(super) fn add_generation(&mut self, sender: Origin) {
         if self.addressees.is_full() {
             self.addressees.pop_front();

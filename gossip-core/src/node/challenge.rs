@@ -49,7 +49,8 @@ impl Node {
         is_allowed
     }
 
-    /// Challenges a refused sender if validation could get it more rights.
+    /// Sends a refused sender an address validation token, unless it has already validated that
+    /// address.
     #[cfg(any(feature = "map", feature = "queries"))]
     pub(super) fn challenge_if_unproven(&mut self, source: Source) {
         if self.trust.lacks_proof(&self.members.table, source) {
@@ -93,8 +94,9 @@ impl Node {
         StepTrust::Ignored
     }
 
-    /// Whether a repeated SYN only answers a liveness probe, which its sender cannot tell from a
-    /// challenge (V4a). A member that is up has already had the response to the original SYN.
+    /// Whether a resent SYN only answers a liveness ping, which its sender cannot tell from an
+    /// address validation challenge (V4a). A member that is up has already had the response to the
+    /// original SYN.
     fn was_already_answered(&self, from: SocketAddr, sender: Origin) -> bool {
         let record = self.members.table.get(sender.id);
         record.is_some_and(|record| record.declared() == Declared::Up)

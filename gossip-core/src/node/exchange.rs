@@ -122,13 +122,14 @@ impl Node {
         }
     }
 
-    /// Whether a step needs no response, because its sender is a member with the same table and
-    /// map.
+    /// Whether an exchange step needs no response, because its sender is a member with the same
+    /// member table and shared map.
     pub(super) fn needs_no_answer(&self, datagram: &Datagram<'_>, head: &ExchangeHead) -> bool {
         self.map_agrees(datagram) && self.agrees(datagram.sender, head, &datagram.found)
     }
 
-    /// Whether a step is a SYN from a live member with the same table, and requests nothing.
+    /// Whether an exchange step is a SYN from a live member with the same member table, and
+    /// requests nothing.
     pub(super) fn agrees(&self, sender: Origin, head: &ExchangeHead, found: &Found) -> bool {
         AntiEntropy::is_matching_syn(&self.members, head, found)
             && self.failure.is_live(&self.members, &self.effects, sender)

@@ -23,7 +23,7 @@ use crate::wire::datagram::Datagram;
 use crate::wire::encryption::{Addressee, KeyringError, Seal};
 use crate::wire::message::Message;
 
-/// The minimum number of intervals between two mismatch events.
+/// The minimum number of intervals between two `EncryptionMismatch` events.
 const MISMATCH_REPORT_INTERVALS: u32 = 60;
 
 impl Node {
@@ -135,8 +135,9 @@ impl Node {
         echoed.is_some()
     }
 
-    /// Whether this node may have known a generation and pruned its replay window. Recorded traffic
-    /// would then look new, so the first sequence number must be confirmed.
+    /// Whether this node may have known the sender's generation and since forgotten it, along with
+    /// its replay window. Recorded traffic would then look new, so the first sequence number must
+    /// be confirmed.
     fn may_be_forgotten(&self, sender: Origin) -> bool {
         let started_at = sender.generation.stamp().time().as_millis();
         started_at.div_euclid(1000) <= self.removal.prune_time()

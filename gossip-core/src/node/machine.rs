@@ -284,8 +284,9 @@ impl Node {
         }
     }
 
-    /// Whether pushes may use one tree and omit summaries (P8g): the cluster is churning, there is
-    /// no loss, and no recent failure that a single tree might pass through.
+    /// Whether pushes may use a single tree and advertise no other logs (P8g): the cluster is
+    /// changing rapidly, there is no packet loss, and no recently failed member that a single tree
+    /// might pass through.
     pub(super) fn uses_single_tree(&self) -> bool {
         self.members.is_churning(&self.env)
             && self.failure.measures_no_loss()

@@ -62,7 +62,8 @@ struct RejectionEntry {
     last: Instant,
 }
 
-/// Each reason has its own capacity, so a flood of one kind cannot hide the others.
+/// The recent senders of rejected datagrams. Each reason has its own capacity, so a flood of one
+/// kind cannot hide the others.
 #[derive(Debug, Default)]
 pub(super) struct Rejections {
     /// Sorted by reason and address.

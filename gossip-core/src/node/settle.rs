@@ -12,9 +12,9 @@ use crate::protocol::member_events::emit_attributes;
 
 /// The maximum number of recomputation passes per input.
 ///
-/// One pass can make other state stale: verdicts change the neighbours, which change the deadlines
-/// and this node's votes. Verdicts can also make themselves stale when one recovery leads to
-/// others, but the next evaluation is rate-limited, so the chain ends well before this bound.
+/// One pass can make other state stale: marking members down or up changes the neighbours, which
+/// change the deadlines and this node's votes. One recovery can also lead to others, but the next
+/// evaluation of the votes is rate-limited, so the chain ends well before this bound.
 const MAX_SETTLE_PASSES: usize = 8;
 
 impl Node {
@@ -98,8 +98,8 @@ impl Node {
         self.review_readiness();
     }
 
-    /// Reports members as up, with their attributes: all that are ready, or only `one`. A joining
-    /// node defers this (N4).
+    /// Reports members to the application as up, with their attributes: all that are ready, or only
+    /// `one`. A joining node defers this (N4).
     pub(super) fn report_up(&mut self, one: Option<NodeId>) {
         if self.local.standing() == Standing::Joining {
             return;

@@ -24,11 +24,13 @@ pub(super) struct Stored {
     /// Whether the `Format` record, which names the owner, has been written.
     pub(super) is_marked: bool,
     pub(super) stamp: Stamp,
-    /// This node's generation and frontier when the attributes were last compared.
+    /// The generation and latest version of this node's log when its attributes were last compared
+    /// with the stored ones.
     pub(super) known: Option<(Generation, u64)>,
     pub(super) attributes: Vec<u8>,
     pub(super) addresses: BTreeMap<NodeId, SocketAddr>,
-    /// The time of the last address scan, and the member count then.
+    /// When the members' addresses were last compared with the stored ones, and the member count
+    /// then.
     pub(super) scanned: Option<(Instant, usize)>,
 }
 

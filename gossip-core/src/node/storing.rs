@@ -17,13 +17,14 @@ use crate::base::time::{Instant, UnixTime};
 use crate::model::member_log::attribute::{encode_address, user_key};
 use crate::model::membership::MemberState;
 
-/// The maximum time between two writes of the latest stamp.
+/// The maximum time between two writes of the clock's latest timestamp to the store.
 const STAMP_STORE_PERIOD: Duration = Duration::from_secs(60);
 
 /// Intervals between two scans of the members' addresses.
 const ADDRESS_SCAN_INTERVALS: u32 = 10;
 
-/// The store keeps this many members that were not seen since the start, plus one per known member.
+/// The store keeps the addresses of this many members that were not seen since the process started,
+/// plus one more for each known member.
 const MAX_UNSEEN_STORED_MEMBERS: usize = 64;
 
 impl Node {

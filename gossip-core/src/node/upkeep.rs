@@ -11,7 +11,8 @@ use crate::protocol::removal::{Removal, due_prune_time};
 /// Intervals without a log change after which a node is idle.
 const IDLE_AFTER_INTERVALS: u32 = 8;
 
-/// The maximum messages in an idle round: SYNs to a member, a seed and a bridge, and one spare.
+/// The maximum messages in a gossip round of an idle node: SYNs to a member, a seed and another
+/// datacenter, and one spare.
 const IDLE_ROUND_MESSAGES: usize = 4;
 
 impl Node {
@@ -53,7 +54,7 @@ impl Node {
         self.effects.stale.verdicts |= self.failure.has_silence_reports();
     }
 
-    /// Whether this is one of the first two or three idle rounds.
+    /// Whether this is one of the first two or three gossip rounds since the node became idle.
     fn has_become_idle(&self) -> bool {
         let changes = |intervals| self.members.changed_within(&self.env, intervals);
         changes(IDLE_AFTER_INTERVALS + 2).next().is_some()
@@ -152,14 +153,15 @@ impl Node {
         self.prune_up_to(self.removal.prune_time());
     }
 
-    /// Raises the prune time to `proposed` if that is greater, and prunes accordingly.
+    /// Raises the prune time, up to which departed members are forgotten, to `proposed` (Unix
+    /// seconds) if that is later, and forgets them.
     pub(super) fn raise_prune_time(&mut self, proposed: u64) {
         if self.removal.raise_prune_time(&self.env, proposed) {
             self.prune_up_to(proposed);
         }
     }
 
-    /// Prunes the members that left or were removed at or before `prune_time`.
+    /// Forgets the members that left or were removed at or before `prune_time`, in Unix seconds.
     fn prune_up_to(&mut self, prune_time: u64) {
         for id in removal::left_up_to(&self.env, &self.members, prune_time) {
             self.remove(id);

@@ -42,7 +42,7 @@ pub enum Status {
     Leaving,
     /// The member has left gracefully.
     Left,
-    /// A majority of the member's witnesses finds it unresponsive.
+    /// A majority of the nodes whose evidence about the member counts finds it unresponsive.
     Down,
 }
 

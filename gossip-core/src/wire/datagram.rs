@@ -1,9 +1,9 @@
 //! Encoding and decoding of datagram bodies: a message and its items.
 //!
-//! A body is `sender | message | items…`, each part in its [canonical encoding](super::codec). Two
-//! short forms are recognised by their length. A heartbeat is `hint | counter`, and is no longer
-//! than the sender field of other messages. An empty answer to a query is only its ticket, and is
-//! shorter still.
+//! A body is `sender | message | items…`, each part in its [canonical
+//! encoding](crate::base::codec). Two short forms are recognised by their length. A heartbeat is
+//! `hint | counter`, and is no longer than the sender field of other messages. An empty answer to a
+//! query is only its ticket, and is shorter still.
 //!
 //! A node validates a whole body before acting on any of it: what [`Datagram::read`] returns is
 //! valid to the last byte.
@@ -48,7 +48,8 @@ pub(crate) struct Found {
     pub(crate) map: Option<MapSummary>,
     /// The sender's wall clock.
     pub(crate) clock: Option<UnixTime>,
-    /// Whether the sender included a filter. It then expects a reply, even if it lacks nothing.
+    /// Whether the sender included a Bloom filter of its member logs. It then expects a reply, even
+    /// if it lacks nothing.
     pub(crate) filter: bool,
     /// The counter of a piggybacked heartbeat.
     beat: Option<u64>,
@@ -68,12 +69,12 @@ pub(crate) enum DecodeError {
 /// The encoded size of an [`Origin`], which is also the maximum size of a heartbeat.
 const SENDER: usize = 16;
 
-/// What identifies the sender of a short body.
+/// What identifies the sender of a body that omits the sender field to save space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Short {
-    /// In a heartbeat.
+    /// An abbreviated id and generation, in a heartbeat.
     Hint(Hint),
-    /// In an answer to a query.
+    /// The ticket of a query, in an empty answer.
     #[cfg(feature = "queries")]
     Ticket(Ticket),
 }
@@ -303,8 +304,8 @@ impl<'b> Encoder<'b> {
         self.writer.rewrite(&(sender, message));
     }
 
-    /// Appends an item that counts as part of the header, so the next may still use the whole
-    /// buffer.
+    /// Appends an item that counts as part of the header, so that the next item may still exceed
+    /// the target size, as a first item may.
     pub(crate) fn extend_head(&mut self, item: &Item<'_>) {
         debug_assert!(self.is_empty(), "the head comes first");
         self.item(item);

@@ -66,7 +66,8 @@ pub(crate) enum Message {
         #[serde(with = "fixed")]
         since: Generation,
     },
-    /// A map delta request, with the sender's frontiers.
+    /// A request for a delta of the shared map, with the latest versions that the sender has from
+    /// each writer.
     MapPull,
     /// A chunk of a map delta.
     MapChunk,
@@ -155,29 +156,30 @@ impl From<Mode> for ModeTag {
     }
 }
 
-/// The header of a push. The receiver forwards the deltas to the members of the segment.
+/// The header of a push. The receiver forwards the deltas to the members in the id range `segment`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PushHead {
     /// The index of the push tree, of several in parallel.
     pub(crate) tree: u8,
-    /// The segment of the id space that is delegated to the receiver.
+    /// The range of node ids to which the receiver forwards the push.
     pub(crate) segment: Segment,
 }
 
 /// A part of an exchange or a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Item<'a> {
-    /// The sender's frontier for an origin.
+    /// The latest version that the sender has of a member's log.
     Summary(Summary),
-    /// A request for an origin's entries above a frontier. Frontier 0 requests the whole log.
+    /// A request for the entries of a member's log above a version. Version 0 requests the whole
+    /// log.
     Want(Summary),
-    /// Entries of one origin's log.
+    /// Entries of one member's log.
     #[serde(borrow)]
     Delta(Delta<'a>),
-    /// The sender's hashes of the equal parts of a region.
+    /// The sender's hashes of the member logs in each equal part of an id range.
     #[serde(borrow)]
     Split(Split<'a>),
-    /// States that this datagram names every origin that the sender holds in a region.
+    /// States that this datagram names every member log that the sender holds in an id range.
     Complete(Region),
     /// Reserved: never sent, and ignored on receipt.
     Removed(#[serde(with = "fixed")] Generation),
@@ -201,8 +203,8 @@ pub(crate) enum Item<'a> {
     /// An address validation token for the receiver to echo in its reply: [`TOKEN_BYTES`] little-endian
     /// bytes.
     Prove(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
-    /// A filter of the logs that the sender holds in a region, requesting all others. See
-    /// [`filter`](crate::protocol::anti_entropy::filter).
+    /// A Bloom filter of the member logs that the sender holds in an id range, requesting all
+    /// others. See [`filter`](crate::protocol::anti_entropy::filter).
     Filter(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
     /// A heartbeat piggybacked on a SYN: its little-endian counter, without trailing zero bytes.
     Beat(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
@@ -264,24 +266,26 @@ impl Item<'_> {
 pub(crate) struct MapSummary {
     /// The hash of the version vector.
     pub(crate) hash: [u8; 16],
-    /// The prune stamp: unknown origins at or below it are rejected.
+    /// The generation up to which old writers have been forgotten. Unknown writers at or below it
+    /// are rejected.
     #[serde(with = "fixed")]
     pub(crate) prune_stamp: Generation,
 }
 
-/// A node's frontier for an origin, typically in eight bytes. Frontier 0 means unknown.
+/// The latest version (`frontier`) that a node has of a member's log, typically in eight bytes.
+/// Version 0 means unknown.
 ///
-/// Two nodes mostly know the same origins, so the origin is abbreviated:
+/// Two nodes mostly know the same members, so the member is abbreviated:
 ///
-/// - A receiver that knows the origin under this generation finds it by `prefix` and confirms it by
+/// - A receiver that knows the member under this generation finds it by `prefix` and confirms it by
 ///   `check`.
-/// - Any other receiver requests all origins with this prefix.
+/// - Any other receiver requests the logs of all members with this prefix.
 ///
-/// A false match costs only a log that is sent needlessly, because deltas name their origins in
+/// A false match costs only a log that is sent needlessly, because deltas name their members in
 /// full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Summary {
-    /// The upper half of the origin's id.
+    /// The upper half of the member's id.
     #[serde(with = "postcard::fixint::le")]
     pub(crate) prefix: u32,
     /// A checksum of the id and generation: [`Salt::check`](crate::model::member_log::table_hash::Salt::check).
@@ -293,15 +297,15 @@ pub(crate) struct Summary {
 /// Describes the prefix of a delta that has arrived, in order to request the rest (T8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Resume {
-    /// The origin, and the version up to which its log has arrived.
+    /// The member, and the version up to which its log has arrived.
     pub(crate) told: Summary,
-    /// The lowest frontier among the replicas that supplied the prefix. A replica whose GC
-    /// watermark is above it cannot continue the delta.
+    /// The lowest of the latest versions known to the replicas that supplied the part received. A
+    /// replica whose GC watermark is above it cannot continue the delta.
     pub(crate) least_frontier: u64,
 }
 
-/// All live entries of one origin with versions in `(after, upto]`, in version order, from a log
-/// that is known up to `frontier`.
+/// All live entries of one member's log with versions in `(after, upto]`, in version order, from a
+/// replica that knows the log up to the version `frontier`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Delta<'a> {
     #[serde(with = "fixed")]
@@ -332,7 +336,7 @@ impl Delta<'_> {
     }
 }
 
-/// The hashes of a region's equal parts, 4 bytes each, in id order. See
+/// The hashes of the member logs in each equal part of an id range, 4 bytes each, in id order. See
 /// [`Salt::digest`](crate::model::member_log::table_hash::Salt::digest).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Split<'a> {

@@ -6,7 +6,7 @@
 //! - [message] defines the kinds of messages and items.
 //! - [datagram] encodes and decodes bodies.
 //! - [frame] is the plaintext frame and [encryption] the encrypted one. [framing] selects one.
-//! - [codec] encodes single values, and [fixed] encodes ids, generations and stamps.
+//! - `base::codec` encodes single values, and `base::fixed` encodes ids, generations and stamps.
 //! - [dissect] renders a datagram as text.
 //!
 //! # Invariants

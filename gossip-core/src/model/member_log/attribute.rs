@@ -28,7 +28,7 @@ pub(crate) const VOTES: &[u8] = &[4];
 // Keys 5 and 6 are defined in `broadcast`.
 /// The only entry of a member tombstone. Its age records when the member was removed.
 pub(crate) const MEMBER_TOMBSTONE: &[u8] = &[7];
-/// Marks the member as a bridge of its datacenter.
+/// Marks the member as configured to gossip with other datacenters on behalf of its own.
 pub(crate) const BRIDGE: &[u8] = &[8];
 
 /// The member's neighbour count (one byte) and settings digest (four bytes). Absent if it uses the
@@ -143,21 +143,21 @@ pub(crate) fn last_address(entries: &[u8]) -> Option<SocketAddr> {
 
 /// A published vote: its author's statement that a member does not respond.
 ///
-/// The vote is void once its subject has a newer generation or an entry beyond `frontier`.
+/// The vote is void once that member has a newer generation or a log version above `frontier`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PublishedVote {
     #[serde(with = "fixed")]
     pub(crate) subject: NodeId,
     #[serde(with = "fixed")]
     pub(crate) generation: Generation,
-    /// The author's frontier for the subject's log when it voted.
+    /// The latest version of the subject's log that the author knew when it voted.
     pub(crate) frontier: u64,
     /// The time of the vote, in milliseconds since the author's generation began.
     pub(crate) age: u64,
 }
 
-/// The maximum number of votes per member, which exceeds the size of any ring neighbourhood.
-/// Further votes are ignored.
+/// The maximum number of failure votes that one member can publish, which exceeds the number of its
+/// ring neighbours. Further votes are ignored.
 pub(crate) const MAX_VOTES: usize = 32;
 
 /// The last byte of each vote, which is currently unused.
@@ -166,7 +166,8 @@ const VOTE_RESERVED_BYTE: bool = false;
 /// The memory overhead of a held vote in bytes, in addition to its entry in the author's log.
 pub(crate) const HELD_VOTE_BYTES: usize = 5 * 8;
 
-/// Tombstones may use `max_state` divided by this, even if attributes fill `max_state`.
+/// The tombstones in a log may take `max_state` bytes divided by this, even if attributes fill
+/// `max_state`.
 pub(crate) const LOG_TOMBSTONE_DIVISOR: usize = 16;
 
 /// The bytes beyond `max_state` that are reserved for protocol entries.

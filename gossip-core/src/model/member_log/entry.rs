@@ -1,7 +1,7 @@
 //! Versioned log entries and their encoding.
 //!
-//! Entries are stored in wire format. A log is a *run*: a sequence of encoded entries in version
-//! order. What a peer lacks is a suffix of it, so serving a delta only copies a slice.
+//! Entries are stored in wire format. A log is a sequence of encoded entries in version order. What
+//! a peer lacks is a suffix of it, so serving a delta only copies a slice.
 
 use alloc::vec::Vec;
 
@@ -11,12 +11,12 @@ use serde::{Deserialize, Serialize};
 use crate::base::codec;
 use crate::base::key_value::{MAX_KEY, MAX_VALUE};
 
-/// One write in an origin's log.
+/// One write in a member's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry<'a> {
-    /// The sequence number that its origin assigned, starting at 1.
+    /// The sequence number that its writer assigned, starting at 1.
     pub(crate) version: u64,
-    /// When it was written, in milliseconds since the origin's generation began.
+    /// When it was written, in milliseconds since the writer's generation began.
     pub(crate) age: u64,
     /// The key; see [`attribute`](super::attribute).
     #[serde(serialize_with = "codec::bytes")]

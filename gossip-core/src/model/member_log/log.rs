@@ -26,7 +26,7 @@ use super::entry::{Entries, Entry};
 use crate::base::identity::Generation;
 use content::Content;
 
-/// The version of a member tombstone is a multiple of this.
+/// The tombstone that replaces a removed member's log has a version that is a multiple of this.
 const TOMBSTONE_VERSION_STEP: u64 = 1 << 32;
 
 /// A versioned log with one writer. See the [module](self).
@@ -51,12 +51,13 @@ impl Log {
         self.generation
     }
 
-    /// The max version: everything up to it is known.
+    /// The latest known version. No earlier write is missing.
     pub(crate) const fn frontier(&self) -> u64 {
         self.frontier
     }
 
-    /// The generation and the frontier. Of two replicas, the one with the greater pair knows more.
+    /// The generation and the latest known version. Of two replicas, the one with the greater pair
+    /// knows more.
     pub(crate) const fn known(&self) -> (Generation, u64) {
         (self.generation, self.frontier)
     }
@@ -102,7 +103,7 @@ impl Log {
         self.size().saturating_sub(old).saturating_add(entry.len())
     }
 
-    /// Writes an entry as the origin, and returns the version assigned to it.
+    /// Writes an entry to this node's own log, and returns the version assigned to it.
     pub(crate) fn write(&mut self, age: u64, key: &[u8], value: Option<&[u8]>) -> u64 {
         debug_assert!(self.frontier < u64::MAX, "an origin counts its own writes");
         self.frontier = self.frontier.saturating_add(1);
@@ -115,7 +116,7 @@ impl Log {
         self.frontier
     }
 
-    /// Rewrites all live entries under a new generation, as the origin.
+    /// Rewrites all live entries of this node's own log under a new generation.
     ///
     /// Tombstones are omitted, because a new generation replaces the whole log.
     pub(crate) fn reissue(&mut self, generation: Generation, age: u64) {
@@ -136,13 +137,13 @@ impl Log {
         debug_assert!(self.is_in_order());
     }
 
-    /// The version after which to serve a peer that knows this origin's `generation` up to
-    /// `frontier`. It is 0, meaning the whole log, if the peer:
+    /// The version after which to send entries to a peer that knows this log's `generation` up to
+    /// version `frontier`. It is 0, meaning the whole log, if the peer:
     ///
     /// - knows another generation;
     /// - is below the GC watermark, so it may hold entries that a collected tombstone deleted;
     /// - knows more than this replica;
-    /// - holds only a member tombstone.
+    /// - holds only the tombstone of a removed member.
     pub(crate) fn serve_from(&self, generation: Generation, frontier: u64) -> u64 {
         let continues = generation == self.generation
             && frontier >= self.floor()
@@ -162,13 +163,12 @@ impl Log {
         held.unwrap_or(0).max(self.floor())
     }
 
-    /// The version after which to serve a peer that holds a partial delta: everything up to `upto`
-    /// of this `generation`, from replicas whose frontiers were at least `min_frontier`. It is 0,
-    /// meaning the whole log, if this replica cannot complete that delta.
+    /// The version after which to send entries to a peer that has received part of a delta:
+    /// everything up to `upto` of this `generation`, from replicas that knew at least version
+    /// `min_frontier`. It is 0, meaning the whole log, if this replica cannot complete that delta.
     ///
-    /// The GC watermark is compared with `min_frontier`, because a replica that knew a tombstone
-    /// no longer held the entry that it deleted, even if the tombstone has since been collected
-    /// here.
+    /// The GC watermark is compared with `min_frontier`, because a replica that knew a tombstone no
+    /// longer held the entry that it deleted, even if the tombstone has since been collected here.
     pub(crate) fn resume_from(&self, generation: Generation, upto: u64, min_frontier: u64) -> u64 {
         let continues =
             generation == self.generation && min_frontier >= self.floor() && upto <= self.frontier;
@@ -183,8 +183,8 @@ impl Log {
     /// Applies a complete delta. A delta from version 0 replaces the log.
     ///
     /// The caller has checked that the delta is not behind this log, and that a delta from any
-    /// other version continues it: same generation, and neither `after` nor `floor` above the
-    /// frontier.
+    /// other version continues it: same generation, and neither `after` nor `floor` above this
+    /// log's latest version.
     pub(crate) fn apply(&mut self, delta: &CompleteDelta<'_>) {
         debug_assert!(
             (delta.generation, delta.frontier) >= (self.generation, self.frontier),
@@ -293,14 +293,16 @@ impl Log {
         });
     }
 
-    /// The version that this log's member tombstone would have: the next multiple of [`TOMBSTONE_VERSION_STEP`].
-    /// The origin never writes that far, and replicas with different frontiers agree on it.
+    /// The version that the tombstone would have if this log's member were removed: the next
+    /// multiple of [`TOMBSTONE_VERSION_STEP`]. The member never writes that far, and replicas agree
+    /// on it even if some lag behind.
     pub(crate) const fn tombstone_version(&self) -> u64 {
         let last = self.frontier | (TOMBSTONE_VERSION_STEP - 1);
         last.saturating_add(1)
     }
 
-    /// Skips past the version of the member tombstone that peers wrote for this live origin.
+    /// Advances this node's own log to the version of the tombstone with which peers wrongly
+    /// removed it, so that its next write supersedes the tombstone.
     pub(crate) const fn skip_tombstone_version(&mut self) {
         self.frontier = self.tombstone_version();
     }
@@ -331,8 +333,8 @@ impl Log {
         debug_assert!(self.is_in_order());
     }
 
-    /// Whether versions strictly increase, and neither they nor the GC watermark exceed the
-    /// frontier. O(size).
+    /// Whether versions strictly increase, and neither they nor the GC watermark exceed the latest
+    /// known version. O(size).
     fn is_in_order(&self) -> bool {
         self.floor() <= self.frontier && Entries::check(self.content.entries(), 0, self.frontier)
     }
@@ -399,8 +401,8 @@ fn newest(entries: &[u8], later: &[u8]) -> Vec<u8> {
     kept
 }
 
-/// A complete delta: every live entry above the version `after`, from a replica that knows the
-/// origin's log up to `frontier`.
+/// A complete delta: every live entry above the version `after`, from a replica that knows the log
+/// up to the version `frontier`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CompleteDelta<'a> {
     pub(crate) generation: Generation,

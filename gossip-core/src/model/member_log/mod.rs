@@ -17,7 +17,6 @@
 //! | [`attribute`] | The protocol's own keys and their encodings |
 //! | [`broadcast`] | Application broadcasts as log entries |
 //! | [`table_hash`] | The hash with which two replicas compare all logs at once |
-//! | [`room`] | The memory budget of one datagram |
 
 pub(crate) mod attribute;
 pub(crate) mod broadcast;

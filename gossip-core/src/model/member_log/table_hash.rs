@@ -37,7 +37,8 @@ impl HashKey {
         Self(SipHasher24::new_with_keys(a, b))
     }
 
-    /// The contribution of an origin that is known up to `frontier`, or 0 if `frontier` is 0.
+    /// What a member's log adds to the table hash, if its latest known version is `frontier`. 0 if
+    /// `frontier` is 0.
     pub(crate) fn contribution(
         &self,
         origin: NodeId,
@@ -67,21 +68,21 @@ impl Salt {
         Self::of(&incarnation_bits(id, generation).to_le_bytes())
     }
 
-    /// A 16-bit checksum that distinguishes the generations of an origin, and origins with the same
+    /// A 16-bit checksum that distinguishes the generations of a member, and members with the same
     /// id prefix.
     pub(crate) fn check(&self, origin: NodeId, generation: Generation) -> u16 {
         let [a, b, ..] = self.shorten(incarnation_bits(origin, generation));
         u16::from_le_bytes([a, b])
     }
 
-    /// The two hashes that represent a log in a filter.
+    /// The two hashes that represent a member's log, at version `frontier`, in a Bloom filter.
     pub(crate) fn traces(&self, origin: NodeId, generation: Generation, frontier: u64) -> [u32; 2] {
         let bytes = hash_input(origin, generation, frontier);
         let [a, b, c, d, e, f, g, h] = self.0.hash(&bytes).to_le_bytes();
         [[a, b, c, d], [e, f, g, h]].map(u32::from_le_bytes)
     }
 
-    /// Truncates a region's hash for the wire.
+    /// Truncates the hash of the member logs in an id range, for the wire.
     pub(crate) fn digest(&self, hash: u128) -> [u8; REGION_DIGEST_BYTES] {
         let [a, b, c, d, ..] = self.shorten(hash);
         [a, b, c, d]
@@ -92,7 +93,7 @@ impl Salt {
     }
 }
 
-/// The length of a truncated region hash, in bytes.
+/// The length on the wire of the hash of an id range, in bytes.
 pub(crate) const REGION_DIGEST_BYTES: usize = 4;
 
 /// The hash input for a log.

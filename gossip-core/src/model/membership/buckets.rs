@@ -48,12 +48,12 @@ impl Buckets {
         true
     }
 
-    /// The region of each bucket.
+    /// The range of node ids that each bucket covers.
     pub(crate) fn regions(&self) -> impl Iterator<Item = Region> + use<> {
         Region::ALL.split(self.bits)
     }
 
-    /// Adds a change in an id's contribution to its bucket.
+    /// Adds `change` to the hash sum of the bucket that contains `id`.
     pub(crate) fn add(&mut self, id: NodeId, change: u128) {
         let at = self.position(id);
         debug_assert!(self.sums.is_empty() || at < self.sums.len());
@@ -62,7 +62,8 @@ impl Buckets {
         }
     }
 
-    /// The buckets of a region, or `None` if there are none or the region is smaller than a bucket.
+    /// The hash sums of the buckets in an id range, or `None` if there are no buckets or the range
+    /// is smaller than one.
     pub(crate) fn of(&self, region: Region) -> Option<&[u128]> {
         if self.sums.is_empty() || region.bits() > self.bits {
             return None;

@@ -1,8 +1,8 @@
 //! The capacity of the table (N9a).
 //!
 //! Live and down members share `max_members` slots. Members that left or were removed have as many
-//! slots again, so they never keep out a live member. All nodes [prune](super::removal) them
-//! together before those slots run out.
+//! slots again, so they never keep out a live member. All nodes prune them together before those
+//! slots run out (see `protocol::removal`).
 
 use super::{MemberState, Table};
 use crate::api::config::Config;
@@ -19,7 +19,7 @@ pub(crate) enum CapacityPool {
 }
 
 impl CapacityPool {
-    /// The pool for a member in this condition.
+    /// The pool for a member in this state.
     const fn of(state: MemberState) -> Self {
         match state {
             MemberState::Live | MemberState::Down => Self::Living,
@@ -62,8 +62,7 @@ impl Table {
         self.len().saturating_sub(self.living_len())
     }
 
-    /// Whether `pool` has capacity for a member. `held` is its current condition, if it is
-    /// known.
+    /// Whether `pool` has capacity for a member. `held` is its current state, if it is known.
     pub(crate) fn has_capacity_for(
         &self,
         config: &Config,

@@ -6,13 +6,13 @@ use crate::model::member_log::log::Log;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-/// What a complete delta changed about a member, for the other components.
+/// What an update of a member's log changed about the member, for the other components.
 #[derive(Debug)]
 pub(crate) struct MemberChange {
     pub(crate) id: NodeId,
     /// The previous log.
     pub(crate) old: Log,
-    /// The previous condition.
+    /// The member's previous state.
     pub(crate) was: MemberState,
     /// Whether the member was unknown before.
     pub(crate) is_new: bool,
@@ -22,6 +22,6 @@ pub(crate) struct MemberChange {
     pub(crate) is_removed: bool,
     /// The member's last address, if this delta removed it while it was down.
     pub(crate) address_when_removed: Option<SocketAddr>,
-    /// The member's current vote list, encoded.
+    /// The member's current failure votes against other members, encoded.
     pub(crate) votes: Vec<u8>,
 }

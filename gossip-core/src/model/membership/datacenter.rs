@@ -68,11 +68,11 @@ impl Datacenter {
 pub(crate) struct Datacenters {
     all: Vec<Datacenter>,
     bridges: IdRing,
-    /// The target number of bridges per datacenter.
+    /// The target number of bridges (members that gossip with other datacenters) per datacenter.
     quota: usize,
     live: usize,
     down: usize,
-    /// Whether bridges have changed or a member has moved since the last `take_regrouped`.
+    /// Whether the bridges or a member's datacenter have changed since the last `take_regrouped`.
     regrouped: bool,
 }
 
@@ -127,7 +127,7 @@ impl Datacenters {
         self.all.get(self.position(datacenter).ok()?)
     }
 
-    /// The bridges of all datacenters.
+    /// The members of all datacenters that gossip with other datacenters.
     pub(crate) const fn bridges(&self) -> &IdRing {
         &self.bridges
     }
@@ -140,8 +140,8 @@ impl Datacenters {
         first(candidates.live(), self.quota)
     }
 
-    /// Whether all members of a datacenter, live and down, are bridges. They are then too few to
-    /// vouch for each other (D6).
+    /// Whether all members of a datacenter, live and down, are bridges to other datacenters. They
+    /// are then too few to judge each other's liveness alone (D6).
     pub(crate) fn is_small(&self, datacenter: DatacenterId) -> bool {
         let Some(datacenter) = self.get(datacenter) else {
             return true;
@@ -283,7 +283,7 @@ impl Datacenters {
     }
 }
 
-/// The maximum configurable number of bridges per datacenter.
+/// The maximum configurable number of members per datacenter that gossip with other datacenters.
 const MAX_BRIDGES_PER_DATACENTER: usize = 8;
 
 /// The bridges of a datacenter, including down members that fill vacant positions.

@@ -76,11 +76,11 @@ pub(crate) enum Contact {
 pub(crate) enum MemberState {
     /// Joining, up or leaving.
     Live,
-    /// Marked down by a verdict.
+    /// Marked down, because enough of its observers voted that it is unresponsive.
     Down,
     /// Left gracefully.
     Left,
-    /// Removed. The record is a member tombstone, whose frontier keeps other replicas from
+    /// Removed. The record stays as a tombstone, whose high log version keeps other replicas from
     /// resurrecting the member.
     Removed,
 }
@@ -143,7 +143,7 @@ impl Record {
         self.datacenter_id
     }
 
-    /// Whether the member is a configured bridge, cached from its log.
+    /// Whether the member is configured to gossip with other datacenters, cached from its log.
     pub(crate) const fn is_configured_bridge(&self) -> bool {
         self.is_configured_bridge
     }
@@ -158,7 +158,7 @@ impl Record {
         self.flaps
     }
 
-    /// The number of recent flaps without a long calm period between them.
+    /// How often the member went down and came up again since its last long stable period.
     pub(crate) const fn recent_flaps(&self) -> u8 {
         self.recent_flaps
     }
@@ -178,7 +178,8 @@ impl Record {
         self.has_unreported_restart
     }
 
-    /// Whether the member has echoed a token from its current address and generation.
+    /// Whether the member's current address is validated: it has echoed a token sent there, in its
+    /// current generation.
     pub(crate) const fn is_proven(&self) -> bool {
         self.is_proven
     }
@@ -196,8 +197,8 @@ impl Record {
             && self.address().is_some()
     }
 
-    /// When the member was last heard directly, or `None` if never. For a ring neighbour, its
-    /// observation is more current.
+    /// When the member was last heard directly, or `None` if never. For a ring neighbour, the
+    /// failure detector has a more recent time.
     pub(crate) fn heard(&self) -> Option<Instant> {
         (self.contact != Contact::None).then_some(self.contact_at)
     }
@@ -257,9 +258,10 @@ impl Record {
     }
 }
 
-/// The transitions. Each takes the key of the group that it writes.
+/// The methods that modify a record. Each takes a token that only the module owning those fields
+/// can construct.
 impl Record {
-    /// Modifies the log. The validation lapses if the address or the generation changes.
+    /// Modifies the log. The address must be validated again if it or the generation changes.
     pub(super) fn change_log<R>(
         &mut self,
         _: Key<TableFields>,
@@ -276,7 +278,7 @@ impl Record {
         self.served = 0;
     }
 
-    /// Enters a state, or enters the current one anew. A doubt lapses.
+    /// Enters a state, or restarts the time in the current one. Clears `is_doubted`.
     pub(super) const fn enter(&mut self, _: Key<TableFields>, now: Instant, state: MemberState) {
         (self.state, self.since) = (state, now);
         self.is_doubted = false;
@@ -287,7 +289,8 @@ impl Record {
         self.since = self.since.saturating_add(gap).min(now);
     }
 
-    /// Caches the datacenter and the bridge flag.
+    /// Caches the member's datacenter, and whether it is configured to gossip with other
+    /// datacenters.
     pub(super) const fn relocate(&mut self, _: Key<TableFields>, to: (DatacenterId, bool)) {
         (self.datacenter_id, self.is_configured_bridge) = to;
     }
@@ -308,17 +311,18 @@ impl Record {
         self.recent_flaps = self.recent_flaps.saturating_add(1);
     }
 
-    /// Ends the current series of flaps.
+    /// Resets the count of recent down-and-up cycles.
     pub(crate) const fn forget_recent_flaps(&mut self, _: Key<FlapFields>) {
         self.recent_flaps = 0;
     }
 
-    /// Starts doubting the member. Returns whether it was not doubted before.
+    /// Marks the member as being probed before it is reported as up. Returns whether the mark is
+    /// new.
     pub(crate) const fn begin_doubt(&mut self, _: Key<DoubtFields>) -> bool {
         !core::mem::replace(&mut self.is_doubted, true)
     }
 
-    /// Stops doubting the member. Returns whether it was doubted.
+    /// Clears the mark that the member is being probed. Returns whether it was set.
     pub(crate) const fn end_doubt(&mut self, _: Key<DoubtFields>) -> bool {
         core::mem::replace(&mut self.is_doubted, false)
     }

@@ -16,12 +16,13 @@ use crate::api::config::DEFAULT_NEIGHBOURS;
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 
-/// Returns the members that `own` observes and is observed by, sorted by id (F2):
+/// Returns the members that `own` exchanges heartbeats with, sorted by id (F2):
 ///
 /// - the nearest `k` on its datacenter's ring, half on each side, or all if there are fewer;
-/// - while it doubts one of these, also the nearest `k` that it has reported as up, because other
-///   nodes may have closed the gap long ago;
-/// - for a bridge, also the remote members among the nearest `k` on the bridge ring.
+/// - while it is still probing whether one of these is alive, also the nearest `k` that it has
+///   reported as up, because other nodes may have closed the gap long ago;
+/// - if it is a bridge to other datacenters, also the remote members among the nearest `k` on the
+///   ring of all bridges.
 pub(crate) fn neighbours(table: &Table, own: NodeId, k: usize) -> Neighbours {
     let mut found = table.local_ring(own).around(own, k, &[]);
     if found

@@ -27,23 +27,23 @@ pub(crate) trait Group {
 /// The permission to write the group `G`.
 pub(crate) type Key<G> = <G as Group>::Key;
 
-/// The log, the state and its start time, and the datacenter.
+/// The record fields for a member's log, its state and when that began, and its datacenter.
 pub(crate) enum TableFields {}
 
-/// The last direct contact.
+/// The record fields for the last direct contact with a member.
 pub(crate) enum ContactFields {}
 
-/// The flap history.
+/// The record fields that count how often a member went down and came up again.
 pub(crate) enum FlapFields {}
 
-/// Whether the member is probed before it is reported as up.
+/// The record field for whether a member is probed before it is reported as up.
 pub(crate) enum DoubtFields {}
 
-/// What has been reported to the application.
+/// The record fields for what has been reported to the application about a member.
 pub(crate) enum ReportFields {}
 
-/// Whether the advertised address is validated.
+/// The record field for whether a member's advertised address is validated.
 pub(crate) enum ValidationFields {}
 
-/// The push trees in which the latest update has been relayed.
+/// The record field for the push trees in which a member's latest update has been relayed.
 pub(crate) enum PushFields {}

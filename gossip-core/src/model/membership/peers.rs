@@ -26,17 +26,19 @@ use super::Table;
 use crate::base::identity::NodeId;
 use crate::base::rng::{below, chance};
 
-/// The peers of one round.
+/// The peers that one gossip round contacts.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Peers {
-    /// Peers in the local datacenter.
+    /// Live peers in the local datacenter.
     pub(crate) live: SmallVec<[NodeId; 16]>,
+    /// A down member of the local datacenter.
     pub(crate) down: Option<NodeId>,
-    /// Peers in other datacenters.
+    /// A live peer in another datacenter.
     pub(crate) live_remote: Option<NodeId>,
+    /// A down member of another datacenter.
     pub(crate) down_remote: Option<NodeId>,
     pub(crate) seeds: Seeds,
-    /// An index into the list of removed addresses.
+    /// An index into the addresses of members that were removed while down.
     pub(crate) removed: Option<usize>,
 }
 
@@ -48,7 +50,7 @@ pub(crate) enum Seeds {
     None,
     /// The one at this position in the list.
     One(usize),
-    /// All of them: directed gossip.
+    /// All of them, because this node knows no other live member.
     All,
 }
 
@@ -174,8 +176,9 @@ fn down_remote(table: &Table, own: NodeId, nth: usize) -> Option<NodeId> {
     others.flat_map(|(_, ring)| ring.down()).nth(nth).copied()
 }
 
-/// Selects the receivers of a push in other datacenters: a random bridge of each, and a different
-/// one for each tree. Empty if this node does not cross datacenters.
+/// Selects the receivers of a push in other datacenters, as (tree, member): a random one of each
+/// datacenter's bridge members, and a different one for each tree. Empty if this node may not
+/// contact other datacenters.
 pub(crate) fn handovers(
     table: &Table,
     own: NodeId,

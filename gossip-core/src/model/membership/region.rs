@@ -23,7 +23,7 @@ impl Region {
     /// The whole id space.
     pub(crate) const ALL: Self = Self { prefix: 0, bits: 0 };
 
-    /// The region of all ids whose upper half is this.
+    /// The range of all ids whose upper 32 bits are `prefix`.
     pub(crate) fn with_prefix(prefix: u32) -> Self {
         Self {
             prefix: u64::from(prefix).wrapping_shl(32),
@@ -31,7 +31,7 @@ impl Region {
         }
     }
 
-    /// The region of all ids whose upper two bytes are these.
+    /// The range of all ids whose upper 16 bits are `prefix`.
     pub(crate) fn with_first_bytes(prefix: u16) -> Self {
         Self {
             prefix: u64::from(prefix).wrapping_shl(48),

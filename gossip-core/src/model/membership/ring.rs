@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 use crate::base::growth::grow;
 use crate::base::identity::NodeId;
 
-/// A neighbourhood. The configuration allows at most 16 neighbours on one ring.
+/// The ids of a member's ring neighbours. The configuration allows at most 16 on one ring.
 pub(crate) type Neighbours = SmallVec<[NodeId; 16]>;
 
 /// The number of nearby down members at which the search for them stops.
@@ -144,8 +144,8 @@ impl IdRing {
         found
     }
 
-    /// Adds to `found` the `k` live members nearest to `id` that satisfy `count`. O(members
-    /// skipped).
+    /// Adds to `found` the `k` live members nearest to `id` that satisfy `count`, half on each
+    /// side. O(members skipped).
     pub(crate) fn add_around(
         &self,
         id: NodeId,
@@ -228,7 +228,7 @@ struct Side<'a> {
     ids: &'a [NodeId],
     /// The number of ids below the starting id.
     before: usize,
-    /// 1 if the start is in the list itself, else 0.
+    /// 1 if the starting id is in the list itself, else 0.
     own: usize,
     /// How many ids were visited.
     passed: usize,

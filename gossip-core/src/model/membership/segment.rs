@@ -23,9 +23,9 @@ use smallvec::SmallVec;
 use crate::base::fixed;
 use crate::base::identity::NodeId;
 
-/// The number of candidates tried before a member in doubt is accepted as a delegate. If half of
-/// the cluster is in doubt, that happens once in four billion parts. The limit keeps the search
-/// from being O(members) if all are.
+/// The number of candidates tried before a member with failure votes against it is chosen to
+/// forward a push. If half of the cluster has such votes, that happens once in four billion parts.
+/// The limit keeps the search from being O(members) if all have.
 const MAX_DELEGATE_CANDIDATES: usize = 32;
 
 /// The ids from `first` to `last` inclusive. Empty if `last < first`, as in a forged segment.
@@ -43,7 +43,7 @@ impl fmt::Display for Segment {
     }
 }
 
-/// A segment and the member that is to serve it.
+/// A range of node ids, and the member that is to forward a push to the nodes in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Delegation {
     pub(crate) to: NodeId,
@@ -58,17 +58,19 @@ pub(crate) struct Division {
     pub(crate) own: Option<Segment>,
 }
 
-/// A push tree.
+/// One of the parallel trees along which updates are pushed, during one gossip interval.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Tree {
     /// The index of the tree.
     pub(crate) number: u8,
-    /// The interval to which it applies. Delegates change every interval to spread the load.
+    /// The number of the wall-clock interval. The forwarding members change every interval to
+    /// spread the load.
     pub(crate) interval: u64,
 }
 
 impl Tree {
-    /// Returns the index of a part's delegate among its `members`.
+    /// Returns the index of the member that forwards pushes within `part`, which has `members`
+    /// members.
     fn delegate(self, part: Segment, members: usize) -> usize {
         self.draw(members, &[part.first, part.last])
     }
@@ -156,8 +158,9 @@ impl Segment {
     }
 }
 
-/// Divides a segment into `fanout` parts and delegates them to the sorted `members` other than
-/// `own`. If it has at most `fanout` members, each gets a segment of its own.
+/// Divides an id range into `fanout` parts, and picks one of the sorted `members` in each to
+/// forward a push there. `own` keeps its part. If the range has at most `fanout` members, each
+/// except `own` gets a range of its own.
 pub(crate) fn divide(
     members: &[NodeId],
     own: NodeId,
@@ -202,8 +205,8 @@ pub(crate) fn divide(
     division
 }
 
-/// Returns the widest part that a tree delegates to `own`, whichever node starts the push. `None`
-/// if `own` is a leaf.
+/// Returns the widest id range in which `own` forwards the pushes of a tree, whichever node starts
+/// the push. `None` if `own` is a leaf.
 #[cfg(any(test, feature = "map"))]
 pub(crate) fn served(
     members: &[NodeId],

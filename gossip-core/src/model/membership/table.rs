@@ -107,7 +107,7 @@ impl Table {
         self.changes = None;
     }
 
-    /// Takes the members whose log or condition has changed since the last call, possibly with
+    /// Takes the members whose log or state has changed since the last call, possibly with
     /// duplicates.
     pub(crate) fn take_changes(&mut self) -> Vec<NodeId> {
         self.changes
@@ -127,7 +127,8 @@ impl Table {
         self.records.len()
     }
 
-    /// The table hash: the sum of the contributions of all origins.
+    /// The table hash, which peers compare to detect differences: the sum of the hashes of all
+    /// member logs.
     pub(crate) const fn hash(&self) -> u128 {
         self.hash
     }
@@ -143,24 +144,24 @@ impl Table {
         self.state_bytes
     }
 
-    /// The minimum of the default neighbour count and any that a member has ever advertised. It
-    /// saves verdicts from reading many logs.
+    /// The minimum of the default neighbour count and any that a member has ever advertised. With
+    /// it, counting failure votes rarely has to read each voter's settings from its log.
     pub(crate) const fn min_neighbours(&self) -> u8 {
         self.min_neighbours
     }
 
-    /// What an origin known up to `frontier` contributes to the hash.
+    /// What a member's log adds to the table hash, if its latest known version is `frontier`.
     pub(crate) fn contribution(&self, id: NodeId, generation: Generation, frontier: u64) -> u128 {
         self.hash_key.contribution(id, generation, frontier)
     }
 
-    /// What this replica's log of an origin contributes to the hash.
+    /// What this node's copy of a member's log adds to the table hash.
     pub(crate) fn own_contribution(&self, id: NodeId) -> u128 {
         self.get(id)
             .map_or(0, |record| contribution_of(&self.hash_key, record))
     }
 
-    /// The hash over the origins of a region. O(buckets in it), or O(members in it) if it is
+    /// The hash over the member logs in an id range. O(buckets in it), or O(members in it) if it is
     /// smaller than a bucket.
     pub(crate) fn region_hash(&self, region: Region) -> u128 {
         if let Some(buckets) = self.buckets.of(region) {
@@ -177,7 +178,7 @@ impl Table {
         })
     }
 
-    /// The records of a region in the order of their ids, tombstones included.
+    /// The records in an id range, in id order, including those of removed members.
     pub(crate) fn region(&self, region: Region) -> impl ExactSizeIterator<Item = &Record> + Clone {
         let slots = self.slots.get(self.span(region)).unwrap_or_default();
         slots.iter().map(|slot| self.at(*slot))
@@ -193,9 +194,9 @@ impl Table {
         start..end
     }
 
-    /// Shrinks a region to the smallest one that contains all its records, if that is no larger
-    /// than one of its parts (E7). Otherwise ids with a common prefix would cost one exchange step
-    /// per five shared bits.
+    /// Shrinks an id range to the smallest one that contains all its records, if that is no larger
+    /// than one of the parts into which an exchange would split it (E7). Otherwise ids with a
+    /// common prefix would cost one exchange step per five shared bits.
     pub(crate) fn crowded(&self, region: Region) -> Region {
         let narrow = match self.slots.get(self.span(region)) {
             Some([first, .., last]) => Region::around(self.at(*first).id(), self.at(*last).id()),
@@ -240,7 +241,8 @@ impl Table {
         &self.datacenters
     }
 
-    /// Whether the bridges or a member's datacenter have changed since the last call.
+    /// Whether any member's datacenter, or the set of members that bridge datacenters, has changed
+    /// since the last call.
     pub(crate) fn take_regrouped(&mut self) -> bool {
         self.datacenters.take_regrouped()
     }
@@ -256,7 +258,7 @@ impl Table {
         self.datacenter_of(one) == self.datacenter_of(other)
     }
 
-    /// Whether a member is a live bridge.
+    /// Whether a member is live and is one of those that gossip with other datacenters.
     pub(crate) fn is_bridge(&self, id: NodeId) -> bool {
         self.datacenters.bridges().contains(Liveness::Live, id)
     }
@@ -301,7 +303,7 @@ impl Table {
         self.slot(id).map(|slot| self.at(slot))
     }
 
-    /// A member's condition, if it is known.
+    /// A member's state, if the member is known.
     pub(crate) fn state(&self, id: NodeId) -> Option<MemberState> {
         self.get(id).map(|record| record.state())
     }
@@ -500,7 +502,7 @@ impl Table {
         }
     }
 
-    /// Sets the condition of a known member. Returns whether it changed.
+    /// Sets the state of a known member. Returns whether it changed.
     pub(crate) fn set_state(&mut self, id: NodeId, now: Instant, state: MemberState) -> bool {
         let record = self.get_mut(id);
         debug_assert!(record.is_some(), "only a known member has a condition");
@@ -530,7 +532,8 @@ impl Table {
         }
     }
 
-    /// Excludes a process pause of `gap` from the time that unreported members have waited.
+    /// Excludes a process pause of `gap` from the time that members have waited to be reported to
+    /// the application as up.
     pub(crate) fn discount_pause(&mut self, now: Instant, gap: Duration) {
         for record in self
             .records
@@ -610,7 +613,7 @@ const fn placement(record: &Record) -> (DatacenterId, bool) {
     (record.datacenter_id(), record.is_configured_bridge())
 }
 
-/// The ring state for a condition, or `None` if such members are not on a ring.
+/// Whether a member in this state is on its ring as live or as down. `None` if it is not on a ring.
 const fn liveness(state: MemberState) -> Option<Liveness> {
     match state {
         MemberState::Live => Some(Liveness::Live),

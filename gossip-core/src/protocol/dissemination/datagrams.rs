@@ -18,7 +18,7 @@ use crate::wire::message::{Delta, Item, Message, PushHead};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Summaries {
     Attached,
-    /// Anti-entropy repairs the misses (P8g).
+    /// It does not, and leaves missed pushes to anti-entropy (P8g).
     Omitted,
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct PushedDelta<'a> {
     pub(crate) sender: NodeId,
     pub(crate) head: PushHead,
     pub(crate) delta: &'a Delta<'a>,
-    /// The generation and frontier of the local log before the delta.
+    /// The generation and latest version of the local copy of the log before the delta.
     pub(crate) before: (Generation, u64),
     pub(crate) outcome: DeltaOutcome,
 }
@@ -69,8 +69,8 @@ impl Push {
         Some(encoder.len())
     }
 
-    /// Schedules the repair of a gap before a pushed delta, and adds the delta to `arrived` if it
-    /// is to be forwarded.
+    /// Requests any versions that are missing before a pushed delta, and adds the delta to
+    /// `arrived` if it is to be forwarded.
     pub(crate) fn on_delta(
         &mut self,
         env: &Env,
@@ -98,7 +98,8 @@ impl Push {
         }
     }
 
-    /// Schedules the repair of the logs in which the summaries of a push reveal a gap.
+    /// Schedules requests for the logs of which a push advertises later versions than this node
+    /// has.
     pub(crate) fn on_summaries(
         &mut self,
         env: &Env,

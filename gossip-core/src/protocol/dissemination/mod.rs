@@ -46,7 +46,8 @@ impl Group for PushFields {
 /// The maximum number of peers that send a new node's first push, usually one per tree (P8f).
 const MAX_ANNOUNCERS: usize = 2;
 
-/// The maximum number of pushed deltas that wait for a gap to be repaired.
+/// The maximum number of pushed deltas that wait for missing earlier versions before they are
+/// forwarded.
 const MAX_EARLY_DELTAS: usize = 64;
 
 /// The eager push component. See the [module](self).
@@ -64,13 +65,13 @@ pub(crate) struct Push {
     announcers: SmallVec<[NodeId; 2]>,
 }
 
-/// A pushed delta to forward once the gap before it is repaired (P8).
+/// A pushed delta to forward once the missing versions before it have arrived (P8).
 #[derive(Debug)]
 struct Early {
     head: PushHead,
     origin: NodeId,
     after: u64,
-    /// The sender's generation and frontier of the log.
+    /// The sender's generation and latest version of the log.
     known: (Generation, u64),
 }
 
@@ -82,7 +83,7 @@ pub(crate) struct Arrived {
 }
 
 impl Arrived {
-    /// Forwards a delta once the gap before it is repaired.
+    /// Marks a delta for forwarding once the missing versions before it have arrived.
     pub(crate) fn forward_later(&mut self, head: PushHead, delta: &Delta<'_>) {
         self.early.push(Early {
             head,
@@ -92,14 +93,14 @@ impl Arrived {
         });
     }
 
-    /// Forwards a delta.
+    /// Marks a delta for forwarding.
     pub(crate) fn forward(&mut self, delta: &Delta<'_>) {
         self.updates.push((delta.origin, delta.after));
     }
 }
 
 impl Push {
-    /// Resets the push position for a new generation, whose whole log is new.
+    /// Marks this node's whole log as not yet pushed, after its generation has changed.
     pub(crate) const fn reset(&mut self) {
         self.pushed = 0;
     }
@@ -157,7 +158,7 @@ impl Push {
         self.announcers.push(id);
     }
 
-    /// Forgets a peer that answered with `Full`, since it will not announce this node.
+    /// Forgets a peer whose member table is full, since it will not announce this node to others.
     pub(crate) fn on_refused(&mut self, by: NodeId) {
         self.announcers.retain(|id| *id != by);
     }
@@ -190,7 +191,7 @@ impl Push {
         }
     }
 
-    /// Forwards an applied push to the segment that was delegated to this node.
+    /// Forwards the updates of an applied push to the id range that this node is responsible for.
     pub(crate) fn on_push(
         &mut self,
         env: &Env,
@@ -217,7 +218,7 @@ impl Push {
         }
     }
 
-    /// Forwards the waiting deltas whose gaps have been repaired.
+    /// Forwards the waiting deltas whose missing versions have arrived.
     pub(crate) fn forward_early(
         &mut self,
         env: &Env,
@@ -233,7 +234,8 @@ impl Push {
         }
     }
 
-    /// Queues updates for a segment, and forwards them now or after a short coalescing delay.
+    /// Queues updates for the id range of a push, and forwards them now or after a short coalescing
+    /// delay.
     fn forward(
         &mut self,
         env: &Env,
@@ -249,7 +251,7 @@ impl Push {
     }
 }
 
-/// An update of a member log: its origin, and the version after which it starts.
+/// An update of a member log: the member, and the version after which it starts.
 type LogUpdate = (NodeId, u64);
 
 impl Payload for LogUpdate {
@@ -275,7 +277,7 @@ impl Payload for LogUpdate {
     }
 }
 
-/// Merges the updates of each origin into one that starts at the lowest version.
+/// Merges the updates of each member's log into one that starts at the lowest version.
 fn merged(updates: &[LogUpdate]) -> Updates {
     let mut merged = Updates::new();
     for (origin, after) in updates {
@@ -287,9 +289,9 @@ fn merged(updates: &[LogUpdate]) -> Updates {
     merged
 }
 
-/// Returns whether to forward a delta in this tree, and records that it was (P7). It is forwarded
-/// if it changed the log, or if it is the origin's latest update and was not yet forwarded in this
-/// tree. An update is thus forwarded once per tree.
+/// Returns whether to forward a delta in this push tree, and records that it was (P7). It is
+/// forwarded if it changed the log, or if it is the writer's latest update and was not yet
+/// forwarded in this tree. An update is thus forwarded once per tree.
 pub(crate) fn mark_forwarded(
     env: &Env,
     members: &mut Members,

@@ -22,7 +22,8 @@ const COALESCE_DELAY: Duration = Duration::from_millis(5);
 /// The idle time after which the next update is forwarded immediately.
 const COALESCE_IDLE_TIME: Duration = Duration::from_millis(50);
 
-/// The number of queued updates for one segment that triggers forwarding: a few datagrams' worth.
+/// The number of updates queued for one id range at which they are forwarded without further delay:
+/// a few datagrams' worth.
 const MAX_COALESCED_UPDATES: usize = 64;
 
 /// An update that a [`Relay`] can forward.
@@ -30,10 +31,10 @@ pub(crate) trait Payload: Sized {
     /// The result of [`merge`](Self::merge).
     type Merged: Deref<Target = [Self]> + IntoIterator<Item = Self>;
 
-    /// Combines the updates that were queued for one segment.
+    /// Combines the updates that were queued for one id range.
     fn merge(queued: Vec<Self>) -> Self::Merged;
 
-    /// Queues a push of `updates` to each delegate.
+    /// Queues a push of `updates` to each member in `delegations`.
     fn send(
         effects: &mut Effects,
         tree: u8,
@@ -52,7 +53,7 @@ pub(crate) struct Relay<N> {
     last: Option<Instant>,
 }
 
-/// The updates for one segment of a tree.
+/// The updates to forward to one id range along one push tree.
 #[derive(Debug)]
 struct RelayBatch<N> {
     tree: u8,
@@ -71,7 +72,7 @@ impl<N> Default for Relay<N> {
 }
 
 impl<N> Relay<N> {
-    /// Queues updates for a segment. Returns how many are now queued for it.
+    /// Queues updates to forward to an id range. Returns how many are now queued for it.
     pub(crate) fn add(
         &mut self,
         now: Instant,
@@ -102,8 +103,8 @@ impl<N> Relay<N> {
         number
     }
 
-    /// Takes the batch of the widest segment, since its parts may merge with narrower batches.
-    /// `None` once the queue is empty.
+    /// Takes the batch for the widest id range, since dividing it may add to the batches for
+    /// narrower ones. `None` once the queue is empty.
     fn take(&mut self, now: Instant) -> Option<RelayBatch<N>> {
         let widths = self.waiting.iter().map(|batch| batch.segment.width());
         let Some((widest, _)) = widths.enumerate().max_by_key(|(_, width)| *width) else {
@@ -117,8 +118,8 @@ impl<N> Relay<N> {
 }
 
 impl<N: Payload> Relay<N> {
-    /// Queues updates for the segment of a push, and forwards everything if that segment has
-    /// [`MAX_COALESCED_UPDATES`]. The caller follows up with [`Self::forward_when_due`].
+    /// Queues updates for the id range that a push covers, and forwards everything if that range
+    /// has [`MAX_COALESCED_UPDATES`]. The caller follows up with [`Self::forward_when_due`].
     pub(crate) fn hold(
         &mut self,
         env: &Env,
@@ -148,8 +149,8 @@ impl<N: Payload> Relay<N> {
         }
     }
 
-    /// Forwards all queued updates: divides each segment and sends to the delegates of its parts.
-    /// The part that falls to this node is queued and divided again.
+    /// Forwards all queued updates: divides each id range and sends to one member of each part. The
+    /// part that contains this node is queued and divided again.
     pub(crate) fn forward(
         &mut self,
         env: &Env,

@@ -13,28 +13,29 @@ use crate::base::identity::{Generation, NodeId};
 use crate::context::{Answer, Effects, Env, Members, Outgoing, Planned, Timer};
 use crate::protocol::anti_entropy::step::{LAST_EXCHANGE_STEP, MAX_STEP_DATAGRAMS};
 
-/// The number of attempts after which a gap is left to regular rounds.
+/// The number of requests for a missed log update after which it is left to periodic anti-entropy.
 const MAX_LOG_REPAIR_ATTEMPTS: u32 = 24;
 
 /// The maximum number of logs under repair at once.
 const MAX_MISSING_LOGS: usize = 64;
 
-/// Intervals for which a change is advertised in pushes.
+/// For how many gossip intervals after a log changes pushes may advertise its latest version.
 const PUSH_SUMMARY_INTERVALS: u32 = 4;
 
-/// The logs under repair.
+/// The member logs for which this node has missed a push, and is requesting the missing entries.
 #[derive(Debug, Default)]
 pub(crate) struct PushRepair {
-    /// The logs of which a peer has more than this node, with its generation and frontier.
+    /// The logs of which a peer has more than this node, with the peer's generation and latest
+    /// version.
     missing: RetryTable<NodeId, (Generation, u64)>,
     pub(crate) timing: RepairTiming,
-    /// The position in the rotation of advertised changes.
+    /// Which of the older recent changes a push advertised last. They take turns.
     turn: usize,
 }
 
 impl PushRepair {
-    /// Records a peer's generation and frontier of a log, and schedules a request if this node is
-    /// behind.
+    /// Records the generation and latest version that the peer `source` has of a member's log, and
+    /// schedules a request if this node is behind.
     pub(crate) fn record(
         &mut self,
         env: &Env,
@@ -59,7 +60,8 @@ impl PushRepair {
         effects.timers.advance(Timer::Missing, next);
     }
 
-    /// Selects the logs whose summaries a push carries (P8b).
+    /// Selects the recently changed logs whose latest versions a push advertises, so that its
+    /// receiver can detect missed pushes (P8b).
     pub(crate) fn select_summaries(
         &mut self,
         env: &Env,

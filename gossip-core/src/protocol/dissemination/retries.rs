@@ -23,7 +23,7 @@ pub(crate) struct RetryTable<K, V = ()> {
 pub(crate) struct Retry<K, V> {
     key: K,
     pub(crate) wanted: V,
-    /// The node that revealed the gap.
+    /// The node that revealed that the data is missing.
     pub(crate) source: NodeId,
     /// The number of attempts so far.
     pub(crate) tries: u32,

@@ -18,8 +18,9 @@ use crate::model::membership::{MemberState, Record};
 /// How long data must be missing before it is requested, to allow for reordering.
 pub(crate) const REPAIR_GRACE: Duration = Duration::from_millis(15);
 
-/// The initial RTT estimate. `MIN_REPAIR_RTT` is the lower bound.
+/// The initial RTT estimate for repair requests.
 const INITIAL_REPAIR_RTT: Duration = Duration::from_millis(20);
+/// The lower bound of the RTT estimate for repair requests.
 const MIN_REPAIR_RTT: Duration = Duration::from_millis(5);
 
 /// The retry delay doubles after this many attempts.
@@ -35,11 +36,13 @@ const MAX_REPAIR_BACKOFF_INTERVALS: u32 = 4;
 /// The maximum number of requests sent at once.
 pub(crate) const MAX_REPAIR_REQUESTS: usize = 8;
 
-/// Intervals for which pushes carry summaries after data was missed.
+/// For how many gossip intervals after data was missed pushes also advertise the versions of other
+/// logs.
 const PIGGYBACK_INTERVALS: u32 = 3;
 
-/// How many of the newest changes a push advertises, and how many older ones in rotation.
+/// How many of the most recently changed logs a push advertises.
 pub(crate) const ADVERTISED_NEWEST: usize = 2;
+/// How many other recently changed logs a push advertises, in rotation.
 pub(crate) const ADVERTISED_ROTATING: usize = 2;
 
 /// The timing of repair requests. See the [module](self).
@@ -49,7 +52,7 @@ pub(crate) struct RepairTiming {
     last: Option<(NodeId, Instant)>,
     /// The smoothed RTT.
     rtt: RttEstimator,
-    /// Until when pushes carry summaries.
+    /// Until when pushes also advertise the versions of other logs.
     piggyback_until: Instant,
 }
 
@@ -120,8 +123,8 @@ pub(crate) fn any_other(env: &Env, members: &Members, effects: &mut Effects) -> 
     drawn.first().copied()
 }
 
-/// Selects the peer for an attempt: first the node that revealed the gap, then `other`, and every
-/// third time the writer.
+/// Selects the peer to ask for missing data: first `source`, which revealed that it is missing,
+/// then `other`, and every third time the writer.
 pub(crate) fn pick_peer(
     env: &Env,
     members: &Members,

@@ -10,7 +10,8 @@ use crate::model::membership::segment;
 use crate::model::membership::segment::{Delegation, Division, Segment, Tree, divide};
 use crate::protocol::failure::votes::Votes;
 
-/// Selects the bridges of other datacenters that forward this node's writes down their own trees.
+/// Selects, for each push tree, a member of each other datacenter that forwards this node's writes
+/// there.
 pub(crate) fn remote_delegations(
     env: &Env,
     members: &Members,
@@ -23,7 +24,7 @@ pub(crate) fn remote_delegations(
         .map(move |(tree, to)| (tree, full_delegation(to)))
 }
 
-/// A delegation of the whole id space.
+/// Makes `to` responsible for forwarding a push to the whole id space.
 pub(super) const fn full_delegation(to: NodeId) -> Delegation {
     Delegation {
         to,
@@ -31,8 +32,9 @@ pub(super) const fn full_delegation(to: NodeId) -> Delegation {
     }
 }
 
-/// Selects the remote bridges to which this node forwards the write of a local member that does not
-/// cross datacenters. The configured bridges divide the trees among themselves (D1a).
+/// Selects the members of other datacenters to which this node forwards a write of `origin`, a
+/// local member that may not contact them itself. The local members that are configured to do so
+/// divide the push trees among themselves (D1a).
 pub(crate) fn bridge_delegations(
     env: &Env,
     members: &Members,
@@ -54,8 +56,8 @@ pub(crate) fn bridge_delegations(
     all.map(|(_, delegation)| delegation).collect()
 }
 
-/// Divides a segment of a tree among its members. A member with votes against it is not a delegate
-/// if there is an alternative (P9).
+/// Divides an id range into parts, and picks the member that forwards a push in each. It avoids
+/// members with failure votes against them if it can (P9).
 pub(super) fn split(
     env: &Env,
     members: &Members,
@@ -75,9 +77,9 @@ pub(super) fn split(
     )
 }
 
-/// Returns the push tree `number` for the current wall-clock interval. Delegates change every
-/// interval to spread the load. Clock skew only makes nodes choose different delegates, so that
-/// fewer updates share datagrams.
+/// Returns the push tree `number` for the current wall-clock interval. The forwarding members
+/// change every interval to spread the load. Clock skew only makes nodes choose different ones, so
+/// that fewer updates share datagrams.
 fn tree_of(env: &Env, number: u8) -> Tree {
     let interval = env.config.interval.as_millis().max(1);
     let wall = u128::from(env.clock.wall(env.now).as_millis());
@@ -88,7 +90,8 @@ fn tree_of(env: &Env, number: u8) -> Tree {
     }
 }
 
-/// The segment that this node serves in a tree, whichever node starts the push.
+/// The id range in which this node forwards the pushes of a tree, whichever node starts the push.
+/// `None` if it is a leaf.
 #[cfg(feature = "map")]
 pub(crate) fn served(env: &Env, members: &Members, tree: u8) -> Option<Segment> {
     let live = members.table.local_ring(env.own_id).live();

@@ -18,7 +18,7 @@ pub(crate) enum Access {
     Unavailable,
 }
 
-/// What remains to be done for a message.
+/// What the node has to do after a query message has been handled.
 #[must_use]
 pub(crate) enum FollowUp {
     None,

@@ -32,8 +32,9 @@ const QUERY_BATCH_PAUSE: Duration = Duration::from_millis(2);
 /// The initial RTT estimate.
 const INITIAL_QUERY_RTT: Duration = Duration::from_millis(100);
 
-/// The bounds on the timeout before the first retransmission.
+/// The lower bound on the timeout before the first retransmission.
 const MIN_QUERY_RTO: Duration = Duration::from_millis(50);
+/// The upper bound on the timeout before the first retransmission.
 const MAX_QUERY_RTO: Duration = Duration::from_secs(1);
 
 /// The timeout doubles with each retransmission.
@@ -66,12 +67,12 @@ impl Default for Requester {
 #[derive(Debug)]
 struct Query {
     id: QueryId,
-    /// The random part of this query's tickets.
+    /// The random part of this query's tickets, the per-target tokens that answers must echo.
     secret: [u8; 4],
     name: Key,
     payload: Value,
     until: Instant,
-    /// Indexed by the first part of the ticket.
+    /// The members that are queried. A ticket begins with an index into this list.
     targets: Vec<Target>,
     /// The number of targets whose answers are outstanding.
     awaited: usize,
@@ -197,7 +198,8 @@ impl Requester {
         effects.timers.set(Timer::Query, next);
     }
 
-    /// The target that holds a ticket, while its query is open.
+    /// The member to which a ticket was sent, while its query is open. This identifies the sender
+    /// of an empty answer.
     pub(crate) fn recognise(&self, table: &Table, ticket: Ticket) -> Option<Origin> {
         let (index, secret) = parts(ticket);
         let query = self.open.iter().find(|query| query.secret == secret)?;
@@ -320,7 +322,8 @@ impl Target {
     }
 }
 
-/// The ticket of the target at this index.
+/// The token that the target at this index must echo in its answer: the index, then the query's
+/// secret.
 fn ticket(index: usize, [c, d, e, f]: [u8; 4]) -> Ticket {
     let index = u16::try_from(index);
     debug_assert!(index.is_ok(), "`choose` leaves out the others");

@@ -234,7 +234,7 @@ impl Responder {
 }
 
 impl ReceivedRequest {
-    /// Whether this is the member's request with this ticket, in any generation.
+    /// Whether this request has this ticket and comes from this member, in any of its generations.
     fn is(&self, requester: Origin, ticket: Ticket) -> bool {
         self.requester.id == requester.id && self.ticket == ticket
     }

@@ -54,7 +54,8 @@ impl Group for ValidationFields {
 pub(crate) enum Action {
     /// Send more bytes to the source address than came from it.
     LargeResponse,
-    /// Accept a response: a later exchange step, a map chunk, or the digests in a push.
+    /// Accept a response: a later exchange step, a chunk of the shared map, or the log versions
+    /// that a push advertises.
     Respond,
     /// Accept a log that names an address this node does not know.
     IntroduceAddress,
@@ -80,7 +81,7 @@ impl Action {
     }
 }
 
-/// The result of a correct echo.
+/// The result of validating an address: a peer has echoed the token that was sent there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Proof {
     /// The address that the token was sent to. The echo may have come from another one.
@@ -134,7 +135,8 @@ impl Trust {
         }
     }
 
-    /// Whether a challenge could get `source` more rights: its sender has not validated it yet.
+    /// Whether the sender of `source` has yet to validate that address, so that challenging it
+    /// could get it more rights.
     #[cfg(any(feature = "map", feature = "queries"))]
     pub(crate) fn lacks_proof(&self, table: &Table, source: Source) -> bool {
         let record = table.get(source.sender.id);
@@ -252,15 +254,16 @@ impl Trust {
         self.validation.record_contacted(address);
     }
 
-    /// Records that a validated peer has answered a SYN. The SYN may have gone to another address
-    /// of the same host.
+    /// Counts the source of a validated response to a SYN as contacted, while this node knows no
+    /// other live member. The SYN may have gone to another address of the same host.
     pub(crate) fn on_syn_answered(&mut self, table: &Table, source: Source) {
         if table.live_len() <= 1 && self.validation.was_validated_by(source) {
             self.validation.record_responder(source.address);
         }
     }
 
-    /// The address to which a SYN should be repeated, if a ping from `source` may be a challenge.
+    /// The address to which to resend a recent SYN, because a ping from `source` may be the
+    /// validation challenge to it. Uses up one of the SYN's retries.
     pub(crate) fn take_repeat(&mut self, table: &Table, source: Source) -> Option<SocketAddr> {
         // Anyone can send a ping in a member's name, so an unvalidated one counts only for itself.
         let may_match_others = self.validation.was_validated_by(source);
@@ -304,7 +307,7 @@ impl Trust {
     }
 }
 
-/// Whether the log has the generation and the address of `source`.
+/// Whether a member's log has the generation and the address of `source`.
 fn is_advertised(record: &Record, source: Source) -> bool {
     is_current(record, source.sender) && record.address() == Some(source.address)
 }

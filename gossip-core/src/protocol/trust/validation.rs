@@ -23,17 +23,20 @@ use crate::base::origin::Origin;
 use crate::base::time::{Instant, nanos};
 use crate::model::member_log::attribute::encode_address;
 
-/// A token is valid in the period in which it is issued and in the next.
+/// How often address validation tokens change. A token is valid in the period in which it is issued
+/// and in the next.
 const TOKEN_PERIOD: Duration = Duration::from_secs(10);
 /// The maximum number of recently contacted addresses: more than a node contacts in one round.
 const MAX_CONTACTED: usize = 32;
-/// The maximum number of open challenges that can be echoed from another address.
+/// The maximum number of unanswered validation tokens that are remembered, so that they can be
+/// echoed from another address.
 const MAX_OPEN_CHALLENGES: usize = 16;
 /// The maximum number of validated addresses per sender. A NAT that rebinds keeps adding new ones.
 pub(super) const MAX_ADDRESSES_PER_SENDER: usize = 4;
 /// How many of the latest validations are kept even if the member table has them too.
 const MIN_VALIDATIONS_KEPT: usize = 8;
-/// How often a SYN is repeated with a token. A response may be lost, or a token may expire.
+/// How often a SYN (the first message of an exchange) is resent to echo a peer's validation token.
+/// A response may be lost, or a token may expire.
 const MAX_SYN_REPEATS: u8 = 2;
 
 /// Tokens, and the addresses that have echoed one.
@@ -46,7 +49,7 @@ pub(super) struct AddressValidation {
     capacity: usize,
     /// The destinations of recent SYNs, oldest first, each with its remaining repeats.
     contacted: Bounded<(SocketAddr, u8), MAX_CONTACTED>,
-    /// The latest challenges without an echo, oldest first.
+    /// The nodes and addresses to which a token was recently sent and not yet echoed, oldest first.
     challenged: Bounded<(NodeId, SocketAddr), MAX_OPEN_CHALLENGES>,
 }
 

@@ -230,7 +230,7 @@ impl fmt::Display for AnyItem<'_> {
     }
 }
 
-/// Displays an abbreviated origin with its frontier.
+/// Displays an abbreviated member id with the latest version of its log.
 struct SummaryText<'a>(&'a Summary);
 
 impl fmt::Display for SummaryText<'_> {
@@ -273,7 +273,7 @@ impl fmt::Display for Ticket {
     }
 }
 
-/// Displays the origin of map writes.
+/// Displays the id and generation of a map writer.
 struct OriginText<'a>(&'a Origin);
 
 impl fmt::Display for OriginText<'_> {
