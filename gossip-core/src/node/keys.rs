@@ -106,7 +106,6 @@ impl Node {
             // These are shorter than a ping, so a challenge would amplify.
             Message::Heartbeat { .. } | Message::Pong { .. } => {}
             // These are retransmitted anyway.
-            #[cfg(feature = "queries")]
             Message::Ask { .. } | Message::Answer { .. } => {}
             Message::Exchange(_)
             | Message::Push(_)

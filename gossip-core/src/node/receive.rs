@@ -144,9 +144,10 @@ impl Node {
             Message::MapPull | Message::MapChunk | Message::MapWant | Message::MapRuns => {
                 self.on_map_message(source, &datagram, &mut budget)
             }
-            #[cfg(feature = "queries")]
             Message::Ask { .. } | Message::Answer { .. } => {
-                self.on_query_message(source, &datagram)
+                // Without the feature, these kinds are dropped as unknown when decoding.
+                #[cfg(feature = "queries")]
+                self.on_query_message(source, &datagram);
             }
         }
     }
@@ -196,7 +197,6 @@ impl Node {
             | Message::MapChunk
             | Message::MapWant
             | Message::MapRuns => count(&mut effects.metrics.dropped.own),
-            #[cfg(feature = "queries")]
             Message::Ask { .. } | Message::Answer { .. } => {
                 count(&mut effects.metrics.dropped.own);
             }
@@ -258,7 +258,6 @@ pub(super) const fn sign_of(datagram: &Datagram<'_>) -> Sign {
         | Message::MapPull
         | Message::MapWant => Sign::Sending,
         // An application may take a minute to respond, so this is no recent proof.
-        #[cfg(feature = "queries")]
         Message::Ask { .. } | Message::Answer { .. } => Sign::Sending,
     }
 }

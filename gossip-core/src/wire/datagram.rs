@@ -16,7 +16,6 @@ use super::message::{
 };
 use crate::base::codec;
 use crate::base::codec::Writer;
-#[cfg(feature = "queries")]
 use crate::base::key_value::{Key, MAX_VALUE};
 use crate::base::origin::Origin;
 use crate::base::query_id::TICKET_BYTES;
@@ -153,10 +152,8 @@ impl<'a> Datagram<'a> {
             | Message::Pong { .. }
             | Message::NameClaim { .. } => rest.is_empty().then_some(nothing),
             Message::PathProbe { .. } => rest.iter().all(|byte| *byte == 0).then_some(nothing),
-            #[cfg(feature = "queries")]
             Message::Ask { .. } => read_query(rest).map(|_| nothing),
             // An answer without a payload must use the short form.
-            #[cfg(feature = "queries")]
             Message::Answer { .. } => (1..=MAX_VALUE).contains(&rest.len()).then_some(nothing),
         };
         Ok(Self {
@@ -169,7 +166,6 @@ impl<'a> Datagram<'a> {
 }
 
 /// Decodes the topic and payload of a query.
-#[cfg(feature = "queries")]
 pub(crate) fn read_query(bytes: &[u8]) -> Option<(Key, &[u8])> {
     let (name, payload): (&str, _) = codec::take(bytes)?;
     let name = Key::new(name).ok()?;

@@ -8,7 +8,6 @@ mod text;
 
 use alloc::vec::Vec;
 
-#[cfg(feature = "queries")]
 use super::datagram::read_query;
 use super::datagram::{Datagram, DecodeError, Short, UnknownItem};
 use super::frame::{
@@ -125,7 +124,6 @@ impl<'a> Dissection<'a> {
     const fn is_short(&self) -> bool {
         match self.datagram.message {
             Message::Heartbeat { .. } => true,
-            #[cfg(feature = "queries")]
             Message::Answer { .. } => self.datagram.items.bytes().is_empty(),
             _ => false,
         }
@@ -146,7 +144,6 @@ impl<'a> Dissection<'a> {
                 body.extend(Hint::at(sender.id, sender.generation).0);
                 codec::append(&mut body, &counter);
             }
-            #[cfg(feature = "queries")]
             Message::Answer { ticket } if self.is_short() => body.extend(ticket.0),
             _ => codec::append(&mut body, &(sender, message)),
         }
@@ -173,9 +170,7 @@ impl<'a> Dissection<'a> {
                 }
             }
             Message::PathProbe { .. } => body.extend(items.bytes()),
-            #[cfg(feature = "queries")]
             Message::Answer { .. } => body.extend(items.bytes()),
-            #[cfg(feature = "queries")]
             Message::Ask { .. } => {
                 if let Some((name, payload)) = read_query(items.bytes()) {
                     codec::append(&mut body, &name.as_str());

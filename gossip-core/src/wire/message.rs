@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::config::Mode;
 use crate::base::identity::{Generation, NodeId};
-#[cfg(feature = "queries")]
 use crate::base::query_id::Ticket;
 use crate::base::time::UnixTime;
 use crate::base::{codec, fixed};
@@ -77,15 +76,11 @@ pub(crate) enum Message {
     MapRuns,
     /// A path MTU probe, padded with zeros. The response is a pong.
     PathProbe { token: u32 },
-    // Remove the `cfg` attributes from the next two variants when appending a kind, so that its
-    // number is the same in all builds. They only save code size on microcontrollers.
     /// A query, to be answered with `ticket` within `left` milliseconds. The topic and payload
     /// follow.
-    #[cfg(feature = "queries")]
     Ask { ticket: Ticket, left: u16 },
     /// An answer to a query. The payload follows. An empty answer has a short form, which is only
     /// its [`Ticket`].
-    #[cfg(feature = "queries")]
     Answer { ticket: Ticket },
 }
 
@@ -353,7 +348,6 @@ mod tests {
     fn has_feature(message: &Message) -> bool {
         match message {
             Message::MapPull | Message::MapChunk | Message::MapWant | Message::MapRuns => HAS_MAP,
-            #[cfg(feature = "queries")]
             Message::Ask { .. } | Message::Answer { .. } => true,
             Message::Heartbeat { .. }
             | Message::Ping { .. }

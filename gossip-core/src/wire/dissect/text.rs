@@ -5,7 +5,6 @@ use core::fmt;
 
 use super::{AllItems, AnyItem, Dissection};
 use crate::base::origin::Origin;
-#[cfg(feature = "queries")]
 use crate::base::query_id::Ticket;
 use crate::model::member_log::attribute::Declared;
 use crate::model::member_log::entry::{Entries, Entry};
@@ -14,7 +13,6 @@ use crate::model::replica;
 use crate::model::replica::{
     Cursor, DeltaPiece, Frontier, VectorItem, Write, read_chunk, read_pull, read_wanted,
 };
-#[cfg(feature = "queries")]
 use crate::wire::datagram::read_query;
 use crate::wire::message::{Delta, Extent, Item, Message, ModeTag, Summary, read_beat, read_clock};
 
@@ -41,7 +39,6 @@ impl fmt::Display for Dissection<'_> {
                 "path MTU probe {token:08x}, {} bytes of padding, {from}",
                 items.len()
             ),
-            #[cfg(feature = "queries")]
             Message::Ask { ticket, left } => {
                 write!(f, "query {ticket} {from}, timeout {left} ms")?;
                 let Some((name, payload)) = read_query(items) else {
@@ -49,9 +46,7 @@ impl fmt::Display for Dissection<'_> {
                 };
                 write!(f, "\n  {:?} = {}", name.as_str(), Text(payload))
             }
-            #[cfg(feature = "queries")]
             Message::Answer { ticket } if items.is_empty() => write!(f, "answer to {ticket}"),
-            #[cfg(feature = "queries")]
             Message::Answer { ticket } => write!(f, "answer to {ticket} {from}\n  {}", Text(items)),
             Message::NameClaim { since } => {
                 write!(f, "name claim {from}: held since {since}")
@@ -266,7 +261,6 @@ impl fmt::Display for CursorText {
     }
 }
 
-#[cfg(feature = "queries")]
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
