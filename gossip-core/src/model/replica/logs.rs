@@ -14,7 +14,6 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::base::growth::reserve_more;
-use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 use crate::base::time::UnixTime;
 use crate::model::member_log::table_hash::HashKey;
@@ -414,6 +413,7 @@ impl Logs {
 mod tests {
     use super::*;
     use crate::base::hlc::Stamp;
+    use crate::base::identity::{Generation, NodeId};
 
     fn origin(id: u64) -> Origin {
         Origin {

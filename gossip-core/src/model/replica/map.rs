@@ -3,7 +3,6 @@
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 
-use super::apply_order::Applied;
 use super::apply_order::ApplyOrder;
 use super::budget::DEFAULT_STEP_BUDGET;
 use super::change_queue::ChangeQueue;
@@ -300,7 +299,7 @@ impl Map {
                 assert!(write.version <= log.frontier, "what is held is known");
             }
             let applied = self.apply_order.at(write.position);
-            assert_eq!(applied, Some(Applied::Write(slot)));
+            assert_eq!(applied, Some(super::apply_order::Applied::Write(slot)));
             let key_pos = self.key_index.find(&self.slab, write.key()).unwrap();
             let siblings = self.slab.linked(self.key_index.first(key_pos));
             assert_eq!(siblings.filter(|(other, _)| *other == slot).count(), 1);
@@ -321,7 +320,7 @@ impl Map {
             if log.position > 0 {
                 risen += 1;
                 let applied = self.apply_order.at(log.position);
-                assert_eq!(applied, Some(Applied::Frontier(slot)));
+                assert_eq!(applied, Some(super::apply_order::Applied::Frontier(slot)));
             }
         }
         self.apply_order
