@@ -5,6 +5,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_core::Stream;
+use futures_lite::future::or;
 use gossip_core::Event;
 use gossip_core::adapter::host::{EventStream, Host, Owner, Storage};
 use gossip_core::adapter::{Config, SpawnError};
@@ -53,8 +54,14 @@ impl Handle {
         &self.0
     }
 
+    /// Runs `future`. Returns `None` if `timeout` elapses or the node ends first.
     async fn within<T>(&self, timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
-        task::within(timeout, future).await
+        let ended = async {
+            let _ = self.0.join().await;
+            None
+        };
+        let completed = async { Some(future.await) };
+        task::within(timeout, or(completed, ended)).await?
     }
 }
 

@@ -2,10 +2,10 @@
 
 use std::future::{pending, poll_fn};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use async_std::net::UdpSocket;
+use async_io::Async;
 use async_std::task;
 use futures_lite::future::or;
 use gossip_core::adapter::host::{Driver, EventStream, Next, Owner, Storage};
@@ -22,7 +22,9 @@ pub(crate) async fn spawn(
     let may_block = config.advertise_host.is_some();
     let start = move || gossip_net::host::start(&config, store);
     let node = unblock_if(may_block, start).await?;
-    let (socket, mut driver) = (UdpSocket::from(node.socket), node.driver);
+    // The socket type of async-std would panic if the reactor refuses the registration.
+    let socket = Async::new(node.socket).map_err(SpawnError::System)?;
+    let mut driver = node.driver;
     task::spawn(async move {
         let outcome = run(socket, &mut driver).await;
         unblock_if(driver.has_store(), move || driver.finish(outcome)).await;
@@ -54,7 +56,7 @@ enum Input {
 }
 
 /// Consumes the socket, so that it is closed when this returns.
-async fn run(socket: UdpSocket, driver: &mut Driver) -> io::Result<()> {
+async fn run(socket: Async<UdpSocket>, driver: &mut Driver) -> io::Result<()> {
     let mut buffer = vec![0; Driver::RECEIVE_BUFFER_BYTES];
     loop {
         for _ in 0..TURNS_PER_YIELD {
@@ -75,7 +77,7 @@ async fn run(socket: UdpSocket, driver: &mut Driver) -> io::Result<()> {
     }
 }
 
-async fn next_input(socket: &UdpSocket, driver: &Driver, buffer: &mut [u8]) -> Input {
+async fn next_input(socket: &Async<UdpSocket>, driver: &Driver, buffer: &mut [u8]) -> Input {
     let send = async {
         match driver.pending() {
             Some((to, payload)) => Input::Sent(socket.send_to(payload, to).await),

@@ -73,6 +73,10 @@ pub fn bind(config: &Config) -> Result<Bound, SpawnError> {
     let socket = socket::bind(interfaces::with_scope(address)).map_err(refused)?;
     let local = socket.local_addr().map_err(refused)?;
     let advertised = advertise::choose(config, local, &advertise::System)?;
+    // An IPv6-only socket does not own the IPv4 port. An explicit address may be forwarded to it.
+    if config.advertise.is_none() && advertised.is_ipv4() && socket::is_ipv6_only(&socket) {
+        return Err(refused(std::io::ErrorKind::AddrInUse.into()));
+    }
 
     // The first scoped address selects the link, so the order of these calls matters.
     let addresses = AddressMap::new(local);

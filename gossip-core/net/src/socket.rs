@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, UdpSocket};
 
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
 /// Binds a nonblocking socket. An IPv6 socket is dual stack regardless of the system's default.
 pub(crate) fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
@@ -23,4 +23,10 @@ pub(crate) fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
     };
     socket.set_nonblocking(true)?;
     Ok(socket)
+}
+
+/// Whether the socket is an IPv6 socket that receives no IPv4 datagrams.
+pub(crate) fn is_ipv6_only(socket: &UdpSocket) -> bool {
+    let is_ipv6 = socket.local_addr().is_ok_and(|local| local.is_ipv6());
+    is_ipv6 && SockRef::from(socket).only_v6().unwrap_or(false)
 }

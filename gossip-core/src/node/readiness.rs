@@ -60,8 +60,9 @@ impl Node {
         self.env.config.seeds_to_come |= has_names;
         if has_names || !first.is_empty() {
             self.local.set_first_seed(&self.env, first);
-        } else {
-            self.local.clear_first_seed();
+        } else if self.local.clear_first_seed() {
+            // The names that were to provide the seeds have been withdrawn.
+            self.env.config.seeds_to_come = false;
         }
     }
 

@@ -48,13 +48,14 @@ impl State {
     }
 }
 
-/// Stops the compaction thread when the writer thread exits, even by a panic.
+/// Stops the compaction thread and ends all waits when the writer thread exits, even by a panic.
 struct ShutdownGuard<'a>(&'a Writer);
 
 impl Drop for ShutdownGuard<'_> {
     fn drop(&mut self) {
         self.0.lock().has_ended = true;
         self.0.wake_compactor.notify_one();
+        self.0.written.notify_all();
     }
 }
 
@@ -97,12 +98,12 @@ impl Writer {
     }
 
     pub(crate) fn wait(&self, number: u64, timeout: Duration) -> Result<(), NotStored> {
-        let is_pending = |state: &mut State| state.stored < number;
+        let is_pending = |state: &mut State| state.stored < number && !state.has_ended;
         let waited = self
             .written
             .wait_timeout_while(self.lock(), timeout, is_pending);
-        let (state, waited) = waited.unwrap_or_else(PoisonError::into_inner);
-        if waited.timed_out() {
+        let (state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        if state.stored < number {
             return Err(NotStored::Late(state.failure.clone()));
         }
         Ok(())
@@ -187,8 +188,8 @@ impl Writer {
         }
     }
 
-    /// Blocks until batches are pending, and for `COMMIT_RETRY_DELAY` after a failure. Returns them with the
-    /// number of the last one, or `None` once the store is closed and drained.
+    /// Blocks until batches are pending, and for `COMMIT_RETRY_DELAY` after a failure. Returns them
+    /// with the number of the last one, or `None` once the store is closed and drained.
     fn take(&self) -> Option<(StoreBatch, u64)> {
         let mut state = self.lock();
         if state.failure.is_some() {
@@ -212,6 +213,17 @@ mod tests {
     use gossip_core::{Command, Config, Identity, Instant, Key, Node, UnixTime, Value};
 
     use super::*;
+
+    #[test]
+    fn a_wait_for_a_batch_that_was_never_stored_ends_with_the_writer() {
+        let writer = Writer::default();
+        let number = writer.append(StoreBatch::default());
+        thread::scope(|scope| {
+            let waiting = scope.spawn(|| writer.wait(number, Duration::MAX));
+            drop(ShutdownGuard(&writer));
+            assert!(matches!(waiting.join(), Ok(Err(NotStored::Late(_)))));
+        });
+    }
 
     /// Simulates a hung disk while the same keys are overwritten until compaction is due.
     #[test]

@@ -161,6 +161,10 @@ fn the_ipv6_wildcard_is_dual_stack_whatever_the_system_default() {
         // With this default, the IPv6 port is free although the IPv4 port is taken.
         let c = start("c", "--bind [::]:7946 --advertise ::1");
         assert_eq!(advertised(&c), "[::1]:7946");
+        let _other = UdpSocket::bind("127.0.0.1:7000").unwrap();
+        let (code, error) = refusal("--bind [::]:7000 --advertise lo");
+        assert!(error.contains("in use"), "{error}");
+        assert_eq!(code, Some(1));
     });
 }
 

@@ -7,6 +7,7 @@ use core::net::SocketAddr;
 use core::task::{Poll, Waker};
 use core::time::Duration;
 use std::io::{self, ErrorKind};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::state::{Host, Phase};
 use super::waiters::Interest;
@@ -239,6 +240,8 @@ impl Drop for Driver {
     fn drop(&mut self) {
         if !self.host.lock().has_ended() {
             self.host.stop();
+            // A node that has panicked may panic again, which must not prevent it from ending.
+            let _ = catch_unwind(AssertUnwindSafe(|| self.host.begin_flush()));
             self.end(Err(io::Error::other(
                 "the node's event loop panicked or was dropped",
             )));

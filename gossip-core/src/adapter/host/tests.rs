@@ -51,6 +51,7 @@ impl Network for NoNames {
 #[derive(Debug, Default)]
 struct FullDisk {
     on_close: Arc<Mutex<Option<Waker>>>,
+    catch_ups: Arc<AtomicU32>,
 }
 
 impl Storage for FullDisk {
@@ -61,6 +62,7 @@ impl Storage for FullDisk {
         None
     }
     fn catch_up(&self, _: &mut Node) -> u64 {
+        self.catch_ups.fetch_add(1, SeqCst);
         1
     }
     fn wait(&self, _: u64, _: Duration) -> Option<()> {
@@ -284,6 +286,17 @@ fn no_write_is_accepted_after_the_last_batch() {
     *on_close.lock().unwrap() = Some(Arc::clone(&writer).into());
     driver.finish(Err(ErrorKind::NotConnected.into()));
     assert_eq!(writer.1.load(SeqCst), 1);
+}
+
+#[test]
+fn a_dropped_event_loop_hands_the_last_writes_to_the_store() {
+    let store = FullDisk::default();
+    let catch_ups = Arc::clone(&store.catch_ups);
+    let (host, _events, driver) = joining(Some(Box::new(store)));
+    host.command(put()).unwrap();
+    let before = catch_ups.load(SeqCst);
+    drop(driver);
+    assert_eq!(catch_ups.load(SeqCst), before + 1);
 }
 
 #[test]

@@ -69,6 +69,17 @@ fn a_seed_name_stands_for_its_lowest_address_once_it_resolves() {
 }
 
 #[test]
+fn a_node_whose_seed_names_are_withdrawn_starts_a_cluster() {
+    let mut node = node_with("b", 2, |config| config.seeds_to_come = true);
+    let names = SeedList::parse(&[], &["first:1".to_string()]).unwrap();
+    node.handle_seeds(at(1), &names);
+    node.handle_timeout(at(4_000));
+    assert_eq!(node.readiness(), Readiness::SeedsUnresolved);
+    node.handle_seeds(at(4_000), &SeedList::default());
+    assert_eq!(node.readiness(), Readiness::Ready);
+}
+
+#[test]
 fn a_node_recognises_itself_as_the_first_seed_under_another_address() {
     let (other, own) = ("192.0.2.1:2", "192.0.2.2:2");
     for (seeds, from, expected) in [

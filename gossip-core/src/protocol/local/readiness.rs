@@ -169,9 +169,10 @@ impl Local {
         self.readiness.first_seed = lowest.map_or(FirstSeed::Unresolved, FirstSeed::Resolved);
     }
 
-    /// Makes the first of `Config::seeds` the first listed seed again.
-    pub(crate) const fn clear_first_seed(&mut self) {
-        self.readiness.first_seed = FirstSeed::Configured;
+    /// Makes the first of `Config::seeds` the first listed seed again. Returns whether a seed list
+    /// had set another one.
+    pub(crate) fn clear_first_seed(&mut self) -> bool {
+        core::mem::take(&mut self.readiness.first_seed) != FirstSeed::Configured
     }
 
     /// Handles a datagram that this node sent and that has come back from `from`: records whether
