@@ -103,7 +103,7 @@ pub enum Targets {
 /// Identifies an incoming query. Pass it to [`Command::Answer`](crate::Command::Answer).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AnswerToken {
-    pub(crate) requester: NodeId,
+    pub(crate) asker: NodeId,
     pub(crate) ticket: Ticket,
 }
 

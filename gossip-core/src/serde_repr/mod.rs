@@ -76,7 +76,7 @@ impl<'de> Deserialize<'de> for NodeId {
 /// Serialises as the requester's id, a dash, and the ticket in hexadecimal.
 impl Serialize for AnswerToken {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(&format_args!("{}-{}", self.requester, Hex(&self.ticket.0)))
+        serializer.collect_str(&format_args!("{}-{}", self.asker, Hex(&self.ticket.0)))
     }
 }
 
@@ -90,7 +90,7 @@ impl<'de> Deserialize<'de> for AnswerToken {
         let (requester, ticket) =
             parts.ok_or_else(|| D::Error::custom("a token must be copied from the query event"))?;
         Ok(Self {
-            requester: NodeId::from_u64(u64::from_be_bytes(requester)),
+            asker: NodeId::from_u64(u64::from_be_bytes(requester)),
             ticket: Ticket(ticket),
         })
     }

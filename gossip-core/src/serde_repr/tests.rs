@@ -50,7 +50,7 @@ fn stamp() -> Stamp {
 
 fn token() -> AnswerToken {
     AnswerToken {
-        requester: id(),
+        asker: id(),
         ticket: Ticket([1, 2, 3, 4, 5, 255]),
     }
 }

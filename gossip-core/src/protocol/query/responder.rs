@@ -116,7 +116,7 @@ impl Responder {
         effects.emit(Event::Query {
             from: requester.id,
             token: AnswerToken {
-                requester: requester.id,
+                asker: requester.id,
                 ticket: incoming.ticket,
             },
             name: incoming.name,
@@ -141,8 +141,7 @@ impl Responder {
             return Err(CommandError::EntryTooLarge { size, limit });
         }
         let is_open = |request: &&mut ReceivedRequest| {
-            let is_match =
-                request.requester.id == token.requester && request.ticket == token.ticket;
+            let is_match = request.requester.id == token.asker && request.ticket == token.ticket;
             is_match && request.answer == AnswerState::Awaited && env.now < request.until
         };
         let request = self.requests.iter_mut().find(is_open);
