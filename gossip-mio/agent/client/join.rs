@@ -57,7 +57,7 @@ impl Join {
                 Err(_) => break,
             }
             if peers(&answer) > peers_before && !has(&answer, "joined") {
-                credit_open_ports(&mut answer);
+                mark_unconfirmed(&mut answer);
             }
         }
         let mut report = self.client.report();
@@ -72,7 +72,7 @@ impl Join {
         match answer.get("outcomes") {
             _ if !self.wait || has(&answer, "joined") => Ok(()),
             Some(_) => Err(Failure::Unmet(
-                "the agent has not joined any of these seeds: correct the cause, or raise --timeout".to_owned(),
+                "none of these seeds is a live peer: correct the cause, or raise --timeout".to_owned(),
             )),
             None => Err(Failure::Runtime(
                 "the seeds were added, but this agent is too old to report the outcome: use gossip wait --members 2".to_owned(),
@@ -95,11 +95,11 @@ fn peers(answer: &Value) -> Option<u64> {
 /// Reports as joined every seed that is silent for no known reason. Called when the agent has
 /// gained peers, but none at a seed's address: a seed with several addresses can answer from
 /// another one.
-fn credit_open_ports(answer: &mut Value) {
+fn mark_unconfirmed(answer: &mut Value) {
     let outcomes = answer.get_mut("outcomes").and_then(Value::as_array_mut);
     for one in outcomes.into_iter().flatten() {
         if part(one, "outcome") == "silent" && part(one, "cause") == "unknown" {
-            *one = json!({ "seed": part(one, "seed"), "outcome": "joined" });
+            *one = json!({ "seed": part(one, "seed"), "outcome": "unconfirmed" });
         }
     }
 }
@@ -117,8 +117,9 @@ fn has(answer: &Value, outcome: &str) -> bool {
 fn line(one: &Value) -> String {
     let seed = text(one, "seed");
     match text(one, "outcome").as_str() {
-        "joined" if part(one, "member").is_null() => Tone::Good.paint(format_args!(
-            "{seed}: joined, presumably; the agent has new peers, but none has this address"
+        "unconfirmed" => Tone::Doubt.paint(format_args!(
+            "{seed}: unconfirmed; the agent has new peers, but none advertises this address. \
+             Next step: check gossip members"
         )),
         "joined" => Tone::Good.paint(format_args!("{seed}: joined {}", text(one, "member"))),
         "own" => format!("{seed} is this agent's own address"),

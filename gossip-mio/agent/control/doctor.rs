@@ -25,7 +25,7 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
 const CONVERGENCE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The tolerated clock skew, in milliseconds.
-const MAX_SKEW_MILLIS: i64 = 2000;
+const MAX_SKEW_MILLIS: u64 = 2000;
 
 /// The recommended traffic limit in bytes per second: 1% of a 100 Mbit/s link.
 const MAX_TRAFFIC_BYTES_PER_SECOND: u64 = 125_000;
@@ -346,7 +346,7 @@ fn clocks(members: &[MemberSnapshot], replies: &[Reply]) -> Finding {
         // Assume that the remote clock was read halfway through the round trip.
         let here = millis(reply.wall.checked_sub(reply.took / 2)?);
         Some((
-            reply.body.get("wall_ms")?.as_i64()? - here,
+            reply.body.get("wall_ms")?.as_i64()?.saturating_sub(here),
             Some(reply.from),
         ))
     };
@@ -359,7 +359,7 @@ fn clocks(members: &[MemberSnapshot], replies: &[Reply]) -> Finding {
     let middle = clocks.get(clocks.len() / 2).map_or(0, |(ahead, _)| *ahead);
     let off = clocks
         .iter()
-        .filter(|(ahead, _)| (ahead - middle).abs() > MAX_SKEW_MILLIS);
+        .filter(|(ahead, _)| ahead.abs_diff(middle) > MAX_SKEW_MILLIS);
     let name = |id: &Option<NodeId>| match id {
         Some(id) => members
             .iter()
@@ -518,6 +518,19 @@ mod tests {
         let two = [member(1, Some("x")), member(2, Some("y"))];
         assert!(!is_fine(&two, &[1]) && is_fine(&two, &[1, 2]));
         assert_eq!(seeding(&two, &seeds(&[1])).value, "1 in x, 0 in y");
+    }
+
+    #[test]
+    fn an_extreme_remote_clock_is_reported_as_skewed() {
+        for wall_ms in [i64::MIN, i64::MAX] {
+            let reply = Reply {
+                from: member(1, None).id,
+                took: SECOND,
+                wall: SystemTime::now(),
+                body: serde_json::json!({ "wall_ms": wall_ms }),
+            };
+            assert!(!clocks(&[], &[reply]).is_fine);
+        }
     }
 
     #[test]

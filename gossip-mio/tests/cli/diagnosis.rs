@@ -205,7 +205,7 @@ fn an_unreachable_advertised_address_is_reported_on_both_nodes() {
 /// The seed replies from 127.0.0.1, so nothing links it to the address that was given.
 #[cfg(target_os = "linux")]
 #[test]
-fn join_succeeds_through_an_address_that_the_seed_does_not_advertise() {
+fn a_join_through_an_address_that_no_peer_advertises_is_unconfirmed() {
     let flags = [
         "--bind",
         "0.0.0.0:0",
@@ -217,6 +217,6 @@ fn join_succeeds_through_an_address_that_the_seed_does_not_advertise() {
     let seed = Agent::run(crate::agent::gossip(&[]), "seed", &flags);
     let alias = seed.address.replace("0.0.0.0", "127.0.0.2");
     let joined = Agent::start("b", &[]).asked(&["join", "--wait", "--timeout", "40s", &alias]);
-    assert_eq!(joined.status.code(), Some(0));
-    assert_contains(&stdout(&joined), &[&format!("{alias}: joined")]);
+    assert_eq!(joined.status.code(), Some(4));
+    assert_contains(&stdout(&joined), &[&format!("{alias}: unconfirmed")]);
 }
