@@ -42,8 +42,8 @@ pub(crate) fn with_scope(mut address: SocketAddr) -> SocketAddr {
     address
 }
 
-/// Parses `IP:PORT`. Unlike [`SocketAddr`]'s parser, it accepts the name of a local interface as the
-/// zone of an IPv6 address: `[fe80::1%eth0]:7946`.
+/// Parses `IP:PORT`. Unlike [`SocketAddr`]'s parser, it accepts the name of a local interface as
+/// the zone of an IPv6 address: `[fe80::1%eth0]:7946`.
 #[must_use]
 pub fn parse_address(text: &str) -> Option<SocketAddr> {
     text.parse().ok().or_else(|| {

@@ -1,4 +1,4 @@
-//! The memory budget of one incoming datagram (T13).
+//! The memory budget of one incoming datagram (rule T13).
 //!
 //! A few bytes on the wire can make a node allocate many: an unknown member needs a record, and a
 //! vote is indexed in addition to its log entry. Each datagram therefore has a budget derived from

@@ -160,8 +160,8 @@ impl Effects {
         self.send(Outgoing::Ping { to, token });
     }
 
-    /// Queues a ping that tests whether a member hears this node (F4a). Its odd token asks only for
-    /// a `Pong`, so that two nodes cannot ping each other endlessly.
+    /// Queues a ping that tests whether a member hears this node (rule F4a). Its odd token asks
+    /// only for a `Pong`, so that two nodes cannot ping each other endlessly.
     pub(crate) fn ping_reciprocally(&mut self, to: NodeId) {
         let token = self.rng.next_u32() | 1;
         self.send(Outgoing::Ping { to, token });

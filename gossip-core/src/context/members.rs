@@ -76,7 +76,7 @@ impl Members {
         self.recent_changes.record(env.own_id, env.now);
     }
 
-    /// Whether a large cluster is changing rapidly (P8g), as when many nodes join at once or a
+    /// Whether a large cluster is changing rapidly (rule P8g), as when many nodes join at once or a
     /// partition heals. Every datagram per change then matters.
     pub(crate) fn is_churning(&self, env: &Env) -> bool {
         self.table.is_large() && self.has_many_changes(env)

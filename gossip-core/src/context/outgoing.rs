@@ -31,16 +31,16 @@ pub(crate) enum Outgoing {
     PathProbe(PathProbe),
     /// The response to a ping or a path probe.
     Pong { to: Receiver, token: u32 },
-    /// A ping that validates an address (V2).
+    /// A ping that validates an address (rule V2).
     Challenge { to: Receiver, token: u32 },
-    /// This node's claim to its name, sent to another node with that name (N18).
+    /// This node's claim to its name, sent to another node with that name (rule N18).
     NameClaim { to: Receiver },
     /// The first step of an exchange.
     Syn { to: Receiver },
-    /// A SYN that is resent with the token of a challenge (V4).
+    /// A SYN that is resent with the token of a challenge (rule V4).
     SynWithEcho { to: Receiver, token: u32 },
-    /// A SYN (the first message of an exchange) that doubles as the heartbeat to a neighbour
-    /// (E18b).
+    /// A SYN (the first message of an exchange) that doubles as the heartbeat to a neighbour (rule
+    /// E18b).
     SynWithBeat { to: Receiver },
     /// A later step of an exchange.
     Answer(Answer),
@@ -254,12 +254,13 @@ pub(crate) enum Planned {
     /// that version.
     Delta { origin: NodeId, after: u64 },
     /// The entries of a member's log above `after`, even below the GC watermark. The receiver has
-    /// buffered the earlier part of the delta, and checks whether the two can be combined (T7).
+    /// buffered the earlier part of the delta, and checks whether the two can be combined (rule
+    /// T7).
     Rest { origin: NodeId, after: u64 },
     /// The hashes of the member logs in each equal part of an id range.
     Split(Region),
     /// The tombstone with which peers have removed a member, sent to that member because it is live
-    /// in this node's view (N11).
+    /// in this node's view (rule N11).
     Tombstone(NodeId),
     /// A list of all member logs that this node holds in an id range.
     List(Region),

@@ -1,4 +1,5 @@
-//! Applies the [trust rule](crate::protocol::trust) to incoming datagrams: challenges and their echoes.
+//! Applies the [trust rule](crate::protocol::trust) to incoming datagrams: challenges and their
+//! echoes.
 
 use core::net::SocketAddr;
 
@@ -95,8 +96,8 @@ impl Node {
     }
 
     /// Whether a resent SYN only answers a liveness ping, which its sender cannot tell from an
-    /// address validation challenge (V4a). A member that is up has already had the response to the
-    /// original SYN.
+    /// address validation challenge (rule V4a). A member that is up has already had the response to
+    /// the original SYN.
     fn was_already_answered(&self, from: SocketAddr, sender: Origin) -> bool {
         let record = self.members.table.get(sender.id);
         record.is_some_and(|record| record.declared() == Declared::Up)
@@ -171,8 +172,8 @@ impl Node {
         let Some(proof) = self.on_echo(source, token) else {
             return;
         };
-        // The request that caused the challenge was dropped (V1b). A joining node cannot repeat it
-        // if this node answers from another address than the one it contacted.
+        // The request that caused the challenge was dropped (rule V1b). A joining node cannot
+        // repeat it if this node answers from another address than the one it contacted.
         let Origin { id, generation } = source.sender;
         let is_joining = proof.was_awaited && !self.members.table.is_live_under(id, generation);
         if (proof.is_new || is_joining) && !proof.is_unstable {

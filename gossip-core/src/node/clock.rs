@@ -1,4 +1,4 @@
-//! The wall clock: local updates, peers' samples and recovery from skew (C3, C4).
+//! The wall clock: local updates, peers' samples and recovery from skew (rules C3, C4).
 //!
 //! Nodes reject a generation more than `max_clock_skew` ahead, and no clock follows such a stamp. A
 //! node whose clock is that far ahead notifies its application and rejects map writes. Once its

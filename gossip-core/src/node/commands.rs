@@ -189,7 +189,7 @@ impl Node {
         }
     }
 
-    /// Publishes a new address for this node (N20a).
+    /// Publishes a new address for this node (rule N20a).
     fn set_address(&mut self, address: SocketAddr) -> Result<(), CommandError> {
         if !is_reachable(&address) {
             return Err(CommandError::Unreachable(address));

@@ -284,7 +284,7 @@ impl Node {
         }
     }
 
-    /// Whether pushes may use a single tree and advertise no other logs (P8g): the cluster is
+    /// Whether pushes may use a single tree and advertise no other logs (rule P8g): the cluster is
     /// changing rapidly, there is no packet loss, and no recently failed member that a single tree
     /// might pass through.
     pub(super) fn uses_single_tree(&self) -> bool {
@@ -347,7 +347,7 @@ impl Node {
         next
     }
 
-    /// Advances time monotonically and detects process pauses (F48).
+    /// Advances time monotonically and detects process pauses (rule F48).
     ///
     /// A deadline missed by more than an interval means that the host was suspended or overloaded,
     /// and that time must not count as the neighbours' silence.

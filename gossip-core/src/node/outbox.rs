@@ -2,7 +2,7 @@
 //!
 //! Messages are encoded only when polled, so a datagram carries the latest state. When the queue is
 //! full, the oldest repair message is dropped, since periodic rounds make up for it. If there is
-//! none, the oldest message is dropped (E14).
+//! none, the oldest message is dropped (rule E14).
 //!
 //! Invariant: the queue never exceeds its capacity.
 

@@ -72,7 +72,8 @@ impl Node {
         }
     }
 
-    /// Sends a response. One that is larger than its request waits for address validation (Q5).
+    /// Sends a response. One that is larger than its request waits for address validation (rule
+    /// Q5).
     fn reply(&mut self, reply: Reply) {
         if reply.is_short || self.allows(reply.to, reply.requester, Action::LargeResponse) {
             reply.send(&mut self.effects);

@@ -116,7 +116,7 @@ impl Node {
         }
     }
 
-    /// Dispatches a message. `budget` is the datagram's memory budget (T13).
+    /// Dispatches a message. `budget` is the datagram's memory budget (rule T13).
     fn on_message(
         &mut self,
         from: SocketAddr,
@@ -231,7 +231,7 @@ impl Weight {
     }
 }
 
-/// What a datagram proves about whether its sender hears this node (F4a).
+/// What a datagram proves about whether its sender hears this node (rule F4a).
 pub(super) const fn sign_of(datagram: &Datagram<'_>) -> Sign {
     match &datagram.message {
         // Heartbeats go only to members that are heard. The others are responses.

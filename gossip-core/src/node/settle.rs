@@ -99,7 +99,7 @@ impl Node {
     }
 
     /// Reports members to the application as up, with their attributes: all that are ready, or only
-    /// `one`. A joining node defers this (N4).
+    /// `one`. A joining node defers this (rule N4).
     pub(super) fn report_up(&mut self, one: Option<NodeId>) {
         if self.local.standing() == Standing::Joining {
             return;

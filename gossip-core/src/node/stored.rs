@@ -19,7 +19,7 @@ use crate::model::replica::StoredReplica;
 #[derive(Debug, Default)]
 pub(super) struct Stored {
     /// The configured attributes. They are not stored, so that removing them from the configuration
-    /// deletes them (K4).
+    /// deletes them (rule K4).
     pub(super) configured: Vec<Key>,
     /// Whether the `Format` record, which names the owner, has been written.
     pub(super) is_marked: bool,

@@ -74,7 +74,8 @@ impl Node {
         let seeds_to_come = config.seeds_to_come;
         config.seeds_to_come |= !known.is_empty();
         // The clock may have gone back since, so start after the stored stamp, unless that came
-        // from a skewed clock (K3). Stamps are then corrected as if the process had kept running.
+        // from a skewed clock (rule K3). Stamps are then corrected as if the process had kept
+        // running.
         let next = stored.stamp.time().saturating_add(Duration::from_millis(1));
         let is_credible = next <= wall.saturating_add(config.max_clock_skew);
         let begins = if is_credible { wall.max(next) } else { wall };
@@ -150,9 +151,9 @@ impl Node {
         }
     }
 
-    /// Stores the members' addresses (K5). Members that left are kept, since the whole cluster may
-    /// have shut down gracefully. So is a limited number not seen since the start, since this node
-    /// may be the first one back.
+    /// Stores the members' addresses (rule K5). Members that left are kept, since the whole cluster
+    /// may have shut down gracefully. So is a limited number not seen since the start, since this
+    /// node may be the first one back.
     fn store_addresses(&self, stored: &mut Stored, batch: &mut StoreBatch) {
         let (now, table) = (self.env.now, &self.members.table);
         if let Some((at, members)) = stored.scanned {

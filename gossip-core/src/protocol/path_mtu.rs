@@ -1,4 +1,4 @@
-//! Path MTU discovery (W8a).
+//! Path MTU discovery (rule W8a).
 //!
 //! Tunnels and some networks silently drop large datagrams. Datagrams are therefore filled only to
 //! a size that every path should carry ([`Config::safe_datagram`]), unless a single entry needs
@@ -585,7 +585,8 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
-        /// For any loss and path MTU, no limit is below `MIN_PATH_BYTES`, and none stays above the MTU.
+        /// For any loss and path MTU, no limit is below `MIN_PATH_BYTES`, and none stays above the
+        /// MTU.
         #[test]
         fn lengths_stay_within_their_bounds(
             carries in MIN_PATH_BYTES..1400, len in MIN_PATH_BYTES + 1..1400, lost in 0_u32..4, seed in any::<u64>(),

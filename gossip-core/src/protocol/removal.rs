@@ -18,9 +18,9 @@
 //!
 //! Members that left at or before the prune time are pruned too; their logs record when they left.
 //!
-//! The prune time stays at least [`MIN_TOMBSTONE_INTERVALS`] intervals in the past, by when every node has finished
-//! removing the member. A replica that was offline past the prune time may still reintroduce a
-//! member, which is then found silent and removed again.
+//! The prune time stays at least [`MIN_TOMBSTONE_INTERVALS`] intervals in the past, by when every
+//! node has finished removing the member. A replica that was offline past the prune time may still
+//! reintroduce a member, which is then found silent and removed again.
 
 use alloc::vec::Vec;
 
@@ -48,7 +48,7 @@ const MIN_RECORDS_PER_ROUND: usize = 4;
 /// The maximum number of rounds for one pass over the table, so that churn cannot outpace it.
 const MAX_ROUNDS_PER_PASS: usize = 64;
 
-/// Intervals before a node starts to back off from a member that it has never heard (N12a).
+/// Intervals before a node starts to back off from a member that it has never heard (rule N12a).
 const UNHEARD_BACKOFF_INTERVALS: u32 = 16;
 
 /// The component that removes members and prunes their tombstones. See the [module](self).
@@ -86,8 +86,8 @@ impl Removal {
         }
     }
 
-    /// Raises the prune time to `proposed`, a peer's or a locally computed value. Returns whether it
-    /// rose, in which case the caller must call [`prune_up_to`].
+    /// Raises the prune time to `proposed`, a peer's or a locally computed value. Returns whether
+    /// it rose, in which case the caller must call [`prune_up_to`].
     ///
     /// A value in the future comes from a skewed clock and is ignored.
     pub(crate) fn raise_prune_time(&mut self, env: &Env, proposed: u64) -> bool {
@@ -177,11 +177,11 @@ impl Removal {
     }
 }
 
-/// Whether to contact a down or removed member now (N12a).
+/// Whether to contact a down or removed member now (rule N12a).
 ///
 /// A member that was never heard may be forged to direct traffic at its address. After *n* times
-/// [`UNHEARD_BACKOFF_INTERVALS`] intervals, only one attempt in *n* is made. Attempts never stop, because the member
-/// may be behind a partition that predates this node.
+/// [`UNHEARD_BACKOFF_INTERVALS`] intervals, only one attempt in *n* is made. Attempts never stop,
+/// because the member may be behind a partition that predates this node.
 pub(crate) fn may_return(env: &Env, members: &Members, effects: &mut Effects, id: NodeId) -> bool {
     let unheard = members
         .table
@@ -237,7 +237,7 @@ pub(crate) fn collectable(env: &Env, log: &Log) -> Option<u64> {
 }
 
 /// Returns the Unix time, in seconds, up to which departed members must be pruned to meet the
-/// limits on their age and number, or 0 if none must (N15).
+/// limits on their age and number, or 0 if none must (rule N15).
 pub(crate) fn due_prune_time(env: &Env, members: &Members) -> u64 {
     let second = second(&env.clock, env.now);
     let lingers = second.saturating_sub(env.intervals(MIN_TOMBSTONE_INTERVALS).as_secs());

@@ -1,4 +1,4 @@
-//! The addresses of members that were removed while down (N12).
+//! The addresses of members that were removed while down (rule N12).
 //!
 //! If a partition outlasts `remove_after`, each side removes the other, and without seeds there it
 //! would never make contact again. A node therefore retries these addresses occasionally, until the

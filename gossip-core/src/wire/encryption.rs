@@ -182,9 +182,9 @@ impl Keyring {
         self.keys.iter().position(|(held, _)| held == key)
     }
 
-    /// Encrypts in place a body of `len` bytes at offset [`SEALED_HEADER_BYTES`]. The header must already
-    /// be written. Returns the frame's length, or `None` if there is no key or the buffer is too
-    /// small.
+    /// Encrypts in place a body of `len` bytes at offset [`SEALED_HEADER_BYTES`]. The header must
+    /// already be written. Returns the frame's length, or `None` if there is no key or the buffer
+    /// is too small.
     pub(crate) fn seal(
         &mut self,
         buffer: &mut [u8],

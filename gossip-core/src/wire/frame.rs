@@ -4,8 +4,8 @@
 //! - The checksum (CRC-32C, with the polynomial of RFC 3720) covers everything before it. It
 //!   detects corruption, not tampering.
 //! - The cluster tag separates clusters that reach each other by accident. It is not secret.
-//! - If the [`SEALED_FLAG`] flag is set, a nonce, a ciphertext and an authentication tag replace the
-//!   body and the checksum.
+//! - If the [`SEALED_FLAG`] flag is set, a nonce, a ciphertext and an authentication tag replace
+//!   the body and the checksum.
 
 use crc::{CRC_32_ISCSI, Crc, Table};
 use siphasher::sip::SipHasher24;

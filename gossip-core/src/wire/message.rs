@@ -195,8 +195,8 @@ pub(crate) enum Item<'a> {
     Full(&'a [u8]),
     /// The sender's wall clock: [`CLOCK_BYTES`] little-endian bytes of Unix milliseconds.
     Clock(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
-    /// An address validation token for the receiver to echo in its reply: [`TOKEN_BYTES`] little-endian
-    /// bytes.
+    /// An address validation token for the receiver to echo in its reply: [`TOKEN_BYTES`]
+    /// little-endian bytes.
     Prove(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
     /// A Bloom filter of the member logs that the sender holds in an id range, requesting all
     /// others. See [`filter`](crate::protocol::anti_entropy::filter).
@@ -283,13 +283,14 @@ pub(crate) struct Summary {
     /// The upper half of the member's id.
     #[serde(with = "postcard::fixint::le")]
     pub(crate) prefix: u32,
-    /// A checksum of the id and generation: [`Salt::check`](crate::model::member_log::table_hash::Salt::check).
+    /// A checksum of the id and generation:
+    /// [`Salt::check`](crate::model::member_log::table_hash::Salt::check).
     #[serde(with = "postcard::fixint::le")]
     pub(crate) check: u16,
     pub(crate) frontier: u64,
 }
 
-/// Describes the prefix of a delta that has arrived, in order to request the rest (T8).
+/// Describes the prefix of a delta that has arrived, in order to request the rest (rule T8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Resume {
     /// The member, and the version up to which its log has arrived.

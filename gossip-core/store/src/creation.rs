@@ -1,8 +1,9 @@
 //! Atomic creation of a store.
 //!
 //! A crash while redb initialises a file leaves one that looks the same as a store with a destroyed
-//! header. To distinguish the two, a new file ends in [`CREATION_MARKER`] until it is complete. Creating the
-//! store in place, not by renaming, keeps the lock, owner, mode, symlink or bind mount of the file.
+//! header. To distinguish the two, a new file ends in [`CREATION_MARKER`] until it is complete.
+//! Creating the store in place, not by renaming, keeps the lock, owner, mode, symlink or bind mount
+//! of the file.
 
 use redb::backends::InMemoryBackend;
 use redb::{BackendError, StorageBackend};

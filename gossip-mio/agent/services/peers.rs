@@ -525,7 +525,8 @@ pub(crate) fn millis(time: SystemTime) -> i64 {
 }
 
 fn encoded(body: &Value) -> gossip_core::Value {
-    // An oversized payload would be sent empty, but `MAX_IDS_PER_PAYLOAD` keeps all within the limit.
+    // An oversized payload would be sent empty, but `MAX_IDS_PER_PAYLOAD` keeps all within the
+    // limit.
     gossip_core::Value::new(body.to_string()).unwrap_or_default()
 }
 

@@ -174,7 +174,7 @@ pub(crate) const LOG_TOMBSTONE_DIVISOR: usize = 16;
 const PROTOCOL_RESERVE_BYTES: usize = 2 * MAX_VALUE;
 
 /// The maximum size of a log that peers accept, in bytes: attributes, recent tombstones and
-/// protocol entries (T4a).
+/// protocol entries (rule T4a).
 pub(crate) fn max_log_bytes(max_state: u32) -> usize {
     let max_state = usize::try_from(max_state).unwrap_or(usize::MAX);
     let dead = max_state.div_euclid(LOG_TOMBSTONE_DIVISOR);

@@ -1,8 +1,8 @@
 //! A replica of one origin's log.
 //!
-//! A log holds the newest entry of each key. A replica applies a complete delta ([`CompleteDelta`]), which
-//! contains every live entry above some version. One delta therefore brings it up to date, however
-//! many writes it missed.
+//! A log holds the newest entry of each key. A replica applies a complete delta
+//! ([`CompleteDelta`]), which contains every live entry above some version. One delta therefore
+//! brings it up to date, however many writes it missed.
 //!
 //! # Invariants
 //!
@@ -208,7 +208,7 @@ impl Log {
         entries.extend_from_slice(later);
         self.content = Content::new(newest(&entries, later), floor);
         self.frontier = self.frontier.max(delta.frontier);
-        // Replicas need not keep what the origin has collected (T4b).
+        // Replicas need not keep what the origin has collected (rule T4b).
         self.drop_tombstones(delta.floor);
         self.content.raise_gc_watermark(delta.floor);
         debug_assert!(self.is_in_order());
@@ -244,8 +244,8 @@ impl Log {
         debug_assert!(self.is_in_order());
     }
 
-    /// The last version and total size of the oldest tombstones that add up to `min_bytes` bytes, or
-    /// of all tombstones if they are smaller. The version is 0 if there are none.
+    /// The last version and total size of the oldest tombstones that add up to `min_bytes` bytes,
+    /// or of all tombstones if they are smaller. The version is 0 if there are none.
     fn earliest_tombstones(&self, min_bytes: usize) -> (u64, usize) {
         let (mut last, mut size) = (0, 0_usize);
         let mut entries = self.entries().with_bytes();
@@ -377,8 +377,8 @@ pub(crate) fn keys(entries: Entries<'_>) -> SmallVec<[(&[u8], u64); 8]> {
 
 /// The newest entry of each key in `entries`, in version order, without expired broadcasts.
 ///
-/// Only the `later` entries at the end of `entries` can overwrite others. O(n log m) for n entries, of
-/// which m are later.
+/// Only the `later` entries at the end of `entries` can overwrite others. O(n log m) for n entries,
+/// of which m are later.
 fn newest(entries: &[u8], later: &[u8]) -> Vec<u8> {
     let keys = keys(Entries::new(later));
     let over = Entries::new(entries).filter_map(|entry| broadcast::over(&entry));

@@ -4,8 +4,9 @@
 //! is the sum of its buckets. Without them, narrowing would hash the whole table at each exchange
 //! step.
 //!
-//! Like the number of regions, the number of buckets is a power of [`REGION_PARTS`](super::region::REGION_PARTS),
-//! so a region is either smaller than a bucket or consists of whole buckets. The number only grows.
+//! Like the number of regions, the number of buckets is a power of
+//! [`REGION_PARTS`](super::region::REGION_PARTS), so a region is either smaller than a bucket or
+//! consists of whole buckets. The number only grows.
 
 use alloc::vec::Vec;
 

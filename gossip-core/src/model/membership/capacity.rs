@@ -1,4 +1,4 @@
-//! The capacity of the table (N9a).
+//! The capacity of the table (rule N9a).
 //!
 //! Live and down members share `max_members` slots. Members that left or were removed have as many
 //! slots again, so they never keep out a live member. All nodes prune them together before those
@@ -82,7 +82,7 @@ impl Table {
         }
     }
 
-    /// Whether there are more down members than free slots for live ones (N9c).
+    /// Whether there are more down members than free slots for live ones (rule N9c).
     pub(crate) fn is_crowded(&self, config: &Config) -> bool {
         let capacity = usize::try_from(config.max_members).unwrap_or(usize::MAX);
         self.living_len().saturating_add(self.down_len()) > capacity

@@ -7,10 +7,10 @@
 //! this is rendezvous hashing (Thaler and Ravishankar, *Using Name-Based Mappings to Increase Hit
 //! Rates*, 1998): nodes that know the same members select the same bridges, and replacing one
 //! bridge does not affect the others. If there are too few live members, down members fill the
-//! remaining positions, so that other datacenters keep voting against them (D2).
+//! remaining positions, so that other datacenters keep voting against them (rule D2).
 //!
 //! If any live member is *configured* as a bridge, only configured members are bridges, since the
-//! others may be unable to reach another datacenter (D1a).
+//! others may be unable to reach another datacenter (rule D1a).
 //!
 //! The bridges of all datacenters form an additional ring, on which they observe each other. It
 //! holds a few members per datacenter, so cross-datacenter traffic is independent of datacenter
@@ -141,7 +141,7 @@ impl Datacenters {
     }
 
     /// Whether all members of a datacenter, live and down, are bridges to other datacenters. They
-    /// are then too few to judge each other's liveness alone (D6).
+    /// are then too few to judge each other's liveness alone (rule D6).
     pub(crate) fn is_small(&self, datacenter: DatacenterId) -> bool {
         let Some(datacenter) = self.get(datacenter) else {
             return true;

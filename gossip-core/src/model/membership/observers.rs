@@ -4,7 +4,7 @@
 //! - Bridges also observe their neighbours from other datacenters on the bridge ring.
 //!
 //! Only votes from a member's own datacenter count, unless that datacenter is so small that all its
-//! members are bridges. Then the votes of its neighbours on the bridge ring count too (D6).
+//! members are bridges. Then the votes of its neighbours on the bridge ring count too (rule D6).
 //! Otherwise one broken link could take down a member that no local member can vouch for.
 
 use alloc::vec::Vec;
@@ -16,7 +16,7 @@ use crate::api::config::DEFAULT_NEIGHBOURS;
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 
-/// Returns the members that `own` exchanges heartbeats with, sorted by id (F2):
+/// Returns the members that `own` exchanges heartbeats with, sorted by id (rule F2):
 ///
 /// - the nearest `k` on its datacenter's ring, half on each side, or all if there are fewer;
 /// - while it is still probing whether one of these is alive, also the nearest `k` that it has
@@ -79,7 +79,7 @@ pub(crate) fn down_since(table: &Table, moment: Instant) -> Vec<NodeId> {
 }
 
 /// Returns the members whose votes against `id` count: the neighbours that observe it. Members in
-/// `recently_down` are included, because their replacements have no evidence yet (F23).
+/// `recently_down` are included, because their replacements have no evidence yet (rule F23).
 pub(crate) fn observers(
     table: &Table,
     id: NodeId,
@@ -100,7 +100,7 @@ pub(crate) fn observers(
 }
 
 /// Whether `other`, one of the `k` members around `id`, observes it. It may be configured with
-/// fewer neighbours (F49).
+/// fewer neighbours (rule F49).
 fn observes(table: &Table, other: NodeId, id: NodeId, k: usize) -> bool {
     if usize::from(table.min_neighbours()) >= k {
         return true;

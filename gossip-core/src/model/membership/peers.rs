@@ -1,4 +1,4 @@
-//! Peer selection for rounds (E18, D3) and for pushes to other datacenters (D4).
+//! Peer selection for rounds (rules E18, D3) and for pushes to other datacenters (rule D4).
 //!
 //! In every round a node starts exchanges with:
 //!

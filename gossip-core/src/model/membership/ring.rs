@@ -183,7 +183,7 @@ impl IdRing {
     /// at [`MAX_NEARBY_DOWN`], but always takes one step to each side.
     ///
     /// Votes against them must outlive their original observers, or a new node would consider them
-    /// alive (F36).
+    /// alive (rule F36).
     pub(crate) fn down_nearby(&self, own: NodeId, k: usize) -> Neighbours {
         let half = k.div_euclid(2);
         let mut found = Neighbours::new();

@@ -195,7 +195,7 @@ impl Table {
     }
 
     /// Shrinks an id range to the smallest one that contains all its records, if that is no larger
-    /// than one of the parts into which an exchange would split it (E7). Otherwise ids with a
+    /// than one of the parts into which an exchange would split it (rule E7). Otherwise ids with a
     /// common prefix would cost one exchange step per five shared bits.
     pub(crate) fn crowded(&self, region: Region) -> Region {
         let narrow = match self.slots.get(self.span(region)) {
@@ -338,7 +338,8 @@ impl Table {
             .any(|record| record.state() == MemberState::Live && record.address() == Some(address))
     }
 
-    /// Returns a record for modification. Each write needs the key of its [owner](super::ownership).
+    /// Returns a record for modification. Each write needs the key of its
+    /// [owner](super::ownership).
     pub(crate) fn get_mut(&mut self, id: NodeId) -> Option<&mut Record> {
         let slot = self.slot(id)?;
         self.records.get_mut(position(slot))

@@ -48,7 +48,7 @@ impl<'a, T: Deserialize<'a>> Iterator for EncodedItems<'a, T> {
     }
 }
 
-/// Writes parts into a fixed-size buffer, within the receiver's memory budget (M13).
+/// Writes parts into a fixed-size buffer, within the receiver's memory budget (rule M13).
 #[derive(Debug)]
 pub(super) struct DeltaWriter<'b> {
     pub(super) parts: codec::Writer<'b>,

@@ -67,7 +67,8 @@ pub struct ApplyLimits {
     /// The number of logs whose metadata is exempt from `bytes`, because even an empty map has
     /// logs.
     pub logs: usize,
-    /// The maximum memory overhead of one chunk beyond its own bytes. Senders respect it (M13).
+    /// The maximum memory overhead of one chunk beyond its own bytes. Senders respect it (rule
+    /// M13).
     pub room: usize,
 }
 
@@ -212,7 +213,7 @@ impl DeltaReceiver {
             None if may_begin && head.after.is_beginning() => StagedDelta::new(peer, head.session),
             None => return ChunkOutcome::Unrelated,
         };
-        // A stale chunk may assert versions that a later one omitted as dead (M9).
+        // A stale chunk may assert versions that a later one omitted as dead (rule M9).
         if !delta.continues_with(head) || head.as_of < delta.as_of {
             self.delta = Some(delta);
             return ChunkOutcome::Unrelated;

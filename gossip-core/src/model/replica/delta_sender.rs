@@ -246,7 +246,7 @@ impl DeltaSender {
     }
 
     /// The versions that a peer lacks. `None` if batches cannot bring it up to date, so that it
-    /// needs a delta (M6b).
+    /// needs a delta (rule M6b).
     #[must_use]
     pub fn lacking(&self, map: &Map, (peer, number): (Origin, u32)) -> Option<Vec<Wanted>> {
         let is_match = |session: &&Session| session.serves(peer, number);
@@ -402,7 +402,7 @@ impl Session {
         if self.basis == (DeathEvidence::Contexts { epoch: map.epoch }) || self.add_deaths(map) {
             return false;
         }
-        // A peer that holds part of an earlier live set would mistake it for the whole (M8).
+        // A peer that holds part of an earlier live set would mistake it for the whole (rule M8).
         let is_needed = self.cursor.live_set > 0 || map.needs_live_set(&self.vector);
         if !is_needed {
             self.basis = DeathEvidence::Contexts { epoch: map.epoch };

@@ -123,7 +123,7 @@ impl Map {
             if write.replaces(origin, other, held.version) {
                 // The new write may lack the context of the one that it replaces, because it was
                 // too long or because its writer had already collected that write. The context is
-                // then lost, so the replaced write counts as collected here too (M2b).
+                // then lost, so the replaced write counts as collected here too (rule M2b).
                 let carries = |(other, upto)| {
                     write.replaces(origin, other, upto) || self.rejects_origin(other)
                 };

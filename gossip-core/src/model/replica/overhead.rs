@@ -1,4 +1,4 @@
-//! The memory overhead of map data beyond its encoded size (M13).
+//! The memory overhead of map data beyond its encoded size (rule M13).
 //!
 //! Senders and receivers use the same figures, so a sender never exceeds the receiver's budget for
 //! a datagram. The budget prevents a peer from causing large allocations with little traffic.

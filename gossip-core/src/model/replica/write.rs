@@ -113,7 +113,7 @@ impl<'a> Write<'a> {
     pub(crate) const fn dies_at(&self) -> Option<u64> {
         let written = self.stamp.time().as_millis();
         match (self.value, self.lifetime) {
-            // A tombstone with a TTL is an erased value, or supersedes a hider (M16).
+            // A tombstone with a TTL is an erased value, or supersedes a hider (rule M16).
             (_, Some(lifetime)) => Some(written.saturating_add(lifetime)),
             (None, None) => Some(written),
             (Some(_), None) => None,

@@ -103,7 +103,7 @@ impl AntiEntropy {
                 ),
             ),
             Acceptance::Stale => nothing,
-            // A node that is far behind expects duplicates from several peers (T8).
+            // A node that is far behind expects duplicates from several peers (rule T8).
             Acceptance::Duplicate if self.is_behind() => nothing,
             Acceptance::Duplicate => (DeltaOutcome::Lacks, None),
             Acceptance::Kept if sent == Sent::InParts => (DeltaOutcome::Staged, None),
@@ -139,8 +139,8 @@ fn admit_and_apply(
     }
 }
 
-/// Whether applying a complete delta would make a log larger than `max_bytes`. The delta may overwrite
-/// entries, so if the sum of the sizes exceeds the limit, it is applied to a copy.
+/// Whether applying a complete delta would make a log larger than `max_bytes`. The delta may
+/// overwrite entries, so if the sum of the sizes exceeds the limit, it is applied to a copy.
 fn exceeds_limit(held: Option<&Log>, complete: &CompleteDelta<'_>, max_bytes: usize) -> bool {
     let size = held.map_or(0, Log::size);
     if size.saturating_add(complete.entries.len()) <= max_bytes {

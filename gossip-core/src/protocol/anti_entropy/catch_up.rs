@@ -1,4 +1,5 @@
-//! Parallel catch-up: a node that is far behind fetches different regions from several peers (E11).
+//! Parallel catch-up: a node that is far behind fetches different regions from several peers (rule
+//! E11).
 //!
 //! It sends each peer a [filter](super::filter) of the logs that it holds in one region. If the
 //! response is truncated, the region is divided and other peers are asked for its quarters. This
@@ -7,7 +8,8 @@
 //! # Invariants
 //!
 //! - The outstanding regions do not overlap.
-//! - At most [`MAX_CATCH_UP_EXCHANGES`] catch-up exchanges are in progress, each with a different peer.
+//! - At most [`MAX_CATCH_UP_EXCHANGES`] catch-up exchanges are in progress, each with a different
+//!   peer.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;

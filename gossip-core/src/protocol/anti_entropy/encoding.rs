@@ -43,8 +43,8 @@ impl AntiEntropy {
     ///
     /// A joining node that knows few members lists them all, so that its seed sees what it lacks. A
     /// node that echoes a token is probably unknown to the receiver, so it includes its own log
-    /// (V4). If the exchange may continue beyond the response, the SYN carries a token that
-    /// validates the receiver early (V1a).
+    /// (rule V4). If the exchange may continue beyond the response, the SYN carries a token that
+    /// validates the receiver early (rule V1a).
     ///
     /// `write_map_digest` adds the items of the shared map.
     pub(crate) fn write_syn(

@@ -6,10 +6,10 @@
 //!   node lacks.
 //! - ACK2: the requested data.
 //!
-//! Steps are stateless: a [`ExchangeStep`] determines from one datagram whether it explains the difference
-//! between the tables (E1). If not, the next step advertises this node's [recent
-//! changes](super::updates). Later steps [narrow down the difference](super::narrowing) by comparing
-//! hashes of regions, until the regions are small enough to list. The exchange ends at
+//! Steps are stateless: a [`ExchangeStep`] determines from one datagram whether it explains the
+//! difference between the tables (rule E1). If not, the next step advertises this node's [recent
+//! changes](super::updates). Later steps [narrow down the difference](super::narrowing) by
+//! comparing hashes of regions, until the regions are small enough to list. The exchange ends at
 //! [`LAST_EXCHANGE_STEP`], and any remaining difference is left to the next one.
 
 use alloc::vec;
@@ -39,11 +39,11 @@ use crate::wire::datagram::Found;
 use crate::wire::message::{ExchangeHead, Extent, Item, Summary};
 
 /// The response budget in bytes between two rounds, beyond which each response is limited to one
-/// datagram (E11b). A peer that is far behind continues with the members that it learns, so the
-/// seeds do not carry a whole mass join.
+/// datagram (rule E11b). A peer that is far behind continues with the members that it learns, so
+/// the seeds do not carry a whole mass join.
 const RESPONSE_BYTES_PER_ROUND: usize = 500_000;
 
-/// What an incoming exchange step means for a node that is joining (N2).
+/// What an incoming exchange step means for a node that is joining (rule N2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JoinProgress {
     /// The node knows the whole table.
@@ -208,7 +208,7 @@ impl AntiEntropy {
     }
 
     /// Whether to search further when the logs mentioned in step number `step` do not account for
-    /// the difference between the table hashes (E10). In a large, busy cluster tables always
+    /// the difference between the table hashes (rule E10). In a large, busy cluster tables always
     /// differ, so only the SYN and the ACK qualify, and the ACK not during catch-up. Other steps
     /// cover only part of the table.
     const fn may_explain(&self, members: &Members, step: u8) -> bool {
@@ -288,8 +288,8 @@ impl AntiEntropy {
         MAX_STEP_DATAGRAMS
     }
 
-    /// Requests the remainder of logs that a truncated step cut off (E12). Repeating the original
-    /// request would be cut off at the same point.
+    /// Requests the remainder of logs that a truncated step cut off (rule E12). Repeating the
+    /// original request would be cut off at the same point.
     fn request_truncated_logs(&self, members: &Members, step: &mut ExchangeStep) {
         let is_partial = |origin: &NodeId| self.resume(members, *origin).is_some();
         let mentioned = step.mentioned.iter().copied();
@@ -324,7 +324,7 @@ impl AntiEntropy {
 }
 
 /// Sends a removed member the tombstone that records its removal. If it is alive, it refutes the
-/// removal (N11).
+/// removal (rule N11).
 pub(crate) fn send_member_tombstone(effects: &mut Effects, id: NodeId) {
     let tombstone = Answer::unsolicited(id, LAST_EXCHANGE_STEP, vec![Planned::Tombstone(id)], 1);
     effects.send(Outgoing::Answer(tombstone));
@@ -338,8 +338,8 @@ fn reject_sender(env: &Env, effects: &mut Effects, step: &mut ExchangeStep) {
     }
 }
 
-/// Requests the log of a SYN's sender if its current generation is unknown (E13). Finding it by
-/// comparing tables would take more steps.
+/// Requests the log of a SYN's sender if its current generation is unknown (rule E13). Finding it
+/// by comparing tables would take more steps.
 fn request_unknown_sender(members: &Members, step: &mut ExchangeStep) {
     let (head, sender) = (step.head, step.sender);
     let known = members.known(sender.id).0 >= sender.generation;

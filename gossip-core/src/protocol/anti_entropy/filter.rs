@@ -1,4 +1,4 @@
-//! Bloom filters of the logs that a node holds in a region (E6a).
+//! Bloom filters of the logs that a node holds in a region (rule E6a).
 //!
 //! If most of a region differs, listing the logs held there costs more than the missing data. A
 //! filter (Bloom, *Space/Time Trade-offs in Hash Coding with Allowable Errors*, 1970) takes ten

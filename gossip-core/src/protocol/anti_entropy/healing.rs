@@ -1,4 +1,5 @@
-//! When most logs change at once, a node waits for the pushes and catches up afterwards (E11c).
+//! When most logs change at once, a node waits for the pushes and catches up afterwards (rule
+//! E11c).
 //!
 //! - *A partition heals.* Most of what each side has written is votes against the other, which are
 //!   obsolete a round trip later. Comparing tables immediately would fetch all of them, and then
@@ -6,8 +7,8 @@
 //! - *A mass join.* Pushes use one tree, over member lists that differ between nodes, so every node
 //!   misses a few.
 //!
-//! Invariant: whatever it receives, a node does this at most once per [`HEALING_SPACING_INTERVALS`] intervals, with at
-//! most [`MAX_HEALING_PASSES`] further passes.
+//! Invariant: whatever it receives, a node does this at most once per [`HEALING_SPACING_INTERVALS`]
+//! intervals, with at most [`MAX_HEALING_PASSES`] further passes.
 
 use super::machine::AntiEntropy;
 use crate::base::identity::{Generation, NodeId};

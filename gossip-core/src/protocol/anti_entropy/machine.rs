@@ -33,11 +33,11 @@ pub(crate) struct AntiEntropy {
     pub(super) answered: usize,
 }
 
-/// The maximum number of exchanges per round that unknown pull-mode peers can trigger (E17).
+/// The maximum number of exchanges per round that unknown pull-mode peers can trigger (rule E17).
 const MAX_PULL_REPLIES_PER_ROUND: usize = 64;
 
-/// SYNs carry the local clock once per this many rounds (C1). Skew is long-lived, and the clock
-/// adds eight bytes to each SYN.
+/// SYNs carry the local clock once per this many rounds (rule C1). Skew is long-lived, and the
+/// clock adds eight bytes to each SYN.
 const CLOCK_ROUNDS: u32 = 5;
 
 impl AntiEntropy {
@@ -54,7 +54,8 @@ impl AntiEntropy {
     }
 
     /// Starts an exchange with an unknown pull-mode peer, which this node would otherwise never
-    /// learn about (E17). Limited to once per round, or two such nodes would trade SYNs endlessly.
+    /// learn about (rule E17). Limited to once per round, or two such nodes would trade SYNs
+    /// endlessly.
     pub(super) fn contact_stranger(&mut self, effects: &mut Effects, step: &ExchangeStep) {
         if self.contacted.len() < MAX_PULL_REPLIES_PER_ROUND && !self.contacted.contains(&step.from)
         {

@@ -1,4 +1,4 @@
-//! Narrowing: locates a difference that recent changes do not explain (E6).
+//! Narrowing: locates a difference that recent changes do not explain (rule E6).
 //!
 //! A region is compared by the hashes of its parts, recursively, until a differing region is small
 //! enough to list. A peer that lists a region lacks everything that it omits. If most of a large
@@ -25,7 +25,7 @@ const TYPICAL_SUMMARY_BYTES: usize = 8;
 /// The minimum size of a delta in bytes: kind, origin, generation and five numbers.
 const MIN_DELTA_BYTES: usize = 1 + 8 + 8 + 5;
 
-/// Plans to send the logs that are missing from the peer's complete list of an id range (E9).
+/// Plans to send the logs that are missing from the peer's complete list of an id range (rule E9).
 /// Starts at a random one, so that a new node that asks several peers gets different logs from
 /// each.
 pub(super) fn send_unlisted_logs(
@@ -87,8 +87,8 @@ pub(super) fn send_logs_not_in_filter(
 /// the hashes of its parts.
 ///
 /// Takes as many as fit in one datagram, from a random start, so that exchanges with several peers
-/// deliver different data (E8). Each datagram gets a full step in response, so sending more would
-/// let a new node fetch everything from one peer.
+/// deliver different data (rule E8). Each datagram gets a full step in response, so sending more
+/// would let a new node fetch everything from one peer.
 pub(super) fn narrow_down(
     env: &Env,
     members: &Members,

@@ -1,4 +1,5 @@
-//! Address changes on restart: a later generation of a live member has a different address (N20).
+//! Address changes on restart: a later generation of a live member has a different address (rule
+//! N20).
 //!
 //! A process that starts under a live member's name must not take over that member. The node
 //! therefore rejects such a log at first and pings the old address. If the member responds, it

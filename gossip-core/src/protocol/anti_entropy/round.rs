@@ -16,12 +16,12 @@ use crate::protocol::removal::may_return;
 /// within it is still found immediately.
 const STARTUP_INTERVALS: u64 = 10;
 
-/// Rounds per interval while many nodes start at once (N2b). With two, one in 25 starts of 100
+/// Rounds per interval while many nodes start at once (rule N2b). With two, one in 25 starts of 100
 /// nodes takes over 4 s at delays of up to 900 ms.
 const MASS_STARTUP_ROUNDS: u32 = 3;
 
 /// The first round of a node that has found no member lasts an interval divided by this. Each
-/// further one doubles, up to an interval (N2a).
+/// further one doubles, up to an interval (rule N2a).
 const FIRST_ROUND_DIVISOR: u32 = 8;
 
 /// The facts about the local node that other components supply to anti-entropy.
@@ -56,8 +56,8 @@ pub(crate) enum Demand {
 
 impl AntiEntropy {
     /// Returns when the next round is due. Rounds are faster for a joining node that has found no
-    /// member, since it may have started before its seeds (N2a), and while many nodes start at once
-    /// (N2b).
+    /// member, since it may have started before its seeds (rule N2a), and while many nodes start at
+    /// once (rule N2b).
     pub(crate) fn next_round(
         &self,
         env: &Env,
@@ -86,12 +86,12 @@ impl AntiEntropy {
             .max(1)
     }
 
-    /// Returns the number of random members to contact in a round (E18a).
+    /// Returns the number of random members to contact in a round (rule E18a).
     ///
     /// A node without updates contacts one, since nodes with updates contact more and deliver them
     /// in those exchanges. That does not suffice under loss, or in push or pull mode. If exchanges
     /// with ring neighbours suffice, it contacts none, and a heartbeat starts the exchange instead
-    /// (E18b).
+    /// (rule E18b).
     pub(crate) fn fanout(
         &self,
         env: &Env,
@@ -109,9 +109,9 @@ impl AntiEntropy {
     }
 }
 
-/// Whether many nodes are starting at once (N2b): this node has just started, and more logs change
-/// than a SYN can advertise. Pushes reach only known members, so it must pull. A table too large
-/// for one exchange step is left to catch-up instead.
+/// Whether many nodes are starting at once (rule N2b): this node has just started, and more logs
+/// change than a SYN can advertise. Pushes reach only known members, so it must pull. A table too
+/// large for one exchange step is left to catch-up instead.
 pub(super) fn is_mass_startup(env: &Env, members: &Members, node: NodeFacts) -> bool {
     node.has_just_started()
         && env.config.mode != Mode::Push
@@ -120,9 +120,8 @@ pub(super) fn is_mass_startup(env: &Env, members: &Members, node: NodeFacts) -> 
         && members.has_many_changes(env)
 }
 
-/// Whether an idle node needs no peers beyond its neighbours (E18b). If any tables differ,
-/// those of two neighbours do, and the node that notices has updates. Random peers are needed
-/// if:
+/// Whether an idle node needs no peers beyond its neighbours (rule E18b). If any tables differ,
+/// those of two neighbours do, and the node that notices has updates. Random peers are needed if:
 ///
 /// - any member is silent, since the ring may be broken;
 /// - updates are not pushed, since they then spread by exchanges;

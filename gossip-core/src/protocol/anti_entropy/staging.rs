@@ -1,4 +1,4 @@
-//! Staging: holds the parts of a delta until it is complete (T6 to T9).
+//! Staging: holds the parts of a delta until it is complete (rules T6 to T9).
 //!
 //! A complete delta is atomic. A prefix would declare versions dead before the entries that
 //! overwrote them have arrived, so no part is applied early. Parts arrive in any order and from any
@@ -15,8 +15,8 @@
 //!
 //! # Invariants
 //!
-//! - There are at most [`MAX_PARTIAL_DELTAS`] partial deltas, one per origin, with the most recently
-//!   extended one last.
+//! - There are at most [`MAX_PARTIAL_DELTAS`] partial deltas, one per origin, with the most
+//!   recently extended one last.
 //! - A partial delta has at most [`MAX_FRAGMENTS`] fragments, with the most recently extended one
 //!   last.
 
@@ -347,7 +347,7 @@ impl Fragment {
     }
 
     /// Whether the two are adjacent or overlap, and no sender of one had garbage-collected beyond
-    /// the latest version held by a sender of the other (T7).
+    /// the latest version held by a sender of the other (rule T7).
     fn joins(&self, other: &Self) -> bool {
         self.after.max(other.after) <= self.upto.min(other.upto)
             && self.floor.max(other.floor) <= self.least_frontier.min(other.least_frontier)

@@ -1,11 +1,12 @@
 //! One incoming exchange step, and the plan of the response.
 //!
-//! An [`ExchangeStep`] overlays the local table with every frontier that the datagram mentions. If the hash
-//! of the overlay equals the sender's table hash, the difference is explained (E1).
+//! An [`ExchangeStep`] overlays the local table with every frontier that the datagram mentions. If
+//! the hash of the overlay equals the sender's table hash, the difference is explained (rule E1).
 //!
 //! # Invariants
 //!
-//! - `overlay` is the hash of the local table with each origin in `mentioned` at the sender's frontier.
+//! - `overlay` is the hash of the local table with each origin in `mentioned` at the sender's
+//!   frontier.
 //! - The plan sends and requests data only as the mode allows. There are three exceptions, without
 //!   which the sender's writes would be ignored: this node's own log, a later generation of the
 //!   sender, and the sender's removal.
@@ -41,7 +42,7 @@ pub(crate) const LAST_EXCHANGE_STEP: u8 = 8;
 pub(crate) const MAX_STEP_DATAGRAMS: u32 = 12;
 
 /// A datagram that delivers more than `1 / LARGE_GAIN_DIVISOR` of all known bytes suggests that
-/// this node is far behind (E11a).
+/// this node is far behind (rule E11a).
 const LARGE_GAIN_DIVISOR: usize = 16;
 
 /// The maximum size of a summary in bytes.
@@ -132,11 +133,11 @@ pub(crate) enum DeltaOutcome {
     Staged,
     /// Other parts are missing and should be requested.
     Lacks,
-    /// It was skipped because the datagram's memory budget is exhausted (T13).
+    /// It was skipped because the datagram's memory budget is exhausted (rule T13).
     Full,
 }
 
-/// Whether a step has given a joining node the whole table (N2).
+/// Whether a step has given a joining node the whole table (rule N2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Learned {
     /// The node knows the whole table.
@@ -214,7 +215,7 @@ impl ExchangeStep {
     }
 
     /// Adds the local clock to the response to a SYN if the sender's clock is skewed, or if the
-    /// sender is unknown, which may be due to skew (C1).
+    /// sender is unknown, which may be due to skew (rule C1).
     pub(super) fn plan_clock(&mut self, env: &Env, theirs: Option<UnixTime>) {
         let is_skewed = theirs.is_some_and(|theirs| is_skewed(env, theirs));
         if self.head.leg == FIRST_EXCHANGE_STEP && (is_skewed || self.is_stranger) {
@@ -222,8 +223,8 @@ impl ExchangeStep {
         }
     }
 
-    /// Whether the step is a repair request for missed pushes (P8). A narrowing step may have the
-    /// same number.
+    /// Whether the step is a repair request for missed pushes (rule P8). A narrowing step may have
+    /// the same number.
     pub(crate) const fn is_repair_request(&self) -> bool {
         self.head.leg == LAST_EXCHANGE_STEP.saturating_sub(1)
             && !self.narrows
@@ -363,7 +364,7 @@ impl ExchangeStep {
         }
     }
 
-    /// Handles a request for the rest of a partial delta (T8).
+    /// Handles a request for the rest of a partial delta (rule T8).
     pub(super) fn on_resume(&mut self, members: &Members, resume: Resume) {
         self.narrows = true;
         let told = resume.told;
@@ -446,9 +447,9 @@ impl ExchangeStep {
         recognise(members, self.salt, summary)
     }
 
-    /// Whether a joining node has learned the whole table (N2): a member has the same table, or the
-    /// logs in a response account for the whole difference between the table hashes and leave
-    /// nothing to request, in a mode that allows requests.
+    /// Whether a joining node has learned the whole table (rule N2): a member has the same table,
+    /// or the logs in a response account for the whole difference between the table hashes and
+    /// leave nothing to request, in a mode that allows requests.
     ///
     /// The last of several datagrams may arrive first, and others may be lost, so it is not proof.
     pub(super) fn learned(&self, members: &Members) -> Learned {

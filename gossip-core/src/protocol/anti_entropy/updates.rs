@@ -1,7 +1,8 @@
 //! Advertising recent changes.
 //!
 //! Recent changes explain most differences between two tables, so a SYN advertises them. If a SYN
-//! does not explain the difference, the response contains the recent changes that it omitted (E5).
+//! does not explain the difference, the response contains the recent changes that it omitted (rule
+//! E5).
 
 use core::time::Duration;
 
@@ -103,7 +104,7 @@ impl AntiEntropy {
         self.differed >= Some(now.saturating_sub(env.intervals(2)))
     }
 
-    /// Returns how long SYNs advertise a change, given the current loss rate (E16).
+    /// Returns how long SYNs advertise a change, given the current loss rate (rule E16).
     ///
     /// Each round reaches several peers, so within four rounds almost every node that missed the
     /// push has contacted one that did not. If tables still differ, loss is high and the period is
@@ -144,8 +145,8 @@ fn push_mode_rounds(members: usize, fanout: u8, loss: f64) -> f64 {
 }
 
 /// Returns the start version of a delta, lowered past overwritten or deleted versions that the peer
-/// may have missed (P8d). Zero, the whole log, if tombstones above `after` were garbage-collected
-/// since the delta was planned.
+/// may have missed (rule P8d). Zero, the whole log, if tombstones above `after` were
+/// garbage-collected since the delta was planned.
 pub(crate) fn lowest_equivalent_start(members: &Members, origin: NodeId, after: u64) -> u64 {
     let record = members.table.get(origin);
     record.map_or(0, |record| record.log().lowest_equivalent_start(after))

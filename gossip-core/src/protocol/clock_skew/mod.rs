@@ -1,4 +1,4 @@
-//! Clock skew detection: compares the local wall clock with those of peers (C2 to C5).
+//! Clock skew detection: compares the local wall clock with those of peers (rules C2 to C5).
 
 mod samples;
 
@@ -19,7 +19,7 @@ pub(crate) struct ClockSkew {
 
 impl ClockSkew {
     /// Records a sample of a peer's wall clock. Reports the peer if it is skewed while the local
-    /// clock agrees with the majority (C5).
+    /// clock agrees with the majority (rule C5).
     pub(crate) fn on_peer_clock(
         &mut self,
         env: &Env,
@@ -113,7 +113,7 @@ impl ClockSkew {
     }
 
     /// How far this node's next timestamp would be ahead of the peers' clocks, if it is so far that
-    /// they would reject it (C3).
+    /// they would reject it (rule C3).
     #[cfg(feature = "map")]
     pub(crate) fn next_stamp_excess(
         &self,

@@ -1,4 +1,4 @@
-//! Samples of peers' wall clocks, from which the local skew is estimated (C2).
+//! Samples of peers' wall clocks, from which the local skew is estimated (rule C2).
 //!
 //! Each sample is stored as an offset from the local monotonic clock, so a step of the local wall
 //! clock shows immediately, without any message. The estimate is the median, which a few skewed
@@ -95,7 +95,8 @@ impl PeerClocks {
     }
 
     /// Returns how far `time` is ahead of the median of the peers' clocks, in milliseconds. Any of
-    /// the `peers` without a sample count as agreeing with `time`, up to [`MAX_CLOCK_SAMPLES`] in all.
+    /// the `peers` without a sample count as agreeing with `time`, up to [`MAX_CLOCK_SAMPLES`] in
+    /// all.
     pub(super) fn ahead(&self, now: Instant, time: UnixTime, peers: usize) -> i64 {
         let mut ahead: heapless::Vec<i64, MAX_CLOCK_SAMPLES> =
             each_ahead(&self.offsets, now, time).collect();

@@ -14,11 +14,12 @@ use crate::protocol::anti_entropy::updates::lowest_equivalent_start;
 use crate::wire::datagram::{Encoder, Items, Space};
 use crate::wire::message::{Delta, Item, Message, PushHead};
 
-/// Whether a push advertises other recent changes, so that its receiver can detect misses (P8b).
+/// Whether a push advertises other recent changes, so that its receiver can detect misses (rule
+/// P8b).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Summaries {
     Attached,
-    /// It does not, and leaves missed pushes to anti-entropy (P8g).
+    /// It does not, and leaves missed pushes to anti-entropy (rule P8g).
     Omitted,
 }
 

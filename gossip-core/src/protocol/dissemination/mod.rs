@@ -43,7 +43,7 @@ impl Group for PushFields {
     type Key = PushKey;
 }
 
-/// The maximum number of peers that send a new node's first push, usually one per tree (P8f).
+/// The maximum number of peers that send a new node's first push, usually one per tree (rule P8f).
 const MAX_ANNOUNCERS: usize = 2;
 
 /// The maximum number of pushed deltas that wait for missing earlier versions before they are
@@ -65,7 +65,7 @@ pub(crate) struct Push {
     announcers: SmallVec<[NodeId; 2]>,
 }
 
-/// A pushed delta to forward once the missing versions before it have arrived (P8).
+/// A pushed delta to forward once the missing versions before it have arrived (rule P8).
 #[derive(Debug)]
 struct Early {
     head: PushHead,
@@ -107,8 +107,8 @@ impl Push {
 
     /// Pushes this node's writes since the last flush, and all queued updates.
     ///
-    /// A joining node defers its writes until it is up (P8e). If `uses_single_tree`, they use one tree,
-    /// and anti-entropy repairs any misses (P8g).
+    /// A joining node defers its writes until it is up (rule P8e). If `uses_single_tree`, they use
+    /// one tree, and anti-entropy repairs any misses (rule P8g).
     pub(crate) fn flush(
         &mut self,
         env: &Env,
@@ -164,7 +164,8 @@ impl Push {
     }
 
     /// Pushes this node's entries above `after` down `trees` trees. A new node delegates each tree
-    /// to a peer that knows it, because others would reject a push from an unknown sender (P8f).
+    /// to a peer that knows it, because others would reject a push from an unknown sender (rule
+    /// P8f).
     fn push_after(
         &mut self,
         env: &Env,
@@ -289,7 +290,7 @@ fn merged(updates: &[LogUpdate]) -> Updates {
     merged
 }
 
-/// Returns whether to forward a delta in this push tree, and records that it was (P7). It is
+/// Returns whether to forward a delta in this push tree, and records that it was (rule P7). It is
 /// forwarded if it changed the log, or if it is the writer's latest update and was not yet
 /// forwarded in this tree. An update is thus forwarded once per tree.
 pub(crate) fn mark_forwarded(

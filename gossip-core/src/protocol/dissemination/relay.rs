@@ -1,6 +1,7 @@
 //! Forwards pushed updates down the trees, for both member logs and the map.
 //!
-//! Updates that arrive within a few milliseconds for the same segment and tree are coalesced (P5).
+//! Updates that arrive within a few milliseconds for the same segment and tree are coalesced (rule
+//! P5).
 //!
 //! An isolated update is forwarded immediately. Updates are delayed only when they are frequent,
 //! which is when coalescing pays off.

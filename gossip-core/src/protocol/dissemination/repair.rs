@@ -61,7 +61,7 @@ impl PushRepair {
     }
 
     /// Selects the recently changed logs whose latest versions a push advertises, so that its
-    /// receiver can detect missed pushes (P8b).
+    /// receiver can detect missed pushes (rule P8b).
     pub(crate) fn select_summaries(
         &mut self,
         env: &Env,

@@ -1,4 +1,4 @@
-//! The retry table of a repair: what is missing, and when and from whom to request it (P8a).
+//! The retry table of a repair: what is missing, and when and from whom to request it (rule P8a).
 
 use alloc::vec::Vec;
 
@@ -101,7 +101,8 @@ impl<K: Copy, V> Retry<K, V> {
         self.next <= now
     }
 
-    /// Counts an attempt and schedules the next. Returns the peer to ask, as chosen by [`pick_peer`].
+    /// Counts an attempt and schedules the next. Returns the peer to ask, as chosen by
+    /// [`pick_peer`].
     pub(crate) fn attempt(
         &mut self,
         env: &Env,

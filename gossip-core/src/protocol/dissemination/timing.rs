@@ -1,9 +1,9 @@
-//! Timing and peer selection for requests that repair missed pushes (P8a).
+//! Timing and peer selection for requests that repair missed pushes (rule P8a).
 //!
 //! Missing data has usually just been reordered, so a node waits briefly before it requests it. It
 //! retries at the measured RTT, each time with another peer. While this node or a peer is missing
-//! data, pushes also carry summaries of other logs (P8b), so a node that missed a push entirely
-//! finds out from the next one, whoever wrote it.
+//! data, pushes also carry summaries of other logs (rule P8b), so a node that missed a push
+//! entirely finds out from the next one, whoever wrote it.
 
 use core::time::Duration;
 

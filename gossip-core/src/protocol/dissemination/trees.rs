@@ -34,7 +34,7 @@ pub(super) const fn full_delegation(to: NodeId) -> Delegation {
 
 /// Selects the members of other datacenters to which this node forwards a write of `origin`, a
 /// local member that may not contact them itself. The local members that are configured to do so
-/// divide the push trees among themselves (D1a).
+/// divide the push trees among themselves (rule D1a).
 pub(crate) fn bridge_delegations(
     env: &Env,
     members: &Members,
@@ -57,7 +57,7 @@ pub(crate) fn bridge_delegations(
 }
 
 /// Divides an id range into parts, and picks the member that forwards a push in each. It avoids
-/// members with failure votes against them if it can (P9).
+/// members with failure votes against them if it can (rule P9).
 pub(super) fn split(
     env: &Env,
     members: &Members,

@@ -87,7 +87,7 @@ pub(super) struct Detector {
 }
 
 /// The upper bound on silence beyond the acceptable pause is this number of intervals plus
-/// [`MAX_SILENCE_DEVIATIONS`] standard deviations, whatever the model predicts (F12).
+/// [`MAX_SILENCE_DEVIATIONS`] standard deviations, whatever the model predicts (rule F12).
 ///
 /// With few samples, or an outage in the window, the model would allow seconds to minutes. The ping
 /// burst that follows a suspicion distinguishes jitter and loss from failure in half a second.
@@ -201,9 +201,9 @@ impl Detector {
         }
     }
 
-    /// Returns the silence tolerated beyond the acceptable pause at the loss rate `lost` (F11): the
-    /// length of a run of lost heartbeats with probability `LOSS_RUN_PROBABILITY`. Loss and jitter together add
-    /// at most [`MAX_LOST_HEARTBEATS`] intervals.
+    /// Returns the silence tolerated beyond the acceptable pause at the loss rate `lost` (rule
+    /// F11): the length of a run of lost heartbeats with probability `LOSS_RUN_PROBABILITY`. Loss
+    /// and jitter together add at most [`MAX_LOST_HEARTBEATS`] intervals.
     pub(super) fn loss_tolerance(&self, window: &Window, lost: f64) -> Duration {
         debug_assert!((0.0..=1.0).contains(&lost), "not a share: {lost}");
         if lost <= 0.0 {

@@ -1,4 +1,4 @@
-//! Maintains each member's flap history, and derives the flap damping from it (F43).
+//! Maintains each member's flap history, and derives the flap damping from it (rule F43).
 
 use super::observation::Damping;
 use crate::base::identity::NodeId;

@@ -22,15 +22,15 @@ impl Group for ContactFields {
 }
 
 /// Intervals for which a former neighbour still gets heartbeats, so that ring changes do not cause
-/// suspicion (F3).
+/// suspicion (rule F3).
 const FORMER_NEIGHBOUR_INTERVALS: u32 = 5;
 
 /// The maximum number of former neighbours that still get heartbeats.
 const MAX_FORMER_NEIGHBOURS: usize = 32;
 
 /// Intervals for which any message is evidence of liveness after its sender last proved that it
-/// hears this node (F4a). At 50 % loss, all heartbeats and responses are lost for that long once in
-/// a billion times.
+/// hears this node (rule F4a). At 50 % loss, all heartbeats and responses are lost for that long
+/// once in a billion times.
 const HEARING_INTERVALS: u32 = 30;
 
 /// The maximum number of pings in the burst to a suspected member. All are sent within half a
@@ -38,7 +38,7 @@ const HEARING_INTERVALS: u32 = 30;
 const MAX_BURST_PINGS: u32 = 40;
 
 impl Failure {
-    /// Records a message as evidence of liveness (F4a).
+    /// Records a message as evidence of liveness (rule F4a).
     ///
     /// Sending does not prove that a member can receive. Only proof that it hears this node ends a
     /// silence or a probe, or revives a down member. Any other message from such a member triggers
@@ -77,7 +77,7 @@ impl Failure {
             self.on_liveness_change(members, effects, sender.id, change);
             // Fast path for neighbours: skip the table lookup unless a member is down, probed or
             // unreported. The first contact must be recorded, because it proves that the member
-            // exists (N12a).
+            // exists (rule N12a).
             let is_awaited = !self.probes.is_empty() || self.up_reports.are_due();
             if members.table.down_len() == 0 && !is_awaited && !is_first {
                 return;
@@ -211,10 +211,10 @@ impl Failure {
         }
     }
 
-    /// Sends this interval's heartbeats. The one to the neighbour `syn_peer` is a SYN (E18b).
+    /// Sends this interval's heartbeats. The one to the neighbour `syn_peer` is a SYN (rule E18b).
     ///
     /// A heartbeat implies that this node hears the receiver, so a live member that is silent gets
-    /// a reciprocal ping instead until it responds (F16).
+    /// a reciprocal ping instead until it responds (rule F16).
     pub(crate) fn on_heartbeat_due(
         &mut self,
         env: &Env,
@@ -252,8 +252,8 @@ impl Failure {
         }
     }
 
-    /// Selects the local neighbour for an idle node's next exchange, in rotation (E18b). An overdue
-    /// neighbour comes first, since it may have restarted and know no members.
+    /// Selects the local neighbour for an idle node's next exchange, in rotation (rule E18b). An
+    /// overdue neighbour comes first, since it may have restarted and know no members.
     pub(crate) fn idle_exchange_peer(&self, env: &Env, members: &Members) -> Option<NodeId> {
         let table = &members.table;
         let is_local =
@@ -370,7 +370,7 @@ impl Failure {
         }
     }
 
-    /// Returns the current loss estimate (F32). Overdue heartbeats count as lost unless their
+    /// Returns the current loss estimate (rule F32). Overdue heartbeats count as lost unless their
     /// sender is silent, so that:
     ///
     /// - sudden loss shows within two intervals;
@@ -493,7 +493,7 @@ impl Failure {
             effects.stale.verdicts = true;
         }
         // The member is alive, but this node may still not hear it. This node's vote is now void
-        // but stays published, so that others know that it cannot vouch (F16).
+        // but stays published, so that others know that it cannot vouch (rule F16).
         if self.observes_silence(id) {
             effects.ping(id);
         }

@@ -15,8 +15,8 @@ const MAX_PROBE_PINGS: u32 = 200;
 
 /// The response timeout for the last ping of a burst to a suspect.
 ///
-/// It adds directly to the detection latency. It can be shorter than [`MIN_PROBE_TIMEOUT`] because a
-/// suspect has also missed heartbeats and an earlier ping, and because no vote against a live
+/// It adds directly to the detection latency. It can be shorter than [`MIN_PROBE_TIMEOUT`] because
+/// a suspect has also missed heartbeats and an earlier ping, and because no vote against a live
 /// member precedes `phi_convict`.
 pub(super) const BURST_TIMEOUT: Duration = Duration::from_millis(100);
 /// The minimum response timeout for the last ping of a probe, which must exceed the RTT. See
@@ -80,8 +80,8 @@ impl Loss {
         }
     }
 
-    /// Returns the number of pings, at least `MIN_PROBE_PINGS`, that are unlikely to all go unanswered
-    /// by chance. `None` if the loss is too high for any number.
+    /// Returns the number of pings, at least `MIN_PROBE_PINGS`, that are unlikely to all go
+    /// unanswered by chance. `None` if the loss is too high for any number.
     ///
     /// Loss is estimated by Laplace's rule of succession, so a new node without samples assumes 50
     /// %.
@@ -106,7 +106,7 @@ fn required_pings(unanswered: f64) -> Option<u32> {
     (1..=MAX_PROBE_PINGS).find(suffices)
 }
 
-/// Recent ping loss, measured on probed members that eventually responded (F32).
+/// Recent ping loss, measured on probed members that eventually responded (rule F32).
 ///
 /// Heartbeats reveal sudden loss late, since those of silent neighbours are excluded. Probes reveal
 /// it immediately: if members have really failed, the survivors answer their first ping.

@@ -20,7 +20,7 @@ use crate::protocol::member_events::ReportedGenerations;
 
 /// Intervals after which a down member no longer counts as an observer of its ring neighbours. By
 /// then the members that replace it have had time to find a failed neighbour silent themselves
-/// (F23).
+/// (rule F23).
 pub(super) const SETTLING_INTERVALS: u32 = 12;
 
 /// The maximum number of observed members, including down ones, since each may need a slot in the
@@ -45,7 +45,7 @@ pub(crate) struct Failure {
     pub(super) answers: ProbeLoss,
     pub(super) votes: Votes,
     pub(super) probes: Probes,
-    /// The deadline for publishing a vote list that is delayed for batching (F18a).
+    /// The deadline for publishing a vote list that is delayed for batching (rule F18a).
     pub(super) waits_until: Option<Instant>,
     /// Members with evidence of liveness since the last evaluation. Those that are down may come
     /// back up.
@@ -60,7 +60,7 @@ pub(crate) struct Failure {
     pub(super) reported_generations: ReportedGenerations,
 }
 
-/// What a message proves about whether its sender hears this node (F4a).
+/// What a message proves about whether its sender hears this node (rule F4a).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sign {
     /// The sender hears this node.
@@ -176,7 +176,8 @@ impl Failure {
         self.neighbours.len()
     }
 
-    /// Handles a process pause of `gap`, which must not count as silence of the neighbours (F48).
+    /// Handles a process pause of `gap`, which must not count as silence of the neighbours (rule
+    /// F48).
     pub(crate) fn on_pause(
         &mut self,
         env: &Env,

@@ -37,14 +37,14 @@ use crate::model::membership::{Record, Table};
 
 /// The time over which the pings to a suspected member are spread.
 const BURST_TIME: Duration = Duration::from_millis(400);
-/// The maximum counter increase that is interpreted as loss (F10). Beyond it counting restarts, or
-/// one forged counter would make all later heartbeats look like duplicates.
+/// The maximum counter increase that is interpreted as loss (rule F10). Beyond it counting
+/// restarts, or one forged counter would make all later heartbeats look like duplicates.
 const MAX_COUNTER_STEP: u64 = 64;
 /// The maximum reordering of heartbeats, which are sent an interval apart.
 const MAX_REORDERED_HEARTBEATS: u64 = 4;
 /// The maximum number of times that a member's timeouts are doubled because it keeps going down and
-/// coming back up (F43). The first recovery has no effect, because a partition causes one for every
-/// member.
+/// coming back up (rule F43). The first recovery has no effect, because a partition causes one for
+/// every member.
 const MAX_FLAP_DOUBLINGS: u32 = 2;
 
 /// Heartbeat statistics of an observed member, and the timeouts that follow from them.
@@ -337,7 +337,7 @@ impl Observation {
     }
 
     /// Starts or speeds up the ping burst when the member goes down, because until this node votes,
-    /// peers assume that it still hears the member (F15). Does nothing if heartbeats arrive on
+    /// peers assume that it still hears the member (rule F15). Does nothing if heartbeats arrive on
     /// time. The ping for an overdue heartbeat counts as the first of the burst.
     pub(super) fn expedite(&mut self, now: Instant) {
         let answered = now.saturating_add(BURST_TIMEOUT);
@@ -444,8 +444,9 @@ impl Observation {
     /// probably never sent:
     ///
     /// - while the member is silent;
-    /// - once [`MAX_COUNTER_STEP`] would be missing. The member still answers pings, so it no longer
-    ///   considers this node a neighbour. Under partial connectivity, rings can differ permanently.
+    /// - once [`MAX_COUNTER_STEP`] would be missing. The member still answers pings, so it no
+    ///   longer considers this node a neighbour. Under partial connectivity, rings can differ
+    ///   permanently.
     pub(super) fn missing(&self, now: Instant, interval: Duration) -> u64 {
         let last_beat = self.last_beat.filter(|_| !self.is_silent());
         let silence = last_beat.map_or(Duration::ZERO, |beat| now.saturating_since(beat));

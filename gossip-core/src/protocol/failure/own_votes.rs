@@ -5,7 +5,8 @@
 //! # Invariants
 //!
 //! - The list has at most one vote per subject.
-//! - A new vote never evicts an existing one, which peers would interpret as a withdrawal (F21).
+//! - A new vote never evicts an existing one, which peers would interpret as a withdrawal (rule
+//!   F21).
 //! - A withdrawn vote may revive its subject. A vote that ends for another reason never does.
 
 use core::time::Duration;
@@ -24,7 +25,7 @@ use crate::model::member_log::attribute::{
 };
 use crate::model::membership::{MemberState, Record, Reported};
 
-/// The maximum rate of publishing lists that only withdraw votes (F18a).
+/// The maximum rate of publishing lists that only withdraw votes (rule F18a).
 const WITHDRAWALS_PER_INTERVAL: u32 = 5;
 
 /// The maximum encoded size of a vote in its author's first year, against a member that was
@@ -93,7 +94,7 @@ impl Failure {
     }
 
     /// Whether a vote stays published although this node no longer finds its subject silent,
-    /// because peers would misinterpret an immediate withdrawal (F47). There are three cases:
+    /// because peers would misinterpret an immediate withdrawal (rule F47). There are three cases:
     ///
     /// - The subject recently changed its generation. The vote is void on every node that knows the
     ///   new one.
@@ -118,8 +119,8 @@ impl Failure {
 
     /// Returns how long a down member is kept before removal.
     ///
-    /// The time is shortened if the vote against it takes a slot in a crowded vote list (F41), or
-    /// if there are more down members than free slots in the table (N9c).
+    /// The time is shortened if the vote against it takes a slot in a crowded vote list (rule F41),
+    /// or if there are more down members than free slots in the table (rule N9c).
     ///
     /// A refuted vote does not shorten it: the member is alive, and only unreachable from this
     /// node.
@@ -155,8 +156,8 @@ impl Failure {
     }
 
     /// Whether to delay a list so that further changes can be batched, since every list goes to
-    /// every member (F18a). A vote that could take a member down is never delayed, nor is an empty
-    /// list. Two kinds of change come in series:
+    /// every member (rule F18a). A vote that could take a member down is never delayed, nor is an
+    /// empty list. Two kinds of change come in series:
     ///
     /// - Withdrawals, when a partition heals and an observer hears many members again.
     /// - Votes against members that are already down, when the survivors of a mass failure become
@@ -207,7 +208,7 @@ impl Failure {
         let withdrawn = self
             .votes
             .replace(now, author, max, old, votes, counts_from);
-        // Votes against members that are already down wait for the next round (F26).
+        // Votes against members that are already down wait for the next round (rule F26).
         effects.stale.verdicts |= log_change == LogChange::Replaced || !withdrawn.is_empty();
         if log_change == LogChange::Continued {
             let revivable = withdrawn
@@ -265,9 +266,9 @@ fn is_long_down(env: &Env, members: &Members, vote: &PublishedVote) -> bool {
     })
 }
 
-/// Returns a function that gives the time at which an arriving vote takes effect (F20). A late vote
-/// is delayed by an interval, so that its refutation can arrive first. A vote against a member that
-/// was never reported to the application takes effect immediately, since there is no event to
+/// Returns a function that gives the time at which an arriving vote takes effect (rule F20). A late
+/// vote is delayed by an interval, so that its refutation can arrive first. A vote against a member
+/// that was never reported to the application takes effect immediately, since there is no event to
 /// retract.
 fn counts_from<'a>(
     env: &'a Env,
@@ -294,7 +295,8 @@ fn counts_from<'a>(
     }
 }
 
-/// Whether a member has been in its current state so long that the voters have removed it (F40).
+/// Whether a member has been in its current state so long that the voters have removed it (rule
+/// F40).
 fn is_overdue(env: &Env, members: &Members, id: NodeId) -> bool {
     let record = members.table.get(id);
     record.is_none_or(|record| env.now.saturating_since(record.since()) >= env.config.remove_after)

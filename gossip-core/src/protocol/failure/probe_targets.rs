@@ -33,7 +33,7 @@ impl Evidence<'_> {
     }
 
     /// Returns the members to probe in datacenters whose bridges (the members that link them to
-    /// other datacenters) are all silent, since votes cast there cannot reach this node (D7).
+    /// other datacenters) are all silent, since votes cast there cannot reach this node (rule D7).
     ///
     /// For a large datacenter this is a sample, different on each node. If any member there is
     /// heard after all, it is the whole datacenter.
@@ -131,7 +131,7 @@ impl Evidence<'_> {
     /// here. This is the case if:
     ///
     /// - this node is in that datacenter;
-    /// - the datacenter is small enough to be observed from outside (D6); or
+    /// - the datacenter is small enough to be observed from outside (rule D6); or
     /// - a member there votes against it.
     pub(super) fn is_down_in_own_datacenter(&self, id: NodeId) -> bool {
         let datacenter = self.table.datacenter_of(id);
@@ -148,7 +148,7 @@ impl Evidence<'_> {
     /// - other members there are live, and it did not answer this node's probe.
     ///
     /// If a whole datacenter is unreachable, no node here knows which of its members are alive, and
-    /// removing them would mean restoring them all later (D9).
+    /// removing them would mean restoring them all later (rule D9).
     pub(super) fn may_be_removed(&self, id: NodeId) -> bool {
         let others_live = !self.table.local_ring(id).live().is_empty();
         self.is_down_in_own_datacenter(id) || others_live && self.probes.is_silent(id)

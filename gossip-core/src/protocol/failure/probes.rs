@@ -10,8 +10,8 @@
 //! silence is local evidence and is never published.
 //!
 //! At 25 members per second, probing half of a large cluster would delay the verdicts too long.
-//! Once a [sample](PROBE_SAMPLE_MEMBERS) of members has failed a full probe, the silence of the others is
-//! therefore *inferred* (F34):
+//! Once a [sample](PROBE_SAMPLE_MEMBERS) of members has failed a full probe, the silence of the
+//! others is therefore *inferred* (rule F34):
 //!
 //! - Without loss, one unanswered ping counts as silence.
 //! - Without loss, a member with an unrefuted vote against it is silent without any ping.
@@ -52,7 +52,7 @@ const INFERRED_PINGS: u32 = u32::MAX;
 pub(super) enum Inference {
     /// The member is in another datacenter, so silence in this one implies nothing about it.
     Remote,
-    /// The silence of others implies nothing about the member (F35), because either:
+    /// The silence of others implies nothing about the member (rule F35), because either:
     ///
     /// - it is down and is being checked for recovery; or
     /// - it has voted recently, so it is alive on this side of any partition.
@@ -142,7 +142,7 @@ impl Probes {
     }
 
     /// Restarts a probe, even of a silent member. A probe in progress keeps its timing but counts
-    /// only its last ping, since all may have been sent before the partition healed (F45).
+    /// only its last ping, since all may have been sent before the partition healed (rule F45).
     pub(super) fn start_again(&mut self, id: NodeId, now: Instant) {
         let probe = match self.get(id) {
             Some(&Probe::Pinging { pings, last }) => Probe::Pinging {
@@ -179,7 +179,7 @@ impl Probes {
         self.remove(id).is_some_and(|probe| probe.is_silent())
     }
 
-    /// Stops assuming that a member is silent, because it has published something new (F46). A
+    /// Stops assuming that a member is silent, because it has published something new (rule F46). A
     /// silence that a full probe established stays.
     pub(super) fn refuted(&mut self, id: NodeId) {
         if self.get(id).is_some_and(Probe::is_inferred) {
@@ -256,8 +256,8 @@ impl Probes {
         to_probe
     }
 
-    /// Resumes the probes that ended with fewer than `required_pings` pings, since at the current loss
-    /// estimate their silence may be chance.
+    /// Resumes the probes that ended with fewer than `required_pings` pings, since at the current
+    /// loss estimate their silence may be chance.
     pub(super) fn reopen_doubtful(&mut self, required_pings: Option<u32>) {
         for (_, probe) in &mut self.0 {
             if let Probe::Silent { pings, since } = *probe

@@ -264,7 +264,7 @@ fn an_observed_member_that_answers_is_probed_no_further() {
 }
 
 /// A neighbour with no recorded contact might not exist, so this node would back off from it once
-/// it is down (N12a).
+/// it is down (rule N12a).
 #[test]
 fn a_neighbour_that_was_heard_once_is_known_to_exist() {
     for sign in [Sign::Hearing, Sign::Sending] {

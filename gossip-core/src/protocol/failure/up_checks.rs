@@ -1,4 +1,4 @@
-//! Decides when a member is reported to the application as up (N4a).
+//! Decides when a member is reported to the application as up (rule N4a).
 //!
 //! A log still says `Up` long after its writer has died, so a new or recovered member is first
 //! checked for liveness. It is reported immediately if:

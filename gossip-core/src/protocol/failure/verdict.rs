@@ -1,4 +1,4 @@
-//! The verdict rule: which members are down in this node's view (F22, F24).
+//! The verdict rule: which members are down in this node's view (rules F22, F24).
 //!
 //! The *observers* of a member are its neighbours on the ring. Its *witnesses* are:
 //!
@@ -58,7 +58,7 @@ pub(super) struct Evidence<'a> {
 pub(super) enum Verdict {
     /// A majority of witnesses is against the member.
     Down,
-    /// The member is not down, but is in doubt and should be probed (F30).
+    /// The member is not down, but is in doubt and should be probed (rule F30).
     Doubtful,
     /// The member is not down.
     Cleared,
@@ -106,8 +106,8 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// Lets `quorum` votes from other datacenters decide if the member has no witness (D5). Nodes
-    /// that cannot probe it would otherwise never learn of its failure.
+    /// Lets `quorum` votes from other datacenters decide if the member has no witness (rule D5).
+    /// Nodes that cannot probe it would otherwise never learn of its failure.
     fn hear_own_bridges(&mut self, quorum: Option<usize>) {
         if self.witnesses == 0 && quorum.is_some_and(|quorum| self.remote_votes >= quorum) {
             (self.witnesses, self.against) = (self.remote_votes, self.remote_votes);
@@ -404,7 +404,7 @@ impl Evidence<'_> {
         find(self.observations, id)
     }
 
-    /// Whether there is evidence against a member that this node knows only indirectly (N4a):
+    /// Whether there is evidence against a member that this node knows only indirectly (rule N4a):
     ///
     /// - this node finds it silent;
     /// - there is a vote against it, even one that has not taken effect;

@@ -26,8 +26,8 @@ const HEARD_INTERVALS: u32 = 3;
 /// Intervals within which a live member is expected to refute a vote against it.
 const REFUTATION_INTERVALS: u32 = 2;
 
-/// How often per interval, at most, this node decides which members are down (F26). When half of a
-/// cluster fails, votes arrive by the hundred.
+/// How often per interval, at most, this node decides which members are down (rule F26). When half
+/// of a cluster fails, votes arrive by the hundred.
 pub(super) const MAX_EVALUATIONS_PER_INTERVAL: u32 = 50;
 /// `MAX_EVALUATIONS_PER_INTERVAL` applies while at most this many members are found silent by some
 /// node. Beyond that the rate drops proportionally, to ten per interval at 500, so that a mass
@@ -39,7 +39,7 @@ impl Failure {
     /// node:
     ///
     /// - all members of the local datacenter and all bridges, if so many neighbours have just
-    ///   fallen silent that this node may be in a minority (F33);
+    ///   fallen silent that this node may be in a minority (rule F33);
     /// - members of datacenters whose bridges are silent;
     /// - members that have lost the observers that could vouch for them;
     /// - members that are down without a vote against them.
@@ -57,8 +57,8 @@ impl Failure {
         let out_of_reach = evidence.unreachable_members();
         in_doubt.extend(evidence.unvoted_remote());
         in_doubt.extend(evidence.members_that_lost_observers());
-        // The verdict may have been a mistake, made while this node knew few members (F28). Probe
-        // only one per round, because a partition can leave many.
+        // The verdict may have been a mistake, made while this node knew few members (rule F28).
+        // Probe only one per round, because a partition can leave many.
         let unvoted: Vec<NodeId> = evidence.unvoted_local().collect();
         in_doubt.extend(unvoted.get(below(&mut effects.rng, unvoted.len())));
         for id in in_doubt {
@@ -254,7 +254,7 @@ impl Failure {
             }
         }
         // A member stays down until there is new evidence from it or a voter withdraws its vote.
-        // The disappearance of voters does not revive it (F27).
+        // The disappearance of voters does not revive it (rule F27).
         for id in revivable {
             let at = verdicts.binary_search_by_key(&id, |(subject, _)| *subject);
             let verdict = at.ok().and_then(|at| verdicts.get(at));
@@ -333,7 +333,7 @@ impl Failure {
         count(&mut effects.metrics.flaps);
         self.record_unreported(members, id);
         // A node that had marked so many members down, or a whole datacenter, was probably
-        // partitioned and has now reconnected (F45, D11).
+        // partitioned and has now reconnected (rules F45, D11).
         if are_many_down || is_deserted {
             let table = &members.table;
             let datacenter = table.datacenter_of(id);
@@ -363,9 +363,9 @@ impl Failure {
             && self.evidence(env, members).may_be_removed(down.id())
     }
 
-    /// Whether this node accepts another node's removal of a member (N11). For a live member it
-    /// does so only if it finds the member silent or does not communicate with it, and then marks
-    /// it down. Otherwise it probes the member.
+    /// Whether this node accepts another node's removal of a member (rule N11). For a live member
+    /// it does so only if it finds the member silent or does not communicate with it, and then
+    /// marks it down. Otherwise it probes the member.
     pub(crate) fn accepts_removal(
         &mut self,
         env: &Env,
@@ -422,7 +422,7 @@ fn has_just_voted(env: &Env, record: &Record) -> bool {
     votes.any(|vote| age.saturating_sub(vote.age) < lately)
 }
 
-/// Whether a member has recovered within the last interval (F44).
+/// Whether a member has recovered within the last interval (rule F44).
 ///
 /// While a cluster heals, refutations reach some nodes earlier than others. The next round
 /// evaluates the member again.

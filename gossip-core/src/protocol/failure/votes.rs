@@ -23,7 +23,7 @@ use crate::model::membership::ring::MAX_NEARBY_DOWN;
 use crate::model::membership::{Record, Table};
 
 /// The age in intervals beyond which an arriving vote is delayed, so that its refutation can arrive
-/// first (F20).
+/// first (rule F20).
 pub(super) const LATE_VOTE_INTERVALS: u32 = 2;
 
 /// A vote as stored by this node.

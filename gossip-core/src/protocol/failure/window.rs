@@ -85,7 +85,8 @@ impl Window {
 
 /// Count, sum and sum of squares of some intervals in microseconds.
 ///
-/// The sums of [`MAX_WINDOW_SAMPLES`] intervals of 32 bits need 38 and 70 bits, so nothing overflows.
+/// The sums of [`MAX_WINDOW_SAMPLES`] intervals of 32 bits need 38 and 70 bits, so nothing
+/// overflows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Moments {
     count: u32,

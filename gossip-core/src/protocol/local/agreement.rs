@@ -1,4 +1,4 @@
-//! Agreement: whether all live members publish the same value of an attribute (A1).
+//! Agreement: whether all live members publish the same value of an attribute (rule A1).
 //!
 //! Each member publishes its own value and every node compares them, as in Cassandra's schema
 //! agreement. Acknowledging one node's write would cost as much and prove less.

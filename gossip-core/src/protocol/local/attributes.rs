@@ -111,8 +111,9 @@ fn max_state(env: &Env) -> usize {
     usize::try_from(env.config.max_state).unwrap_or(usize::MAX)
 }
 
-/// Garbage-collects this node's oldest tombstones early if the log exceeds `max_state` (T4a). The
-/// most recent are kept, because a peer that has missed a collected one must be sent the whole log.
+/// Garbage-collects this node's oldest tombstones early if the log exceeds `max_state` (rule T4a).
+/// The most recent are kept, because a peer that has missed a collected one must be sent the whole
+/// log.
 fn collect_early(env: &Env, members: &mut Members) {
     let limit = max_state(env);
     let Some(own) = members.own_log(env) else {

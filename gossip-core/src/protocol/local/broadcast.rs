@@ -2,8 +2,9 @@
 //!
 //! A broadcast is an entry in its writer's log, so it is pushed and repaired like any other, and a
 //! node that applies a complete delta sees it exactly once. The writer expires it by its own clock
-//! ([`member_log::broadcast`](crate::model::member_log::broadcast)), and every replica then drops it. Only if the
-//! writer may be gone does a node decide expiry itself, by the earliest clock that it knows (B6).
+//! ([`member_log::broadcast`](crate::model::member_log::broadcast)), and every replica then drops
+//! it. Only if the writer may be gone does a node decide expiry itself, by the earliest clock that
+//! it knows (rule B6).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -23,7 +24,7 @@ use crate::model::membership::{MemberState, Record};
 use crate::protocol::clock_skew::ClockSkew;
 
 /// The maximum number of writers for which the last delivered broadcast is remembered because their
-/// current logs do not show it (B3).
+/// current logs do not show it (rule B3).
 const MAX_DELIVERY_POSITIONS: usize = 32;
 
 /// This node's unexpired broadcasts, and how far it has delivered those of other writers.
@@ -160,7 +161,7 @@ impl Broadcasts {
             .delivered_ahead
             .take_first(|(id, _)| *id == member.id());
         let delivered_ahead = delivered_ahead.map(|(_, position)| position);
-        // Removing a member discards its delivery position (B4).
+        // Removing a member discards its delivery position (rule B4).
         let delivered_ahead =
             delivered_ahead.filter(|_| old.frontier() > 0 && old.removed_at().is_none());
         let last_delivered = delivered_ahead.unwrap_or_else(|| broadcast::latest(old.entries()));
@@ -176,7 +177,7 @@ impl Broadcasts {
     }
 
     /// Expires this node's broadcasts that are due, by publishing one entry with the number of the
-    /// last of them (B5).
+    /// last of them (rule B5).
     pub(crate) fn end(&mut self, env: &Env, members: &mut Members, effects: &mut Effects) {
         let over = self.expire.partition_point(|at| *at <= env.now);
         if over == 0 {

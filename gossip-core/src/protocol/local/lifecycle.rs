@@ -15,7 +15,7 @@ use crate::model::membership::MemberState;
 use crate::protocol::clock_skew::ClockSkew;
 
 /// Intervals without new information after which a joining node declares itself up anyway, since it
-/// may be the first (N3).
+/// may be the first (rule N3).
 const JOIN_IDLE_INTERVALS: u32 = 3;
 
 /// Intervals after which a joining node declares itself up even if new information still arrives.
@@ -190,7 +190,7 @@ impl Local {
         schedule_leave_step(env, effects);
     }
 
-    /// Takes the next step of leaving: declares `Left`, repeats it, and then stops (N5).
+    /// Takes the next step of leaving: declares `Left`, repeats it, and then stops (rule N5).
     ///
     /// The caller pushes the departure in every mode. Rounds alone would be too slow, and the node
     /// cannot repair a loss once it has stopped.
@@ -224,7 +224,7 @@ impl Local {
         effects.timers.clear();
     }
 
-    /// Refutes a vote against this node by writing one more entry (F19).
+    /// Refutes a vote against this node by writing one more entry (rule F19).
     pub(crate) fn refute(
         &self,
         env: &Env,
@@ -249,7 +249,7 @@ impl Local {
     }
 
     /// Refutes this node's removal by writing an entry with a higher version than the tombstone
-    /// that records it (N11).
+    /// that records it (rule N11).
     pub(super) fn refute_removal(&self, env: &Env, members: &mut Members, effects: &mut Effects) {
         count(&mut effects.metrics.refutations);
         members
@@ -278,8 +278,8 @@ fn schedule_leave_step(env: &Env, effects: &mut Effects) {
 /// Requests a generation above `generation`, because peers hold state under this node's id that
 /// this process did not write, such as that of an earlier process whose clock was ahead.
 ///
-/// The generation is raised once at the end of the input, however many requests there are (N8). A
-/// generation too far in the future is rejected.
+/// The generation is raised once at the end of the input, however many requests there are (rule
+/// N8). A generation too far in the future is rejected.
 pub(crate) fn request_new_generation(
     env: &Env,
     members: &Members,
@@ -296,7 +296,8 @@ pub(crate) fn request_new_generation(
 }
 
 /// Takes a new generation from the clock and rewrites this node's log under it. It is above every
-/// stamp that the clock has seen, unless the clock [was reset](crate::base::hlc::HybridClock::reset).
+/// stamp that the clock has seen, unless the clock [was
+/// reset](crate::base::hlc::HybridClock::reset).
 pub(crate) fn raise_generation(env: &mut Env, members: &mut Members, effects: &mut Effects) {
     count(&mut effects.metrics.outlived);
     let generation = Generation::new(effects.hlc.tick(&env.clock, env.now));

@@ -20,7 +20,7 @@
 //!
 //! - The standing only moves forward: joining, up, leaving, left. A node may skip states.
 //! - A node that has left sends nothing and has no timers.
-//! - The generation only grows, except when a skewed clock is corrected (C4).
+//! - The generation only grows, except when a skewed clock is corrected (rule C4).
 
 pub(crate) mod agreement;
 pub(crate) mod attributes;

@@ -1,4 +1,4 @@
-//! Decides which of two live nodes keeps a name (N17 to N19).
+//! Decides which of two live nodes keeps a name (rules N17 to N19).
 //!
 //! A peer may send a log under this node's name that this node did not write. It belongs to an
 //! earlier process or to another live node, depending on its address:
@@ -7,8 +7,9 @@
 //!   generation](super::lifecycle::request_new_generation) immediately.
 //! - With another address, this node sends a `NameClaim` there, with its incarnation start. The
 //!   younger node repeats its own claim once and stops. It does not declare `Left`, which peers
-//!   would attribute to the older node. Without a response within [`NAME_CLAIM_TIMEOUT_INTERVALS`] intervals, the log
-//!   belongs to an earlier process at an old address, and this node raises its generation.
+//!   would attribute to the older node. Without a response within [`NAME_CLAIM_TIMEOUT_INTERVALS`]
+//!   intervals, the log belongs to an earlier process at an old address, and this node raises its
+//!   generation.
 //!
 //! A claim alone never stops a node, because it may be forged or replayed. The younger node first
 //! sends a token to the older one, and stops once that is echoed.

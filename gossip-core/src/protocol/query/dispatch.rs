@@ -69,11 +69,11 @@ impl Queries {
         }
     }
 
-    /// Keeps a member's request until it has validated its source address (Q5).
+    /// Keeps a member's request until it has validated its source address (rule Q5).
     fn defer(&mut self, env: &Env, members: &Members, source: Source, request: QueryRequest<'_>) {
         let Origin { id, generation } = source.sender;
         if members.table.is_live_under(id, generation) {
-            // A duplicate must not outlast the record of its original (Q4).
+            // A duplicate must not outlast the record of its original (rule Q4).
             let latest = self.responder.deadline(source.sender, request.ticket);
             self.deferred.push(env.now, source, request, latest);
         }

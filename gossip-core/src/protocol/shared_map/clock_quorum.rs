@@ -1,4 +1,4 @@
-//! Finds a time that the wall clocks of a majority of the members have passed (M4a).
+//! Finds a time that the wall clocks of a majority of the members have passed (rule M4a).
 //!
 //! The node picks a target time and counts the members that advertise a later clock. A correct
 //! clock never goes back, so the count can span as many rounds as a large cluster needs.

@@ -12,7 +12,7 @@ use crate::wire::message::Message;
 pub(crate) struct Incoming<'a> {
     pub(crate) peer: Peer,
     pub(crate) datagram: &'a Datagram<'a>,
-    /// The remaining memory budget of the datagram (T13).
+    /// The remaining memory budget of the datagram (rule T13).
     pub(crate) budget: &'a mut MemoryBudget,
 }
 

@@ -1,4 +1,4 @@
-//! The initial sync: detecting when a node first has the complete map (M12a, M12b).
+//! The initial sync: detecting when a node first has the complete map (rules M12a, M12b).
 //!
 //! Applying a peer's whole delta yields that peer's map, but the peer may be new too. The synced
 //! state is therefore inherited from older members: a synced member marks the end of its delta, and

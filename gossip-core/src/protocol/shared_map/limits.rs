@@ -21,7 +21,7 @@ pub(super) fn limits(env: &Env, members: &Members, bytes: usize) -> ApplyLimits 
     ApplyLimits {
         stamp: env.clock.limit(env.now),
         // The sides of a partition fill their maps independently, and a new node must be able to
-        // load the merged result (M12c).
+        // load the merged result (rule M12c).
         bytes: max_map(env).saturating_mul(4),
         logs: members.table.len().saturating_add(departed_logs),
         room: MemoryBudget::of(bytes).left(),

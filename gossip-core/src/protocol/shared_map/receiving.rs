@@ -161,7 +161,7 @@ impl Receiving {
     }
 
     /// Answers a request with one of its own, at most once per half interval until a delta is
-    /// applied (M12). Otherwise two nodes that cannot apply each other's deltas would exchange
+    /// applied (rule M12). Otherwise two nodes that cannot apply each other's deltas would exchange
     /// requests forever. A request that is not sent does not count.
     pub(super) fn counter_request(
         &mut self,

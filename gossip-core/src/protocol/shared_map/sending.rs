@@ -55,7 +55,7 @@ pub(super) struct Postponed {
     pub(super) left: u32,
 }
 
-/// The flow control window: the number of chunks sent in response to one request (M6c).
+/// The flow control window: the number of chunks sent in response to one request (rule M6c).
 ///
 /// It grows by a quarter if the previous window arrived in full and the next request is quick:
 /// within [`QUICK_REQUEST_TIME`], or 1.5 times the fastest so far. It therefore holds little more

@@ -91,8 +91,8 @@ pub(super) fn keep_own_log_open(
 ) {
     if log_state != OwnLog::Sound || map.is_outdated() {
         // A contested log leaves the version vector, so deltas built for this generation would
-        // leave a gap in it (M23). A log that this node has itself forgotten only seems contested,
-        // and is rejected from now on.
+        // leave a gap in it (rule M23). A log that this node has itself forgotten only seems
+        // contested, and is rejected from now on.
         if log_state == OwnLog::Contested && !map.is_outdated() {
             effects.stale.generation = true;
         } else {

@@ -187,7 +187,8 @@ impl AddressValidation {
             && bytes.extend_from_slice(&period.to_le_bytes()).is_ok();
         debug_assert!(fits, "18 and 8 bytes at most");
         let [a, b, c, d, ..] = self.secret.hash(&bytes).to_le_bytes();
-        // An odd token marks a reciprocal ping (F4a), and a pong with the token 0 echoes nothing.
+        // An odd token marks a reciprocal ping (rule F4a), and a pong with the token 0 echoes
+        // nothing.
         (u32::from_le_bytes([a, b, c, d]) & !1).max(2)
     }
 }

@@ -17,8 +17,8 @@ use crate::base::failure::Failure;
 /// The minimum polling interval.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Fetching the full member list takes at most `1 / MEMBER_POLL_BACKOFF_FACTOR` of the time, so in a large cluster it is
-/// polled less often than the rest.
+/// Fetching the full member list takes at most `1 / MEMBER_POLL_BACKOFF_FACTOR` of the time, so in
+/// a large cluster it is polled less often than the rest.
 const MEMBER_POLL_BACKOFF_FACTOR: u32 = 60;
 
 /// The delay before reconnecting to the event stream.

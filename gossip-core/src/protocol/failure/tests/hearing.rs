@@ -1,4 +1,4 @@
-//! Only proof that a silent member hears this node ends its silence (F4a).
+//! Only proof that a silent member hears this node ends its silence (rule F4a).
 
 use super::*;
 
