@@ -16,9 +16,9 @@ use crate::sim::{Seeds, Time, TrialStream, chance, pick};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HostSettings {
-    /// [`Config::bridge`].
+    /// `Config::bridge`.
     pub bridge: bool,
-    /// [`Config::attributes`].
+    /// `Config::attributes`.
     pub attributes: Vec<(Key, Value)>,
     /// The work budget of one step of the map's long operations. A small one makes a small map
     /// apply deltas in several steps, as a large one does.

@@ -10,7 +10,7 @@
 //! - a [`Driver`], which the adapter's event loop feeds with the results of its I/O.
 //!
 //! Nothing here opens a socket or starts a thread, and the caller supplies the [`Clock`], the
-//! [`Network`] and the [`Storage`]. Every wait, including the event loop's, registers a [`Waker`].
+//! [`Network`] and the [`Storage`]. Every wait, including the event loop's, registers a `Waker`.
 
 mod driver;
 mod methods;

@@ -92,9 +92,8 @@ fn peers(answer: &Value) -> Option<u64> {
     part(answer, "peers").as_u64()
 }
 
-/// Reports as joined every seed that is silent for no known reason. Called when the agent has
-/// gained peers, but none at a seed's address: a seed with several addresses can answer from
-/// another one.
+/// Marks the seeds whose silence has no known cause, after new peers have appeared. A seed with
+/// several addresses can answer from another one, but the new peers may also be unrelated.
 fn mark_unconfirmed(answer: &mut Value) {
     let outcomes = answer.get_mut("outcomes").and_then(Value::as_array_mut);
     for one in outcomes.into_iter().flatten() {
