@@ -165,7 +165,7 @@ fn join_prints_the_outcome_and_wait_makes_it_the_exit_code() {
     let (a, b) = (Agent::start("a", &[]), Agent::start("b", &[]));
     let waited = a.asked(&["join", "--wait", "--timeout", "2s", &closed]);
     assert_eq!(waited.status.code(), Some(4));
-    assert_contains(&stderr(&waited), &["has not joined"]);
+    assert_contains(&stderr(&waited), &["none of these seeds is a live peer"]);
     let plain = a.asked(&["join", &closed]);
     assert_eq!(plain.status.code(), Some(0));
     assert_contains(&stdout(&plain), &[&closed, "port is closed", "Next step"]);
