@@ -13,7 +13,7 @@ use super::logs::LogSlot;
 use super::paged::Paged;
 use super::slab::WriteSlot;
 
-/// An entry of the apply order.
+/// An event in the sequence of changes that this replica has applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Applied {
     /// A write.
@@ -22,7 +22,8 @@ pub(super) enum Applied {
     Frontier(LogSlot),
 }
 
-/// An entry packed into four bytes. The top bit distinguishes frontiers from writes.
+/// An `Applied` packed into four bytes. The top bit is set for a log slot, and clear for a write
+/// slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Packed(u32);
 
@@ -59,7 +60,7 @@ impl Packed {
     }
 }
 
-/// The entries in order.
+/// The writes and log advances of a replica, in the order in which it applied them.
 #[derive(Clone, Debug)]
 pub(super) struct ApplyOrder {
     /// The position of the first entry.

@@ -16,8 +16,8 @@ pub(super) const fn write_cost(bytes: usize) -> usize {
     bytes.div_euclid(64).saturating_add(16)
 }
 
-/// The remaining budget of a step. The last operation may overdraw it, so every step makes
-/// progress.
+/// The units of work that one step of a long operation may still do. The last action may overdraw
+/// them, so every step makes progress.
 #[derive(Debug)]
 pub(super) struct Budget(usize);
 

@@ -35,7 +35,7 @@ pub struct ValueChange {
     pub new: Option<Value>,
     /// The node whose write caused the change, by being applied, dropped or expiring.
     pub writer: NodeId,
-    /// The stamp of that write.
+    /// The timestamp of the write that caused the change.
     pub stamp: Stamp,
 }
 

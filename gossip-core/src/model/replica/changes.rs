@@ -73,8 +73,8 @@ impl Map {
         })));
     }
 
-    /// Builds a key's conflict event from its newest winners and losers. `None` if all siblings are
-    /// tombstones or all use `Policy::Merge`.
+    /// Builds a key's conflict event from its newest winners and losers. `None` if the key's
+    /// concurrent writes are all tombstones or all use `Policy::Merge`.
     fn conflict(&self, key: &Key, first: WriteSlot) -> Option<Conflict> {
         let mut standing = NewestSiblings::default();
         let mut lost = NewestSiblings::default();
@@ -107,7 +107,7 @@ impl Map {
     }
 }
 
-/// One of the writes of a key.
+/// One of the concurrent writes of a key, with its writer.
 #[derive(Clone, Copy)]
 struct Sibling<'a> {
     origin: Origin,
@@ -120,7 +120,7 @@ impl Sibling<'_> {
     }
 }
 
-/// The newest `MAX_CONFLICT_VERSIONS` siblings, newest first.
+/// The newest `MAX_CONFLICT_VERSIONS` concurrent writes of a key, newest first.
 #[derive(Default)]
 struct NewestSiblings<'a>(heapless::Vec<Sibling<'a>, MAX_CONFLICT_VERSIONS>);
 

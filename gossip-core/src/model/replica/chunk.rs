@@ -15,17 +15,20 @@ use crate::base::identity::Generation;
 use crate::base::origin::Origin;
 use crate::base::{codec, fixed};
 
-/// A position in a stream. It has a fixed-length encoding, so a chunk's header can be written last.
+/// A position in the stream of chunks that carries a delta. It has a fixed-length encoding, so a
+/// chunk's header can be written last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
     /// Identifies the live set (the list of versions that the sender still holds) sent in this
     /// stream, or 0 for none. It increases with every rebuild.
     #[serde(with = "postcard::fixint::le")]
     pub live_set: u32,
-    /// The number of live set parts sent so far, including those that list versions dropped later.
+    /// How many parts of the sender's list of live versions have been sent, including those that
+    /// list versions dropped later.
     #[serde(with = "postcard::fixint::le")]
     pub segments: u32,
-    /// The last position of the sender's apply order that has been sent.
+    /// How far the stream has got in the sender's writes, as a position in the order in which the
+    /// sender applied them.
     #[serde(with = "postcard::fixint::le")]
     pub position: u64,
     /// The number of bytes of the next write that have been sent.
@@ -34,7 +37,7 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// Whether this is the start of a stream, with or without a live set.
+    /// Whether nothing of the stream has been sent before this position.
     #[must_use]
     pub fn is_beginning(&self) -> bool {
         let live_set = self.live_set;
@@ -70,7 +73,7 @@ impl ChunkEnd {
 /// The header of a chunk. [`DeltaPiece`]s follow it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChunkHead {
-    /// The sender's number for this stream.
+    /// The number that the sender gave to the transfer to which this chunk belongs.
     #[serde(with = "postcard::fixint::le")]
     pub session: u32,
     /// The node and generation for which the delta was built. A later generation of the same node
@@ -92,10 +95,10 @@ pub struct ChunkHead {
     pub end: ChunkEnd,
 }
 
-/// A run-length encoded set of one origin's live or dead versions in `(after, upto]`.
+/// A run-length encoded set of one writer's live or dead versions in `(after, upto]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LiveSegment<'a> {
-    /// The origin.
+    /// The writer whose versions are listed.
     pub origin: Origin,
     /// The exclusive lower bound.
     pub after: u64,
@@ -144,7 +147,7 @@ pub enum DeltaPiece<'a> {
     Live(LiveSegment<'a>),
     /// A write, or a fragment of a write that is too large for one datagram.
     Write {
-        /// The origin of the write.
+        /// The writer of the write.
         origin: Origin,
         /// The total length of the write.
         total: u32,
@@ -159,9 +162,9 @@ pub enum DeltaPiece<'a> {
     /// A writer whose empty log the sender has removed, so its versions up to `upto` are all dead.
     /// Part of the live set.
     Pruned {
-        /// The origin.
+        /// The writer whose log was removed.
         origin: Origin,
-        /// The version at which it was pruned.
+        /// The last version of the removed log.
         upto: u64,
     },
     /// Versions that the sender has dropped since it listed its live versions. Says nothing about

@@ -41,7 +41,8 @@ impl Map {
         !delta.has_live_set && self.writes() > 0 && delta.frontiers.iter().any(is_below)
     }
 
-    /// Starts merging a delta. [`Map::work`] runs the steps. `limit` is [`ApplyLimits::bytes`].
+    /// Starts merging a delta. [`Map::work`] runs the steps. `limit` is the size to which the map's
+    /// values may grow: see [`ApplyLimits::bytes`].
     ///
     /// [`ApplyLimits::bytes`]: super::ApplyLimits::bytes
     pub(super) fn begin_merge(
@@ -285,7 +286,7 @@ impl Map {
         }
     }
 
-    /// Makes the delta take effect.
+    /// Makes all changes of the merged delta visible at once, to readers and to the store.
     fn commit(&mut self, merge: &mut Merge) -> ChunkOutcome {
         let before = self.summary();
         merge.phase = MergePhase::Sweep;

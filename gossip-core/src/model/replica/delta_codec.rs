@@ -48,7 +48,8 @@ impl<'a, T: Deserialize<'a>> Iterator for EncodedItems<'a, T> {
     }
 }
 
-/// Writes parts into a fixed-size buffer, within the receiver's memory budget (rule M13).
+/// Encodes the parts of a chunk into a fixed-size buffer, within the memory that the receiver
+/// allows for one datagram (rule M13).
 #[derive(Debug)]
 pub(super) struct DeltaWriter<'b> {
     pub(super) parts: codec::Writer<'b>,

@@ -106,7 +106,7 @@ struct Fragments {
     bytes: Vec<u8>,
 }
 
-/// The result of adding a fragment.
+/// The result of adding a fragment to a write that is being reassembled.
 enum Assembled {
     Whole(Box<[u8]>),
     Part,
@@ -185,8 +185,8 @@ impl DeltaReceiver {
         })
     }
 
-    /// Accepts a peer's chunk. `me` is this node's current origin. Rejects chunks that exceed the
-    /// limits, and all chunks while the map [is busy](Map::is_busy).
+    /// Accepts a peer's chunk. `me` is this node's id and current generation. Rejects chunks that
+    /// exceed the limits, and all chunks while the map [is busy](Map::is_busy).
     pub fn accept<'a>(
         &mut self,
         map: &mut Map,
@@ -269,7 +269,8 @@ impl StagedDelta {
         }
     }
 
-    /// Whether a chunk starts at this delta's cursor, with the same live set or a new one.
+    /// Whether a chunk starts where the previous one ended, or does so except that it restarts the
+    /// sender's list of live versions.
     fn continues_with(&self, head: &ChunkHead) -> bool {
         let (at, after) = (&self.cursor, &head.after);
         let is_same = (after.live_set, after.segments) == (at.live_set, at.segments);
@@ -277,7 +278,7 @@ impl StagedDelta {
             && (is_same || self.has_new_live_set(head))
     }
 
-    /// Whether a chunk begins a new live set.
+    /// Whether a chunk begins a rebuilt list of the sender's live versions.
     const fn has_new_live_set(&self, head: &ChunkHead) -> bool {
         head.after.live_set > self.cursor.live_set && head.after.segments == 0
     }

@@ -28,9 +28,9 @@ use super::slab::Held;
 use super::version_vector::VersionVector;
 use crate::base::origin::Origin;
 
-/// The maximum number of sessions. The least recently used is evicted.
+/// The maximum number of outgoing delta transfers. The least recently used is evicted.
 const MAX_DELTA_SESSIONS: usize = 8;
-/// The maximum number of sessions for one peer.
+/// The maximum number of outgoing delta transfers to one peer.
 const MAX_DELTA_SESSIONS_PER_PEER: usize = 3;
 
 /// The result of handling a request or a digest.
@@ -51,15 +51,15 @@ pub struct PullReply {
 /// Serves deltas to peers, with one session per transfer.
 #[derive(Clone, Debug, Default)]
 pub struct DeltaSender {
-    /// Least recently used first.
+    /// The outgoing transfers, least recently used first.
     sessions: Vec<Session>,
     /// The number of the latest session.
     latest: u32,
     /// The number given to the latest live set (a list of the versions that the map still holds).
     live_sets: u32,
-    /// Whether a live set was discarded unfinished, and none has been finished since.
+    /// Whether a list of live versions was discarded unfinished, and none has been finished since.
     was_interrupted: bool,
-    /// Obsolete live sets that are too large to free at once.
+    /// Obsolete lists of live versions that are too large to free at once.
     dropped: Vec<LiveSetBuilder>,
 }
 
@@ -76,7 +76,7 @@ struct Session {
     /// The list of live versions that the peer needs before any writes, followed by the versions
     /// dropped since it was built.
     live_set: LiveSetBuilder,
-    /// Whether the session has a live set of which no chunk has been written yet.
+    /// Whether the session has a list of live versions of which no chunk has been written yet.
     has_unsent_live_set: bool,
     cursor: Cursor,
 }
@@ -84,7 +84,7 @@ struct Session {
 /// How the peer learns which of its writes have been deleted or replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DeathEvidence {
-    /// Not determined yet.
+    /// It is not decided yet whether the peer needs a list of live versions.
     Unknown,
     /// From the causal contexts of the writes that it is sent, because it has missed nothing that
     /// was garbage-collected. Valid while `Map::epoch` equals `epoch`.
@@ -92,7 +92,8 @@ enum DeathEvidence {
     /// From a list of all live versions, which was built with `parts` parts.
     LiveSet {
         parts: usize,
-        /// [`Map::unrecorded_deaths`](Map) when it was built.
+        /// The map's counter [`Map::unrecorded_deaths`](Map) when the list was built. The list is
+        /// obsolete once that changes.
         unrecorded_deaths: u64,
         /// The number of dropped writes that the map had recorded when the list was last updated.
         died: u64,
@@ -203,7 +204,8 @@ impl DeltaSender {
         self.dropped.shrink_to_fit();
     }
 
-    /// Continues a session whose peer's version vector is known.
+    /// Builds the reply to a request for an existing session whose peer's version vector is known,
+    /// and keeps the session.
     fn serve(
         &mut self,
         map: &Map,
@@ -223,7 +225,8 @@ impl DeltaSender {
         reply
     }
 
-    /// Derives the reply from a session's vector, and keeps the session if it is needed.
+    /// Builds the reply to a request by comparing the peer's version vector with the map's. Keeps
+    /// the session if a delta is to be sent or more of the vector is needed.
     fn conclude(&mut self, map: &Map, pull: &Pull, mut session: Session) -> PullReply {
         session.vector.prune_stamp = pull.prune_stamp;
         let mut reply = PullReply {
@@ -245,8 +248,8 @@ impl DeltaSender {
         reply
     }
 
-    /// The versions that a peer lacks. `None` if batches cannot bring it up to date, so that it
-    /// needs a delta (rule M6b).
+    /// The versions that a peer lacks. `None` if resending recent write batches cannot bring it up
+    /// to date, so that it needs a delta (rule M6b).
     #[must_use]
     pub fn lacking(&self, map: &Map, (peer, number): (Origin, u32)) -> Option<Vec<Wanted>> {
         let is_match = |session: &&Session| session.serves(peer, number);
@@ -280,7 +283,8 @@ impl DeltaSender {
         session.write_chunk(map, last, buffer)
     }
 
-    /// Gives a session a new live set, which voids the parts already sent of an earlier one.
+    /// Gives a session a new live set (a list of the versions that the map still holds), which
+    /// voids the parts already sent of an earlier one.
     ///
     /// A peer that waits for a live set may open one session after another, for example because it
     /// keeps writing. Each inherits the unsent live set of its predecessor; otherwise none might
@@ -326,8 +330,9 @@ impl DeltaSender {
         session.is_some_and(|session| map.is_busy() || session.live_set.is_building())
     }
 
-    /// Whether a live set is being built after an earlier attempt was discarded. Merging a delta
-    /// would discard this one too, so a node that merges often would never finish one.
+    /// Whether a list of live versions is being built after an earlier attempt was discarded.
+    /// Merging a delta would discard this one too, so a node that merges often would never finish
+    /// one.
     #[must_use]
     pub fn is_rebuilding(&self) -> bool {
         let is_building = |session: &Session| session.live_set.is_building();
@@ -351,7 +356,7 @@ impl DeltaSender {
         }
     }
 
-    /// Does one bounded step of building live sets, and of freeing obsolete ones.
+    /// Does one bounded step of building lists of live versions, and of freeing obsolete ones.
     pub fn work(&mut self, map: &Map) {
         if map.is_busy() {
             return;
@@ -375,7 +380,7 @@ impl DeltaSender {
 }
 
 impl Session {
-    /// Whether the peer gets a delta.
+    /// Whether to respond to the peer's request with a delta.
     fn should_serve(&self, map: &Map, request: Ask) -> bool {
         let has_updates = || map.has_updates_for(&self.vector);
         match request {
@@ -437,7 +442,7 @@ impl Session {
         core::mem::take(&mut self.live_set)
     }
 
-    /// Continues the live set, if it is unfinished.
+    /// Continues building the session's list of live versions, if it is unfinished.
     fn build_live_set(&mut self, map: &Map, budget: &mut Budget) {
         if self.live_set.is_building()
             && let DeathEvidence::LiveSet { parts, .. } = &mut self.basis
@@ -447,7 +452,8 @@ impl Session {
         }
     }
 
-    /// Seeks to a cursor chosen by the peer. Restarts the live set if the cursor names another.
+    /// Moves the stream to the position that the peer requests. Resends the list of live versions
+    /// from its start if that position refers to a different list.
     fn seek(&mut self, cursor: Cursor) {
         let live_set = self.cursor.live_set;
         self.cursor = cursor;
@@ -492,7 +498,7 @@ impl Session {
         Some((len, end))
     }
 
-    /// Writes the rest of the live set. Returns whether all of it fit.
+    /// Encodes the unsent parts of the list of live versions. Returns whether all of them fit.
     fn write_live_set(&self, cursor: &mut Cursor, writer: &mut DeltaWriter<'_>) -> bool {
         let sent = usize::try_from(cursor.segments).unwrap_or(usize::MAX);
         for segment in self.live_set.parts.iter_from(sent) {
@@ -570,7 +576,8 @@ impl Session {
     }
 }
 
-/// The minimum size of a fragment, in bytes.
+/// The minimum size, in bytes, of a fragment of a write that is split across chunks, except for the
+/// last one.
 const MIN_FRAGMENT_BYTES: usize = 64;
 
 /// The maximum encoding overhead of a write's piece, in bytes.

@@ -28,7 +28,7 @@ impl Map {
         self.expiries.expired_bytes
     }
 
-    /// When the next value expires, if one does.
+    /// The time at which the next value's TTL ends, if any.
     #[must_use]
     pub fn next_death(&self) -> Option<UnixTime> {
         let mut later = self.expiries.by_expiry.range(end_of(self.wall)..);
@@ -68,7 +68,7 @@ impl Map {
         }
     }
 
-    /// The value that `get` returns for a key, with its stamp and origin.
+    /// The value that `get` returns for a key, with its timestamp and writer.
     fn snapshot(&self, first: WriteSlot) -> Option<((Stamp, Origin), Value)> {
         let reading = self.latest_of(first)?;
         let value = Value::new(reading.value).ok()?;
@@ -117,8 +117,8 @@ impl Map {
         true
     }
 
-    /// Gives new values their deadline, and erases those whose deadline has passed. Returns
-    /// whether more of them wait.
+    /// Sets the uptime at which each new value with a TTL will be erased, and erases the values
+    /// that are due. Returns whether more may remain.
     fn pass_deadlines(&mut self, uptime: Duration) -> bool {
         for _ in 0..self.writes_per_step() {
             let first = self.expiries.by_deadline.first().copied();
@@ -157,7 +157,8 @@ impl Map {
         max
     }
 
-    /// Turns a TTL value into a tombstone, and reports what that changes.
+    /// Turns a value with a TTL into a tombstone, and queues an event if the key now reads
+    /// differently.
     fn erase(&mut self, slot: WriteSlot) {
         let Some(held) = self.slab.get(slot) else {
             debug_assert!(false, "the index lists held writes");
@@ -207,12 +208,12 @@ impl Map {
     }
 }
 
-/// The first position after everything that has expired at `time`.
+/// The first position in the expiry index after all values that have expired at `time`.
 const fn end_of(time: UnixTime) -> Position {
     (time.as_millis().saturating_add(1), 0)
 }
 
-/// The first whole second by which `ttl_ms` will have passed. Never [`UNSCHEDULED`].
+/// The first whole second of uptime by which `ttl_ms` will have passed. Never [`UNSCHEDULED`].
 fn deadline_of(uptime: Duration, ttl_ms: u64) -> Deadline {
     let ttl_ms = ttl_ms.saturating_add(ttl_ms.div_euclid(DRIFT_DIVISOR));
     let seconds = millis(uptime).saturating_add(ttl_ms).div_euclid(1000);

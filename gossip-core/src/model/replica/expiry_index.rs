@@ -10,8 +10,9 @@ pub(super) type Position = (u64, WriteSlot);
 /// Uptime in seconds at which a value will have been held for its whole TTL.
 pub(super) type Deadline = u32;
 
-/// Deadline of a value that no sweep has seen yet. Writes are inserted without a clock reading, and
-/// the reading of the last sweep is too early if the process was paused since.
+/// The placeholder deadline of a value that no expiry pass has seen yet. Writes are inserted
+/// without a clock reading, and the reading of the last pass is too early if the process was paused
+/// since.
 pub(super) const UNSCHEDULED: Deadline = 0;
 
 /// Index of the held writes that have both a TTL and a value.
@@ -19,9 +20,10 @@ pub(super) const UNSCHEDULED: Deadline = 0;
 pub(super) struct Expiries {
     pub(super) by_expiry: BTreeMap<Position, Deadline>,
     pub(super) by_deadline: BTreeSet<(Deadline, WriteSlot)>,
-    /// Follows the wall clock that reads use, in bounded steps. Values before it count as expired.
+    /// The boundary in the index before which values count as expired. It follows the wall clock
+    /// that reads use, in bounded steps.
     pub(super) cursor: Position,
-    /// Total size of the values before `cursor`.
+    /// The total size of the expired values: those before `cursor`.
     pub(super) expired_bytes: usize,
 }
 

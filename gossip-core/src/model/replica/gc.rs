@@ -44,7 +44,8 @@ impl Map {
         retired
     }
 
-    /// One step's worth of the tombstones that date from `due` or earlier.
+    /// The oldest tombstones that date from `due` (Unix milliseconds) or earlier, as many as one
+    /// step may collect.
     fn oldest_tombstones(&self, due: u64) -> Vec<(u64, WriteSlot)> {
         let oldest = self.tombstones.range(..=(due, WriteSlot::MAX));
         oldest.take(self.writes_per_step()).copied().collect()
@@ -94,8 +95,8 @@ impl Map {
         self.hiders.extend(self.find_hider(slot));
     }
 
-    /// Like [`record_hider`](Self::record_hider), for the list at `first` as it will be after
-    /// the merge commits.
+    /// Like [`record_hider`](Self::record_hider), for the writes that a key will have after the
+    /// running merge commits. `first` heads their list.
     pub(super) fn record_next_hider(&mut self, first: WriteSlot) {
         let hider = self.hider_among(|| self.slab.next_siblings(first));
         self.hiders.extend(hider);
@@ -108,7 +109,8 @@ impl Map {
         self.hider_among(|| self.slab.siblings(first))
     }
 
-    /// The last-write-wins winner among siblings, if it is dead and a loser still has a value.
+    /// The last-write-wins winner among a key's concurrent writes, if it is a tombstone or has
+    /// expired while a loser still has a value.
     fn hider_among<'a, I>(&self, siblings: impl Fn() -> I) -> Option<WriteSlot>
     where
         I: Iterator<Item = (WriteSlot, &'a Held)>,
@@ -123,10 +125,10 @@ impl Map {
         hides.then_some(winner)
     }
 
-    /// Writes a tombstone that covers the values hidden by the write in `slot`. Returns whether it
-    /// succeeded.
+    /// Deletes the values that have lost to the tombstone or expired value in `slot`, by writing a
+    /// new tombstone. Returns whether it succeeded.
     ///
-    /// The new tombstone removes only those losers. It leaves the hider, which may be a value that
+    /// The new tombstone removes only those losers. It leaves the winner, which may be a value that
     /// expired by a wrong clock. It is stamped before all of the losers, so it wins over no write
     /// that they would lose to.
     fn supersede(&mut self, slot: WriteSlot) -> bool {

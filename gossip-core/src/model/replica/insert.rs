@@ -17,14 +17,14 @@ use crate::base::origin::Origin;
 /// What a new write does to the held writes of its key.
 #[derive(Default)]
 pub(super) struct Replaced {
-    /// The writes that it replaces.
+    /// The slots of the writes that the new write replaces.
     pub(super) slots: SmallVec<[WriteSlot; 2]>,
     /// The log and version of each replaced write whose own record of what it replaced is not
     /// carried over by the new write. These count as garbage-collected.
     pub(super) collected: SmallVec<[(LogSlot, u64); 2]>,
-    /// Whether a write of another origin remains.
+    /// Whether the key keeps a concurrent write from another writer.
     concurrent: bool,
-    /// Whether any write remains.
+    /// Whether the key keeps any write besides the new one.
     has_siblings: bool,
 }
 
@@ -97,8 +97,8 @@ impl Map {
         Some(slot)
     }
 
-    /// Compares a new write with the `siblings` of its key. `None` if one of them replaces it. The
-    /// write in the slot `moved` counts as replaced.
+    /// Determines which of a key's existing writes, `siblings`, a new write replaces. `None` if one
+    /// of them replaces the new write. The write in the slot `moved` counts as replaced.
     pub(super) fn replaced_by<'a>(
         &self,
         (origin, log): (Origin, LogSlot),
@@ -166,7 +166,8 @@ impl Map {
         Some(slot)
     }
 
-    /// Appends to the apply order and compacts it incrementally.
+    /// Records a write or a log's advance as the latest applied change, and incrementally compacts
+    /// the list of those changes.
     pub(super) fn append_applied(&mut self, applied: Applied) {
         self.append_entry(applied);
         for _ in 0..2 {
@@ -249,7 +250,7 @@ impl Map {
         }
     }
 
-    /// Replaces the encoding of a held write by one with a shorter context.
+    /// Replaces the encoding of a stored write by one with a shorter causal context.
     pub(super) fn rewrite(&mut self, slot: WriteSlot, bytes: Box<[u8]>) {
         if let Some(held) = self.slab.get(slot)
             && let write = held.write()

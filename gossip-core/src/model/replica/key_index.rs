@@ -19,7 +19,7 @@ use crate::base::growth::reserve_more;
 /// The maximum number of keys per page. Small pages are cheap to shift; large ones are fewer.
 const MAX_PAGE_KEYS: usize = 256;
 
-/// The first write of each key, in key order. See the [module](self).
+/// A sorted index from each key to the head of its list of writes. See the [module](self).
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeyIndex {
     pages: Vec<Page>,
@@ -60,7 +60,7 @@ fn key_at(slab: &Slab, slot: WriteSlot) -> &[u8] {
 }
 
 impl Heads {
-    /// Builds the heads of items that are sorted by key.
+    /// Builds the abbreviations of the keys of `items`, which are sorted by key.
     fn of<'a, T>(items: &'a [T], key: impl Fn(&'a T) -> &'a [u8]) -> Self {
         let first = items.first().map(&key).unwrap_or_default();
         let last = items.last().map(&key).unwrap_or_default();
@@ -198,7 +198,7 @@ impl KeyIndex {
         }
     }
 
-    /// Removes an empty page. The first page keeps the overall lower bound.
+    /// Removes an empty page. If it was the first, the next page inherits its lower bound.
     fn remove_page(&mut self, at: usize) {
         let page = self.pages.remove(at);
         if at == 0

@@ -25,17 +25,17 @@ pub(super) struct LiveSetPart {
     origin: Origin,
     after: u64,
     upto: u64,
-    /// As in a [`LiveSegment`].
+    /// The run-length encoded versions, as in a [`LiveSegment`].
     runs: Vec<u8>,
     kind: LivePartKind,
 }
 
-/// What a part asserts about its versions.
+/// What a part of a replica's list of live versions says about the versions that it covers.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum LivePartKind {
     /// Exactly the versions in the runs are live.
     Live,
-    /// The versions in the runs have died.
+    /// The listed versions have been dropped since the list of live versions was built.
     Died,
     /// The writer's log has been removed, so all its versions up to `upto` are dead. There are no
     /// runs.
@@ -88,7 +88,7 @@ impl LiveSetPart {
     }
 }
 
-/// Appends parts that list writes which died after the live set was built.
+/// Appends parts that list the writes dropped since the list of live versions was built.
 pub(super) fn push_died(parts: &mut Paged<LiveSetPart>, died: impl Iterator<Item = (Origin, u64)>) {
     let mut versions: BTreeMap<Origin, BTreeSet<u64>> = BTreeMap::new();
     for (origin, version) in died {
@@ -195,7 +195,7 @@ pub(super) struct LiveSet {
     pruned: BTreeMap<Origin, u64>,
 }
 
-/// The live versions of one origin.
+/// The live versions of one writer.
 #[derive(Clone, Debug, Default)]
 struct LiveVersions {
     /// The last version that the sender knew.
@@ -203,7 +203,7 @@ struct LiveVersions {
     live: VersionRuns,
 }
 
-/// A set of one origin's versions, as a map from the first to the last version of each run.
+/// A set of one writer's versions, as a map from the first to the last version of each run.
 #[derive(Clone, Debug, Default)]
 struct VersionRuns(BTreeMap<u64, u64>);
 
@@ -234,7 +234,7 @@ impl VersionRuns {
 }
 
 impl LiveSet {
-    /// Indexes one part.
+    /// Adds one received part of the peer's list to the index.
     pub(super) fn add(&mut self, part: &LiveSetPart, budget: &mut Budget) {
         budget.spend(LOOKUP_COST);
         let runs = match part.kind {
@@ -255,24 +255,26 @@ impl LiveSet {
         }
     }
 
-    /// Frees the runs, of which there may be one per write. Returns whether all are freed.
+    /// Frees the version ranges within `budget`; there may be one per write. Returns whether all
+    /// are freed.
     pub(super) fn free(&mut self, budget: &mut Budget) -> bool {
         let live = self.origins.values_mut().map(|log| &mut log.live);
         live.chain(self.died.values_mut())
             .all(|runs| runs.free(budget))
     }
 
-    /// Whether the sender has a log of this origin.
+    /// Whether the sender has a log of this writer.
     pub(super) fn has_log(&self, origin: Origin) -> bool {
         self.origins.contains_key(&origin)
     }
 
-    /// The version at which the sender pruned an origin, or 0 if it has no such record.
+    /// The last version of a writer's log that the sender has removed, or 0 if it has no such
+    /// record.
     pub(super) fn pruned_upto(&self, origin: Origin) -> u64 {
         self.pruned.get(&origin).copied().unwrap_or(0)
     }
 
-    /// The highest version of an origin that the sender knows, live or dead.
+    /// The highest version of a writer that the sender knows, live or dead.
     pub(super) fn known(&self, origin: Origin) -> u64 {
         let log = self.origins.get(&origin).map_or(0, |log| log.upto);
         let died = self
@@ -288,7 +290,7 @@ impl LiveSet {
         self.pruned.iter().map(|(origin, upto)| (*origin, *upto))
     }
 
-    /// Whether the sender knows this write to be dead.
+    /// Whether the sender has seen this write and no longer holds it.
     pub(super) fn is_dead(&self, origin: Origin, version: u64) -> bool {
         let died = self.died.get(&origin);
         if died.is_some_and(|died| died.contains(version)) {

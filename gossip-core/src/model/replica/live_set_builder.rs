@@ -21,16 +21,17 @@ pub(super) struct LiveSetBuilder {
     pub(super) parts: Paged<LiveSetPart>,
     /// The slots that are yet to be scanned.
     unscanned: core::ops::Range<WriteSlot>,
-    /// The versions that are yet to be encoded, as bitmaps by origin and `version / 64`.
+    /// The versions that are yet to be encoded, as bitmaps by writer and `version / 64`.
     versions: BTreeMap<(Origin, u64), u64>,
     /// The logs that are yet to be encoded.
     logs: VecDeque<SegmentWriter>,
-    /// The pruned origins that are yet to be added.
+    /// The writers of removed logs, each with its last version, that are yet to be added.
     pruned: VecDeque<(Origin, u64)>,
 }
 
 impl LiveSetBuilder {
-    /// Starts the live set of a map that is not busy. O(logs).
+    /// Starts listing the live versions of a map, which must not be busy with a merge or a move of
+    /// its own log. O(logs).
     pub(super) fn new(map: &Map) -> Self {
         let logs = map.logs.iter();
         Self {
@@ -44,12 +45,12 @@ impl LiveSetBuilder {
         }
     }
 
-    /// Whether parts are missing.
+    /// Whether the list is still unfinished.
     pub(super) fn is_building(&self) -> bool {
         !self.logs.is_empty() || !self.pruned.is_empty()
     }
 
-    /// Continues the live set.
+    /// Continues building the list until it is finished or `budget` is spent.
     pub(super) fn build(&mut self, map: &Map, budget: &mut Budget) {
         while budget.has_remaining() && self.is_building() {
             budget.spend(LOOKUP_COST);
@@ -80,7 +81,8 @@ impl LiveSetBuilder {
         }
     }
 
-    /// Encodes the next bitmap, ends a log, or adds a pruned origin.
+    /// Does the next unit of encoding: up to 64 versions of a log, the end of a log, or the record
+    /// of a removed log.
     fn encode_next(&mut self, budget: &mut Budget) {
         let Some(log) = self.logs.front_mut() else {
             if let Some((origin, upto)) = self.pruned.pop_front() {
@@ -100,7 +102,8 @@ impl LiveSetBuilder {
         }
     }
 
-    /// Frees the parts that grow with the map. Returns whether it has finished.
+    /// Frees, within `budget`, the data whose size grows with the map. Returns whether all is
+    /// freed.
     pub(super) fn free(&mut self, budget: &mut Budget) -> bool {
         budget.free(|| self.versions.pop_first()) && budget.free(|| self.parts.pop())
     }

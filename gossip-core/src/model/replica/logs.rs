@@ -21,15 +21,16 @@ use crate::model::member_log::table_hash::HashKey;
 /// How far a replica knows one writer's log, and how far it has garbage-collected it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Frontier {
-    /// The origin.
+    /// The writer of the log.
     pub origin: Origin,
-    /// The max version. All versions up to it are known, and those that are not held are dead.
+    /// The latest known version. All versions up to it have been seen, and those that are not held
+    /// have been replaced or garbage-collected.
     pub frontier: u64,
     /// The GC watermark: tombstones up to this version may have been collected.
     pub floor: u64,
 }
 
-/// The metadata of one origin's log. The writes themselves are indexed by key.
+/// The metadata of one writer's log. The writes themselves are indexed by key.
 #[derive(Clone, Debug)]
 pub(super) struct OriginLog {
     pub(super) origin: Origin,
@@ -39,7 +40,8 @@ pub(super) struct OriginLog {
     pub(super) held: u32,
     /// Whether the log is in `Logs::index`, and so part of the version vector.
     is_listed: bool,
-    /// The position in the apply order at which the frontier last rose, or 0.
+    /// The position in the replica's sequence of applied changes at which this log's latest version
+    /// last rose, or 0.
     pub(super) position: u64,
     /// When the log was found to have lost its writer and to hold no writes.
     pub(super) empty_since: Option<UnixTime>,
@@ -83,7 +85,7 @@ impl OriginLog {
     }
 
     /// Records that all versions not known yet are applied after `position`, the latest in the
-    /// apply order. Call this before the frontier rises.
+    /// apply order. Call this before the log's latest version rises.
     fn mark(&mut self, position: u64) {
         debug_assert!(
             self.marks
@@ -106,17 +108,17 @@ impl OriginLog {
 /// A log's index in `Logs`, which is stable while the log exists.
 pub(super) type LogSlot = u32;
 
-/// All logs.
+/// The metadata of every writer's log, which together forms the replica's version vector.
 #[derive(Clone, Debug)]
 pub(super) struct Logs {
     logs: Vec<OriginLog>,
     /// Slots whose logs have been removed.
     free: Vec<LogSlot>,
-    /// The slots of all listed logs, ordered by origin.
+    /// The slots of the logs in the version vector, ordered by writer.
     index: Vec<LogSlot>,
     hash_key: HashKey,
     hash: u128,
-    /// The number of empty logs.
+    /// The number of logs that have lost their writer and hold no writes.
     empty: usize,
     /// The logs that have changed since the last store batch. `None` without a store.
     touched: Option<BTreeSet<Origin>>,
@@ -182,7 +184,7 @@ impl Logs {
         self.index.get(at).copied()
     }
 
-    /// Binary-searches the index for an origin.
+    /// Binary-searches the index for a writer.
     fn find(&self, origin: Origin) -> Result<usize, usize> {
         let of = |slot: LogSlot| self.at(slot).map(|log| log.origin);
         self.index
@@ -211,7 +213,7 @@ impl Logs {
         self.get(origin).map_or(0, |log| log.frontier)
     }
 
-    /// The slot of an origin's log, which is created if necessary. `None` if there are too many.
+    /// The slot of a writer's log, which is created if necessary. `None` if there are too many.
     pub(super) fn ensure(&mut self, origin: Origin) -> Option<LogSlot> {
         if let Some(slot) = self.slot(origin) {
             return Some(slot);
@@ -247,7 +249,7 @@ impl Logs {
         Some(slot)
     }
 
-    /// Adds an unlisted log to the version vector.
+    /// Adds a log that was only reserved so far to the version vector.
     pub(super) fn list(&mut self, slot: LogSlot) {
         let Some(log) = self.at_mut(slot) else { return };
         log.is_listed = true;
@@ -262,7 +264,7 @@ impl Logs {
     }
 
     /// Records that a log's next writes are applied after `position`. Call this before applying
-    /// them and before raising the frontier.
+    /// them and before raising the log's latest version.
     pub(super) fn mark(&mut self, slot: LogSlot, position: u64) {
         if let Some(log) = self.at_mut(slot) {
             log.mark(position);
@@ -289,8 +291,9 @@ impl Logs {
         true
     }
 
-    /// Raises a GC watermark. Returns whether it rose. While writes are being applied, the
-    /// watermark may exceed the frontier, which rises after them.
+    /// Raises the version up to which a log may have been garbage-collected. Returns whether it
+    /// rose. While writes are being applied, it may exceed the log's latest version, which rises
+    /// after them.
     pub(super) fn raise_gc_watermark(&mut self, slot: LogSlot, floor: u64) -> bool {
         let Some(log) = self.at_mut(slot) else {
             return false;
@@ -303,8 +306,8 @@ impl Logs {
         rises
     }
 
-    /// Records the position in the apply order at which a log's frontier has just risen. Returns
-    /// the previous position, or 0.
+    /// Records the position in the apply order at which a log's latest version has just risen.
+    /// Returns the previous position, or 0.
     pub(super) fn set_position(&mut self, slot: LogSlot, position: u64) -> u64 {
         self.at_mut(slot).map_or(0, |log| {
             debug_assert!(log.position < position, "positions only rise");
@@ -371,12 +374,12 @@ impl Logs {
         Some(log)
     }
 
-    /// All logs in the version vector, ordered by origin.
+    /// All logs in the version vector, ordered by writer.
     pub(super) fn iter(&self) -> impl Iterator<Item = &OriginLog> {
         self.index.iter().filter_map(|slot| self.at(*slot))
     }
 
-    /// The logs after an origin, in order.
+    /// The logs after a writer, in order.
     pub(super) fn after(&self, origin: Option<Origin>) -> impl Iterator<Item = &OriginLog> {
         let start = origin.map_or(0, |origin| match self.find(origin) {
             Ok(at) => at.saturating_add(1),

@@ -71,7 +71,7 @@ pub struct Map {
     pub(super) is_synced: bool,
     /// Whether a complete delta has been applied from a peer that had finished its initial sync.
     pub(super) has_synced_delta: bool,
-    /// The budget of one [step](super::work).
+    /// The units of work that one [step](super::work) of a long operation may do.
     pub(super) step: usize,
     /// The delta that is being merged.
     pub(super) merge: Option<Box<Merge>>,
@@ -147,7 +147,7 @@ impl Map {
         self.max_context = dots;
     }
 
-    /// The origin under which this replica writes.
+    /// The node id and generation under which this replica writes.
     #[must_use]
     pub const fn own(&self) -> Origin {
         self.own
@@ -207,12 +207,13 @@ impl Map {
         self.pruned_origins.iter()
     }
 
-    /// The latest known version and GC watermark of every log, ordered by origin.
+    /// The latest known version and GC watermark of every log, ordered by writer.
     pub fn frontiers(&self) -> impl Iterator<Item = Frontier> {
         self.logs.iter().map(OriginLog::to_frontier)
     }
 
-    /// The highest known version of an origin: its frontier, or the version at which it was pruned.
+    /// The latest known version of a writer's log, even if that log has been removed and only a
+    /// record of it remains.
     pub(super) fn known(&self, origin: Origin) -> u64 {
         match self.logs.get(origin) {
             Some(log) => log.frontier,
@@ -250,7 +251,7 @@ impl Map {
         self.logs.frontier(origin)
     }
 
-    /// Every write that is held, with its origin, in no particular order.
+    /// Every write that is held, with its writer, in no particular order.
     pub fn held(&self) -> impl Iterator<Item = (Origin, Write<'_>)> {
         self.slab
             .slots()
@@ -264,7 +265,7 @@ impl Map {
         self.rejects_origin(self.own)
     }
 
-    /// The origin of a held write.
+    /// The writer of a held write.
     pub(super) fn origin_of(&self, held: &Held) -> Option<Origin> {
         self.logs.at(held.log).map(|log| log.origin)
     }
@@ -275,9 +276,9 @@ impl Map {
         self.pruned_origins.may_have_forgotten(origin) && self.logs.slot(origin).is_none()
     }
 
-    /// Makes every delta session decide again whether its peer needs the list of live versions, and
-    /// invalidates existing lists. Call this when a GC watermark or the prune stamp rises for a
-    /// reason that `died` does not record.
+    /// Makes every outgoing delta transfer decide again whether its peer needs the list of live
+    /// versions, and invalidates existing lists. Call this after garbage collection or log removal
+    /// that `died` does not record.
     pub(super) const fn begin_epoch(&mut self) {
         self.epoch = self.epoch.saturating_add(1);
         self.unrecorded_deaths = self.unrecorded_deaths.saturating_add(1);

@@ -30,7 +30,7 @@ impl Totals {
     }
 }
 
-/// The marked slots. An empty set holds no memory.
+/// A bit set of write slots, with the total size of their writes. An empty set holds no memory.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Marks {
     words: Vec<u64>,
@@ -39,7 +39,7 @@ pub(super) struct Marks {
     totals: Totals,
 }
 
-/// The word of a slot, and its bit in that word.
+/// The index of the bit set's word that holds a slot, and the slot's mask in that word.
 fn locate(slot: u32) -> (usize, u64) {
     let word = usize::try_from(slot.div_euclid(64)).unwrap_or(usize::MAX);
     (word, 1_u64.rotate_left(slot))

@@ -30,7 +30,8 @@ pub(super) struct ReceivedDelta {
 }
 
 impl ReceivedDelta {
-    /// Frees the parts that grow with the map. Returns whether it has finished.
+    /// Frees, within `budget`, the data whose size grows with the map. Returns whether all is
+    /// freed.
     pub(super) fn free(&mut self, budget: &mut Budget) -> bool {
         budget.free(|| self.writes.pop()) && budget.free(|| self.live_set.pop())
     }
@@ -62,14 +63,15 @@ pub(super) struct Merge {
     pub(super) end: ChunkEnd,
     /// The maximum size to which the merge may grow the writes that have a value.
     pub(super) limit: usize,
-    /// As in [`ChunkOutcome::Applied`](super::ChunkOutcome::Applied).
+    /// The delta's greatest timestamp that is not in the future, as reported in
+    /// [`ChunkOutcome::Applied`](super::ChunkOutcome::Applied).
     pub(super) latest: Stamp,
     /// The versions that the sender still holds. Empty if the delta does not list them.
     pub(super) live_set: LiveSet,
     /// The latest version of this replica's own log when the merge started. The delta cannot have
     /// seen later local writes.
     pub(super) own_known: u64,
-    /// The latest position in the apply order at the start.
+    /// The position of the replica's latest applied change when the merge started.
     pub(super) position: u64,
     /// The logs that gain new versions. The merge [holds](super::logs::Logs::hold) each once, and
     /// new ones stay out of the version vector until the commit.
@@ -87,14 +89,15 @@ pub(super) struct Merge {
 }
 
 impl Merge {
-    /// Whether the sender may have pruned and forgotten an origin.
+    /// Whether the delta's sender may have removed a writer's log and kept no record of it.
     pub(super) fn is_forgotten(&self, origin: Origin) -> bool {
         let live_set = &self.live_set;
         let is_unknown = !live_set.has_log(origin) && live_set.pruned_upto(origin) == 0;
         self.delta.has_live_set && is_unknown && origin.generation <= self.delta.prune_stamp
     }
 
-    /// Whether the sender has pruned an origin at or above this version.
+    /// Whether the delta's sender has removed a writer's log, and recorded it as ending at or after
+    /// `version`.
     pub(super) fn is_pruned(&self, origin: Origin, version: u64) -> bool {
         let live_set = &self.live_set;
         self.delta.has_live_set
@@ -128,7 +131,7 @@ type Cause = (Effect, Stamp, Origin);
 /// The keys that a delta may change, up to the capacity of the change queue.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DeltaChanges {
-    /// Each key with its rank in the order of the delta.
+    /// Each key, with its rank in the order of the delta and the write that causes its change.
     pub(super) keys: BTreeMap<Key, (usize, Cause)>,
     pub(super) dropped: Vec<MapChange>,
     pub(super) has_overflowed: bool,

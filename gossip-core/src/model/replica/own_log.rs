@@ -3,10 +3,10 @@
 use super::slab::WriteSlot;
 use crate::base::origin::Origin;
 
-/// The state of a replica's own log at its peers.
+/// Whether peers still accept the log to which this replica writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnLog {
-    /// Peers accept it.
+    /// Peers accept the log's writes.
     Sound,
     /// A peer has removed it and kept no record, so it rejects the log's writes. They must be
     /// rewritten under a later generation.

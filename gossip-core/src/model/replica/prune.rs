@@ -33,8 +33,8 @@ pub struct PruneLimits {
 }
 
 impl Map {
-    /// Reports that an origin no longer writes. If its log holds no writes, it becomes an empty
-    /// log.
+    /// Records that a writer has stopped writing. If its log holds no writes, the retention period
+    /// before the log's removal starts.
     pub fn close(&mut self, origin: Origin) {
         if origin != self.own && !self.is_busy() {
             self.logs.close(origin, self.wall);

@@ -28,14 +28,14 @@ pub(super) const fn exceeds_with_slack(count: usize, max: usize) -> bool {
 #[derive(Clone, Debug, Default)]
 pub(super) struct PrunedOrigins {
     prune_stamp: Generation,
-    /// For each origin, the version up to which its writes are dead.
+    /// For each writer, the version up to which its writes are dead.
     origins: BTreeMap<Origin, u64>,
     /// Incremented whenever another field changes.
     revision: u64,
 }
 
 impl PrunedOrigins {
-    /// Restores the state of a previous incarnation.
+    /// Restores the records that an earlier run of this node has stored.
     pub(super) fn of(prune_stamp: Generation, origins: Vec<(Origin, u64)>) -> Self {
         Self {
             prune_stamp,
@@ -53,12 +53,12 @@ impl PrunedOrigins {
         self.revision = self.revision.saturating_add(1);
     }
 
-    /// The generation up to which unknown origins are rejected.
+    /// The generation up to which unknown writers are rejected.
     pub(super) const fn prune_stamp(&self) -> Generation {
         self.prune_stamp
     }
 
-    /// Whether an origin without a log may have been pruned and forgotten.
+    /// Whether a writer without a log may have been pruned and forgotten.
     pub(super) fn may_have_forgotten(&self, origin: Origin) -> bool {
         origin.generation <= self.prune_stamp && !self.origins.contains_key(&origin)
     }
@@ -73,7 +73,8 @@ impl PrunedOrigins {
         rises
     }
 
-    /// Resets the prune stamp if it is later than `limit`, which means that a wrong clock set it.
+    /// Resets the generation up to which unknown writers are rejected if it is later than `limit`,
+    /// which means that a wrong clock set it.
     pub(super) fn recover_from_clock_jump(&mut self, limit: Stamp) {
         if self.prune_stamp.stamp() > limit {
             self.prune_stamp = Generation::ZERO;
@@ -81,24 +82,24 @@ impl PrunedOrigins {
         }
     }
 
-    /// Records that an origin's versions up to `upto` are dead.
+    /// Records that a writer's versions up to `upto` are dead.
     pub(super) fn insert(&mut self, origin: Origin, upto: u64) {
         let known = self.origins.entry(origin).or_default();
         *known = upto.max(*known);
         self.revise();
     }
 
-    /// The version up to which an origin's writes are dead, or 0 if there is no record.
+    /// The version up to which a writer's writes are dead, or 0 if there is no record.
     pub(super) fn upto(&self, origin: Origin) -> u64 {
         self.origins.get(&origin).copied().unwrap_or(0)
     }
 
-    /// All records, ordered by origin.
+    /// All records, ordered by writer.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Origin, u64)> {
         self.origins.iter().map(|(origin, upto)| (*origin, *upto))
     }
 
-    /// Removes an origin that has new writes. Returns its recorded version, or 0.
+    /// Removes the record of a writer that has new writes. Returns its recorded version, or 0.
     pub(super) fn remove(&mut self, origin: Origin) -> u64 {
         let upto = self.origins.remove(&origin);
         if upto.is_some() {

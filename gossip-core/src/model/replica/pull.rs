@@ -12,12 +12,12 @@ use crate::base::identity::Generation;
 use crate::base::origin::Origin;
 use crate::base::{codec, fixed};
 
-/// The header of a request. [`VectorItem`]s follow it.
+/// The header of a request for a delta. [`VectorItem`]s follow it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pull {
-    /// The stream to resume, or 0 for a new one.
+    /// The number of the delta transfer to resume, or 0 for a new one.
     pub session: u32,
-    /// Where the stream continues.
+    /// The position from which the peer should continue sending the delta.
     pub cursor: Cursor,
     /// The hash of the sender's version vector.
     pub hash: [u8; 16],
@@ -46,13 +46,13 @@ pub enum Ask {
 pub enum VectorItem {
     /// The latest version that the sender knows of a writer's log, or 0 if it has no such log.
     Frontier(Origin, u64),
-    /// The request lists all of the sender's origins in this range, which excludes the first bound
+    /// The request lists all of the sender's writers in this range, which excludes the first bound
     /// and includes the second. `None` is unbounded.
     Complete(Option<Origin>, Option<Origin>),
 }
 
 impl VectorItem {
-    /// Whether this item is the frontier of `origin`.
+    /// Whether this item gives the latest version of the log of `origin`.
     #[must_use]
     pub fn is_about(&self, origin: Origin) -> bool {
         matches!(self, Self::Frontier(other, _) if *other == origin)
@@ -83,7 +83,8 @@ pub fn write_pull(pull: &Pull, items: &[VectorItem], buffer: &mut [u8]) -> Optio
 }
 
 impl Map {
-    /// The header of a request for a new delta. Without `ask`, the request only advertises.
+    /// The header of a request for a new delta. Without `ask`, it requests nothing and only
+    /// advertises this replica's version vector.
     #[must_use]
     pub fn pull(&self, ask: bool) -> Pull {
         let pull = self.summary().to_pull(ask);

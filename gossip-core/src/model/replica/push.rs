@@ -23,10 +23,10 @@ use crate::base::codec;
 use crate::base::memory_budget::MemoryBudget;
 use crate::base::origin::Origin;
 
-/// A batch of consecutive writes from one origin.
+/// A batch of consecutive writes from one writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run<'a> {
-    /// The origin of the writes.
+    /// The node and generation that made the writes.
     pub origin: Origin,
     /// The version before the first write.
     pub after: u64,
@@ -85,7 +85,7 @@ impl<'a> Run<'a> {
 pub enum Pushed {
     /// The batch was applied.
     Applied,
-    /// The replica already knew it.
+    /// The replica already knew every write of the batch.
     Known,
     /// All or part of it cannot be applied yet: the replica lacks this version, which precedes the
     /// batch or is in the next write's causal context.
@@ -93,8 +93,8 @@ pub enum Pushed {
     /// The batch is rejected: its writer is unknown, and so old that its log may have been pruned
     /// and forgotten.
     Refused,
-    /// It has this replica's node id and generation, but another process wrote it. The replica must
-    /// open a new log.
+    /// The batch has this replica's node id and generation, but another process wrote it. The
+    /// replica must open a new log.
     Own,
 }
 
@@ -229,8 +229,8 @@ impl Map {
         })
     }
 
-    /// Returns an unknown version in a write's context, if any. Earlier versions of the write's own
-    /// origin arrive in the same batch and do not count.
+    /// Returns a write that this one depends on and the replica has not seen, if any. Earlier
+    /// versions from the same writer arrive in the same batch and do not count.
     fn lacks_context_of(&self, origin: Origin, write: &Write<'_>) -> Option<(Origin, u64)> {
         let is_in_batch = |(other, version)| other == origin && version < write.version;
         CausalContext(write.context).into_iter().find(|dot| {

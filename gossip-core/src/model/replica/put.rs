@@ -18,8 +18,8 @@ const MAX_WRITE_HEADER_BYTES: usize = 48;
 /// The maximum size of an entry in a causal context: an origin and a varint.
 const MAX_DOT_BYTES: usize = 26;
 
-/// The maximum number of last-write-wins siblings that a write replaces. Later writes replace the
-/// rest.
+/// The maximum number of concurrent last-write-wins writes of a key that one write replaces. Later
+/// writes replace the rest.
 const MAX_REPLACED_SIBLINGS: usize = 32;
 
 /// The content of a local write.
@@ -58,11 +58,11 @@ impl<'a> Put<'a> {
 /// How a write that replaces live values changes the size of the map.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Overwrite {
-    /// Encoded size of the write.
+    /// The encoded size of the new write.
     pub(crate) added: usize,
-    /// Encoded size of the writes that it replaces.
+    /// The encoded size of the writes that the new write replaces.
     pub(crate) freed: usize,
-    /// The part of `freed` that their values take.
+    /// The bytes of the replaced values alone, which are part of `freed`.
     pub(crate) freed_value_bytes: usize,
 }
 
@@ -75,8 +75,8 @@ fn add_dot(dots: &mut DotList, (origin, version): (Origin, u64)) {
 }
 
 impl Map {
-    /// Writes a key and returns the new version. The write replaces all known siblings, except
-    /// last-write-wins losers beyond the newest 32.
+    /// Writes a key and returns the new version. The write replaces all known writes of the key,
+    /// except last-write-wins losers beyond the newest 32.
     pub fn put(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
         let key = key.as_str().as_bytes();
         self.move_retiring_key(key);
@@ -106,7 +106,8 @@ impl Map {
         self.context_of(first, Replaces::Own, |origin, _| origin == self.own)
     }
 
-    /// What [`put`](Self::put) would add and free. `None` if it would replace no live value.
+    /// The bytes that [`put`](Self::put) would add to the map and free. `None` if it would replace
+    /// no live value.
     pub(crate) fn overwrite(&self, stamp: Stamp, key: &Key, put: Put<'_>) -> Option<Overwrite> {
         let first = self.first_of(key.as_str().as_bytes())?;
         self.measure(stamp, first, put, &self.context_to_replace(first, stamp))
@@ -155,8 +156,8 @@ impl Map {
         })
     }
 
-    /// Returns the number of readable siblings of a key, and an upper bound on the size of a write
-    /// of `value` at `stamp`.
+    /// Returns the number of concurrent values that a read of a key returns, and an upper bound on
+    /// the size of a write of `value` at `stamp`.
     #[must_use]
     pub fn estimate_write(&self, stamp: Stamp, key: &Key, value: Option<&[u8]>) -> (usize, usize) {
         let key = key.as_str().as_bytes();
@@ -175,12 +176,12 @@ impl Map {
         (siblings, size)
     }
 
-    /// The context of a write that replaces the known writes of a key.
+    /// The causal context for a new write of a key: the existing writes that it replaces.
     ///
-    /// Many concurrent writers leave many siblings. Under last-write-wins only the newest is read,
-    /// so the oldest can safely be left to later writes. Kept siblings must all be replaced,
-    /// because they would be read alongside the new write. So must siblings with future stamps,
-    /// which would win over `stamp`.
+    /// Many concurrent writers leave many concurrent writes. Under last-write-wins only the newest
+    /// is read, so the oldest can safely be left to later writes. Those with another policy must
+    /// all be replaced, because they would be read alongside the new write. So must those with
+    /// future stamps, which would win over `stamp`.
     fn context_to_replace(&self, first: WriteSlot, stamp: Stamp) -> DotList {
         let is_hidden = |write: &Write<'_>| write.policy == Policy::LastWriteWins;
         let mut stamps: SmallVec<[Stamp; 4]> = self

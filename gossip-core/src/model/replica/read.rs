@@ -18,7 +18,7 @@ use crate::base::origin::Origin;
 pub struct Reading<'a> {
     /// The value.
     pub value: &'a [u8],
-    /// The origin that wrote it.
+    /// The node and generation that wrote the value.
     pub writer: Origin,
     /// The time of the write, by the writer's clock.
     pub stamp: Stamp,
@@ -27,7 +27,7 @@ pub struct Reading<'a> {
 }
 
 impl Reading<'_> {
-    /// One incarnation's running total, if this value is part of a counter.
+    /// The total that one writer has added to a counter, if this value is part of one.
     pub(super) fn counter_part(&self) -> Option<i64> {
         let text = core::str::from_utf8(self.value).ok();
         let number = text.and_then(|text| text.parse().ok());
@@ -56,7 +56,8 @@ impl Map {
         first.is_some_and(|first| self.latest_of(first).is_none())
     }
 
-    /// The policy of a key's newest held value, even if that value is hidden or expired.
+    /// The conflict policy of a key's newest stored value, even if it has lost to a concurrent
+    /// write or expired.
     pub(crate) fn held_policy(&self, key: &[u8]) -> Option<Policy> {
         let writes = self.writes_of(self.first_of(key)?);
         let values = writes.filter(|(_, write)| write.value.is_some());
@@ -64,7 +65,8 @@ impl Map {
         Some(latest.policy)
     }
 
-    /// The first result of [`read`](Self::read). O(siblings), without allocating.
+    /// The newest readable value of the key whose writes start at `first`, as [`read`](Self::read)
+    /// would return it first. O(writes of the key), without allocating.
     pub(super) fn latest_of(&self, first: WriteSlot) -> Option<Reading<'_>> {
         let at = |(origin, write): &(Origin, Write<'_>)| (write.stamp, *origin);
         let mut kept: Option<(Origin, Write<'_>)> = None;
@@ -91,8 +93,8 @@ impl Map {
         first.map(|first| self.read(first)).unwrap_or_default()
     }
 
-    /// The value of a counter: the saturating sum of all incarnations' totals. `None` if the key
-    /// holds anything other than a counter.
+    /// The value of a counter: the saturating sum of all writers' totals. `None` if the key holds
+    /// anything other than a counter.
     #[must_use]
     pub fn count(&self, key: &[u8]) -> Option<i64> {
         let siblings = self.siblings(key);
@@ -102,7 +104,7 @@ impl Map {
         i64::try_from(sum.clamp(min, max)).ok()
     }
 
-    /// This incarnation's running total for a counter.
+    /// The total that the current generation of this node has added to a counter.
     #[must_use]
     pub fn own_count(&self, key: &[u8]) -> i64 {
         let siblings = self.siblings(key);
@@ -196,7 +198,7 @@ impl Map {
             .is_some_and(|at| write.value.is_none() || at <= self.wall.as_millis())
     }
 
-    /// The writes of one key from `first` on, each with its origin.
+    /// The writes of one key from `first` on, each with its writer.
     pub(super) fn writes_of(&self, first: WriteSlot) -> impl Iterator<Item = (Origin, Write<'_>)> {
         self.slab
             .siblings(first)

@@ -53,16 +53,16 @@ const BATCH_OVERHEAD_BYTES: usize = 224;
 /// repair request.
 const EARLY_BATCH_OVERHEAD_BYTES: usize = 160;
 
-/// A batch's origin and last version.
+/// A batch's writer and last version.
 type BatchId = (Origin, u64);
 
-/// The least origin in sort order.
+/// The `Origin` that sorts before all others, for use as a range bound.
 const MIN_ORIGIN: Origin = Origin {
     id: NodeId::from_u64(0),
     generation: Generation::ZERO,
 };
 
-/// A version of an origin.
+/// The id of a write: its writer, and its version in that writer's log.
 type Dot = (Origin, u64);
 
 /// Recent write batches: early ones that wait for a dependency, and applied ones that peers may
@@ -81,18 +81,19 @@ pub struct RecentBatches {
     round: u32,
 }
 
-/// The bit of the first push tree in `RecentBatch::trees`.
+/// The bit in `RecentBatch::trees` for the first dissemination tree, on which every batch is sent.
 const FIRST_TREE: u8 = 1;
 
 #[derive(Clone, Debug)]
 struct RecentBatch {
     after: u64,
     writes: Arc<[u8]>,
-    /// A bit set of the push trees on which it has been forwarded.
+    /// A bit set of the dissemination trees on which the batch has been forwarded.
     trees: u8,
-    /// Whether it has yet to arrive through the first tree, on which every batch is sent.
+    /// Whether the batch has yet to arrive through the first dissemination tree, on which every
+    /// batch is sent.
     missed_first_tree: bool,
-    /// The round in which it arrived.
+    /// The round in which the batch arrived.
     round: u32,
     waits_for: Option<Dot>,
 }
@@ -100,18 +101,19 @@ struct RecentBatch {
 /// The result of receiving a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchOutcome {
-    /// The result of applying it.
+    /// The result of applying the batch to the map.
     pub pushed: Pushed,
-    /// Whether this is its first arrival on this tree, so that it may be forwarded.
+    /// Whether the batch arrived for the first time on this dissemination tree, so that it may be
+    /// forwarded.
     pub is_first: bool,
-    /// Whether this is its first arrival by any route.
+    /// Whether the batch arrived for the first time by any route.
     pub is_new: bool,
 }
 
-/// A range of missing versions of one origin: `(after, upto]`.
+/// A range of missing versions of one writer: `(after, upto]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wanted {
-    /// The origin.
+    /// The writer whose versions are missing.
     pub origin: Origin,
     /// The exclusive lower bound.
     pub after: u64,
@@ -181,7 +183,7 @@ impl RecentBatches {
         }
     }
 
-    /// Marks a batch as forwarded on a tree on which it did not arrive.
+    /// Marks a batch as forwarded on a dissemination tree on which it did not arrive.
     pub fn mark_forwarded(&mut self, origin: Origin, upto: u64, tree: u8) {
         if let Some(batch) = self.batches.get_mut(&(origin, upto)) {
             batch.trees |= 1_u8.checked_shl(u32::from(tree)).unwrap_or(0);
@@ -373,7 +375,7 @@ impl RecentBatches {
         missing
     }
 
-    /// The batches that overlap a range.
+    /// The buffered batches that contain any of the wanted versions.
     pub fn holding(&self, wanted: Wanted) -> impl Iterator<Item = Run<'_>> {
         let from = wanted.after.saturating_add(1);
         self.batches
@@ -382,8 +384,8 @@ impl RecentBatches {
             .map(|(id, batch)| batch.to_run(*id))
     }
 
-    /// Whether the batches cover a range exactly, and their contexts name only origins in the
-    /// version vector of `map`, so that a peer can apply them.
+    /// Whether the buffered batches contain exactly the wanted versions, and depend only on writers
+    /// in the version vector of `map`, so that a peer can apply them.
     #[must_use]
     pub fn cover(&self, map: &Map, wanted: Wanted) -> bool {
         let mut covered = wanted.after;
@@ -414,12 +416,12 @@ impl RecentBatches {
             .map(|batch| Arc::clone(&batch.writes))
     }
 
-    /// The origin and last version of each applied batch, newest first.
+    /// The writer and last version of each applied batch, newest first.
     pub fn latest(&self) -> impl Iterator<Item = (Origin, u64)> {
         self.order.iter().rev().copied()
     }
 
-    /// The origin and last version of the last applied batch of the next origin after `after`.
+    /// The id of the latest applied batch of the first writer that sorts after `after`.
     #[must_use]
     pub fn last_of_next(&self, after: Option<Origin>) -> Option<(Origin, u64)> {
         let applied =

@@ -47,7 +47,7 @@ impl Map {
         }
     }
 
-    /// Whether an origin is this replica's current one, or an earlier one whose writes are being
+    /// Whether `origin` is this node's current generation, or an earlier one whose writes are being
     /// moved to the current log.
     pub(super) fn is_own(&self, origin: Origin) -> bool {
         origin == self.own || self.retiring.is_some_and(|old| old.origin == origin)
@@ -108,7 +108,8 @@ impl Map {
         }
     }
 
-    /// Moves a write to this replica's current log. `dot` is its old origin and version.
+    /// Moves a write to this replica's current log. `dot` is the writer and version that it had
+    /// before.
     fn move_write(&mut self, dot: (Origin, u64), slot: WriteSlot, log_state: OwnLog) {
         let held = self.slab.get(slot);
         // A previously moved write may have replaced it, and its slot may have been reused.

@@ -31,7 +31,7 @@ pub(super) struct Held {
     /// The write in wire format. Empty in a free slot.
     pub(super) bytes: Box<[u8]>,
     pub(super) version: u64,
-    /// Its position in the apply order.
+    /// The write's position in the order in which the replica applied its changes.
     pub(super) position: u64,
     pub(super) log: LogSlot,
     /// The next write of the same key. In a free slot, the next free slot.
@@ -75,7 +75,7 @@ impl Held {
 pub(super) struct Slab {
     held: Paged<Held>,
     free: WriteSlot,
-    /// Includes the hidden writes.
+    /// The number and size of all writes, including those that a merge keeps invisible.
     totals: Totals,
     hidden: Marks,
     doomed: Marks,
@@ -110,7 +110,8 @@ impl Slab {
         self.visible().dead
     }
 
-    /// Bytes of the writes with a value that will be visible after [`commit`](Self::commit).
+    /// The total encoded size (key, value and metadata) that the map's writes will have once the
+    /// running merge [commits](Self::commit), not counting tombstones.
     pub(super) const fn next_value_bytes(&self) -> usize {
         let next = self.totals.minus(self.doomed.totals());
         next.bytes.saturating_sub(next.dead)
@@ -215,13 +216,13 @@ impl Slab {
         Some(held)
     }
 
-    /// The visible writes of one key, from `first` on.
+    /// The writes of one key from `first` on, except those that a merge keeps invisible.
     pub(super) fn siblings(&self, first: WriteSlot) -> impl Iterator<Item = (WriteSlot, &Held)> {
         self.linked(first)
             .filter(|(slot, _)| !self.is_hidden(*slot))
     }
 
-    /// The writes of one key that will be visible after [`commit`](Self::commit).
+    /// The writes that one key will have once the running merge [commits](Self::commit).
     pub(super) fn next_siblings(
         &self,
         first: WriteSlot,
@@ -256,7 +257,7 @@ impl Slab {
         self.hidden.contains(slot)
     }
 
-    /// The lowest slot with a hidden write.
+    /// The lowest slot with a write that a merge has left invisible to readers.
     pub(super) fn first_hidden(&mut self) -> Option<WriteSlot> {
         self.hidden.first()
     }
@@ -268,7 +269,7 @@ impl Slab {
         }
     }
 
-    /// Marks a visible write to be hidden by [`commit`](Self::commit).
+    /// Marks a write to become invisible when the running merge [commits](Self::commit).
     pub(super) fn doom(&mut self, slot: WriteSlot) {
         if let Some(size) = self.get_visible(slot).map(Held::size) {
             self.doomed.insert(slot, size);

@@ -9,7 +9,7 @@ use super::slab::WriteSlot;
 use super::unstored::Unstored;
 use crate::base::origin::Origin;
 
-/// The encoded changes are compacted when they exceed this many per slab slot, plus
+/// The queued store changes are compacted when they exceed this many per write slot, plus
 /// [`UNSTORED_SLACK_CHANGES`]. Compaction takes O(n log n), and happens only if the caller has
 /// stopped calling `poll_store`.
 const MAX_CHANGES_PER_SLOT: usize = 4;
@@ -21,7 +21,8 @@ fn may_hold(frontiers: &BTreeMap<Origin, u64>, origin: Origin, version: u64) -> 
 }
 
 impl Map {
-    /// Records that a visible write is new, or has lost its value or part of its context.
+    /// Records that a write must be saved to the store, because it is new or has lost its value or
+    /// part of its causal context.
     pub(super) fn mark_unstored(&mut self, slot: WriteSlot) {
         if self.unstored.is_tracking() {
             self.unstored.slots.push(slot);
@@ -29,7 +30,7 @@ impl Map {
         }
     }
 
-    /// Records that a visible write was dropped.
+    /// Records that a dropped write must be removed from the store, if it may be there.
     pub(super) fn record_removal(&mut self, origin: Origin, version: u64) {
         let unstored = &mut self.unstored;
         if unstored.is_tracking()
@@ -40,7 +41,7 @@ impl Map {
         }
     }
 
-    /// Encodes the recorded changes if they exceed what one step should handle.
+    /// Encodes the pending changes as store records once they exceed what one step should handle.
     fn limit_unstored(&mut self) {
         let max = self.step.div_euclid(write_cost(0));
         let Unstored { slots, gone, .. } = &mut self.unstored;
@@ -54,7 +55,7 @@ impl Map {
         }
     }
 
-    /// Encodes the recorded changes.
+    /// Encodes the pending writes and removals as store records.
     pub(super) fn encode_unstored(&mut self) {
         for (origin, version) in take(&mut self.unstored.gone) {
             self.unstored.encoded.set(origin, version, None);
@@ -103,8 +104,8 @@ impl Map {
         }
     }
 
-    /// Releases the merged delta's store records, after all earlier changes. Call this before the
-    /// slab commits.
+    /// Queues the store records that were held back during a delta's merge for the next store
+    /// batch, after all earlier changes. Call this just before the delta's writes become visible.
     pub(super) fn commit_staged(&mut self) {
         if self.unstored.staged.len() > 0 {
             self.encode_unstored();
@@ -114,7 +115,8 @@ impl Map {
         }
     }
 
-    /// Frees the changes of an aborted merge. Returns whether all are freed.
+    /// Discards, within `budget`, the store records of an aborted merge. Returns whether none
+    /// remain.
     pub(super) fn free_staged(&mut self, budget: &mut Budget) -> bool {
         while budget.has_remaining() && self.unstored.staged.drop_segment() {
             budget.spend(write_cost(256 * 1024));

@@ -26,11 +26,12 @@ use crate::base::{codec, fixed};
 struct StoredLog {
     frontier: u64,
     floor: u64,
-    /// In Unix milliseconds.
+    /// When the log was found to have lost its writer and to hold no writes, in Unix milliseconds.
     empty_since: Option<u64>,
 }
 
-/// The header of the `Pruned` record. The (origin, last version) pair of each removed log follows.
+/// The header of the store record that lists the removed logs. The writer and last version of each
+/// follow.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct StoredPruned {
     #[serde(with = "fixed")]

@@ -8,19 +8,19 @@ use super::slab::WriteSlot;
 /// Local writes that have not been pushed yet, with consecutive versions.
 ///
 /// A write is pushed even if it has died since. A batch that omitted it could be applied only
-/// together with its replacement, which may come from another origin.
+/// together with its replacement, which may come from another writer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Unpushed {
     pub(super) writes: VecDeque<(u64, UnpushedWrite)>,
-    /// The number of writes left to anti-entropy.
+    /// The number of writes that were never pushed, and that peers must get through anti-entropy.
     pub(super) skipped: u64,
 }
 
-/// Where an unpushed write is.
+/// A queued write: its slot in the map, or a copy if the map has dropped it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum UnpushedWrite {
     Held(WriteSlot),
-    /// The encoding of a write that has died.
+    /// The encoding of a write that the map has dropped since it was queued.
     Dead(Box<[u8]>),
 }
 
@@ -28,7 +28,7 @@ pub(super) enum UnpushedWrite {
 const MAX_UNPUSHED_WRITES: usize = 4096;
 
 impl Unpushed {
-    /// Queues the next version.
+    /// Queues the local write with the next version for pushing.
     pub(super) fn add(&mut self, version: u64, slot: WriteSlot) {
         debug_assert!(
             (self.writes.back()).is_none_or(|(last, _)| last.checked_add(1) == Some(version)),
@@ -40,7 +40,7 @@ impl Unpushed {
         self.writes.push_back((version, UnpushedWrite::Held(slot)));
     }
 
-    /// Leaves all queued writes to anti-entropy.
+    /// Empties the queue without pushing. Peers get those writes through anti-entropy.
     pub(super) fn skip(&mut self) {
         let skipped = u64::try_from(self.writes.len()).unwrap_or(u64::MAX);
         self.skipped = self.skipped.saturating_add(skipped);

@@ -16,13 +16,13 @@ use records::Records;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Unstored {
     is_tracking: bool,
-    /// The changes that are already encoded.
+    /// The changes that are already encoded as store records.
     pub(super) encoded: Records,
     /// The writes dropped since the last encoding that may be in the store or in `encoded`.
     pub(super) gone: Vec<(Origin, u64)>,
     /// The slots changed since the last encoding. May contain duplicates and free slots.
     pub(super) slots: Vec<WriteSlot>,
-    /// The changes of the delta that is being merged.
+    /// The store records of the delta that is being merged, held back until it commits.
     pub(super) staged: Records,
     /// The latest version of each log according to the store, which has no write beyond it.
     pub(super) frontiers: BTreeMap<Origin, u64>,
@@ -59,7 +59,7 @@ mod records {
     use crate::api::store::{RecordKey, StoreBatch};
     use crate::base::origin::Origin;
 
-    /// Changes of `Write` records, in order.
+    /// An ordered list of writes to put into or remove from the store.
     #[derive(Clone, Debug, Default)]
     pub(crate) struct Records(pub(super) StoreBatch);
 

@@ -25,13 +25,14 @@ use crate::base::origin::Origin;
 pub struct ReplicaSummary {
     /// The hash of the version vector.
     pub hash: u128,
-    /// The prune stamp: unknown origins up to this generation are rejected.
+    /// The generation up to which the replica rejects unknown writers, because it may have removed
+    /// their logs and kept no record.
     pub prune_stamp: Generation,
 }
 
 impl ReplicaSummary {
-    /// The digest as the header of a request for a new delta. Without `ask`, the request only
-    /// advertises.
+    /// The digest as the header of a request for a new delta. Without `ask`, it requests nothing
+    /// and only advertises the digest.
     #[must_use]
     pub fn to_pull(self, ask: bool) -> Pull {
         Pull {
@@ -44,8 +45,8 @@ impl ReplicaSummary {
     }
 }
 
-/// The latest version that a peer knows of each log, and its prune stamp. They are assumed to equal
-/// the local ones until the peer advertises otherwise.
+/// The latest version that a peer knows of each log, and the generation up to which it rejects
+/// unknown writers. They are assumed to equal the local ones until the peer advertises otherwise.
 #[derive(Clone, Debug)]
 pub(super) struct VersionVector {
     frontiers: BTreeMap<Origin, u64>,
@@ -92,7 +93,7 @@ impl VersionVector {
             .wrapping_add(map.logs.contribution(origin, frontier));
     }
 
-    /// Applies the items that the peer has advertised.
+    /// Updates the vector with the entries that the peer has advertised.
     pub(super) fn learn(&mut self, map: &Map, items: impl Iterator<Item = VectorItem> + Clone) {
         for item in items.clone() {
             let VectorItem::Complete(after, upto) = item else {
@@ -129,7 +130,8 @@ impl Map {
         }
     }
 
-    /// The latest position in the apply order. It increases with every change.
+    /// The position of the latest change that this replica has applied. It increases with every
+    /// change.
     #[must_use]
     pub fn latest_position(&self) -> u64 {
         self.apply_order.latest()
@@ -152,14 +154,14 @@ impl Map {
             .collect()
     }
 
-    /// The latest version of each log whose origin sorts after `after`, in order.
+    /// The latest version of each log whose writer sorts after `after`, in order.
     pub fn frontiers_after(&self, after: Option<Origin>) -> impl Iterator<Item = VectorItem> {
         self.logs
             .after(after)
             .map(|log| VectorItem::Frontier(log.origin, log.frontier))
     }
 
-    /// The origins after `after` that have logs, in order.
+    /// The writers after `after` that have logs, in order.
     pub(crate) fn origins_after(&self, after: Option<Origin>) -> impl Iterator<Item = Origin> {
         self.logs.after(after).map(|log| log.origin)
     }
@@ -186,9 +188,10 @@ impl Map {
         self.logs.iter().any(lacks) || self.has_pruned_more_than(peer)
     }
 
-    /// The versions that a peer with this vector lacks. `None` if batches cannot help because it
-    /// - does not know that an origin has been pruned,
-    /// - would reject an origin as forgotten, or
+    /// The versions that a peer with this vector lacks. `None` if resending write batches cannot
+    /// help, because the peer
+    /// - does not know that a writer's log has been removed,
+    /// - would reject a writer as too old, or
     /// - lacks writes of its own log, which another process must have written.
     pub(super) fn lacking(&self, vector: &VersionVector, peer: Origin) -> Option<Vec<Wanted>> {
         if self.has_pruned_more_than(vector) {
@@ -238,7 +241,8 @@ impl Map {
         self.pruned_origins.prune_stamp() > peer.prune_stamp || peer.iter().any(is_gone)
     }
 
-    /// Whether an origin has been pruned at `upto` or later.
+    /// Whether this replica has removed a writer's log, and recorded it as ending at or after
+    /// `upto`.
     pub(super) fn is_pruned(&self, origin: Origin, upto: u64) -> bool {
         self.logs.slot(origin).is_none() && upto <= self.pruned_origins.upto(origin)
     }

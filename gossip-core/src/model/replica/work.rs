@@ -23,8 +23,8 @@ impl Map {
         self.is_busy() || self.trim_from.is_some()
     }
 
-    /// Does one step. Returns [`ChunkOutcome::Applied`] if a delta took effect in it, and
-    /// [`ChunkOutcome::TooLarge`] if one turned out not to fit.
+    /// Does one bounded step of the long operations in progress. Returns [`ChunkOutcome::Applied`]
+    /// if a delta took effect in it, and [`ChunkOutcome::TooLarge`] if one turned out not to fit.
     pub fn work(&mut self) -> Option<ChunkOutcome> {
         let mut budget = self.budget();
         let outcome = self.continue_merge(&mut budget);

@@ -22,41 +22,44 @@ enum PolicyTag {
     Merge,
 }
 
-/// What a write replaces.
+/// Which earlier writes of the same key a write replaces.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Replaces {
-    /// All earlier writes of its own origin, and those in its context.
+    /// All earlier writes of the key by the same writer, and those in the write's causal context.
     #[default]
     Own,
-    /// Only the writes in its context. Used by tombstones that delete the values that have lost to
-    /// a concurrent delete or expired value (rule M15), so that they leave other writes of their
-    /// own origin intact.
+    /// Only the writes in the write's causal context. Used by tombstones that delete the values
+    /// that have lost to a concurrent delete or expired value (rule M15), so that they leave the
+    /// same writer's other writes of the key intact.
     Context,
 }
 
-/// A write as its origin made it. Its **dot**, the pair (origin, version), is its permanent id.
+/// One write of a key. Its `Origin` (the writer's node id and generation) and its version identify
+/// it permanently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Write<'a> {
     /// The key. It comes first and is shorter than 128 bytes, so it can be read without decoding
     /// the rest.
     #[serde(serialize_with = "codec::bytes")]
     pub key: &'a [u8],
-    /// The origin's HLC timestamp: later than every stamp that it had seen, except future ones.
+    /// The writer's hybrid logical clock timestamp: later than every one that it had seen, except
+    /// future ones.
     #[serde(with = "fixed")]
     pub stamp: Stamp,
-    /// The sequence number in the origin's log, starting at 1.
+    /// The sequence number in the writer's log, starting at 1.
     pub version: u64,
     /// How concurrent writes of the key are resolved.
     #[serde(with = "PolicyTag")]
     pub policy: Policy,
-    /// Whether it replaces earlier writes of its own origin.
+    /// Whether this write replaces all earlier writes of the same key by the same node and
+    /// generation, or only those listed in `context`.
     pub replaces: Replaces,
     /// The TTL in milliseconds, measured from the stamp.
     pub lifetime: Option<u64>,
     /// The value, or `None` for a tombstone.
     #[serde(serialize_with = "codec::optional_bytes")]
     pub value: Option<&'a [u8]>,
-    /// The key's version vector as the origin knew it; see [`CausalContext`].
+    /// The writes of the same key that this one replaces, as an encoded [`CausalContext`].
     #[serde(serialize_with = "codec::bytes")]
     pub context: &'a [u8],
 }
@@ -95,7 +98,8 @@ impl<'a> Write<'a> {
         Self { value, ..self }.encode()
     }
 
-    /// Whether this write, made by `origin`, replaces the write with the dot (`other`, `version`).
+    /// Whether this write, made by `origin`, replaces the write of the same key that `other` made
+    /// at `version`.
     #[must_use]
     pub fn replaces(&self, origin: Origin, other: Origin, version: u64) -> bool {
         origin == other && version < self.version && self.replaces == Replaces::Own
@@ -108,8 +112,8 @@ impl<'a> Write<'a> {
         core::str::from_utf8(self.key).unwrap_or_default()
     }
 
-    /// When the write dies, in Unix milliseconds. A tombstone without a TTL is dead from its stamp
-    /// on. `None` for a value without a TTL.
+    /// When the write expires, in Unix milliseconds. A tombstone without a TTL counts as expired
+    /// from its timestamp on. `None` for a value without a TTL.
     pub(crate) const fn dies_at(&self) -> Option<u64> {
         let written = self.stamp.time().as_millis();
         match (self.value, self.lifetime) {
@@ -127,16 +131,16 @@ pub(super) fn key_of(bytes: &[u8]) -> &[u8] {
     bytes.get(1..length.saturating_add(1)).unwrap_or_default()
 }
 
-/// The causal context of a write: for each origin, the version up to which the write replaces that
-/// origin's writes of the key.
+/// The causal context of a write: for each writer, the version up to which the write replaces that
+/// writer's writes of the key.
 ///
-/// It usually omits the writer's own origin: see [`Replaces`]. It is encoded as a sequence of dots,
-/// each a 16-byte origin and a varint.
+/// It usually omits the write's own writer: see [`Replaces`]. It is encoded as a sequence of pairs,
+/// each a 16-byte `Origin` and a varint.
 #[derive(Clone, Copy, Debug)]
 pub struct CausalContext<'a>(pub &'a [u8]);
 
 impl CausalContext<'_> {
-    /// Whether the context includes, and so replaces, the write with this origin and version.
+    /// Whether the context includes, and so replaces, the write with this writer and version.
     #[must_use]
     pub fn covers(self, origin: Origin, version: u64) -> bool {
         self.into_iter()
@@ -147,7 +151,7 @@ impl CausalContext<'_> {
         EncodedItems::read(self.0, |(_, version): &(Origin, u64)| *version > 0).is_some()
     }
 
-    /// Encodes a context from its (origin, version) pairs.
+    /// Encodes a context from its (writer, version) pairs.
     #[must_use]
     pub fn encode(dots: &[(Origin, u64)]) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -167,7 +171,7 @@ impl<'a> IntoIterator for CausalContext<'a> {
     }
 }
 
-/// An iterator over the (origin, version) pairs of a [`CausalContext`].
+/// An iterator over the (writer, version) pairs of a [`CausalContext`].
 #[derive(Clone, Debug)]
 pub struct ContextDots<'a>(&'a [u8]);
 
@@ -184,7 +188,7 @@ impl Iterator for ContextDots<'_> {
     }
 }
 
-/// A small version vector: one version per origin.
+/// A small version vector: one version per writer.
 pub(super) type DotList = SmallVec<[(Origin, u64); 4]>;
 
 /// A causal context that would have more entries than this lists only the directly replaced writes.
