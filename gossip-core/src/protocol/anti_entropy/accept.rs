@@ -19,13 +19,13 @@ use crate::wire::message::Delta;
 /// The bytes that a new member takes in the table, excluding its log.
 pub(crate) const NEW_MEMBER_BYTES: usize = 112;
 
-/// A received delta and its circumstances.
+/// A received delta of a member's log, with the facts that decide whether it is accepted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IncomingDelta<'a> {
     pub(crate) delta: &'a Delta<'a>,
     pub(crate) sent: Sent,
-    /// Whether it describes a member that left or was removed so long ago that such records are
-    /// already pruned.
+    /// Whether the delta describes a member that left or was removed so long ago that such records
+    /// have already been deleted from the member table.
     pub(crate) is_pruned: bool,
 }
 

@@ -73,7 +73,8 @@ pub(super) fn apply(
     })
 }
 
-/// Counts the entries of a complete delta that the old log did not hold.
+/// Adds the entries of a complete delta that the old log did not hold to the `entries_applied`
+/// metric.
 fn count_entries(effects: &mut Effects, delta: &CompleteDelta<'_>, old: &Log) {
     let after = if delta.after == 0 { 0 } else { old.frontier() };
     let entries = Entries::new(delta.entries).after(after);

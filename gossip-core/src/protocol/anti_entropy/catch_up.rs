@@ -26,17 +26,18 @@ use crate::model::member_log::attribute::Declared;
 use crate::model::membership::peers::sample;
 use crate::model::membership::{Region, Table};
 
-/// The maximum number of concurrent exchanges. A step takes up to 17 kB, and a typical socket
-/// buffer holds this many.
+/// The maximum number of concurrent catch-up exchanges. A response takes up to 17 kB, and a typical
+/// socket buffer holds this many.
 const MAX_CATCH_UP_EXCHANGES: usize = 8;
 
-/// The number of members sampled to find one that is up and not already in use.
+/// The number of members sampled to find one that is up and has no catch-up request outstanding.
 const CATCH_UP_CANDIDATES: usize = 2 * MAX_CATCH_UP_EXCHANGES;
 
 /// The initial estimate of an exchange's duration.
 const INITIAL_EXCHANGE_TIME: Duration = Duration::from_millis(100);
 
-/// The number of consecutive timeouts after which the rest is left to regular rounds.
+/// The number of consecutive request timeouts after which catch-up stops and leaves the missing
+/// logs to regular gossip rounds.
 const MAX_CATCH_UP_TIMEOUTS: usize = 8;
 
 /// The number of consecutive timeouts after which the timeout starts to double.
@@ -46,18 +47,19 @@ const TIMEOUTS_BEFORE_BACKOFF: usize = 3;
 /// leaves the rest to regular rounds.
 const MAX_FRUITLESS_PASSES: u8 = 3;
 
-/// The maximum size of a filter in bytes. With a SYN header, it fits in a datagram of any allowed
-/// size.
+/// The maximum size, in bytes, of the Bloom filter in a catch-up request. With a SYN header, it
+/// fits in a datagram of any allowed size.
 const MAX_FILTER_BYTES: usize = 320;
 
-/// The catch-up state of a node. See the [module](self).
+/// The progress of a node that is far behind in fetching member logs from several peers at once.
+/// See the [module](self).
 #[derive(Debug)]
 pub(super) struct CatchUp {
     /// The id ranges that are still to be fetched. Empty if the node is not behind.
     parts: Vec<PendingRegion>,
     /// The number of passes over the whole id space since new data last arrived.
     fruitless_passes: u8,
-    /// The number of consecutive timeouts.
+    /// The number of consecutive catch-up requests that have timed out.
     silent: usize,
     /// The smoothed duration of an exchange.
     rtt: RttEstimator,
@@ -67,7 +69,8 @@ pub(super) struct CatchUp {
 #[derive(Debug)]
 struct PendingRegion {
     region: Region,
-    /// The peer from which it was requested, and when.
+    /// The peer from which the range was requested, and when. `None` while it waits to be
+    /// requested.
     requested: Option<(SocketAddr, Instant)>,
 }
 
@@ -83,7 +86,7 @@ impl Default for CatchUp {
 }
 
 impl CatchUp {
-    /// Whether this node is far behind.
+    /// Whether this node is still catching up: some id ranges remain to be fetched.
     pub(super) const fn is_behind(&self) -> bool {
         !self.parts.is_empty()
     }
@@ -94,7 +97,8 @@ impl CatchUp {
         Some(parts.find(|part| part.is_requested_from(peer))?.region)
     }
 
-    /// Handles an incoming exchange step. Returns whether it completed the catch-up.
+    /// Updates the catch-up after a message of an anti-entropy exchange, and sends the next
+    /// requests. Returns whether the message completed the catch-up.
     pub(super) fn on_step(
         &mut self,
         env: &Env,
@@ -133,8 +137,8 @@ impl CatchUp {
         self.fruitless_passes = 0;
     }
 
-    /// Starts another pass because tables still differ; parts of responses may have been lost.
-    /// Gives up after [`MAX_FRUITLESS_PASSES`] passes without new data.
+    /// Fetches the whole id space again because member tables still differ; parts of responses may
+    /// have been lost. Gives up after [`MAX_FRUITLESS_PASSES`] passes without new data.
     pub(super) fn start_pass(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.fruitless_passes = self.fruitless_passes.saturating_add(1);
         if self.fruitless_passes <= MAX_FRUITLESS_PASSES {
@@ -151,7 +155,8 @@ impl CatchUp {
         }
     }
 
-    /// Updates the duration estimate after a response.
+    /// Resets the count of timeouts and updates the round-trip estimate after a peer has answered a
+    /// catch-up request.
     fn on_answer(&mut self, now: Instant, part: &PendingRegion) {
         self.silent = 0;
         if let Some((_, since)) = part.requested {
@@ -239,8 +244,9 @@ impl CatchUp {
         true
     }
 
-    /// Selects an unused peer: preferably a member that is up, otherwise any live member, or a
-    /// seed. One that has just recovered comes first, since it knows the other side of a partition.
+    /// Selects a peer with no catch-up request outstanding: preferably a member that is up,
+    /// otherwise any live member, or a seed. One that has just recovered comes first, since it
+    /// knows the other side of a partition.
     fn choose(
         &self,
         env: &Env,

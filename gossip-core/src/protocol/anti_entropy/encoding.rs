@@ -26,10 +26,10 @@ use crate::wire::message::{ExchangeHead, Extent, Item, Message, ModeTag, Resume,
 /// response covers the rest.
 const MAX_CHANGES_IN_SYN: usize = 16;
 
-/// A SYN to encode, and the facts from other components that decide its contents.
+/// The inputs for encoding a SYN, the message that opens an anti-entropy exchange.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Syn<'a> {
-    /// The time of the poll.
+    /// The time at which the datagram is encoded.
     pub(crate) now: Instant,
     pub(crate) to: Receiver,
     /// The item to put first, if any: the echo of an address validation token, or a heartbeat.
@@ -158,7 +158,7 @@ impl AntiEntropy {
         Some((encoder.len(), rest))
     }
 
-    /// Encodes one item of a response.
+    /// Encodes one item of a response, and returns how much of it fit.
     fn write_planned(
         &self,
         env: &Env,
@@ -241,7 +241,8 @@ impl AntiEntropy {
     }
 }
 
-/// The header of an exchange step.
+/// Builds the header of a message of an anti-entropy exchange. `leg` is the message's number in the
+/// exchange.
 fn head(members: &Members, prune_time: u64, leg: u8, mode: ModeTag, extent: Extent) -> Message {
     let hash = members.table.hash().to_le_bytes();
     Message::Exchange(ExchangeHead {

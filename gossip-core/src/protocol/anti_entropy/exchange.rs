@@ -43,29 +43,32 @@ use crate::wire::message::{ExchangeHead, Extent, Item, Summary};
 /// the seeds do not carry a whole mass join.
 const RESPONSE_BYTES_PER_ROUND: usize = 500_000;
 
-/// What an incoming exchange step means for a node that is joining (rule N2).
+/// How much of the member table a joining node has learned from a message of an anti-entropy
+/// exchange (rule N2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JoinProgress {
     /// The node knows the whole table.
     Complete,
-    /// The node knows the whole table and the sender's log, which holds the sender's votes.
+    /// The node knows the whole member table and the sender's own log, which holds the sender's
+    /// votes against members that it cannot hear.
     CompleteWithVotes,
     /// The rest of the response should have arrived by this time, so the node asks again then.
     RetryAt(Instant),
     /// The node has learned something new, but perhaps not the whole table.
     Advanced,
-    /// There is nothing to do.
+    /// The message has not advanced the join.
     Unchanged,
 }
 
 impl AntiEntropy {
-    /// Whether a step is a SYN that has this node's table hash and requests nothing.
+    /// Whether a message opens an exchange, has this node's member table hash and requests nothing.
     pub(crate) fn is_matching_syn(members: &Members, head: &ExchangeHead, found: &Found) -> bool {
         !found.filter && head.is_syn() && head.hash == members.table.hash().to_le_bytes()
     }
 
-    /// Starts processing a step that does not end the exchange. Call [`AntiEntropy::on_item`] for
-    /// each item, then [`AntiEntropy::conclude`] and [`AntiEntropy::answer`].
+    /// Starts processing a received message that does not end the exchange. Call
+    /// [`AntiEntropy::on_item`] for each item, then [`AntiEntropy::conclude`] and
+    /// [`AntiEntropy::answer`].
     ///
     /// `challenge` is the token that an unvalidated sender gets instead of a response.
     pub(crate) fn begin_step(
@@ -83,7 +86,8 @@ impl AntiEntropy {
         step
     }
 
-    /// Creates a step, and plans to send the sender its own log if it needs that.
+    /// Creates the state for processing a received message. Plans to send the sender the local copy
+    /// of its log if that copy makes this node ignore the sender's writes.
     fn new_step(
         members: &Members,
         from: SocketAddr,
@@ -104,7 +108,8 @@ impl AntiEntropy {
         step
     }
 
-    /// Handles an item other than a delta.
+    /// Handles an item of a received exchange message, other than a delta, by adding to the planned
+    /// response.
     pub(crate) fn on_item(
         &self,
         env: &Env,
@@ -216,8 +221,9 @@ impl AntiEntropy {
         step == FIRST_EXCHANGE_STEP || covers_all || !members.table.is_large()
     }
 
-    /// Queues the response to a step and requests what is still missing. Returns whether the step
-    /// completed a catch-up. `contacted` is the [address](Self::contacted_address) of its sender.
+    /// Queues the response to a received message and requests what is still missing. Returns
+    /// whether the message completed a catch-up. `contacted` is the
+    /// [address](Self::contacted_address) of its sender.
     pub(crate) fn answer(
         &mut self,
         env: &Env,
@@ -274,7 +280,8 @@ impl AntiEntropy {
         is_done
     }
 
-    /// Returns the maximum number of datagrams for a response, and charges the response budget.
+    /// Returns the maximum number of datagrams for a response, and counts its size against this
+    /// round's byte limit for responses.
     fn max_datagrams_for(&mut self, env: &Env, members: &Members, step: &ExchangeStep) -> u32 {
         if self.answered >= RESPONSE_BYTES_PER_ROUND {
             return 1;
@@ -288,8 +295,8 @@ impl AntiEntropy {
         MAX_STEP_DATAGRAMS
     }
 
-    /// Requests the remainder of logs that a truncated step cut off (rule E12). Repeating the
-    /// original request would be cut off at the same point.
+    /// Requests the remainder of the logs that a peer's truncated response cut off (rule E12).
+    /// Repeating the original request would be cut off at the same point.
     fn request_truncated_logs(&self, members: &Members, step: &mut ExchangeStep) {
         let is_partial = |origin: &NodeId| self.resume(members, *origin).is_some();
         let mentioned = step.mentioned.iter().copied();
@@ -317,7 +324,7 @@ impl AntiEntropy {
         contacted.unwrap_or(source.address)
     }
 
-    /// Handles the catch-up timer.
+    /// Expires overdue catch-up requests and sends new ones, when the catch-up timer fires.
     pub(crate) fn on_catch_up_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.catch_up.send_requests(env, members, effects);
     }

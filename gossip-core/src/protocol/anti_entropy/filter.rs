@@ -16,10 +16,10 @@ use crate::base::identity::{Generation, NodeId};
 use crate::model::member_log::table_hash::Salt;
 use crate::model::membership::{Region, Table};
 
-/// The number of bits per log, if space allows.
+/// The number of Bloom filter bits per member log, if space allows.
 const FILTER_BITS_PER_LOG: usize = 10;
 
-/// The minimum number of bits per log, which gives about 2.5 % false positives.
+/// The minimum number of Bloom filter bits per member log, which gives about 2.5 % false positives.
 const MIN_FILTER_BITS_PER_LOG: usize = 8;
 
 /// The number of hash functions. `FILTER_BITS_PER_LOG * ln 2` minimises false positives.
@@ -28,7 +28,7 @@ const FILTER_HASHES: u32 = 7;
 /// The minimum size of a non-empty filter in bytes. A smaller one would saturate with a few logs.
 const MIN_FILTER_BYTES: usize = 8;
 
-/// The bytes of a filter item besides its bits: kind, length and region.
+/// The encoded size of a filter besides its bits: item kind, length and id range.
 const FILTER_HEADER_BYTES: usize = 1 + 2 + 9;
 
 /// How many versions below its own latest one a node looks up in a peer's filter, to find how much

@@ -40,18 +40,19 @@ pub(super) struct Healing {
     repeats: u8,
 }
 
-/// What a node waits for.
+/// What a node waits for before it catches up with the member logs of its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Awaited {
-    /// The withdrawal of the votes cast during a partition. Meanwhile, exchanges do not search id
-    /// ranges for differences.
+    /// The withdrawal of the votes that members cast against the other side of a partition.
+    /// Meanwhile, exchanges do not search id ranges for differences.
     Withdrawals,
     /// The end of a burst of joins. Holds the number of joins so far.
     JoinBurst(usize),
 }
 
 impl Healing {
-    /// Returns whether to start another pass after a completed catch-up, and counts it.
+    /// Returns whether to repeat a completed catch-up because member tables still differ, and uses
+    /// up one of the allowed repeats.
     pub(super) const fn take_repeat(&mut self, tables_differ: bool) -> bool {
         let repeats = tables_differ && self.repeats > 0;
         self.repeats = if repeats {
@@ -71,8 +72,9 @@ impl Healing {
 }
 
 impl AntiEntropy {
-    /// Starts the wait if a message suggests that a partition is healing: the sender is down, and
-    /// so are more members than the list of recent changes can hold. Returns whether it did.
+    /// Starts the delay before a catch-up if a message suggests that a partition is healing: the
+    /// sender is down, and so are more members than the list of recent changes can hold. Returns
+    /// whether it did.
     pub(crate) fn begin_healing(
         &mut self,
         env: &Env,
@@ -108,7 +110,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Handles a push that announces a new member.
+    /// Counts a newly announced member. While many members join, this starts or extends the delay
+    /// before a catch-up.
     fn on_newcomer(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         if self.may_wait(env) && members.is_churning(env) {
             let joined = match self.healing.awaited {
@@ -128,7 +131,8 @@ impl AntiEntropy {
         self.healing.awaited == Some(Awaited::Withdrawals)
     }
 
-    /// Ends the wait and starts the catch-up.
+    /// Ends the delay after a healed partition or a burst of joins, and starts a catch-up unless
+    /// little was missed.
     pub(crate) fn on_healing_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         if let Some(Awaited::JoinBurst(joined)) = self.healing.awaited.take() {
             // Recent changes cover a few joins, and if no table differed, little was missed.

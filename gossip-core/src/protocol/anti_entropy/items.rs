@@ -9,7 +9,7 @@ use crate::model::membership::Region;
 use crate::wire::datagram::Encoder;
 use crate::wire::message::{Delta, Item, MAX_DELTA_HEADER_BYTES, Summary};
 
-/// Whether a delta that exceeds the remaining space may be split.
+/// Whether a delta that exceeds the space left in a datagram may be split across datagrams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cut {
     /// The datagram is empty, so the delta would not fit in the next one either.
@@ -19,7 +19,7 @@ pub(crate) enum Cut {
 }
 
 impl Cut {
-    /// Deltas are split only at the start of a datagram.
+    /// Allows splitting a delta only if the datagram is still empty.
     pub(crate) fn of(encoder: &Encoder<'_>) -> Self {
         if encoder.is_empty() {
             Self::Allowed
@@ -31,11 +31,11 @@ impl Cut {
 
 /// How much of a planned item was encoded.
 pub(crate) enum EncodeProgress {
-    /// All of it, or there is nothing to write.
+    /// The whole item was encoded, or there is nothing to write.
     All,
-    /// Nothing: it does not fit.
+    /// Nothing was encoded, because the item does not fit.
     Nothing,
-    /// A part. Holds the remainder.
+    /// Part of the item was encoded. Holds the remainder.
     UpTo(Planned),
 }
 
@@ -95,7 +95,8 @@ pub(crate) fn summary_of(members: &Members, salt: Salt, origin: NodeId) -> Summa
     summary(salt, origin, generation, frontier)
 }
 
-/// The summary of a log, typically eight bytes.
+/// Builds the abbreviated form, typically eight bytes, of a log's member id, generation and latest
+/// version.
 pub(super) fn summary(
     salt: Salt,
     origin: NodeId,

@@ -14,7 +14,8 @@ use crate::context::{Effects, Members, Receiver};
 use crate::model::member_log::log::Log;
 use crate::model::membership::{MemberState, Record, Region, Table};
 
-/// The anti-entropy component. See the [module](super).
+/// The state for reconciling this node's member table with those of its peers. See the
+/// [module](super).
 #[derive(Debug, Default)]
 pub(crate) struct AntiEntropy {
     pub(super) staging: Staging,
@@ -27,9 +28,9 @@ pub(crate) struct AntiEntropy {
     pub(super) contacted: Vec<SocketAddr>,
     /// The live members that appear to have changed their address.
     pub(crate) relocations: Relocations,
-    /// The round counter.
+    /// The number of gossip rounds started so far. It wraps around.
     pub(super) round: u32,
-    /// The bytes of responses since the last round.
+    /// The estimated bytes of the deltas in this node's responses since the current round began.
     pub(super) answered: usize,
 }
 
@@ -53,9 +54,9 @@ impl AntiEntropy {
         self.round.is_multiple_of(CLOCK_ROUNDS)
     }
 
-    /// Starts an exchange with an unknown pull-mode peer, which this node would otherwise never
-    /// learn about (rule E17). Limited to once per round, or two such nodes would trade SYNs
-    /// endlessly.
+    /// Starts an exchange with an unknown peer that only pulls, which this node would otherwise
+    /// never learn about (rule E17). Limited to once per peer and round, or two such nodes would
+    /// trade SYNs endlessly.
     pub(super) fn contact_stranger(&mut self, effects: &mut Effects, step: &ExchangeStep) {
         if self.contacted.len() < MAX_PULL_REPLIES_PER_ROUND && !self.contacted.contains(&step.from)
         {
@@ -64,7 +65,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Whether this node is far behind.
+    /// Whether this node lacks so many member logs that it is fetching them from several peers at
+    /// once.
     pub(crate) const fn is_behind(&self) -> bool {
         self.catch_up.is_behind()
     }
@@ -79,7 +81,7 @@ impl AntiEntropy {
         self.staging.dropped()
     }
 
-    /// Discards a member's partial delta.
+    /// Discards the received parts of an incomplete delta of a member's log.
     pub(crate) fn discard(&mut self, id: NodeId) {
         self.staging.discard(id);
     }

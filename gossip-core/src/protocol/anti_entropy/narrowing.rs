@@ -19,10 +19,10 @@ use crate::wire::frame::MAX_FRAME_OVERHEAD_BYTES;
 /// step.
 const MAX_LISTED_MEMBERS: usize = 32;
 
-/// The typical size of a summary in bytes.
+/// The typical encoded size, in bytes, of a log summary: an abbreviated member id and a version.
 const TYPICAL_SUMMARY_BYTES: usize = 8;
 
-/// The minimum size of a delta in bytes: kind, origin, generation and five numbers.
+/// The minimum encoded size of a delta in bytes: item kind, member id, generation and five numbers.
 const MIN_DELTA_BYTES: usize = 1 + 8 + 8 + 5;
 
 /// Plans to send the logs that are missing from the peer's complete list of an id range (rule E9).
@@ -155,7 +155,7 @@ fn request_by_filter(members: &Members, step: &mut ExchangeStep, fill: usize) {
     step.plan.extend(region.map(Planned::Filter));
 }
 
-/// An upper bound on the number of deltas in one step.
+/// An upper bound on the number of deltas that fit in one response.
 pub(super) fn max_planned(env: &Env) -> usize {
     capacity(env).div_euclid(MIN_DELTA_BYTES)
 }

@@ -27,24 +27,25 @@ use crate::wire::message::Delta;
 /// network is renumbered.
 const MAX_RELOCATIONS: usize = 8;
 
-/// The number of pings to the old address. At 50 % loss, a response arrives in two cases out of
-/// three.
+/// The number of pings to a member's old address before its new one is accepted. At 50 % loss, a
+/// response arrives in two cases out of three.
 const RELOCATION_PINGS: u8 = 4;
 
-/// The time between two pings.
+/// The time between two pings to a member's old address.
 const RELOCATION_PING_SPACING: Duration = Duration::from_millis(100);
 
-/// Intervals for which the result of a check is reused without pinging again.
+/// The number of gossip intervals for which the result of pinging a member's old address is reused
+/// without pinging again.
 const RELOCATION_RESULT_INTERVALS: u32 = 3;
 
-/// A member that appears to have moved.
+/// A live member for which a later generation has appeared at a different address.
 #[derive(Clone, Copy, Debug)]
 struct Relocation {
     id: NodeId,
     /// The new address, from the log of the member's later generation.
     to: SocketAddr,
     state: RelocationState,
-    /// When the current state expires.
+    /// When the next ping is due, or when the result of the check expires.
     until: Instant,
 }
 
@@ -53,19 +54,20 @@ struct Relocation {
 enum RelocationState {
     /// The number of unanswered pings to the old address so far.
     Pinging(u8),
-    /// The member responded.
+    /// The member responded at its old address, so the new one is rejected.
     Stays,
-    /// The member did not respond.
+    /// The member did not respond at its old address, so the new one is accepted.
     Moves,
 }
 
-/// The members that appear to have moved. See the [module](self).
+/// The live members for which a later generation has appeared at a different address. See the
+/// [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Relocations(Vec<Relocation>);
 
 impl Relocations {
-    /// Whether to reject a delta for now because it would move a live member. Starts a check if
-    /// needed.
+    /// Whether to reject a delta for now because it would change a live member's address. Starts
+    /// pinging the old address if needed.
     pub(super) fn should_defer(
         &mut self,
         env: &Env,

@@ -12,25 +12,26 @@ use crate::model::membership::peers::{Peers, Seeds, choose};
 use crate::protocol::local::Standing;
 use crate::protocol::removal::may_return;
 
-/// The length of a node's startup phase, in intervals. After a full shutdown, a member that starts
-/// within it is still found immediately.
+/// The length of a node's startup phase, in gossip intervals. After the whole cluster was shut
+/// down, a member that starts within this phase is still found immediately.
 const STARTUP_INTERVALS: u64 = 10;
 
 /// Rounds per interval while many nodes start at once (rule N2b). With two, one in 25 starts of 100
 /// nodes takes over 4 s at delays of up to 900 ms.
 const MASS_STARTUP_ROUNDS: u32 = 3;
 
-/// The first round of a node that has found no member lasts an interval divided by this. Each
-/// further one doubles, up to an interval (rule N2a).
+/// The first gossip round of a node that has found no member lasts the gossip interval divided by
+/// this. Each further round lasts twice as long, up to a whole interval (rule N2a).
 const FIRST_ROUND_DIVISOR: u32 = 8;
 
-/// The facts about the local node that other components supply to anti-entropy.
+/// The local node's lifecycle state, age and measured packet loss. They decide how often it starts
+/// exchanges, with how many peers, and what it advertises.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeFacts {
     pub(crate) standing: Standing,
     /// The number of heartbeat intervals since the node started.
     pub(crate) age_intervals: u64,
-    /// The measured loss rate.
+    /// The measured packet loss rate, from 0 to 1.
     pub(crate) loss: f64,
 }
 
@@ -44,11 +45,12 @@ impl NodeFacts {
     }
 }
 
-/// The strongest reason that another component has for contacting random members.
+/// The strongest reason, apart from changes to the member table, for exchanging state with random
+/// members and not only with ring neighbours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Demand {
     None,
-    /// A member is reported as silent.
+    /// This node or another one has stopped hearing some member.
     Silence,
     /// The shared map has updates, or needs the clocks of more peers.
     Updates,
@@ -120,8 +122,9 @@ pub(super) fn is_mass_startup(env: &Env, members: &Members, node: NodeFacts) -> 
         && members.has_many_changes(env)
 }
 
-/// Whether an idle node needs no peers beyond its neighbours (rule E18b). If any tables differ,
-/// those of two neighbours do, and the node that notices has updates. Random peers are needed if:
+/// Whether an idle node needs to exchange state only with its ring neighbours (rule E18b). If any
+/// member tables differ, those of two neighbours do, and the node that notices has updates. Random
+/// peers are needed if:
 ///
 /// - any member is silent, since the ring may be broken;
 /// - updates are not pushed, since they then spread by exchanges;

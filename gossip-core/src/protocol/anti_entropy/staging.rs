@@ -27,11 +27,12 @@ use crate::model::member_log::entry::Entries;
 use crate::model::member_log::log::{CompleteDelta, Log};
 use crate::wire::message::Delta;
 
-/// The maximum number of partial deltas. The oldest is evicted to admit a new one.
+/// The maximum number of partly received deltas that are buffered. The oldest is evicted to admit a
+/// new one.
 const MAX_PARTIAL_DELTAS: usize = 32;
 
-/// The maximum number of separate fragments per partial delta. One step has at most twelve
-/// datagrams, and an evicted fragment is sent again.
+/// The maximum number of separate version ranges buffered per partly received delta. One response
+/// has at most twelve datagrams, and an evicted range is sent again.
 const MAX_FRAGMENTS: usize = 16;
 
 /// The parts received so far of a delta of one member's log.
@@ -87,20 +88,20 @@ pub(crate) struct StagedPrefix {
     pub(crate) least_frontier: u64,
 }
 
-/// The outcome of staging a delta.
+/// What became of a received delta, which may be only one part of a larger one.
 #[derive(Debug)]
 pub(crate) enum Acceptance<'a> {
-    /// It is complete by itself.
+    /// The delta is complete by itself.
     Whole(CompleteDelta<'a>),
-    /// It completes a partial delta.
+    /// The delta was the last missing part of a larger one.
     Completed(AssembledDelta),
-    /// It is buffered until the rest arrives.
+    /// The delta is buffered until the other parts arrive.
     Kept,
-    /// It contains nothing new.
+    /// The delta contains nothing new.
     Stale,
-    /// It duplicates a buffered part, and the rest is still missing.
+    /// The delta duplicates a buffered part, and other parts are still missing.
     Duplicate,
-    /// It is not contiguous with the local log, and was dropped.
+    /// The delta is not contiguous with the local log, and was dropped.
     Gap,
     /// The log would exceed its size limit. The caller should discard all buffered parts.
     TooLarge,
@@ -109,9 +110,9 @@ pub(crate) enum Acceptance<'a> {
 /// Whether a delta's message spans several datagrams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sent {
-    /// It was a single datagram.
+    /// The delta's message was a single datagram.
     Alone,
-    /// It was one of several datagrams, which may be reordered.
+    /// The delta came in one of several datagrams, which may be reordered.
     InParts,
 }
 
@@ -123,7 +124,7 @@ pub(crate) struct Staging {
 }
 
 impl Staging {
-    /// The number of partial deltas that were evicted.
+    /// The number of partly received deltas that were evicted to make room for others.
     pub(crate) const fn dropped(&self) -> u64 {
         self.dropped
     }
@@ -146,7 +147,7 @@ impl Staging {
         })
     }
 
-    /// The origins and generations of the partial deltas.
+    /// The member id and generation of each partly received delta.
     pub(crate) fn origins(&self) -> impl Iterator<Item = (NodeId, Generation)> {
         self.partials.iter().map(|p| (p.origin, p.generation))
     }

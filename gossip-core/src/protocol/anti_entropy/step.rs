@@ -33,19 +33,20 @@ use crate::wire::message::{
 /// The step number of the SYN, which opens an exchange.
 pub(crate) const FIRST_EXCHANGE_STEP: u8 = 1;
 
-/// The last step, which is never answered. Narrowing a difference among a million members takes
-/// four steps after the SYN, followed by requests and deltas.
+/// The number of the last message of an exchange, which is never answered. Locating a difference
+/// among a million members takes four messages after the SYN, followed by requests and deltas.
 pub(crate) const LAST_EXCHANGE_STEP: u8 = 8;
 
-/// The maximum number of datagrams per step, 17 kB at 1400 bytes each. That fits a socket buffer
-/// and limits the sender's load, yet lets a new node catch up in a second or two.
+/// The maximum number of datagrams for one message of an exchange, 17 kB at 1400 bytes each. That
+/// fits a socket buffer and limits the sender's load, yet lets a new node catch up in a second or
+/// two.
 pub(crate) const MAX_STEP_DATAGRAMS: u32 = 12;
 
-/// A datagram that delivers more than `1 / LARGE_GAIN_DIVISOR` of all known bytes suggests that
-/// this node is far behind (rule E11a).
+/// A datagram whose new data exceeds `1 / LARGE_GAIN_DIVISOR` of the member table's size suggests
+/// that this node is far behind (rule E11a).
 const LARGE_GAIN_DIVISOR: usize = 16;
 
-/// The maximum size of a summary in bytes.
+/// The maximum encoded size, in bytes, of a log summary: an abbreviated member id and a version.
 pub(crate) const MAX_SUMMARY_BYTES: usize = 1 + 4 + 2 + 10;
 
 /// The maximum expected delay of a reordered datagram.
@@ -56,7 +57,7 @@ pub(crate) const MAX_REORDER_DELAY: Duration = Duration::from_millis(50);
 const MAX_ORIGINS_PER_PREFIX: usize = 4;
 
 impl ExchangeHead {
-    /// Whether this is the first step.
+    /// Whether this is the message that opens an exchange.
     pub(crate) const fn is_syn(&self) -> bool {
         self.leg == FIRST_EXCHANGE_STEP
     }
@@ -71,13 +72,15 @@ impl ExchangeHead {
         self.leg > FIRST_EXCHANGE_STEP
     }
 
-    /// Whether this is the last step, which also answers push repair requests.
+    /// Whether this is the last message of an exchange. Responses to requests for missed pushes
+    /// have the same number.
     pub(crate) const fn is_last(&self) -> bool {
         self.leg == LAST_EXCHANGE_STEP
     }
 }
 
-/// An incoming exchange step and the planned response. See the [module](self).
+/// One received message of an anti-entropy exchange, and the response that is planned for it. See
+/// the [module](self).
 #[derive(Debug)]
 pub(crate) struct ExchangeStep {
     pub(super) head: ExchangeHead,
@@ -97,7 +100,8 @@ pub(crate) struct ExchangeStep {
     unknown: SmallVec<[NodeId; 8]>,
     /// The id ranges for which the sender listed every log that it holds.
     pub(super) complete: SmallVec<[Region; 2]>,
-    /// Whether the sender sent a filter, and so waits for a response.
+    /// Whether the sender sent a Bloom filter of the logs that it holds, and so waits for a
+    /// response.
     pub(super) is_filtered: bool,
     /// Whether the step concerns only part of the table, or mentions a log that this node cannot
     /// compare. The table hashes are then not expected to match.
@@ -112,11 +116,12 @@ pub(crate) struct ExchangeStep {
     pub(super) differing: SmallVec<[Region; REGION_PARTS]>,
     /// The number of id ranges whose hashes the sender sent.
     pub(super) compared: usize,
-    /// Whether the plan omits something for lack of space.
+    /// Whether the response will be marked as incomplete, because something was omitted for lack of
+    /// space.
     pub(super) truncated: bool,
     pub(super) may_send: bool,
     pub(super) may_request: bool,
-    /// The token to echo to the sender.
+    /// The sender's address validation token, which the response echoes.
     pub(super) echo: Option<u32>,
     /// The token that an unvalidated sender must echo before it gets a response.
     pub(super) challenge: Option<u32>,
@@ -124,20 +129,20 @@ pub(crate) struct ExchangeStep {
     pub(super) plan: Vec<Planned>,
 }
 
-/// The outcome of processing a delta.
+/// The outcome of processing a received delta of a member's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DeltaOutcome {
-    /// It was applied, or needs no further action.
+    /// The delta was applied, or needs no further action.
     Done,
-    /// It is buffered until its other parts, which are in flight, arrive.
+    /// The delta is buffered until its other parts, which are in flight, arrive.
     Staged,
-    /// Other parts are missing and should be requested.
+    /// Other parts of the delta are missing and should be requested.
     Lacks,
-    /// It was skipped because the datagram's memory budget is exhausted (rule T13).
+    /// The delta was skipped because one datagram may not allocate any more memory (rule T13).
     Full,
 }
 
-/// Whether a step has given a joining node the whole table (rule N2).
+/// Whether a received message has given a joining node the whole member table (rule N2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Learned {
     /// The node knows the whole table.
@@ -148,7 +153,8 @@ pub(super) enum Learned {
     Part,
 }
 
-/// The effect of a step on catch-up.
+/// What a received message says about the state of its exchange, which tells a node that is
+/// catching up whether to request more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CatchUpProgress {
     /// The exchange continues.
@@ -223,8 +229,8 @@ impl ExchangeStep {
         }
     }
 
-    /// Whether the step is a repair request for missed pushes (rule P8). A narrowing step may have
-    /// the same number.
+    /// Whether the message requests updates whose pushes the sender has missed (rule P8). A message
+    /// that compares id ranges may have the same number.
     pub(crate) const fn is_repair_request(&self) -> bool {
         self.head.leg == LAST_EXCHANGE_STEP.saturating_sub(1)
             && !self.narrows
@@ -236,13 +242,14 @@ impl ExchangeStep {
         self.new_bytes > 0
     }
 
-    /// Whether the plan contains anything other than deltas.
+    /// Whether the planned response contains anything other than deltas.
     fn has_requests(&self) -> bool {
         let is_delta = |planned: &Planned| matches!(planned, Planned::Delta { .. });
         !self.plan.iter().all(is_delta)
     }
 
-    /// Returns the effect of the step on catch-up.
+    /// Returns whether the exchange continues after this message and, if not, whether more data
+    /// probably remains to be fetched.
     pub(super) fn progress(&self, members: &Members) -> CatchUpProgress {
         let has_requests = self.head.leg < LAST_EXCHANGE_STEP && self.has_requests();
         if self.head.extent == Extent::Part || has_requests {
@@ -260,7 +267,7 @@ impl ExchangeStep {
         }
     }
 
-    /// Whether the step spans several datagrams.
+    /// Whether the received message came as one datagram or as several.
     pub(crate) fn sent(&self) -> Sent {
         if self.head.extent == Extent::Whole {
             Sent::Alone
@@ -307,7 +314,9 @@ impl ExchangeStep {
         members.known(delta.origin)
     }
 
-    /// Records the outcome of a delta.
+    /// Records the outcome of a received delta, and plans to request its missing parts or to send
+    /// newer entries. `before` is the local generation and latest version of the log before the
+    /// delta.
     pub(crate) fn applied(
         &mut self,
         env: &Env,
@@ -484,7 +493,7 @@ fn is_skewed(env: &Env, theirs: UnixTime) -> bool {
     by.saturating_mul(2) > env.config.max_clock_skew
 }
 
-/// The maximum size of one step in bytes.
+/// The maximum size, in bytes, of all datagrams of one exchange message together.
 pub(crate) fn capacity(env: &Env) -> usize {
     let datagrams = usize::try_from(MAX_STEP_DATAGRAMS).unwrap_or(usize::MAX);
     datagrams.saturating_mul(env.fill_bytes())

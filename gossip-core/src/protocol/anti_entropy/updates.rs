@@ -20,14 +20,16 @@ use crate::model::membership::Region;
 use crate::protocol::path_mtu::PathMtu;
 use crate::wire::message::MAX_DELTA_HEADER_BYTES;
 
-/// Intervals for which a change is advertised.
+/// The number of gossip intervals for which a member's log is listed as recently changed in this
+/// node's SYNs after it has gained an entry. Push mode and differing tables extend this.
 const ADVERTISE_INTERVALS: u32 = 4;
 
-/// Intervals for which a change is advertised while tables differ.
+/// The maximum number of gossip intervals for which a member's log is listed as recently changed in
+/// SYNs. It applies while this node's member table differs from those of its peers.
 const MAX_ADVERTISE_INTERVALS: u32 = 60;
 
-/// In push mode, changes are advertised long enough that only one in this many misses a member.
-/// Comparing the hashes of id ranges finds those.
+/// In push mode, changes to member logs are advertised long enough that only one change in this
+/// many fails to reach some member. Comparing the hashes of id ranges finds those.
 const CHANGES_PER_MISS: f64 = 1000.0;
 
 /// The maximum number of unrequested deltas in a response, as far as they fit in one datagram. The
@@ -55,8 +57,8 @@ impl AntiEntropy {
         step.differing.push(Region::ALL);
     }
 
-    /// Plans to send the recent changes that the peer did not mention. Returns whether they can
-    /// explain the difference.
+    /// Plans to send the recently changed logs that the peer did not mention. Returns whether they
+    /// may account for the difference between the two member tables.
     fn plan_recent_changes(
         &self,
         env: &Env,
@@ -91,7 +93,8 @@ impl AntiEntropy {
         true
     }
 
-    /// Whether a log has changed or tables have differed recently.
+    /// Whether a member's log has changed recently, or a peer's member table has recently differed
+    /// from this node's.
     pub(crate) fn has_updates(&self, env: &Env, members: &Members) -> bool {
         let lately = env.intervals_ago(ADVERTISE_INTERVALS);
         let mut changes = members.changed_within(env, ADVERTISE_INTERVALS);
@@ -104,7 +107,8 @@ impl AntiEntropy {
         self.differed >= Some(now.saturating_sub(env.intervals(2)))
     }
 
-    /// Returns how long SYNs advertise a change, given the current loss rate (rule E16).
+    /// Returns how long SYNs list a member's log as recently changed, given the current loss rate
+    /// (rule E16).
     ///
     /// Each round reaches several peers, so within four rounds almost every node that missed the
     /// push has contacted one that did not. If tables still differ, loss is high and the period is
@@ -152,7 +156,7 @@ pub(crate) fn lowest_equivalent_start(members: &Members, origin: NodeId, after: 
     record.map_or(0, |record| record.log().lowest_equivalent_start(after))
 }
 
-/// An upper bound on the encoded size of an origin's delta above `after`.
+/// An upper bound on the encoded size of a delta with a member's log entries above version `after`.
 pub(super) fn delta_size(members: &Members, origin: NodeId, after: u64) -> usize {
     let after = lowest_equivalent_start(members, origin, after);
     let log = members.table.get(origin).map(Record::log);

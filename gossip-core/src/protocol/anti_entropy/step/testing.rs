@@ -36,7 +36,7 @@ pub(in crate::protocol::anti_entropy) fn step(
     )
 }
 
-/// The summary of an origin from a sender with this table hash.
+/// The summary of a member's log from a sender with this table hash.
 pub(in crate::protocol::anti_entropy) fn summary(
     hash: u128,
     id: NodeId,
