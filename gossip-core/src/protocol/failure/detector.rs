@@ -71,14 +71,15 @@ use crate::api::config::PhiModel;
 /// difference.
 const MIN_PHI_SAMPLES: u8 = 8;
 
-/// The parameters shared by all links of a node: the model, the prior and the thresholds.
+/// The parameters of the phi accrual failure detector, shared by all monitored members: the
+/// statistical model, the assumed initial samples and the thresholds.
 #[derive(Clone, Debug)]
 pub(super) struct Detector {
     model: PhiModel,
     prior: Prior,
-    /// The minimum standard deviation, in seconds.
+    /// The minimum standard deviation assumed for the time between heartbeats, in seconds.
     deviation_floor: f64,
-    /// The acceptable pause, in seconds.
+    /// How much of every silence is ignored before phi starts to rise, in seconds.
     pause: f64,
     /// The heartbeat interval, in seconds.
     interval: f64,
@@ -94,7 +95,8 @@ pub(super) struct Detector {
 ///
 /// `Observation::crosses` extends this bound for loss and flap damping.
 const MAX_SILENCE_INTERVALS: f64 = 2.5;
-/// See [`MAX_SILENCE_INTERVALS`].
+/// The number of standard deviations in the upper bound on a member's tolerated silence: see
+/// [`MAX_SILENCE_INTERVALS`].
 const MAX_SILENCE_DEVIATIONS: f64 = 5.0;
 
 /// Standard deviations beyond the mean at which a heartbeat is overdue. One regular heartbeat in
@@ -107,32 +109,33 @@ const LOSS_RUN_PROBABILITY: f64 = 0.01;
 /// effectively dead.
 const MAX_LOST_HEARTBEATS: f64 = 12.0;
 
-/// The pseudo-samples that stand in for missing samples, in microseconds.
+/// The assumed time between heartbeats and its deviation, in microseconds, which stand in for
+/// samples that have not been measured yet.
 #[derive(Clone, Copy, Debug)]
 struct Prior {
     mean: u32,
     deviation: u32,
 }
 
-/// Estimated inter-arrival statistics of a link, in seconds, with the prior and the minimum
-/// deviation applied.
+/// The estimated distribution of the time between a member's heartbeats, in seconds, after filling
+/// in missing samples and applying the minimum deviation.
 struct ArrivalEstimate {
     n: u32,
     mean: f64,
     s: f64,
 }
 
-/// The silence durations at which an observation changes state. None exceeds the upper bound on
-/// silence.
+/// How long a member may be silent before it is pinged, suspected and voted against. None exceeds
+/// the upper bound on silence.
 #[derive(Clone, Copy, Debug)]
 // See the layout note on `Observation`.
 #[repr(C)]
 pub(super) struct Thresholds {
-    /// The heartbeat is overdue.
+    /// The silence after which the next heartbeat counts as overdue.
     pub(super) overdue: Duration,
-    /// Phi reaches `phi_suspect`.
+    /// The silence after which phi reaches `phi_suspect`.
     pub(super) suspect: Duration,
-    /// Phi reaches `phi_convict`.
+    /// The silence after which phi reaches `phi_convict`.
     pub(super) convict: Duration,
 }
 
@@ -231,7 +234,7 @@ impl Detector {
         MAX_SILENCE_INTERVALS * self.interval + self.for_jitter(estimate)
     }
 
-    /// The contribution of jitter to that bound, in seconds.
+    /// The part of the upper bound on silence that allows for jitter, in seconds.
     fn for_jitter(&self, estimate: &ArrivalEstimate) -> f64 {
         (MAX_SILENCE_DEVIATIONS * estimate.s).min(MAX_LOST_HEARTBEATS * self.interval)
     }

@@ -6,7 +6,8 @@ use crate::context::{Env, Members};
 use crate::model::membership::member::Record;
 use crate::model::membership::ownership::{FlapFields, Group};
 
-/// Intervals after which a recovered member no longer counts as flapping.
+/// The number of heartbeat intervals for which a recovered member must stay up before its earlier
+/// failures stop extending its timeouts.
 pub(super) const STEADY_INTERVALS: u32 = 300;
 
 /// The permission to write a member's flap history: how often it went down and came back up.
@@ -31,7 +32,7 @@ pub(super) fn on_recovery(members: &mut Members, id: NodeId) {
     }
 }
 
-/// Forgets the recent flaps of a member that has restarted.
+/// Resets the count of recent recoveries of a member that has restarted.
 pub(super) fn on_restart(members: &mut Members, id: NodeId) {
     if let Some(record) = members.table.get_mut(id) {
         record.forget_recent_flaps(FlapKey(()));

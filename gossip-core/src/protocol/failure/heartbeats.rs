@@ -14,23 +14,24 @@ use crate::model::membership::ring::Neighbours;
 use crate::model::membership::{Contact, MemberState, Record, Reported, Table};
 use crate::wire::message::Hint;
 
-/// The permission to write the last contact with a member.
+/// A token that lets only this module set when a member was last heard, and whether it hears this
+/// node.
 pub(crate) struct ContactKey(());
 
 impl Group for ContactFields {
     type Key = ContactKey;
 }
 
-/// Intervals for which a former neighbour still gets heartbeats, so that ring changes do not cause
-/// suspicion (rule F3).
+/// The number of heartbeat intervals for which a former ring neighbour still gets heartbeats, so
+/// that ring changes do not cause suspicion (rule F3).
 const FORMER_NEIGHBOUR_INTERVALS: u32 = 5;
 
 /// The maximum number of former neighbours that still get heartbeats.
 const MAX_FORMER_NEIGHBOURS: usize = 32;
 
-/// Intervals for which any message is evidence of liveness after its sender last proved that it
-/// hears this node (rule F4a). At 50 % loss, all heartbeats and responses are lost for that long
-/// once in a billion times.
+/// The number of heartbeat intervals for which any message is evidence of liveness after its sender
+/// last proved that it hears this node (rule F4a). At 50 % loss, all heartbeats and responses are
+/// lost for that long once in a billion times.
 const HEARING_INTERVALS: u32 = 30;
 
 /// The maximum number of pings in the burst to a suspected member. All are sent within half a
@@ -143,8 +144,8 @@ impl Failure {
         found.map(|(id, generation)| Origin { id, generation })
     }
 
-    /// Whether a member is live under this generation. In steady state it is a neighbour, which
-    /// saves the table lookup.
+    /// Whether a message's sender is a live member under the generation that it states. In steady
+    /// state it is a ring neighbour, which saves the table lookup.
     pub(crate) fn is_live(&self, members: &Members, effects: &Effects, sender: Origin) -> bool {
         let table = &members.table;
         let is_observed = |observed: &Observation| observed.generation == sender.generation;
@@ -182,7 +183,8 @@ impl Failure {
         }
     }
 
-    /// Applies the state change that a message from an observed member caused.
+    /// Ends the suspicion of a monitored member after a message from it. If this node had voted
+    /// against it, also schedules a new decision on whether it is down.
     fn on_liveness_change(
         &mut self,
         members: &Members,
@@ -276,7 +278,7 @@ impl Failure {
         }
     }
 
-    /// Advances the observations whose deadlines have passed.
+    /// Pings, suspects or votes against each monitored member whose deadline has passed.
     pub(crate) fn on_observations_due(
         &mut self,
         env: &Env,
@@ -291,8 +293,8 @@ impl Failure {
         }
     }
 
-    /// Advances one observation by a step, if one is due. `missing` is the number of overdue
-    /// heartbeats from all observed members.
+    /// Pings, suspects or votes against the monitored member at index `at`, if that is due.
+    /// `missing` is the number of overdue heartbeats from all monitored members.
     fn step(
         &mut self,
         env: &Env,
@@ -397,7 +399,7 @@ impl Failure {
         missing.fold(0, u64::saturating_add)
     }
 
-    /// Updates the neighbours and observations after a ring change.
+    /// Updates which members this node sends heartbeats to and monitors, after a ring change.
     pub(crate) fn refresh_neighbours(
         &mut self,
         env: &Env,
@@ -482,7 +484,8 @@ impl Failure {
         );
     }
 
-    /// Handles a new entry in a member's log, which may have arrived through other nodes.
+    /// Treats a new entry in a member's log, which may have arrived through other nodes, as a sign
+    /// that the member is alive.
     pub(crate) fn on_progress(&mut self, members: &Members, effects: &mut Effects, id: NodeId) {
         self.probes.refuted(id);
         if let Some(observation) = self.observation_mut(id) {
@@ -499,7 +502,8 @@ impl Failure {
         }
     }
 
-    /// Handles a member's change of generation.
+    /// Discards the heartbeat statistics, probe and recovery count of a member that has restarted
+    /// under a new generation.
     pub(crate) fn on_restart(
         &mut self,
         env: &Env,
@@ -523,7 +527,7 @@ impl Failure {
         effects.stale.all_of_liveness();
     }
 
-    /// Sets the timer for the next step of an observation.
+    /// Sets the timer for the earliest deadline of any monitored member.
     pub(crate) fn schedule_observations(&self, env: &Env, effects: &mut Effects) {
         let due = self.observations.iter().filter_map(Observation::deadline);
         let due = due.min().map(|due| due.max(env.next_instant()));

@@ -6,11 +6,12 @@ use crate::base::time::part;
 
 /// The maximum probability that all pings to a silent member were lost by chance.
 const MAX_FALSE_SILENCE_PROBABILITY: f64 = 1e-5;
-/// The minimum number of unanswered pings that establishes silence.
+/// The minimum number of unanswered pings after which a member counts as silent.
 pub(super) const MIN_PROBE_PINGS: u32 = 5;
-/// The number of unanswered pings that establishes silence at 50 % loss.
+/// The number of unanswered pings after which a member counts as silent at 50 % packet loss.
 pub(super) const PINGS_AT_HALF_LOSS: u32 = 41;
-/// The maximum number of pings considered. Above 75 % loss, silence is not evidence.
+/// The maximum number of pings that a probe may require. Above 75 % packet loss more would be
+/// needed, so silence is not evidence of failure.
 const MAX_PROBE_PINGS: u32 = 200;
 
 /// The response timeout for the last ping of a burst to a suspect.
@@ -42,7 +43,8 @@ pub(crate) struct Loss {
 }
 
 impl Loss {
-    /// Both counts are halved when `expected` exceeds this.
+    /// The counts of expected and received heartbeats are halved when `expected` exceeds this, so
+    /// that old losses fade.
     const LOSS_WINDOW_HEARTBEATS: u64 = 64;
 
     /// Records that one of `expected` heartbeats arrived. `expected` is at least one.
@@ -123,13 +125,15 @@ impl ProbeLoss {
         self.answered = self.answered.saturating_add(1);
     }
 
-    /// Halves the counts. Called once per round.
+    /// Halves the counts of lost and answered pings, so that old losses fade. Called once per
+    /// round.
     pub(super) const fn decay(&mut self) {
         self.lost = self.lost.div_euclid(2);
         self.answered = self.answered.div_euclid(2);
     }
 
-    /// Like [`Loss::pings`]. Assumes no loss until a member has responded.
+    /// Like [`Loss::pings`], the number of pings that are unlikely to all go unanswered by chance.
+    /// Assumes no loss until a member has responded.
     pub(super) fn pings(self) -> Option<u32> {
         let lost = f64::from(self.lost);
         required_pings(lost / (lost + f64::from(self.answered) + 1.0))

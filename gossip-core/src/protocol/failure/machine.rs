@@ -18,9 +18,9 @@ use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::MAX_VOTES;
 use crate::protocol::member_events::ReportedGenerations;
 
-/// Intervals after which a down member no longer counts as an observer of its ring neighbours. By
-/// then the members that replace it have had time to find a failed neighbour silent themselves
-/// (rule F23).
+/// The number of heartbeat intervals after which a down member no longer counts as monitoring its
+/// ring neighbours. By then the members that replace it have had time to find a failed neighbour
+/// silent themselves (rule F23).
 pub(super) const SETTLING_INTERVALS: u32 = 12;
 
 /// The maximum number of observed members, including down ones, since each may need a slot in the
@@ -37,18 +37,19 @@ pub(crate) struct Failure {
     pub(super) former_neighbours: Vec<(NodeId, Instant)>,
     /// When the set of neighbours last changed.
     pub(super) neighbours_since: Instant,
-    /// Sorted by id.
+    /// The heartbeat state of each member that this node monitors, sorted by id.
     pub(super) observations: Vec<Observation>,
-    /// The heartbeat counter.
+    /// The sequence number in this node's heartbeats, which rises once per interval.
     pub(super) beats: u64,
     pub(super) loss: Loss,
     pub(super) answers: ProbeLoss,
     pub(super) votes: Votes,
     pub(super) probes: Probes,
-    /// The deadline for publishing a vote list that is delayed for batching (rule F18a).
+    /// When this node's changed votes must be published, if they are being delayed for batching
+    /// (rule F18a).
     pub(super) waits_until: Option<Instant>,
-    /// Members with evidence of liveness since the last evaluation. Those that are down may come
-    /// back up.
+    /// The members that have shown a sign of life since this node last decided which are down.
+    /// Those that are down may come back up.
     pub(super) revivable: SmallVec<[NodeId; 8]>,
     /// The earliest time at which this node next decides which members are down.
     pub(super) next_verdicts: Instant,
@@ -67,7 +68,7 @@ pub(crate) enum Sign {
     Hearing,
     /// A response to a ping. The sender hears this node, but may not know that it is heard.
     Answer,
-    /// A reciprocal ping, triggered by a message from this node.
+    /// A ping that the sender sent in reaction to a message from this node.
     ReciprocalPing,
     /// An ordinary ping, which gets a response.
     Question,
@@ -105,12 +106,12 @@ impl Failure {
         }
     }
 
-    /// The heartbeat counter.
+    /// The sequence number in this node's heartbeats, which rises once per interval.
     pub(crate) const fn beats(&self) -> u64 {
         self.beats
     }
 
-    /// The votes that this node and others have published.
+    /// The votes against silent members that this node and others have published.
     pub(crate) const fn votes(&self) -> &Votes {
         &self.votes
     }
@@ -120,7 +121,7 @@ impl Failure {
         self.votes.next_effective(now)
     }
 
-    /// Returns the observation of a member, if there is one.
+    /// Returns a member's heartbeat state, if this node monitors it.
     pub(crate) fn observation(&self, id: NodeId) -> Option<&Observation> {
         find(&self.observations, id)
     }

@@ -37,10 +37,12 @@ use crate::model::membership::{Record, Table};
 
 /// The time over which the pings to a suspected member are spread.
 const BURST_TIME: Duration = Duration::from_millis(400);
-/// The maximum counter increase that is interpreted as loss (rule F10). Beyond it counting
-/// restarts, or one forged counter would make all later heartbeats look like duplicates.
+/// The maximum increase of a member's heartbeat counter that is interpreted as lost heartbeats
+/// (rule F10). Beyond it counting restarts, or one forged counter would make all later heartbeats
+/// look like duplicates.
 const MAX_COUNTER_STEP: u64 = 64;
-/// The maximum reordering of heartbeats, which are sent an interval apart.
+/// A heartbeat whose counter is less than this far behind the latest one counts as reordered or
+/// duplicated. Heartbeats are sent an interval apart.
 const MAX_REORDERED_HEARTBEATS: u64 = 4;
 /// The maximum number of times that a member's timeouts are doubled because it keeps going down and
 /// coming back up (rule F43). The first recovery has no effect, because a partition causes one for
@@ -93,9 +95,9 @@ pub(crate) struct Observation {
     last_beat: Option<Instant>,
     /// The last evidence of liveness.
     heard: Option<Instant>,
-    /// The loss of the member's heartbeats.
+    /// The measured loss of the member's heartbeats.
     loss: Loss,
-    /// The additional silence tolerated because of that loss.
+    /// The additional silence that is tolerated because the member's heartbeats are being lost.
     loss_tolerance: Duration,
     /// Heartbeats before this time are not samples: they were queued during a process pause.
     samples_from: Instant,
@@ -129,7 +131,8 @@ pub(super) struct Damping {
 enum ObservationState {
     Alive,
     Overdue,
-    /// `pinged` pings of the burst have been sent, and the next step is due at `next`.
+    /// The member is suspected and gets a burst of pings. `pinged` have been sent, and the next
+    /// ping or the decision is due at `next`.
     Suspect {
         pinged: u32,
         next: Instant,
@@ -139,7 +142,7 @@ enum ObservationState {
     },
 }
 
-/// The interpretation of a heartbeat counter.
+/// What a heartbeat's sequence number shows when compared with the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Beat {
     /// The heartbeat is a duplicate or arrived out of order.
@@ -151,7 +154,7 @@ pub(super) enum Beat {
     Jumped,
 }
 
-/// The state change caused by evidence of liveness.
+/// The state that a monitored member was in when a sign of life arrived from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LivenessChange {
     /// The member was neither suspect nor silent.
@@ -162,7 +165,7 @@ pub(super) enum LivenessChange {
     Revived,
 }
 
-/// The step that is due for an observed member.
+/// The action that is due for a monitored member whose heartbeats are missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Due {
     /// No step is due.
@@ -227,7 +230,8 @@ impl Observation {
         }
     }
 
-    /// Refreshes the cached address. Must be called whenever the member's log changes.
+    /// Copies the member's address from the member table. Must be called whenever the member's log
+    /// changes.
     pub(super) fn locate(&mut self, table: &Table) {
         self.address = table.get(self.id).and_then(Record::address);
     }
@@ -283,8 +287,8 @@ impl Observation {
         self.mark_alive(now)
     }
 
-    /// Records any other message. It is evidence of liveness only if the member has proved since
-    /// `since` that it hears this node.
+    /// Records a message that does not prove that the member hears this node. It is evidence of
+    /// liveness only if the member has given such proof at or after `since`.
     pub(super) fn sends(&mut self, now: Instant, since: Instant) -> LivenessChange {
         debug_assert!(!self.is_silent(), "only hearing ends a silence");
         if self.last_hearing < since {
@@ -310,7 +314,8 @@ impl Observation {
         }
     }
 
-    /// Excludes the heartbeats sent during a process pause from the samples.
+    /// Keeps the heartbeats that were queued during a pause of this process out of the timing
+    /// statistics.
     pub(super) fn skip_sample(&mut self, now: Instant, interval: Duration) {
         self.last_beat = None;
         self.samples_from = now.saturating_add(part(interval, 2));

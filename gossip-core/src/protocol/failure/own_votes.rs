@@ -25,7 +25,8 @@ use crate::model::member_log::attribute::{
 };
 use crate::model::membership::{MemberState, Record, Reported};
 
-/// The maximum rate of publishing lists that only withdraw votes (rule F18a).
+/// How often per heartbeat interval, at most, this node publishes a vote list whose only change is
+/// withdrawn votes (rule F18a).
 const WITHDRAWALS_PER_INTERVAL: u32 = 5;
 
 /// The maximum encoded size of a vote in its author's first year, against a member that was
@@ -36,13 +37,14 @@ pub(super) const MAX_VOTE_BYTES: usize = 27;
 /// How a voter's log has changed, which decides what it means if a vote is no longer in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogChange {
-    /// The log was extended or is new. Missing votes were withdrawn.
+    /// The voter's log was extended or is new, so votes that are no longer in it were withdrawn.
     Continued,
-    /// The author has restarted or was removed. Missing votes were not withdrawn.
+    /// The voter has restarted or was removed, so votes that are no longer in its log were lost,
+    /// not withdrawn.
     Replaced,
 }
 
-/// A list of votes to be published.
+/// This node's votes against silent members, as they are to be published.
 type List = SmallVec<[PublishedVote; 8]>;
 
 /// An author's encoded vote list before and after a change to its log.
@@ -53,7 +55,8 @@ pub(crate) struct VoteLists<'a> {
 }
 
 impl Failure {
-    /// Publishes the votes that follow from the observations, if they have changed.
+    /// Publishes this node's votes against the monitored members that it finds silent, if the votes
+    /// have changed.
     pub(crate) fn publish_votes(
         &mut self,
         env: &Env,
@@ -185,10 +188,11 @@ impl Failure {
         at > env.now
     }
 
-    /// Ingests an author's votes after its log has changed. Returns the votes against this node.
+    /// Updates the stored votes of the member `author` after its log has changed. Returns its votes
+    /// against this node.
     ///
-    /// A subject may be revived if the author withdrew its vote, but not if the vote was lost in a
-    /// restart.
+    /// A down member may come back up if the author withdrew its vote against it, but not if the
+    /// vote was lost in a restart.
     pub(crate) fn on_votes(
         &mut self,
         env: &Env,
@@ -234,7 +238,8 @@ impl Failure {
         against_own
     }
 
-    /// Drops all votes of a member that no longer counts as a voter. This revives no member.
+    /// Drops all votes of a member that no longer counts as a voter. Unlike a withdrawal by the
+    /// voter, this brings no down member back up.
     pub(crate) fn withdraw_all_votes_of(&mut self, env: &Env, members: &Members, author: NodeId) {
         let record = members.table.get(author);
         let published = record.and_then(|record| record.log().get(VOTES));
@@ -257,8 +262,8 @@ fn vote_against(env: &Env, subject: &Record) -> PublishedVote {
     }
 }
 
-/// Whether a vote's subject has been down so long that the vote matters only to nodes that learn of
-/// the subject later.
+/// Whether the member that a vote accuses has been down so long that the vote matters only to nodes
+/// that learn of that member later.
 fn is_long_down(env: &Env, members: &Members, vote: &PublishedVote) -> bool {
     members.table.get(vote.subject).is_some_and(|record| {
         record.state() == MemberState::Down

@@ -31,11 +31,11 @@ const MIN_PHI_SECONDS: f64 = 1e-9;
 /// The upper bound on any time, in seconds, so that its square cannot overflow.
 const MAX_PHI_SECONDS: f64 = 1e100;
 
-/// The cap on the sample count. No window is this long, and the continued fraction converges slowly
-/// beyond it.
+/// The cap on the number of samples that the Student's t model uses. No window is this long, and
+/// the continued fraction converges slowly beyond it.
 const MAX_MODEL_SAMPLES: u32 = 1024;
 
-/// The cap on a threshold, so that the square of its quantile fits in an `f64`.
+/// The cap on a phi threshold, so that the square of its quantile fits in an `f64`.
 const MAX_PHI_THRESHOLD: f64 = 64.0;
 
 /// Returns `-log10 P(next heartbeat later than elapsed)`, given the mean and the sample standard
@@ -69,8 +69,8 @@ fn quantile(model: PhiModel, n: u32, phi: f64) -> f64 {
     }
 }
 
-/// Precomputed quantiles of one threshold for every sample count, so that a deadline costs one
-/// multiplication and one addition.
+/// The normalised silence at which phi reaches one threshold, precomputed for every sample count,
+/// so that a deadline costs one multiplication and one addition.
 #[derive(Clone, Debug)]
 pub(super) struct Quantiles {
     min: u8,
@@ -140,7 +140,8 @@ fn from_tail(t: f64, ln_tail: f64) -> f64 {
 
 /// `ln P(Z > z)` for `z >= 0`.
 fn ln_tail_normal(z: f64) -> f64 {
-    /// From here until `erfc` underflows (26.5), both methods are accurate to the last digits.
+    /// The argument from which an asymptotic series replaces `erfc`. From here until `erfc`
+    /// underflows (26.5), both methods are accurate to the last digits.
     const ERFC_SERIES_THRESHOLD: f64 = 20.0;
     debug_assert!(z >= 0.0, "not in the upper tail: {z}");
     let x = z * FRAC_1_SQRT_2;
@@ -198,7 +199,8 @@ fn beta_of_a_half(freedom: u32) -> f64 {
 /// It is summed forwards by Steed's method (Barnett et al. 1974). Each term is the difference of
 /// two convergents.
 fn beta_fraction(a: f64, b: f64, x: f64) -> f64 {
-    /// About four times as many as the slowest case needs (1024 samples near the mean).
+    /// The iteration limit of the continued fraction: about four times what the slowest case needs
+    /// (1024 samples near the mean).
     const MAX_FRACTION_PAIRS: u16 = 200;
     let (mut sum, mut term, mut denominator) = (1.0, 1.0, 1.0);
     let mut step = |d: f64| {

@@ -57,9 +57,10 @@ pub(super) enum Inference {
     /// - it is down and is being checked for recovery; or
     /// - it has voted recently, so it is alive on this side of any partition.
     Independent,
-    /// Nothing else is known.
+    /// Nothing is known about the member beyond its unanswered pings.
     None,
-    /// The member has not refuted a vote against itself.
+    /// Another node has voted against the member, and the member has not refuted that in time by
+    /// writing to its log.
     Unrefuted,
 }
 
@@ -154,7 +155,8 @@ impl Probes {
         self.set(id, probe);
     }
 
-    /// Marks a member silent without a full probe.
+    /// Marks a member silent on indirect evidence, without waiting for it to miss the usual number
+    /// of pings.
     pub(super) fn infer_silence(&mut self, id: NodeId, now: Instant) {
         if !self.is_silent(id) {
             let silent = Probe::Silent {
@@ -384,7 +386,7 @@ impl Probes {
         chosen
     }
 
-    /// The members that failed a full probe.
+    /// The members that were sent the full number of pings and answered none.
     fn failed_full_probe(&self) -> impl Iterator<Item = NodeId> + '_ {
         let has_failed = |probe: &Probe| probe.is_silent() && !probe.is_inferred();
         let probes = self.0.iter().filter(move |(_, probe)| has_failed(probe));
@@ -392,7 +394,8 @@ impl Probes {
     }
 }
 
-/// Returns the number of pings per turn if a full probe takes `required_pings`.
+/// Returns how many pings to send in each periodic batch if probing one member takes
+/// `required_pings`.
 ///
 /// At 50 % loss or more, a node uses the slowest rate. It may be the degraded one and underestimate
 /// its loss, so any completed probe could produce a false silence.

@@ -29,7 +29,7 @@ impl Group for DoubtFields {
 const EVENT_SLOTS_PER_MEMBER: u16 = 16;
 
 impl Failure {
-    /// Records that this node has synchronised with a member.
+    /// Records that this node has synchronised its member table with a peer.
     pub(crate) fn on_learned(&mut self, now: Instant) {
         self.up_reports.on_learned(now);
     }

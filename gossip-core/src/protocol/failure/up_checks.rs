@@ -19,13 +19,13 @@ use crate::context::{Env, Members};
 use crate::model::member_log::entry::Entry;
 use crate::model::membership::Record;
 
-/// Intervals to wait for a table sync with any peer, before a member that is not yet reported as up
-/// is probed directly.
+/// The number of heartbeat intervals to wait for a table sync with any peer, before a member that
+/// is not yet reported as up is probed directly.
 const SYNC_WAIT_INTERVALS: u32 = 3;
 
-/// Intervals after which a member whose liveness is in doubt is reported as up anyway, if it has
-/// neither responded nor gone down. Marking a member down takes twelve, and several times that
-/// under partial connectivity.
+/// The number of heartbeat intervals after which a member whose liveness is in doubt is reported as
+/// up anyway, if it has neither responded nor gone down. Marking a member down takes twelve, and
+/// several times that under partial connectivity.
 const DOUBT_INTERVALS: u32 = 12 * 4;
 
 /// State for the members that have yet to be reported as up.
@@ -33,11 +33,12 @@ const DOUBT_INTERVALS: u32 = 12 * 4;
 pub(super) struct UpReports {
     /// Whether any member may still have to be reported as up.
     are_due: bool,
-    /// Whether the last batch was truncated so that the application can drain its events.
+    /// Whether the last batch of `MemberUp` events was cut short so that the application can drain
+    /// its events.
     is_truncated: bool,
-    /// The earliest time of the next scan.
+    /// The earliest time of the next scan for members to report as up.
     next: Instant,
-    /// When this node last synchronised with a member.
+    /// When this node last synchronised its member table with a peer.
     learned_at: Option<Instant>,
     /// When this node last heard any member.
     heard_at: Option<Instant>,
@@ -56,7 +57,7 @@ impl UpReports {
         self.are_due
     }
 
-    /// The earliest time of the next scan.
+    /// The earliest time of the next scan for members to report as up.
     pub(super) const fn next_scan(&self) -> Instant {
         self.next
     }
@@ -71,19 +72,21 @@ impl UpReports {
         self.are_due = true;
     }
 
-    /// Records the outcome of a scan, and the earliest time of the next.
+    /// Records the outcome of a scan for members to report as up, and the earliest time of the
+    /// next.
     pub(super) const fn on_scan(&mut self, scan: Scan, next: Instant) {
         self.is_truncated = scan.is_truncated;
         self.are_due = scan.is_truncated || scan.has_pending;
         self.next = next;
     }
 
-    /// Distrusts the datagrams that may have been queued during a process pause.
+    /// Stops treating datagrams as proof of liveness for one interval, since they may have been
+    /// queued during a pause of this process.
     pub(super) fn on_pause(&mut self, env: &Env) {
         self.trusted_from = env.in_intervals(1);
     }
 
-    /// Records that this node has synchronised with a member.
+    /// Records that this node has synchronised its member table with a peer.
     pub(super) fn on_learned(&mut self, now: Instant) {
         if now >= self.trusted_from {
             self.learned_at = Some(now);
@@ -98,7 +101,8 @@ impl UpReports {
         self.heard_at = Some(env.now);
     }
 
-    /// Records a sender, until one from the local datacenter has been heard.
+    /// Remembers a message's sender, unless a member of the local datacenter has been heard
+    /// already.
     pub(super) fn record_heard_locally(&mut self, env: &Env, members: &Members, id: NodeId) {
         if self.is_alone(env, members) {
             self.heard = Some(id);
@@ -161,9 +165,9 @@ pub(super) enum ReportAction {
 /// The outcome of a scan for members to report as up.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scan {
-    /// Whether more members were ready than fit in a batch.
+    /// Whether more members were ready to be reported than fit in one batch of events.
     pub(super) is_truncated: bool,
-    /// Whether any member is still awaited or probed.
+    /// Whether any unreported member still awaits evidence that it is alive.
     pub(super) has_pending: bool,
 }
 

@@ -41,10 +41,11 @@ pub(super) struct Evidence<'a> {
     /// Sorted by id.
     pub(super) observations: &'a [Observation],
     pub(super) probes: &'a Probes,
-    /// How many neighbours a member has on its ring.
+    /// The number of ring neighbours that monitor each member.
     pub(super) neighbours: usize,
     pub(super) now: Instant,
-    /// A member that has been down since this time or earlier is no longer an observer.
+    /// A member that has been down since this time or earlier no longer counts as monitoring its
+    /// ring neighbours.
     pub(super) settled_before: Instant,
     /// The members that went down after `settled_before`, sorted by id. Computed lazily and cached,
     /// because each verdict needs them many times.
@@ -56,7 +57,7 @@ pub(super) struct Evidence<'a> {
 /// What this node concludes about a member that some node finds silent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// A majority of witnesses is against the member.
+    /// A majority of the nodes whose evidence counts finds the member silent.
     Down,
     /// The member is not down, but is in doubt and should be probed (rule F30).
     Doubtful,
@@ -70,19 +71,20 @@ struct Contested {
     subject: NodeId,
     tally: Tally,
     is_down: bool,
-    /// The index of the last `Testimony` that this member gives about others: the head of a linked
-    /// list.
+    /// The head of a linked list of this member's own evidence about other suspected members, as an
+    /// index into the list of all `Testimony` values.
     last_testimony: Option<usize>,
 }
 
-/// The vote, or absence of a vote, of an observer that some node finds silent itself. It stops
-/// counting if that observer is found down.
+/// The vote, or absence of a vote, about a suspected member from a ring neighbour that is suspected
+/// too. It stops counting if that neighbour is found down.
 #[derive(Clone, Copy, Debug)]
 struct Testimony {
-    /// The index of the contested member that it concerns.
+    /// The member that this testimony is about, as an index into the list of members that some node
+    /// finds silent (the `Contested` values).
     about: usize,
     votes_against: bool,
-    /// The index of the same witness's previous testimony.
+    /// The previous testimony by the same member, as an index into the list of all testimonies.
     previous: Option<usize>,
 }
 
@@ -91,30 +93,33 @@ struct Testimony {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Tally {
     witnesses: usize,
-    /// The witnesses against the member, this node included.
+    /// The number of nodes, possibly including this one, that find the member silent and whose
+    /// evidence counts.
     against: usize,
-    /// The observers that count as witnesses and do not vote against the member, which implies that
-    /// they hear it.
+    /// The number of the member's ring neighbours whose evidence counts and that do not vote
+    /// against it, which implies that they hear it.
     vouching: usize,
-    /// All observers, whether or not they are witnesses.
+    /// The number of ring neighbours that monitor the member, whether or not their evidence counts.
     observers: usize,
-    /// The votes from other datacenters by members that are not observers.
+    /// The number of votes against the member from nodes in other datacenters that do not monitor
+    /// it.
     remote_votes: usize,
-    /// The votes against a live member from non-observers in its datacenter, whose rings differ
-    /// from this node's.
+    /// The number of votes against a live member from nodes in its datacenter that are not its ring
+    /// neighbours in this node's view, because their rings differ.
     non_observer_votes: usize,
 }
 
 impl Tally {
-    /// Lets `quorum` votes from other datacenters decide if the member has no witness (rule D5).
-    /// Nodes that cannot probe it would otherwise never learn of its failure.
+    /// Lets `quorum` votes from other datacenters decide if no other evidence about the member
+    /// counts (rule D5). Nodes that cannot probe it would otherwise never learn of its failure.
     fn hear_own_bridges(&mut self, quorum: Option<usize>) {
         if self.witnesses == 0 && quorum.is_some_and(|quorum| self.remote_votes >= quorum) {
             (self.witnesses, self.against) = (self.remote_votes, self.remote_votes);
         }
     }
 
-    /// Counts an observer that is a witness.
+    /// Adds one ring neighbour's evidence to the tally: against the member if it votes so,
+    /// otherwise for it.
     fn count_observer(&mut self, votes_against: bool) {
         self.witnesses = self.witnesses.saturating_add(1);
         if votes_against {
@@ -124,7 +129,7 @@ impl Tally {
         }
     }
 
-    /// Removes a witness that was found down.
+    /// Removes from the tally the evidence of a ring neighbour that was itself found down.
     fn dismiss(&mut self, votes_against: bool) {
         debug_assert!(self.witnesses > 0, "a witness that was not counted");
         self.witnesses = self.witnesses.saturating_sub(1);
@@ -161,7 +166,7 @@ impl Tally {
             || self.vouching.saturating_mul(2) <= self.observers
     }
 
-    /// Returns the tally in which the greater share of witnesses is against the member.
+    /// Returns the tally in which a greater share of the evidence is against its member.
     fn clearer(self, other: Self) -> Self {
         if other.is_clearer_than(self) {
             other
@@ -170,7 +175,7 @@ impl Tally {
         }
     }
 
-    /// Whether the share against the member is greater than in another tally.
+    /// Whether a greater share of the evidence is against the member in this tally than in `other`.
     fn is_clearer_than(self, other: Self) -> bool {
         self.against.saturating_mul(other.witnesses) > other.against.saturating_mul(self.witnesses)
     }
@@ -263,7 +268,7 @@ impl Evidence<'_> {
         subjects
     }
 
-    /// The observers of a member.
+    /// The ring neighbours that monitor a member's heartbeats.
     pub(super) fn observers(&self, id: NodeId) -> Neighbours {
         observers(self.table, id, self.neighbours, self.recently_down())
     }
@@ -273,7 +278,8 @@ impl Evidence<'_> {
         self.recently_down.get_or_init(down)
     }
 
-    /// The valid votes against a member. Empty if the member is unknown.
+    /// The votes against a member that are in effect and that it has not refuted. Empty if the
+    /// member is unknown.
     pub(super) fn valid_votes(&self, subject: NodeId) -> impl Iterator<Item = &HeldVote> {
         self.votes.valid_against(self.table.get(subject), self.now)
     }
@@ -283,8 +289,8 @@ impl Evidence<'_> {
             .has_valid_against(self.table.get(subject), self.now)
     }
 
-    /// Whether any of the votes is valid or refuted. Either way, its author finds the member
-    /// silent.
+    /// Whether any of the votes against a member is in effect, or was refuted by a newer entry in
+    /// the member's log. Either way, the voter finds the member silent.
     fn has_valid_or_refuted_vote(&self, subject: NodeId, against: &[HeldVote]) -> bool {
         let record = self.table.get(subject);
         record.is_some_and(|record| {

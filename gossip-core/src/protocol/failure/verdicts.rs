@@ -20,10 +20,11 @@ use crate::model::membership::ring::Neighbours;
 use crate::model::membership::{Contact, MemberState, Record};
 use crate::protocol::member_events::emit_down;
 
-/// Intervals for which a message makes its sender count as heard.
+/// The number of heartbeat intervals after a message for which its sender counts as recently heard.
 const HEARD_INTERVALS: u32 = 3;
 
-/// Intervals within which a live member is expected to refute a vote against it.
+/// The number of heartbeat intervals within which a live member is expected to refute a vote
+/// against it, by writing to its log.
 const REFUTATION_INTERVALS: u32 = 2;
 
 /// How often per interval, at most, this node decides which members are down (rule F26). When half
@@ -86,8 +87,8 @@ impl Failure {
         silent > 0 && silent.saturating_mul(4) >= here.count()
     }
 
-    /// Returns the number of unanswered pings that establishes silence, by the greater of heartbeat
-    /// loss and probe loss.
+    /// Returns the number of unanswered pings after which a member counts as silent, by the greater
+    /// of heartbeat loss and probe loss. `None` if the loss is too high for any number.
     fn required_pings(&self, env: &Env) -> Option<u32> {
         let by_heartbeats = self.loss_now(env).pings()?;
         Some(by_heartbeats.max(self.answers.pings()?))
@@ -115,8 +116,8 @@ impl Failure {
         }
     }
 
-    /// Probes a member unless it has recently proved that it hears this node. For an observed
-    /// member, its observation decides.
+    /// Starts pinging a member unless it has recently proved that it hears this node. For a member
+    /// that this node monitors, any recent sign of life suffices.
     pub(crate) fn probe_in_doubt(
         &mut self,
         env: &Env,
@@ -169,7 +170,8 @@ impl Failure {
         }
     }
 
-    /// Whether there is any vote, or any member that this node finds silent.
+    /// Whether another member has published a vote against anyone, or this node finds any member
+    /// silent.
     pub(crate) fn has_silence_reports(&self) -> bool {
         self.votes.subjects().next().is_some() || self.is_anybody_silent()
     }
@@ -180,7 +182,7 @@ impl Failure {
             || self.probes.silent().next().is_some()
     }
 
-    /// The observers of a member.
+    /// The ring neighbours that monitor a member's heartbeats.
     pub(crate) fn observers(&self, env: &Env, members: &Members, id: NodeId) -> Neighbours {
         self.evidence(env, members).observers(id)
     }
@@ -384,7 +386,7 @@ impl Failure {
     }
 }
 
-/// Schedules the next probe turn immediately.
+/// Schedules the next batch of probe pings immediately.
 fn probe_at_once(env: &Env, effects: &mut Effects) {
     let soon = env.next_instant();
     effects.timers.advance(Timer::Probe, soon);
@@ -414,7 +416,7 @@ pub(super) fn inference(env: &Env, members: &Members, votes: &Votes, id: NodeId)
     }
 }
 
-/// Whether a member has voted recently, by its own clock.
+/// Whether a member has recently voted against another, according to the voter's clock.
 fn has_just_voted(env: &Env, record: &Record) -> bool {
     let age = env.age_of(record.log().generation());
     let lately = millis(env.intervals(SETTLING_INTERVALS));

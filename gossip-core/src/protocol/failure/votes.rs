@@ -22,11 +22,11 @@ use crate::model::member_log::log::Log;
 use crate::model::membership::ring::MAX_NEARBY_DOWN;
 use crate::model::membership::{Record, Table};
 
-/// The age in intervals beyond which an arriving vote is delayed, so that its refutation can arrive
-/// first (rule F20).
+/// The age, in heartbeat intervals, beyond which an arriving vote against a member takes effect
+/// only after a delay, so that the member's refutation can arrive first (rule F20).
 pub(super) const LATE_VOTE_INTERVALS: u32 = 2;
 
-/// A vote as stored by this node.
+/// Another member's published claim that it cannot hear `subject`, as stored by this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HeldVote {
     subject: NodeId,
@@ -49,7 +49,8 @@ impl HeldVote {
         }
     }
 
-    /// Whether the vote counts now, given the subject's log.
+    /// Whether the vote counts now: it has taken effect, and the accused member, whose log is
+    /// `subject`, has neither restarted nor written anything since.
     pub(crate) fn is_valid(&self, subject: &Log, now: Instant) -> bool {
         self.is_against_generation_of(subject)
             && self.frontier >= subject.frontier()
@@ -62,7 +63,7 @@ impl HeldVote {
         self.is_against_generation_of(subject) && self.frontier < subject.frontier()
     }
 
-    /// Whether the vote is against the generation of the subject's log.
+    /// Whether the vote accuses the generation to which the log `subject` belongs.
     pub(super) fn is_against_generation_of(&self, subject: &Log) -> bool {
         self.generation == subject.generation()
     }
@@ -79,7 +80,8 @@ const _: () = assert!(
     "the memory that a datagram may claim includes the votes in it"
 );
 
-/// All currently published votes.
+/// The published votes of this node and others. A vote states that its author cannot hear some
+/// member.
 #[derive(Debug, Default)]
 pub(crate) struct Votes {
     /// This node's votes.
@@ -89,7 +91,8 @@ pub(crate) struct Votes {
     held: Vec<HeldVote>,
     /// The authors whose vote lists are full, sorted by id.
     full: Vec<NodeId>,
-    /// The authors whose lists are full or hold at least `MAX_NEARBY_DOWN` votes, sorted by id.
+    /// The voters whose lists are full or hold at least `MAX_NEARBY_DOWN` votes, so that they may
+    /// find more members silent than they vote against. Sorted by id.
     saturated: Vec<NodeId>,
     /// A lower bound on when the next delayed vote takes effect.
     next: Option<Instant>,
@@ -107,8 +110,8 @@ impl Votes {
         self.against(id).iter().any(counts) || self.own.iter().any(|vote| vote.subject == id)
     }
 
-    /// Replaces an author's `old` votes with its `new` ones. Returns the subjects of the withdrawn
-    /// votes.
+    /// Replaces the `old` votes of the member `observer` with its `new` ones. Returns the members
+    /// against which it has withdrawn a vote.
     ///
     /// An unchanged vote keeps its effective time; a new one takes effect at `counts_from(vote)`.
     /// `max` is the capacity of a list. O(votes held), for at most [`MAX_VOTES`] votes.
@@ -199,13 +202,13 @@ impl Votes {
         (start, rest.get(..len).unwrap_or_default())
     }
 
-    /// The votes grouped by subject, in id order.
+    /// Other members' votes, grouped by the member that they accuse, in id order.
     pub(super) fn by_subject(&self) -> impl Iterator<Item = (NodeId, &[HeldVote])> {
         let by_subject = self.held.chunk_by(|one, next| one.subject == next.subject);
         by_subject.filter_map(|votes| Some((votes.first()?.subject, votes)))
     }
 
-    /// The subjects of all votes, in id order.
+    /// The members that another member votes against, in id order.
     pub(crate) fn subjects(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.by_subject().map(|(subject, _)| subject)
     }

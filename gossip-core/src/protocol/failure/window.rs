@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use heapless::Deque;
 
-/// The maximum capacity of a window.
+/// The maximum number of heartbeat inter-arrival times kept per member.
 pub(super) const MAX_WINDOW_SAMPLES: usize = 64;
 
 /// The latest inter-arrival times of one member.
@@ -77,7 +77,7 @@ impl Window {
         self.moments.deviation()
     }
 
-    /// The moments of all intervals.
+    /// The count, sum and sum of squares of the inter-arrival times in the window.
     pub(super) const fn moments(&self) -> Moments {
         self.moments
     }
