@@ -13,11 +13,12 @@ use super::Violation;
 /// Times may be measured from any fixed starting point.
 #[derive(Debug, Default)]
 pub struct Broadcasts {
-    /// Each writer's lives, the present one last.
+    /// The broadcasts that each node has sent, with one list per process run, the current one last.
     sent: BTreeMap<NodeId, Vec<Vec<Sent>>>,
-    /// What each reader was told last of each writer: which of its lives, and which number.
+    /// For each receiver and sender, the last broadcast delivered: the generation in which the
+    /// sending process started, and the broadcast's number.
     told: BTreeMap<NodeId, BTreeMap<NodeId, (Generation, u64)>>,
-    /// Readers that were told that they had missed something.
+    /// The receivers that have lost events to a queue overflow, and so may have missed broadcasts.
     lagged: BTreeSet<NodeId>,
 }
 
@@ -25,7 +26,7 @@ pub struct Broadcasts {
 struct Sent {
     name: Key,
     payload: Value,
-    /// Before this time it has not expired.
+    /// The earliest time at which the broadcast may expire.
     until: Duration,
 }
 
@@ -118,7 +119,8 @@ fn numbered(life: &[Sent]) -> impl Iterator<Item = (u64, &Sent)> {
     (1..).zip(life)
 }
 
-/// Whether an event tells what was sent in this life under this number.
+/// Whether an event delivers the name and payload of broadcast number `told` among those that one
+/// process sent, `life`.
 fn is_told(life: &[Sent], event: &Event, told: u64) -> bool {
     let Event::Broadcast { name, payload, .. } = event else {
         return false;

@@ -16,11 +16,12 @@ pub struct History {
     shown: BTreeMap<NodeId, BTreeMap<NodeId, Mark>>,
 }
 
-/// What an origin wrote in one life.
+/// What one node wrote to its own log in one generation.
 #[derive(Debug, Default)]
 struct Log {
     frontier: u64,
-    /// A digest of the attributes and broadcasts after each version at which its node came to rest.
+    /// A hash of the node's attributes and broadcasts at each log version that was its latest at
+    /// the end of a step.
     contents: BTreeMap<u64, u64>,
 }
 
@@ -34,12 +35,12 @@ impl History {
         found
     }
 
-    /// Records the end of a node's process. Its next incarnation may know less.
+    /// Forgets a node's last view when its process ends, because its next process may know less.
     pub fn forget_shown(&mut self, viewer: NodeId) {
         self.shown.remove(&viewer);
     }
 
-    /// What a node shows of itself is the truth about what it wrote.
+    /// Records the viewer's own entry in a view as the ground truth of what that node has written.
     fn record_own(&mut self, view: &View) {
         if let Some(own) = view.member(view.viewer) {
             let Mark {
@@ -52,7 +53,8 @@ impl History {
         }
     }
 
-    /// Nobody claims what it does not hold, or what nobody wrote.
+    /// Checks that each member's generation, version and contents in a view match what that member
+    /// really wrote.
     fn check_claims(&self, view: &View) -> Vec<Violation> {
         let mut found = Vec::new();
         for member in &view.members {
@@ -84,8 +86,9 @@ impl History {
         found
     }
 
-    /// Generations and frontiers never go back while the viewer lives. A generation may that turns out to lie in the
-    /// future: the viewer's clock was wrong, and has been set right.
+    /// Checks that no member's generation or version has decreased since the same process's
+    /// previous view. A generation later than `latest` is exempt: the viewer accepted it by a wrong
+    /// clock, which has since been corrected.
     fn check_progress(&mut self, view: &View, latest: Generation) -> Vec<Violation> {
         let shown = self.shown.entry(view.viewer).or_default();
         let mut found = Vec::new();

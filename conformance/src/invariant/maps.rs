@@ -15,10 +15,10 @@ pub use view::{Held, MapView};
 
 use super::Violation;
 
-/// A value as it was written under a key. No two writes of a key say the same, or they count as one.
+/// A key and a value written under it. Writes with the same key and value count as one.
 type Said = (String, Vec<u8>);
 
-/// A write's name: its origin, and its number there.
+/// The id of a write: its writer, and its version in that writer's log.
 type Dot = (Origin, u64);
 
 /// Tracks every accepted write, and what every process has learned.
@@ -26,19 +26,20 @@ type Dot = (Origin, u64);
 /// Pass it the view of each map after each step that changed it.
 #[derive(Debug, Default)]
 pub struct Maps {
-    /// What each write said: when, under which policy, whether it dies by itself.
+    /// The timestamp, writer, conflict policy and expiry of every value written.
     written: BTreeMap<Said, Written>,
-    /// The latest stamp of last-write-wins of each key, tombstones included.
+    /// The timestamp and writer of each key's latest last-write-wins write, including tombstones.
     latest: BTreeMap<String, (Stamp, Origin)>,
     /// The writes that have replaced each value.
     killers: BTreeMap<Said, BTreeSet<Dot>>,
-    /// How far each origin has written.
+    /// The latest version that each writer has written.
     origins: BTreeMap<Origin, u64>,
-    /// How far each origin was known to any process but its own, the dead ones included.
+    /// For each writer, the latest version that any other process has known, including processes
+    /// that have ended.
     heard: BTreeMap<Origin, u64>,
-    /// What processes told to have dropped for want of memory.
+    /// The values that some node has reported in a `MapDropped` event.
     dropped: BTreeSet<Said>,
-    /// What each living process has known and held.
+    /// The versions that each running process has known, and the values that it holds.
     replicas: BTreeMap<NodeId, Lifetime>,
     ttls: Ttls,
 }
@@ -48,18 +49,19 @@ struct Written {
     stamp: Stamp,
     origin: Origin,
     policy: Policy,
-    /// When it dies by itself, in Unix milliseconds.
+    /// When the value's TTL ends, in Unix milliseconds.
     dies: Option<u64>,
 }
 
-/// What a process has known since it began.
+/// What one process has known of the shared map since it started.
 #[derive(Debug)]
 struct Lifetime {
     own: Option<Origin>,
-    /// Of each origin up to where, be it that the log has left the vector since.
+    /// The latest version that the process has known of each writer's log, even if it has removed
+    /// that log since.
     known: BTreeMap<Origin, u64>,
     held: BTreeSet<Said>,
-    /// What its events say that it reads; nothing, where some were lost.
+    /// The map's contents according to the process's change events. `None` after events were lost.
     told: Option<BTreeMap<String, Vec<u8>>>,
 }
 
@@ -73,13 +75,13 @@ pub enum MapViolation {
         /// The value.
         value: Vec<u8>,
     },
-    /// A replica's frontier exceeds what the origin has written.
+    /// A replica claims to know a later version of a writer's log than that writer has written.
     ClaimedTooMuch {
-        /// The origin.
+        /// The writer.
         origin: Origin,
-        /// The replica's frontier.
+        /// The latest version that the replica claims to know.
         claimed: u64,
-        /// The origin's latest version.
+        /// The latest version that the writer has written.
         written: u64,
     },
     /// A replica holds a replaced value, although a live node knew of the replacement.
@@ -117,14 +119,15 @@ pub enum MapViolation {
         /// The key.
         key: String,
     },
-    /// A replica holds more writes than can be live.
+    /// A replica holds more than two writes per key and writer, which is more than can be live.
     TooMany {
         /// The number of writes held.
         held: usize,
-        /// The number that can be accounted for.
+        /// The maximum number of writes that can be live.
         limit: usize,
     },
-    /// A key's last write is not read: that of a finished stream, or an unexpired TTL value.
+    /// A read does not return a key's last write: the final one of a series, or a value whose TTL
+    /// has not ended.
     NotTheLast {
         /// The key.
         key: String,
@@ -133,7 +136,7 @@ pub enum MapViolation {
         /// The value that is read.
         read: Option<Vec<u8>>,
     },
-    /// At quiescence, two replicas have different summaries.
+    /// At quiescence, two replicas have different digests of the writes that they know.
     Differs {
         /// The other node.
         other: NodeId,
@@ -164,12 +167,14 @@ impl Maps {
         self.ttls.set_clocks(clocks);
     }
 
-    /// A full map may be erasing TTL values whose expiry wrong clocks confirm.
+    /// Stops requiring the existing values to last for their whole TTL, because a full map may
+    /// erase values whose expiry wrong clocks confirm.
     pub(crate) fn allow_early_erasure(&mut self) {
         self.ttls.allow_early_erasure();
     }
 
-    /// In a healed network: replicas with equal hashes read the same, except near an expiry.
+    /// Checks that two replicas with equal hashes return the same values, except for those close to
+    /// their expiry. Call this only once the network has healed.
     pub(crate) fn compare_reads(&self, view: &MapView, other: &MapView) -> Option<Violation> {
         let key = self.ttls.first_difference(view, other)?;
         let other = other.viewer;
@@ -211,7 +216,7 @@ impl Maps {
         }
     }
 
-    /// The write with this dot has replaced these.
+    /// Records that the write with the id `dot` has replaced the values in `old`.
     pub(crate) fn note_replaced<'a>(&mut self, old: impl Iterator<Item = &'a Held>, dot: Dot) {
         for said in old.filter_map(Held::said) {
             self.killers.entry(said).or_default().insert(dot);
@@ -235,7 +240,8 @@ impl Maps {
         self.replicas.entry(node).or_default().told = None;
     }
 
-    /// Records and checks an event of a node.
+    /// Records a node's map event, and checks that a change's old value is the one that the node's
+    /// previous event for that key reported.
     pub fn told(&mut self, node: NodeId, event: &Event) -> Option<Violation> {
         let replica = self.replicas.entry(node).or_default();
         match event {
@@ -261,7 +267,8 @@ impl Maps {
         }
     }
 
-    /// Records and checks a node's map after a step, once all its events have been passed in.
+    /// Checks a node's map against the accepted writes, its previous contents and its events, and
+    /// records it. Call this after a step, once all its events have been passed in.
     pub fn observe(&mut self, view: &MapView) -> Vec<Violation> {
         let mut found: Vec<Violation> = Vec::new();
         self.note(view);
@@ -278,7 +285,8 @@ impl Maps {
         found
     }
 
-    /// What a map knows of its own log is the truth about it.
+    /// Records the latest versions that a replica knows. Those of its own log are the ground truth
+    /// of what it has written.
     fn note(&mut self, view: &MapView) {
         let replica = self.replicas.entry(view.viewer).or_default();
         if let Some(old) = replica.own.replace(view.own).filter(|old| *old != view.own) {
@@ -301,12 +309,13 @@ impl Maps {
         }
     }
 
-    /// Whether a write that is known has replaced a value.
+    /// Whether a value has been replaced by a write for which `known` returns true.
     fn is_replaced(&self, said: &Said, known: impl Fn(&Dot) -> bool) -> bool {
         self.killers.get(said).into_iter().flatten().any(known)
     }
 
-    /// Nobody claims or holds what nobody wrote, or what it knows to be replaced.
+    /// Checks that a replica has no version or value that was never written, and no value whose
+    /// replacement it knows.
     fn check_claims(&self, view: &MapView) -> Vec<Violation> {
         let mut found = Vec::new();
         for (origin, claimed) in view.frontiers.iter().copied() {
@@ -339,7 +348,8 @@ impl Maps {
         known.is_some_and(|known| known.get(origin).is_some_and(|upto| upto >= version))
     }
 
-    /// Nobody drops what nothing has replaced.
+    /// Checks that each value that has disappeared from a replica was replaced, may have expired,
+    /// or was reported as dropped.
     fn check_drops(&self, view: &MapView) -> Vec<Violation> {
         let now: BTreeSet<Said> = view.held.iter().filter_map(Held::said).collect();
         let held = self.replicas.get(&view.viewer).map(|replica| &replica.held);
@@ -374,7 +384,7 @@ impl Maps {
             || self.is_replaced(said, known)
     }
 
-    /// The events of a node say what it reads.
+    /// Checks that replaying a node's change events gives the values that its reads return.
     fn check_told(&mut self, view: &MapView) -> Option<Violation> {
         let replica = self.replicas.get_mut(&view.viewer)?;
         let shown = || view.read.iter().map(|(key, values)| (key.clone(), values));

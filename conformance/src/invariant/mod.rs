@@ -63,7 +63,7 @@ pub enum Violation {
     DeadToldUp {
         /// The member.
         about: NodeId,
-        /// How long ago the last of the others marked it down.
+        /// How long ago the last of the other nodes marked the member down.
         held: Duration,
     },
     /// A node reported a member's crash too late, or not at all.
@@ -73,19 +73,19 @@ pub enum Violation {
         /// The time from the crash until the report, or until now.
         ago: Duration,
     },
-    /// A node reports an agreement while it is joining or leaving.
+    /// A node emitted `AgreementReached` while it was joining or leaving.
     AgreedApart {
         /// The node's lifecycle state.
         standing: Standing,
     },
     /// A node reports that no peer answered it, although one did.
     AnswerUntold {
-        /// The number of datagrams that it had accepted.
+        /// The number of datagrams that the node had accepted.
         taken: u64,
     },
     /// A node reports that a peer answered it, although none did.
     AnswerMadeUp,
-    /// A view changed although the links have long been constant.
+    /// A node's view of a member changed although network conditions have long been constant.
     Unsteady {
         /// The member.
         about: NodeId,
@@ -101,7 +101,7 @@ pub enum Violation {
     DrainTooLong {
         /// The kind of output.
         output: Output,
-        /// The number polled before giving up.
+        /// The number of outputs polled before the check gave up.
         taken: usize,
         /// The limit.
         limit: usize,
@@ -115,13 +115,13 @@ pub enum Violation {
         /// The limit.
         limit: u64,
     },
-    /// A member's generation or frontier regressed in a view.
+    /// A member's generation or latest version decreased from one view of a node to the next.
     WentBack {
         /// The member.
         member: NodeId,
-        /// The earlier position.
+        /// The member's generation and version in the earlier view.
         before: Mark,
-        /// The current position.
+        /// The member's generation and version in the current view.
         now: Mark,
     },
     /// A view contains a generation of a member that never existed.
@@ -131,20 +131,20 @@ pub enum Violation {
         /// The generation shown.
         generation: Generation,
     },
-    /// A view's frontier exceeds what the origin has written.
+    /// A view shows a later version of a member's log than that member has written.
     ClaimedTooMuch {
-        /// The origin.
+        /// The member.
         member: NodeId,
-        /// The position in the view.
+        /// The member's generation and version in the view.
         claimed: Mark,
-        /// The last version that the origin wrote.
+        /// The last version that the member wrote.
         written: u64,
     },
-    /// A view's copy of a log differs from what the origin had at the same version.
+    /// A view's copy of a member's log differs from what that member had at the same version.
     HoldsOtherThanWritten {
-        /// The origin.
+        /// The member.
         member: NodeId,
-        /// The position in the view.
+        /// The member's generation and version in the view.
         claimed: Mark,
     },
     /// The gauge of live members disagrees with the view.
@@ -168,7 +168,7 @@ pub enum Violation {
         /// What differs.
         differs: Facet,
     },
-    /// At quiescence, a live member is missing.
+    /// At quiescence, a live member is missing from a node's view.
     Missing {
         /// The member.
         member: NodeId,
@@ -187,7 +187,7 @@ pub enum Violation {
         /// Its status in the view.
         status: Status,
     },
-    /// At quiescence, a member that left has another status.
+    /// At quiescence, a member that left is shown as neither left nor down.
     MissedFarewell {
         /// The member.
         member: NodeId,
@@ -257,7 +257,7 @@ pub enum Violation {
         /// The limit.
         limit: Duration,
     },
-    /// The p90 latency of writes is too high.
+    /// The 90th percentile of the time that writes take to reach all nodes is too high.
     Slow {
         /// The p90 latency.
         late: Duration,
@@ -289,7 +289,7 @@ pub enum Held {
 pub enum Facet {
     /// Whether the view contains the member.
     Presence,
-    /// Generation and frontier.
+    /// The member's generation and the latest version of its log.
     Mark,
     /// Status.
     Status,

@@ -8,7 +8,7 @@ use gossip_core::{AnswerToken, Event, NodeId, QueryId};
 
 use super::Violation;
 
-/// By how much a query may end later than it should.
+/// How long after its deadline a query may finish without counting as late.
 const SLACK: Duration = Duration::from_millis(5);
 
 /// Tracks the queries that every process sends and receives.
@@ -18,7 +18,7 @@ const SLACK: Duration = Duration::from_millis(5);
 pub struct Queries {
     /// The open queries of each process.
     open: BTreeMap<NodeId, BTreeMap<QueryId, Open>>,
-    /// The questions that each process was told.
+    /// The incoming queries that have been delivered to each process, by their answer tokens.
     told: BTreeMap<NodeId, BTreeSet<AnswerToken>>,
 }
 
@@ -26,7 +26,8 @@ pub struct Queries {
 struct Open {
     until: Duration,
     answered: BTreeSet<NodeId>,
-    /// Whether its process was held up, or has lost events.
+    /// Whether the query is exempt from the checks of its deadline and result, because the
+    /// requesting process was delayed or has lost events.
     is_excused: bool,
 }
 

@@ -9,13 +9,13 @@ use super::{Facet, MemberView, View, Violation};
 /// The true state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It runs in this generation, and can reach every other running node.
+    /// The node is running under this generation, and can reach every other running node.
     Lives(Generation),
-    /// Its process crashed in this generation.
+    /// The node's process crashed under this generation.
     Died(Generation),
-    /// It is leaving.
+    /// The node is leaving the cluster.
     Parts,
-    /// It has left.
+    /// The node has left the cluster.
     Left,
 }
 
@@ -51,7 +51,7 @@ impl Truth {
         found
     }
 
-    /// Compares the views of two live nodes.
+    /// Checks that two live nodes have the same table hash and the same view of every member.
     #[must_use]
     pub fn compare(one: &View, other: &View) -> Vec<Violation> {
         let mut found = Vec::new();

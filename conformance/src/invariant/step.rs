@@ -5,9 +5,9 @@ use gossip_core::{Config, Instant, Metrics, Standing, Status};
 use super::{Held, MemberView, Output, View, Violation};
 use crate::num::count;
 
-/// The most datagrams that one message in a node's queue becomes: a push of as many news as wait
-/// before it is handed on, 64, and as a last datagram of small ones brings, each in a datagram of its
-/// own.
+/// The maximum number of datagrams that one queued message can become. The worst case is a push
+/// with one datagram per update: the 64 that may wait to be forwarded, plus those that one more
+/// datagram of small updates brings.
 const PER_MESSAGE: usize = 128;
 
 /// The bytes that the protocol's own entries, such as votes, may add to a log.
@@ -16,16 +16,16 @@ const PROTOCOL_RESERVE: u64 = 2048;
 /// The limits that a node's configuration sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Bytes in a datagram.
+    /// The maximum size of a datagram, in bytes.
     pub datagram: usize,
-    /// Datagrams produced by one input.
+    /// The maximum number of datagrams that one input may produce.
     pub transmits: usize,
-    /// Events produced by one input.
+    /// The maximum number of events that one input may produce.
     pub events: usize,
-    /// Members that are live or down. The table may also hold the same number of members that have
-    /// left or been removed.
+    /// The maximum number of members that are live or down. The table may also hold the same number
+    /// of members that have left or been removed.
     pub members: u64,
-    /// Bytes of state of one member.
+    /// The maximum size of one member's state, in bytes.
     pub state: u64,
 }
 
@@ -43,14 +43,15 @@ impl Limits {
         }
     }
 
-    /// Checks the length of a datagram.
+    /// Checks that a datagram's length is within the configured maximum.
     #[must_use]
     pub fn datagram(&self, length: usize) -> Option<Violation> {
         let limit = self.datagram;
         (length > limit).then_some(Violation::DatagramTooLong { length, limit })
     }
 
-    /// Checks that one input's outputs are finite. Call it before polling each further output.
+    /// Checks that the `taken` datagrams or events that one input has produced so far are within
+    /// the limit. Call it before polling each further one.
     #[must_use]
     pub fn drain(&self, output: Output, taken: usize) -> Option<Violation> {
         let limit = match output {
@@ -64,7 +65,8 @@ impl Limits {
         })
     }
 
-    /// Checks that tables and stores are within their limits.
+    /// Checks that a node's member count and state size, as given by its metrics, are within the
+    /// configured limits.
     #[must_use]
     pub fn held(&self, metrics: &Metrics) -> Option<Violation> {
         let check = |what, held, limit| {

@@ -7,27 +7,29 @@ use gossip_core::{Event, Generation, JoinCause, Metrics, NodeId, Standing, Statu
 
 use super::{View, Violation};
 
-/// Intervals for which all others must have held a dead member down, so that nobody may tell it up: in so
-/// many rounds a node learns what the others know.
+/// The number of gossip intervals within which a node learns what the others know. Once all others
+/// have had a dead member marked down for this long, no node may report it as up.
 const EXCHANGED: u32 = 12;
 
-/// Tracks each node's lifecycle state and the members that it has marked down.
+/// Tracks each node's lifecycle state and the members that it has marked down, in order to check
+/// that the events which nodes emit are true.
 #[derive(Clone, Debug, Default)]
 pub struct Words {
-    /// The nodes that run.
+    /// The nodes whose processes are running.
     run: BTreeSet<NodeId>,
-    /// When the others ended that have run.
+    /// When each node's process last ended.
     ended: BTreeMap<NodeId, Duration>,
-    /// Those of them that have joined and do not leave.
+    /// The running nodes that have joined and are not leaving.
     take_part: BTreeSet<NodeId>,
-    /// By viewer and member: under which generation the viewer holds the member down, and since when.
+    /// For each node and each member that it has marked down: the member's generation, and when it
+    /// was marked.
     down: BTreeMap<(NodeId, NodeId), (Generation, Duration)>,
-    /// When the network last lost most of what was sent.
+    /// When the network last had heavy packet loss.
     lossy: Option<Duration>,
 }
 
 impl Words {
-    /// Records a node's view.
+    /// Records from a node's view whether it has joined, and which members it has marked down.
     pub fn observe(&mut self, view: &View, now: Duration) {
         let viewer = view.viewer;
         self.run.insert(viewer);
@@ -68,7 +70,10 @@ impl Words {
         self.lossy = Some(now);
     }
 
-    /// Checks an event.
+    /// Checks an event that the node `by` emitted against the recorded state of the cluster. It is
+    /// a violation to report as up a dead member that all others marked down long ago, to report an
+    /// agreement while not up, or to give a join cause that contradicts whether any datagram was
+    /// accepted.
     #[must_use]
     pub fn told(&self, by: &Teller, event: &Event, now: Duration) -> Option<Violation> {
         match event {

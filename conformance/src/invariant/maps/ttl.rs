@@ -31,7 +31,8 @@ pub(super) struct Ttls {
 
 #[derive(Debug)]
 struct Expiry {
-    /// The true times, in Unix milliseconds, at which replicas may disagree on whether it expired.
+    /// The range of true time, in Unix milliseconds, in which replicas may disagree on whether the
+    /// value has expired.
     window: Range<u64>,
     /// Whether a majority of clocks has been right since the write.
     is_guaranteed: bool,
@@ -47,7 +48,8 @@ impl Ttls {
         self.clocks = Some(clocks);
     }
 
-    /// Ends both guarantees for the present values, until their true expiry.
+    /// Allows the existing values to disappear, and replicas to disagree about them, at any time
+    /// before their true expiry.
     pub(super) fn allow_early_erasure(&mut self) {
         for expiry in self.values.values_mut() {
             expiry.window.start = 0;
@@ -82,7 +84,8 @@ impl Ttls {
         expiry.is_some_and(|expiry| expiry.is_guaranteed && self.now() < expiry.window.start)
     }
 
-    /// Once all clocks are right: the unexpired TTL values that a replica holds but does not read.
+    /// Returns a violation for each value whose TTL has not ended and that a replica holds, but
+    /// that reads do not return. Call this only once all clocks are right.
     pub(super) fn unreadable(&self, view: &MapView) -> Vec<MapViolation> {
         let loses = |write: &Held| {
             let wins = |other: &Held| {
@@ -104,7 +107,8 @@ impl Ttls {
             .collect()
     }
 
-    /// The first key that two replicas with equal hashes read differently without an excuse.
+    /// The first key that two replicas with equal hashes read differently, although none of its
+    /// values is close to its expiry.
     pub(super) fn first_difference(&self, one: &MapView, other: &MapView) -> Option<String> {
         if one.summary != other.summary || one.read == other.read {
             return None;

@@ -102,8 +102,8 @@ impl MapView {
         }
     }
 
-    /// The most writes that can live: of each key one of each origin, and the tombstone that one
-    /// wrote in the name of others.
+    /// The maximum number of writes that the replica may hold: two per key and writer, namely the
+    /// writer's latest write and a tombstone that deletes other writers' losing values.
     pub(super) fn limit(&self) -> usize {
         let mut places: Vec<_> = self
             .held
@@ -131,7 +131,8 @@ impl MapView {
         self.read.iter().flat_map(of_key)
     }
 
-    /// At quiescence, compares the summaries and reads of two live nodes.
+    /// Checks that two live nodes know the same writes and read the same values. Call this once the
+    /// cluster has converged.
     #[must_use]
     pub fn compare(&self, other: &Self) -> Option<Violation> {
         let viewer = other.viewer;
