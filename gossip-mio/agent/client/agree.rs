@@ -84,7 +84,8 @@ pub(super) fn disagreement(agreement: &Value) -> Option<String> {
     })
 }
 
-/// One row per value, the most frequent first.
+/// One table row per value of the attribute, with the members that have it, the most frequent
+/// first.
 fn rows(agreement: &Value) -> Vec<Vec<Cell>> {
     let mut shown: Vec<_> = items(part(agreement, "shown")).iter().collect();
     let count = |one: &Value| items(part(one, "members")).len();

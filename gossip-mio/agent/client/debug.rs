@@ -28,7 +28,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which the interrupt flag is polled.
 const INTERRUPT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The routes that are fetched once, each with its file name in the bundle.
+/// The agent's HTTP paths that are fetched once, each with its file name in the support bundle.
 const SNAPSHOT_ROUTES: [(&str, &str); 4] = [
     ("/v1/status", "status.json"),
     ("/v1/members", "members.json"),
@@ -202,7 +202,8 @@ impl Drop for Progress {
     }
 }
 
-/// One metrics sample: the time, and the value of each labelled series.
+/// Converts the agent's metrics response into one sample: the time, and the value of each labelled
+/// series.
 fn values(metrics: &Value) -> Value {
     let all = items(metrics).iter();
     let all = all.map(|one| (name_of(one), part(one, "value").clone()));

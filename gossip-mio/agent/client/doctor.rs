@@ -10,7 +10,8 @@ use crate::base::failure::Failure;
 use crate::client::options::ClientOptions;
 use crate::output::report::Tone;
 
-/// The request timeout. The agent waits for the members to converge.
+/// The timeout of the `gossip doctor` request. It is long because the agent waits for the members
+/// to converge.
 const DOCTOR_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Check the cluster against production recommendations

@@ -13,8 +13,8 @@ use crate::client::options::ClientOptions;
 use crate::control::http::HTTP_TIMEOUT;
 use crate::output::report::Tone;
 
-/// The longest wait for an outcome without `--wait`. The agent's test of whether a seed's port is
-/// closed ends sooner.
+/// How long `gossip join` waits to learn whether the seeds answer, unless `--wait` is given. The
+/// agent's test of whether a seed's port is closed ends sooner.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 
 /// Add seeds to a running agent and report whether they answer
@@ -92,8 +92,9 @@ fn peers(answer: &Value) -> Option<u64> {
     part(answer, "peers").as_u64()
 }
 
-/// Marks the seeds whose silence has no known cause, after new peers have appeared. A seed with
-/// several addresses can answer from another one, but the new peers may also be unrelated.
+/// Changes the outcome to "unconfirmed" for each seed that has not answered for no known cause.
+/// Called after new peers have appeared: a seed with several addresses can answer from another one,
+/// but the new peers may also be unrelated.
 fn mark_unconfirmed(answer: &mut Value) {
     let outcomes = answer.get_mut("outcomes").and_then(Value::as_array_mut);
     for one in outcomes.into_iter().flatten() {

@@ -21,7 +21,7 @@ use crate::storage::keys;
 /// added.
 const ROTATION_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The time added to the polling interval per member.
+/// The time added per cluster member to the interval at which a key rotation polls.
 const ROTATION_POLL_DELAY_PER_MEMBER: Duration = Duration::from_millis(50);
 
 /// The interval at which a rotation prints the members that it is waiting for.
@@ -322,7 +322,8 @@ fn names(object: &Value, field: &str) -> Vec<String> {
     names.map(super::print::display_value).collect()
 }
 
-/// The entry for a fingerprint, or null if no member holds that key.
+/// The entry for a fingerprint in the agent's listing of all members' keys, or null if no member
+/// holds that key.
 fn key_of<'a>(found: &'a Value, fingerprint: &str) -> &'a Value {
     let mut keys = items(part(found, "keys")).iter();
     let key = keys.find(|key| part(key, "fingerprint") == fingerprint);

@@ -29,7 +29,7 @@ impl Link {
         Ok(Self { path, timeout })
     }
 
-    /// Replaces the timeout, for slow requests.
+    /// Returns the same link with another request timeout, for slow requests.
     pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }

@@ -162,7 +162,7 @@ pub(super) fn row(member: &Value) -> [Cell; MEMBER_TITLES.len()] {
     ]
 }
 
-/// A number, or an empty cell if it is 0.
+/// A table cell with a numeric field of a member, left empty if it is 0 or absent.
 fn some(member: &Value, field: &str) -> Cell {
     let number = part(member, field).as_u64().filter(|number| *number > 0);
     number
@@ -170,7 +170,8 @@ fn some(member: &Value, field: &str) -> Cell {
         .into()
 }
 
-/// A duration from a neighbour's heartbeat statistics.
+/// A table cell with one duration from a member's heartbeat statistics, in seconds. Empty if the
+/// agent does not monitor the member.
 fn seconds(member: &Value, field: &str) -> Cell {
     let time = part(part(member, "heartbeats"), field).as_f64();
     time.map_or_else(String::new, |time| format!("{time:.2}s"))

@@ -1,4 +1,4 @@
-//! `gossip client`.
+//! `gossip reach`.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::client::options::ClientOptions;
 use crate::output::report::Tone;
 use crate::output::table::Cell;
 
-/// The request timeout. The test is slow if many members do not answer.
+/// The timeout of the connectivity test request. The test is slow if many members do not answer.
 const REACH_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Test connectivity between all members
@@ -122,7 +122,7 @@ fn row(member: &Value) -> Vec<Cell> {
     ]
 }
 
-/// The problems found, each with a remedy.
+/// Describes each connectivity problem in the agent's test result, with a remedy.
 fn problems(found: &Value) -> Vec<String> {
     let members = items(part(found, "members"));
     let cuts = items(part(found, "cut"));

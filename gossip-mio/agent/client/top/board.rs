@@ -24,7 +24,7 @@ pub(super) const STATUS_ORDER: [&str; 6] = ["down", "suspect", "leaving", "joini
 #[derive(Debug, Default)]
 pub(super) struct Poll {
     pub(super) status: Value,
-    /// All members, if this poll fetched them.
+    /// The list of all members, if this poll fetched it.
     pub(super) members: Option<Value>,
     pub(super) neighbours: Value,
     pub(super) metrics: Value,
@@ -80,7 +80,8 @@ pub(super) struct Row {
     status: String,
     /// The index of the status in [`STATUS_ORDER`].
     rank: Option<usize>,
-    /// The searchable text, in lower case.
+    /// The member's name, address, datacenter and role in lower case, against which a search is
+    /// matched.
     words: String,
 }
 
@@ -132,7 +133,8 @@ pub(super) struct Traffic {
     pub(super) sent: f64,
 }
 
-/// A sample of the agent's counters.
+/// The agent's uptime and total bytes received and sent at one poll, from which traffic rates are
+/// computed.
 #[derive(Clone, Copy, Debug)]
 struct Counters {
     uptime: f64,
@@ -177,7 +179,7 @@ pub(super) struct Board {
     pub(super) find: String,
     /// Whether the search text is being edited.
     pub(super) is_typing: bool,
-    /// The status filter.
+    /// The only member status that is shown, or `None` to show all.
     pub(super) only: Option<&'static str>,
     counters: Option<Counters>,
     /// The times of the first and the latest failed poll, while the agent is unresponsive.
@@ -270,7 +272,8 @@ impl Board {
         }
     }
 
-    /// The next status that any member has, or `None` after the last.
+    /// The next setting of the status filter: the next status that any member has, or `None` (show
+    /// all) after the last.
     fn next_status(&self) -> Option<&'static str> {
         let current = STATUS_ORDER.iter().position(|one| Some(*one) == self.only);
         let mut rest = STATUS_ORDER.iter().skip(current.map_or(0, |at| at + 1));

@@ -33,7 +33,7 @@ impl Column {
     }
 }
 
-/// The non-empty columns that fit the screen.
+/// The columns of the member table that have content and fit the screen.
 pub(super) struct Columns(Vec<Column>);
 
 impl Columns {

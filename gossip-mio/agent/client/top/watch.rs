@@ -24,13 +24,13 @@ const MEMBER_POLL_BACKOFF_FACTOR: u32 = 60;
 /// The delay before reconnecting to the event stream.
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
-/// How far back the first event stream starts.
+/// How far into the past the dashboard requests events when it starts.
 const INITIAL_EVENT_HISTORY: Duration = Duration::from_secs(3600);
 
 /// An input to the dashboard.
 pub(super) enum Input {
     Poll(Box<Poll>),
-    /// A poll failed.
+    /// The agent did not answer a poll.
     Silence,
     Event(Value),
     Key(KeyEvent),
