@@ -9,6 +9,9 @@ use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::{Env, Members};
 
+/// The capacity that an empty table keeps, so that occasional repairs do not allocate.
+const RETAINED_RETRY_CAPACITY: usize = 8;
+
 /// The outstanding repairs, one per key. `V` describes what is missing. The owner bounds the size.
 #[derive(Debug)]
 pub(crate) struct RetryTable<K, V = ()> {
@@ -71,6 +74,9 @@ impl<K: Copy + Ord, V> RetryTable<K, V> {
     /// Keeps only the repairs that satisfy `keep`.
     pub(crate) fn retain(&mut self, keep: impl FnMut(&Retry<K, V>) -> bool) {
         self.entries.retain(keep);
+        if self.entries.is_empty() {
+            self.entries.shrink_to(RETAINED_RETRY_CAPACITY);
+        }
     }
 
     /// The repairs that are due, oldest first.
