@@ -349,7 +349,7 @@ mod tests {
     fn has_feature(message: &Message) -> bool {
         match message {
             Message::MapPull | Message::MapChunk | Message::MapWant | Message::MapRuns => HAS_MAP,
-            Message::Ask { .. } | Message::Answer { .. } => true,
+            Message::Ask { .. } | Message::Answer { .. } => cfg!(feature = "queries"),
             Message::Heartbeat { .. }
             | Message::Ping { .. }
             | Message::Pong { .. }
