@@ -16,6 +16,11 @@ for file in hosts nsswitch.conf resolv.conf; do
   [ ! -e "/etc/$file" ] || mount --bind "$0/$file" "/etc/$file"
 done"#;
 
+/// The kernel marks a link as operational up to a second after it has a carrier, and address
+/// detection ignores it until then.
+const AWAIT_LINKS: &str =
+    "while ip -o link show type veth | grep LOWER_UP | grep -qv 'state UP'; do sleep 0.02; done";
+
 /// Runs the body of a libtest test in new Linux network and mount namespaces.
 ///
 /// The test binary is started again for the test named `test` alone, after the shell commands in
@@ -40,7 +45,7 @@ pub fn in_namespace(test: &str, setup: &str, body: impl FnOnce()) {
     let name = format!("gossip-{}-{}", std::process::id(), test.replace(':', "-"));
     let folder = env::temp_dir().join(name);
     fs::create_dir_all(&folder).expect("the temporary directory is writable");
-    let output = unshare(&format!("{PRELUDE}\n{setup}\nexec \"$@\""))
+    let output = unshare(&format!("{PRELUDE}\n{setup}\n{AWAIT_LINKS}\nexec \"$@\""))
         .arg(&folder)
         .arg(env::current_exe().expect("the test binary has a path"))
         .args(["--exact", test])

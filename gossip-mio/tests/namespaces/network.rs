@@ -86,5 +86,11 @@ impl Host {
             }
             host.run(&format!("ip link set {link} up"));
         }
+        // The kernel marks a link as operational a little later, and address detection needs that.
+        for host in [self, other] {
+            host.run(&format!(
+                "until ip link show {link} | grep -q 'state UP'; do sleep 0.02; done"
+            ));
+        }
     }
 }
