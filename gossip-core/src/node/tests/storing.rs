@@ -64,6 +64,19 @@ fn stored() -> (Records, Node) {
 }
 
 #[test]
+fn an_overwritten_write_is_removed_from_the_store() {
+    let (mut records, mut node) = stored();
+    let before = records.len();
+    for _ in 0..10 {
+        put(&mut node, "kept", "2");
+        node.handle_timeout(node.poll_timeout().unwrap());
+        sent(&mut node, at(2));
+        keep(&mut records, node.poll_store());
+    }
+    assert_eq!(records.len(), before);
+}
+
+#[test]
 fn restart_restores_the_stored_state() {
     let (records, before) = stored();
     let node = restore("a", 1, WALL, &records, |_| ()).unwrap();

@@ -398,6 +398,30 @@ mod tests {
     }
 
     #[test]
+    fn a_down_member_is_removed_early_if_it_crowds_the_vote_list() {
+        let mut context = context(|_| ());
+        let mut failure = Failure::new(&context.env.config);
+        let slots = u16::try_from(max_votes(&context.env)).unwrap();
+        let votes: List = (1..=slots)
+            .map(|member| {
+                let id = context.learn(member);
+                vote_against(&context.env, context.members.table.get(id).unwrap())
+            })
+            .collect();
+        let Context { env, members, .. } = &context;
+        let down = members.table.get(votes[0].subject).unwrap();
+        failure.votes.own = List::from_slice(&votes[..1]);
+        assert_eq!(
+            failure.removal_delay(env, members, down),
+            env.config.remove_after
+        );
+        failure.votes.own = votes;
+        let delay = failure.removal_delay(env, members, down);
+        assert_eq!(delay, env.intervals(STEADY_INTERVALS));
+        assert!(delay < env.config.remove_after);
+    }
+
+    #[test]
     fn successive_withdrawals_are_batched() {
         let mut context = context(|_| ());
         let mut failure = Failure::new(&context.env.config);

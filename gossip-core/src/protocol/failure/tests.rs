@@ -1,5 +1,6 @@
 //! Tests of `Failure` in isolation, without a node.
 
+mod discontinuities;
 mod hearing;
 mod removals;
 

@@ -53,6 +53,23 @@ fn drain_effects(context: &mut Context) -> (Vec<SocketAddr>, Vec<Event>) {
     (claims.collect(), context.effects.drain_events().collect())
 }
 
+#[test]
+fn a_node_is_up_since_the_time_that_its_peers_show() {
+    let mut context = context(|_| {});
+    let peer = context.learn(2);
+    let Context {
+        env,
+        members,
+        clocks,
+        effects,
+        ..
+    } = &mut context;
+    let later = UnixTime::from_millis(WALL.as_millis() + 30_000);
+    clocks.on_peer_clock(env, members, effects, peer, later);
+    Local::new().announce(env, members, clocks, effects);
+    assert_eq!(members.table.get(OWN).unwrap().up_since(), Some(later));
+}
+
 /// The generation of a process that started `millis` milliseconds after this one.
 fn started_after(millis: u64) -> Generation {
     let time = UnixTime::from_millis(WALL.as_millis() + millis);
