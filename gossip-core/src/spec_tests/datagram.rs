@@ -13,6 +13,7 @@ use crate::base::codec;
 use crate::base::origin::Origin;
 use crate::base::query_id::TICKET_BYTES;
 use crate::model::replica::{ChunkHead, DeltaPiece, Pull, VectorItem, Wanted};
+use crate::spec_tests::trace::unhex;
 use crate::wire::frame::{FRAME_HEADER_BYTES, FRAME_TRAILER_BYTES};
 use crate::wire::message::{HINT_BYTES, Item, Message};
 
@@ -160,11 +161,4 @@ fn printable(value: &Value) -> Option<String> {
     let bytes = if is_hex { unhex(digits) } else { Vec::new() };
     let readable = !bytes.is_empty() && bytes.iter().all(|byte| (0x20..0x7f).contains(byte));
     readable.then(|| String::from_utf8(bytes).unwrap())
-}
-
-pub(super) fn unhex(digits: &str) -> Vec<u8> {
-    let pairs = (0..digits.len()).step_by(2).map(|at| &digits[at..at + 2]);
-    pairs
-        .map(|pair| u8::from_str_radix(pair, 16).unwrap())
-        .collect()
 }

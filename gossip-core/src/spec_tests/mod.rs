@@ -203,7 +203,7 @@ fn stored_records_are_those_of_the_table() {
         // Each field is followed by its encoding in parentheses.
         let fields = row[1].split('(').skip(1);
         let encodings = fields.map(|field| field.split([',', ')']).next().unwrap());
-        let value = datagram::unhex(value);
+        let value = trace::unhex(value);
         let read = |bytes| {
             encodings
                 .clone()

@@ -14,7 +14,6 @@ use serde::ser::{
 };
 use serde_json::{Map, Value};
 
-use super::datagram::unhex;
 use super::nested::{describe, nested};
 
 /// A part of an encoded value.
@@ -465,4 +464,11 @@ impl SerializeStructVariant for Unfinished {
     fn end(self) -> Result<Part, Error> {
         Ok(self.finish())
     }
+}
+
+pub(super) fn unhex(digits: &str) -> Vec<u8> {
+    let pairs = (0..digits.len()).step_by(2).map(|at| &digits[at..at + 2]);
+    pairs
+        .map(|pair| u8::from_str_radix(pair, 16).unwrap())
+        .collect()
 }
