@@ -259,6 +259,10 @@ pub struct Config {
     /// Most messages are one datagram; a response is up to 12 and a large push up to 128. Range 64
     /// to 65,535. Default 1024.
     pub outbox: u16,
+    /// Whether this node measures round-trip times and publishes a network coordinate, from which
+    /// any node can estimate the RTT between two members. Nodes may differ in it. Default `false`.
+    #[cfg(feature = "coordinates")]
+    pub coordinates: bool,
     /// The shared encryption keys, at most [`MAX_KEYS`](crate::MAX_KEYS). The node encrypts with
     /// the first and accepts all of them. Default empty: plaintext.
     #[cfg(feature = "encryption")]
@@ -316,6 +320,8 @@ impl Config {
             max_state: 10 * 1024,
             event_queue: 4096,
             outbox: 1024,
+            #[cfg(feature = "coordinates")]
+            coordinates: false,
             #[cfg(feature = "encryption")]
             keys: Vec::new(),
             #[cfg(feature = "encryption")]

@@ -44,6 +44,7 @@ pub(crate) struct Protocol {
     safe_datagram: u16,
     event_queue: u16,
     outbox: u16,
+    coordinates: bool,
 }
 
 impl Default for Protocol {
@@ -82,6 +83,7 @@ impl Protocol {
             safe_datagram: config.safe_datagram,
             event_queue: config.event_queue,
             outbox: config.outbox,
+            coordinates: config.coordinates,
         }
     }
 
@@ -113,6 +115,7 @@ impl Protocol {
         config.safe_datagram = self.safe_datagram;
         config.event_queue = self.event_queue;
         config.outbox = self.outbox;
+        config.coordinates = self.coordinates;
     }
 }
 
