@@ -187,6 +187,8 @@ pub use crate::base::identity::{
     Generation, Identity, IdentityError, MAX_NAME, Name, NameError, NodeId,
 };
 pub use crate::base::key_value::{Key, KeyError, MAX_KEY, MAX_VALUE, Policy, Value, ValueError};
+#[doc(hidden)]
+pub use crate::base::logging;
 pub use crate::base::query_id::{AnswerToken, MAX_QUERIES, QueryId, Targets};
 pub use crate::base::time::{Instant, UnixTime};
 #[cfg(feature = "unstable")]

@@ -22,6 +22,7 @@
 //! # Features
 //!
 //! - `srv`: seeds that are DNS SRV names, such as `_gossip._udp.example`.
+//! - `tracing`: logging under the targets `gossip::seed` and `gossip::socket`.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod advertise;
@@ -38,6 +39,7 @@ mod srv;
 use std::net::{SocketAddr, UdpSocket};
 
 use gossip_core::adapter::{Config, SpawnError};
+use gossip_core::logging::{Logger, log};
 
 pub use interfaces::parse_address;
 pub use lookup::resolve;
@@ -87,6 +89,8 @@ pub fn bind(config: &Config) -> Result<Bound, SpawnError> {
     }
     config.seeds = resolver::normalise(&config.seeds, &addresses)?;
     let resolver = Resolver::new(&config, local, addresses.clone())?;
+    log!(debug, Logger::new(&config.name), "socket", "bound",
+        local = %local, advertised = %advertised);
     Ok(Bound {
         socket,
         local,

@@ -10,6 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use gossip_core::adapter::{Config, Faults, SpawnError};
+use gossip_core::logging::{Logger, escape, log, log_limited};
 use gossip_core::{Instant, Node, Seed, SeedList, Status};
 
 use crate::lookup;
@@ -59,6 +60,7 @@ pub struct Resolver {
     sender: Sender<(String, Answer)>,
     answers: Receiver<(String, Answer)>,
     waker: Waker,
+    logger: Logger,
 }
 
 /// Whether the node's live peers include a seed, only other members, or nobody.
@@ -140,6 +142,7 @@ impl Resolver {
             sender,
             answers,
             waker: Waker::noop().clone(),
+            logger: Logger::new(&config.name),
         };
         resolver.replace(seeds.clone());
         // The node is created with these seeds.
@@ -181,6 +184,7 @@ impl Resolver {
     /// Call it in every turn of the event loop, before the node's `poll_transmit`. It is O(1),
     /// except for one scan of the member table per second.
     pub fn poll(&mut self, now: Instant, node: &mut Node, faults: &mut Faults) -> Option<Instant> {
+        self.logger.flush(now);
         while let Ok((name, answer)) = self.answers.try_recv() {
             self.on_answer(now, &name, answer);
         }
@@ -204,13 +208,50 @@ impl Resolver {
         };
         match answer {
             Ok(found) => {
+                log!(debug, self.logger, "seed", "resolved a seed",
+                    seed = escape(name), addresses = ?found);
                 let found = found.into_iter().map(|one| self.addresses.incoming(one));
                 self.seeds.found(name, found, self.local);
             }
             Err(error) => self.seeds.missed(name, error),
         }
         let unresolved = self.seeds.unresolved();
-        schedule.on_lookup(now, unresolved.iter().any(|(failed, _)| failed == name));
+        let failure = unresolved.iter().find(|(failed, _)| failed == name);
+        match (failure, schedule.has_failed) {
+            (Some((_, error)), false) => {
+                log_limited!(
+                    warn,
+                    self.logger,
+                    now,
+                    "seed",
+                    "cannot resolve a seed; retrying",
+                    seed = escape(name),
+                    error = escape(error)
+                );
+            }
+            (Some((_, error)), true) => {
+                log!(
+                    debug,
+                    self.logger,
+                    "seed",
+                    "still cannot resolve a seed",
+                    seed = escape(name),
+                    error = escape(error)
+                );
+            }
+            (None, true) => {
+                log_limited!(
+                    info,
+                    self.logger,
+                    now,
+                    "seed",
+                    "a seed resolves again",
+                    seed = escape(name)
+                );
+            }
+            (None, false) => {}
+        }
+        schedule.on_lookup(now, failure.is_some());
     }
 
     fn on_contact(&mut self, contact: Contact) {

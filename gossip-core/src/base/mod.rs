@@ -8,6 +8,7 @@ pub(crate) mod growth;
 pub(crate) mod hlc;
 pub(crate) mod identity;
 pub(crate) mod key_value;
+pub mod logging;
 pub(crate) mod memory_budget;
 #[cfg(feature = "serde")]
 pub(crate) mod optional_seconds;

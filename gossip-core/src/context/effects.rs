@@ -17,6 +17,7 @@ use crate::api::event::{ClockDeviation, Event};
 use crate::api::metrics::Metrics;
 use crate::base::hlc::HybridClock;
 use crate::base::identity::{Name, NodeId};
+use crate::base::logging::Logger;
 use crate::base::rng::jitter;
 use crate::base::throttle::Throttle;
 use crate::base::time::Instant;
@@ -52,6 +53,7 @@ pub(crate) struct Effects {
     /// What must be recomputed at the end of this input.
     pub(crate) stale: Stale,
     pub(crate) metrics: Metrics,
+    pub(crate) logger: Logger,
     /// The rate limiter for clock skew events.
     skew: Box<SkewReports>,
     /// The rate limiter for `TableFull`.
@@ -99,6 +101,7 @@ impl Effects {
             timers: Timers::default(),
             stale: Stale::default(),
             metrics: Metrics::default(),
+            logger: Logger::default(),
             skew: Box::default(),
             table_full: Throttle::default(),
             refused: Throttle::default(),
@@ -285,6 +288,14 @@ impl Effects {
     pub(crate) fn emit_version_mismatch(&mut self, env: &Env, address: SocketAddr, version: u8) {
         if self.version_mismatch.admit(env.now, report_period(env)) {
             self.emit(Event::VersionMismatch { address, version });
+        }
+    }
+
+    /// Logs the queued events.
+    #[cfg(feature = "tracing")]
+    pub(crate) fn log_events(&mut self, env: &Env) {
+        for event in &self.events {
+            super::log_records::log_event(env, &mut self.logger, event);
         }
     }
 

@@ -9,6 +9,8 @@
 
 mod effects;
 mod env;
+#[cfg(feature = "tracing")]
+mod log_records;
 mod members;
 mod outgoing;
 pub(crate) mod recent_changes;
@@ -17,6 +19,8 @@ mod timers;
 
 pub(crate) use effects::{Effects, Stale, add, count};
 pub(crate) use env::{Env, MAX_MESSAGE_HEADER_BYTES};
+#[cfg(feature = "tracing")]
+pub(crate) use log_records::log_drop;
 pub(crate) use members::Members;
 #[cfg(feature = "queries")]
 pub(crate) use outgoing::QueryOutgoing;

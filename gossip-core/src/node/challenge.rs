@@ -5,6 +5,7 @@ use core::net::SocketAddr;
 
 use super::machine::Node;
 use crate::base::identity::NodeId;
+use crate::base::logging::log;
 use crate::base::origin::Origin;
 use crate::context::{Outgoing, Receiver, count};
 use crate::model::member_log::attribute::Declared;
@@ -45,6 +46,8 @@ impl Node {
     pub(super) fn authorize(&mut self, source: Source, action: Action) -> bool {
         let is_allowed = self.allows(source.address, source.sender, action);
         if !is_allowed {
+            log!(debug, self.effects.logger, "datagram", "ignored an unauthorised message",
+                from = %source.address, peer = %source.sender.id, action = ?action);
             self.challenge_if_unproven(source);
         }
         is_allowed
@@ -119,6 +122,8 @@ impl Node {
         let to = Receiver::Peer(address, sender);
         let token = self.challenge_token(address, sender);
         count(&mut self.effects.metrics.challenges);
+        log!(debug, self.effects.logger, "datagram", "challenged an unvalidated sender",
+            from = %address, peer = %sender.id);
         self.effects.send(Outgoing::Challenge { to, token });
     }
 

@@ -23,6 +23,7 @@ use crate::api::event::Event;
 use crate::base::hlc::{HybridClock, WallClock};
 use crate::base::identity::{Generation, Identity};
 use crate::base::key_value::{Key, Value};
+use crate::base::logging::{Logger, log, log_limited};
 use crate::base::rng::duration_below;
 use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members, Timer, add, count};
@@ -174,6 +175,9 @@ impl Node {
             path_mtu: PathMtu::default(),
         };
         let (env, members, effects) = (&mut node.env, &mut node.members, &mut node.effects);
+        effects.logger = Logger::new(identity.name().as_str());
+        log!(debug, effects.logger, "join", "joining",
+            id = %own, address = %env.address, seeds = ?env.config.seeds);
         set_first_attributes(env, members, effects)?;
         attributes::restore(env, members, effects, stored);
         let phase = duration_below(&mut effects.rng, env.config.interval);
@@ -204,8 +208,25 @@ impl Node {
         count(&mut metrics.datagrams_in);
         add(&mut metrics.bytes_in, datagram.len());
         if self.local.has_left() {
+            log!(debug, self.effects.logger, "datagram", "ignored a datagram after leaving",
+                from = %from);
             return;
         }
+        #[cfg(feature = "tracing")]
+        let before = self.effects.metrics.dropped;
+        self.on_datagram(from, datagram);
+        #[cfg(feature = "tracing")]
+        {
+            let Effects {
+                logger, metrics, ..
+            } = &mut self.effects;
+            let counters = (&before, &metrics.dropped);
+            crate::context::log_drop(&self.env, logger, counters, from, datagram.len());
+        }
+    }
+
+    /// Checks the source of a datagram, opens its frame and processes it.
+    fn on_datagram(&mut self, from: SocketAddr, datagram: &[u8]) {
         if !self.env.config.admit.admits_address(from) {
             #[cfg(feature = "std")]
             self.record_excluded_source(from, datagram);
@@ -233,6 +254,7 @@ impl Node {
     /// [`Node::poll_timeout`] is later than `now`.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.advance(now);
+        self.effects.logger.flush(self.env.now);
         for timer in Timer::ALL {
             let now = self.env.now;
             if self.effects.timers.take_due(timer, now) {
@@ -347,6 +369,12 @@ impl Node {
         next
     }
 
+    /// The node's logger, for the records of its host.
+    #[cfg(feature = "std")]
+    pub(crate) const fn logger(&mut self) -> &mut Logger {
+        &mut self.effects.logger
+    }
+
     /// Advances time monotonically and detects process pauses (rule F48).
     ///
     /// A deadline missed by more than an interval means that the host was suspended or overloaded,
@@ -358,6 +386,8 @@ impl Node {
         let gap = next.map_or(Duration::ZERO, |due| env.now.saturating_since(due));
         if gap > env.config.interval {
             count(&mut effects.metrics.pauses);
+            log_limited!(warn, effects.logger, env.now, "clock", "the process was paused",
+                duration = ?gap);
             // Timers that were missed are due now. They must not count as a second pause.
             effects.timers.postpone(env.now);
             self.failure.on_pause(env, members, effects, gap);

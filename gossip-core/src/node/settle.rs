@@ -4,6 +4,7 @@ use core::mem::take;
 
 use super::machine::Node;
 use crate::base::identity::{Generation, NodeId};
+use crate::base::logging::log_limited;
 use crate::context::{Stale, Timer};
 use crate::model::member_log::log::Log;
 use crate::protocol::local::{Standing, raise_generation};
@@ -132,8 +133,21 @@ impl Node {
 
     /// Moves the recorded messages and events to their queues, in order.
     pub(super) fn apply_effects(&mut self) {
+        #[cfg(feature = "tracing")]
+        self.effects.log_events(&self.env);
+        let dropped = self.outbox.dropped();
         for message in self.effects.drain_messages() {
             self.outbox.push(message);
+        }
+        if self.outbox.dropped() > dropped {
+            log_limited!(
+                warn,
+                self.effects.logger,
+                self.env.now,
+                "datagram",
+                "dropped outgoing messages because the outbox is full",
+                messages = self.outbox.dropped().saturating_sub(dropped)
+            );
         }
         for event in self.effects.drain_events() {
             self.events.push(event);

@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use gossip_core::StoreBatch;
+use gossip_core::logging::{Logger, escape, log};
 use redb::backends::FileBackend;
 
 use crate::backend::Shared;
@@ -33,7 +34,10 @@ impl File {
             let (mut database, records) = Database::open(lock.backend()?)?;
             // Compaction needs free space, and a full disk must not keep the node from starting. If
             // the error persists, the next write reports it.
-            let _ = database.compact(&records, MIN_COMPACTION_LEN);
+            if let Err(error) = database.compact(&records, MIN_COMPACTION_LEN) {
+                log!(warn, Logger::default(), "store", "compaction failed",
+                    path = ?path, error = escape(&error.to_string()));
+            }
             let file = Self {
                 path: path.to_owned(),
                 id: FileId::of(&lock.0.metadata()?),
@@ -42,6 +46,11 @@ impl File {
             };
             Ok((file, records))
         })
+    }
+
+    #[cfg(feature = "tracing")]
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
     }
 
     /// Commits a batch atomically and durably.

@@ -41,8 +41,14 @@
 //! - The memory of pending batches is proportional to the node's state.
 //!
 //! The manual (`docs/guarantees.md`, under Durability) lists what survives each kind of restart.
+//!
+//! # Features
+//!
+//! - `tracing`: logs failed commits under the target `gossip::store`.
 
 mod backend;
+#[cfg(feature = "tracing")]
+mod commit_log;
 mod creation;
 mod database;
 mod error;
@@ -143,6 +149,8 @@ impl Store {
             self.catch_up(node);
             return None;
         }
+        #[cfg(feature = "tracing")]
+        self.writer.identify(node);
         let mut due = self.due.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         if now < *due {
@@ -158,6 +166,8 @@ impl Store {
     /// Queues the node's pending changes now, however recent the last batch is. Returns the latest
     /// batch number.
     pub fn catch_up(&self, node: &mut Node) -> u64 {
+        #[cfg(feature = "tracing")]
+        self.writer.identify(node);
         match node.poll_store() {
             Some(batch) => self.append(batch),
             None => self.latest(),

@@ -22,6 +22,9 @@ pub(crate) struct Writer {
     written: Condvar,
     /// Wakes the compaction thread when the pending batch has grown or the writer has exited.
     wake_compactor: Condvar,
+    /// The name in log records, known once a node has been polled.
+    #[cfg(feature = "tracing")]
+    node: std::sync::OnceLock<gossip_core::Name>,
 }
 
 #[derive(Debug, Default)]
@@ -82,6 +85,16 @@ impl Writer {
             self.wake_compactor.notify_one();
         }
         number
+    }
+
+    /// Records which node the store belongs to.
+    #[cfg(feature = "tracing")]
+    pub(crate) fn identify(&self, node: &gossip_core::Node) {
+        if self.node.get().is_none()
+            && let Some(own) = node.member(node.id())
+        {
+            self.node.get_or_init(|| own.name());
+        }
     }
 
     pub(crate) fn latest(&self) -> u64 {
@@ -156,9 +169,13 @@ impl Writer {
     }
 
     fn write_waiting(&self, mut file: File) {
+        #[cfg(feature = "tracing")]
+        let mut log = crate::commit_log::CommitLog::new();
         while let Some((mut batch, number)) = self.take() {
             batch.settle();
             let written = file.write(&batch);
+            #[cfg(feature = "tracing")]
+            log.on_commit(self.node.get(), file.path(), number, &written);
             let mut state = self.lock();
             if written.is_err() {
                 // The batch that is being compacted follows this one, so it must be put back first.

@@ -13,6 +13,7 @@ use std::panic::catch_unwind;
 use super::state::{Host, Phase};
 use super::waiters::Interest;
 use super::waits::Waiter;
+use crate::base::logging::{log, log_limited};
 use crate::base::time::Instant;
 use crate::node::Standing;
 
@@ -119,14 +120,19 @@ impl Driver {
 
     /// Handles the result of sending the pending datagram. `Pending` means that the socket is full.
     pub fn handle_sent(&mut self, result: io::Result<usize>) -> Poll<()> {
-        match result.map_err(|error| error.kind()) {
+        match result {
             Ok(_) => self.pending = None,
-            Err(ErrorKind::WouldBlock) => return Poll::Pending,
-            Err(ErrorKind::Interrupted) => {}
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return Poll::Pending,
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
             // To the protocol this is packet loss, which it repairs.
-            Err(_) => {
-                self.pending = None;
-                let faults = &mut self.host.lock().faults;
+            Err(error) => {
+                let to = self.pending.take().map(|(to, _)| to);
+                let state = &mut *self.host.lock();
+                if let Some(to) = to {
+                    log_limited!(warn, state.node.logger(), state.last_turn, "socket",
+                        "send failed", to = %to, error = %error);
+                }
+                let faults = &mut state.faults;
                 faults.send = faults.send.saturating_add(1);
             }
         }
@@ -156,9 +162,15 @@ impl Driver {
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => {
-                let faults = &mut self.host.lock().faults;
+                let state = &mut *self.host.lock();
+                let faults = &mut state.faults;
                 faults.receive = faults.receive.saturating_add(1);
-                if !is_icmp_error(&error) {
+                let logger = state.node.logger();
+                if is_icmp_error(&error) {
+                    log!(debug, logger, "socket", "received an ICMP error", error = %error);
+                } else {
+                    log_limited!(warn, logger, state.last_turn, "socket", "receive failed",
+                        error = %error);
                     self.receive_errors = self.receive_errors.saturating_add(1);
                     if self.receive_errors >= MAX_RECEIVE_ERRORS {
                         return Err(error);
@@ -233,6 +245,17 @@ impl Driver {
         state.faults.store = lost;
         state.phase = Phase::Ended(outcome.err().map(Arc::new));
         state.waiters.wake(|_| true);
+        let state = &mut *state;
+        let logger = state.node.logger();
+        if let Some(error) = &state.faults.store {
+            log!(error, logger, "store", "closed the store with unsaved writes", error = ?error);
+        }
+        match &state.phase {
+            Phase::Ended(Some(error)) => {
+                log!(error, logger, "socket", "the event loop failed", error = %error);
+            }
+            _ => log!(debug, logger, "socket", "stopped"),
+        }
     }
 }
 

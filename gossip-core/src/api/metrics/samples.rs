@@ -236,7 +236,7 @@ impl Metrics {
 
 impl Dropped {
     /// Each count with the name of its reason.
-    pub(super) const fn by_reason(self) -> [(&'static str, u64); 14] {
+    pub(crate) const fn by_reason(self) -> [(&'static str, u64); 14] {
         let Self {
             stranger,
             length,

@@ -5,6 +5,7 @@ use super::machine::{AntiEntropy, held};
 use super::staging::{Acceptance, Sent};
 use super::step::DeltaOutcome;
 use crate::base::identity::{Name, NodeId};
+use crate::base::logging::log_limited;
 use crate::base::memory_budget::MemoryBudget;
 use crate::context::{Effects, Env, Members, count};
 use crate::model::member_log::attribute::{
@@ -110,6 +111,7 @@ impl AntiEntropy {
             Acceptance::Kept | Acceptance::Gap => (DeltaOutcome::Lacks, None),
             Acceptance::TooLarge => {
                 count(&mut effects.metrics.refused_state);
+                log_oversized(env, effects, delta.origin);
                 self.staging.discard(delta.origin);
                 nothing
             }
@@ -133,10 +135,16 @@ fn admit_and_apply(
         None
     } else if exceeds_limit(held(&members.table, id), complete, max_bytes) {
         count(&mut effects.metrics.refused_state);
+        log_oversized(env, effects, id);
         None
     } else {
         apply(env, members, effects, id, complete)
     }
+}
+
+fn log_oversized(env: &Env, effects: &mut Effects, id: NodeId) {
+    log_limited!(warn, effects.logger, env.now, "repair", "rejected a member log above max_state",
+        member = %id);
 }
 
 /// Whether applying a complete delta would make a log larger than `max_bytes`. The delta may

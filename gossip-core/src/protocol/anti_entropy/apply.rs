@@ -4,6 +4,7 @@
 //! components, and then emits events through [`member_events`](crate::protocol::member_events).
 
 use crate::base::identity::{Generation, Name, NodeId};
+use crate::base::logging::log;
 use crate::context::{Effects, Env, Members, add};
 use crate::model::member_log::attribute::{ADDRESS, Declared, VOTES};
 use crate::model::member_log::entry::Entries;
@@ -32,6 +33,8 @@ pub(super) fn apply(
     members.table.apply(id, now, delta);
     members.recent_changes.record(id, now);
     count_entries(effects, delta, &old);
+    log!(trace, effects.logger, "repair", "applied a member log delta",
+        member = %id, after = delta.after, frontier = delta.frontier);
 
     let Some(record) = members.table.get(id) else {
         debug_assert!(false, "the table has taken over the claim");

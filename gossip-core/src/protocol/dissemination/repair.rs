@@ -10,6 +10,7 @@ use super::timing::{
     any_other,
 };
 use crate::base::identity::{Generation, NodeId};
+use crate::base::logging::log;
 use crate::context::{Answer, Effects, Env, Members, Outgoing, Planned, Timer};
 use crate::protocol::anti_entropy::step::{LAST_EXCHANGE_STEP, MAX_STEP_DATAGRAMS};
 
@@ -103,6 +104,8 @@ impl PushRepair {
         }
         for (to, plan) in requests {
             self.timing.record_request(env, to);
+            log!(debug, effects.logger, "repair", "requested missed member log entries",
+                peer = %to, logs = plan.len());
             let request = Answer::unsolicited(
                 to,
                 LAST_EXCHANGE_STEP.saturating_sub(1),

@@ -6,6 +6,7 @@ use super::machine::{Failure, MAX_OBSERVED, Sign};
 use super::observation::{Beat, Due, LivenessChange, Observation, position};
 use crate::api::event::{Event, SuspicionReason};
 use crate::base::identity::{Generation, NodeId};
+use crate::base::logging::log;
 use crate::base::origin::Origin;
 use crate::context::{Effects, Env, Members, Outgoing, Receiver, Timer, count};
 use crate::model::membership::observers::{down_nearby, neighbours};
@@ -329,6 +330,8 @@ impl Failure {
             }
             Due::Silent => {
                 count(&mut effects.metrics.votes_cast);
+                log!(debug, effects.logger, "member", "voted against a silent member",
+                    member = %id, missed_heartbeats = own_missing, pings = pings);
                 effects.stale.verdicts = true;
                 effects.stale.own_votes = true;
             }

@@ -7,6 +7,7 @@ use super::readiness::awaits_members;
 use super::standing::Standing;
 use crate::api::event::{Event, JoinCause};
 use crate::base::identity::Generation;
+use crate::base::logging::{log, log_limited};
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, Members, Timer, count};
 use crate::model::member_log::attribute::{Declared, PublishedVote, STATUS, encode_up};
@@ -64,6 +65,12 @@ impl Local {
     /// Extends the join timeout because a response delivered new information.
     pub(crate) fn on_join_progress(&self, env: &Env, effects: &mut Effects) {
         if self.standing == Standing::Joining && !self.joining.retries_seed {
+            log!(
+                debug,
+                effects.logger,
+                "join",
+                "still learning the member table"
+            );
             let at = env.in_intervals(JOIN_IDLE_INTERVALS);
             let at = at.min(self.joining.latest).max(env.now);
             effects.timers.set(Timer::Announce, Some(at));
@@ -97,6 +104,7 @@ impl Local {
     /// once.
     pub(crate) fn contact_seeds(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         debug_assert_eq!(self.standing, Standing::Joining);
+        log!(debug, effects.logger, "join", "contacting seeds", seeds = ?env.config.seeds);
         if members.table.is_large() {
             self.contact_next_seed(env, effects);
         } else {
@@ -152,6 +160,8 @@ impl Local {
             return;
         }
         if awaits_members(env, members) {
+            log!(debug, effects.logger, "join", "waiting for the expected members",
+                live = members.table.live_len(), expect = ?env.config.expect);
             let at = env.in_intervals(1);
             return effects.timers.set(Timer::Announce, Some(at));
         }
@@ -185,6 +195,7 @@ impl Local {
     pub(crate) fn leave(&mut self, env: &Env, members: &mut Members, effects: &mut Effects) {
         debug_assert!(matches!(self.standing, Standing::Joining | Standing::Up));
         self.standing = Standing::Leaving;
+        log!(debug, effects.logger, "join", "leaving");
         effects.timers.set(Timer::Announce, None);
         self.declare(env, members, effects);
         schedule_leave_step(env, effects);
@@ -245,6 +256,12 @@ impl Local {
             return request_new_generation(env, members, effects, vote.generation);
         }
         count(&mut effects.metrics.refutations);
+        log!(
+            debug,
+            effects.logger,
+            "member",
+            "refuted a vote against this node"
+        );
         self.declare(env, members, effects);
     }
 
@@ -252,6 +269,13 @@ impl Local {
     /// that records it (rule N11).
     pub(super) fn refute_removal(&self, env: &Env, members: &mut Members, effects: &mut Effects) {
         count(&mut effects.metrics.refutations);
+        log_limited!(
+            info,
+            effects.logger,
+            env.now,
+            "member",
+            "refuted the removal of this node"
+        );
         members
             .table
             .change_log(env.own_id, Log::skip_tombstone_version);
@@ -303,6 +327,8 @@ pub(crate) fn raise_generation(env: &mut Env, members: &mut Members, effects: &m
     let generation = Generation::new(effects.hlc.tick(&env.clock, env.now));
     debug_assert_ne!(generation, env.generation);
     env.generation = generation;
+    log_limited!(info, effects.logger, env.now, "repair",
+        "raised the generation to supersede state that peers hold", generation = %generation);
     members
         .table
         .replace_log(env.own_id, |log| log.reissue(generation, 0));

@@ -11,6 +11,7 @@ use super::upkeep::keep_own_log_open;
 use crate::base::backoff::Backoff;
 use crate::base::bounded::Bounded;
 use crate::base::hlc::Stamp;
+use crate::base::logging::log;
 use crate::base::origin::Origin;
 use crate::base::rtt::{RttEstimator, moving_average};
 use crate::base::time::{Instant, nanos, part};
@@ -295,6 +296,7 @@ impl Receiving {
         self.overflow.on_applied(peer.id);
         self.counter_requested_at = None;
         count(&mut effects.metrics.map_deltas_applied);
+        log!(debug, effects.logger, "repair", "applied a map delta", peer = %peer.id);
         let _ = effects.hlc.observe(&env.clock, env.now, latest);
         keep_own_log_open(env, effects, map, own);
     }

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use smallvec::SmallVec;
 
 use crate::base::identity::NodeId;
+use crate::base::logging::log;
 use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{
@@ -199,6 +200,8 @@ impl Repair {
         for (to, wanted) in requests.into_iter().take(MAX_REPAIR_REQUESTS) {
             self.timing.record_request(env, to);
             add(&mut effects.metrics.map_repairs_asked, wanted.len());
+            log!(debug, effects.logger, "repair", "requested missed map writes",
+                peer = %to, ranges = wanted.len());
             let to = Receiver::Member(to);
             effects.send(Outgoing::Map(MapOutgoing::Want { to, wanted }));
         }
@@ -215,6 +218,7 @@ impl Repair {
         self.timing.record_miss(env);
         if self.send_batches(effects, to, wanted, MAX_REPAIR_RESPONSE_BYTES) {
             count(&mut effects.metrics.map_repairs_answered);
+            log!(debug, effects.logger, "repair", "resent map writes", to = ?to);
         }
     }
 

@@ -1,0 +1,204 @@
+//! Logging through `tracing`, for this crate and its adapters.
+//!
+//! **Not covered by the compatibility promise.** This module may change in any release.
+//!
+//! Without the `tracing` feature, a [`Logger`] has no size, and the macros only type-check their
+//! arguments. Fields must have no side effects, because they are evaluated only for a subscriber.
+//! Text from the network goes through [`escape`]. Keys, values and secrets are never logged.
+
+use alloc::string::String;
+#[cfg(feature = "tracing")]
+use alloc::{boxed::Box, vec::Vec};
+#[cfg(feature = "tracing")]
+use core::time::Duration;
+
+#[cfg(feature = "tracing")]
+pub use tracing;
+
+use crate::base::time::Instant;
+
+/// The window of the rate limit. It starts with the first record of a kind.
+#[cfg(feature = "tracing")]
+const LOG_WINDOW: Duration = Duration::from_secs(60);
+
+/// The number of records of one kind that keep their level within a [`LOG_WINDOW`].
+#[cfg(feature = "tracing")]
+const MAX_RECORDS_PER_WINDOW: u64 = 5;
+
+/// The node name and the rate limits of one source of records.
+#[derive(Debug, Default)]
+pub struct Logger {
+    #[cfg(feature = "tracing")]
+    node: Option<Box<str>>,
+    /// At most one per kind. Kinds are static strings, so remote input cannot add any.
+    #[cfg(feature = "tracing")]
+    windows: Vec<Window>,
+}
+
+/// Logs the number of suppressed records, given the node and the reason.
+#[cfg(feature = "tracing")]
+type Summary = fn(Option<&str>, Option<&str>, u64);
+
+/// The open rate limit window of one kind of record.
+#[cfg(feature = "tracing")]
+#[derive(Debug)]
+struct Window {
+    /// The message and the reason.
+    kind: (&'static str, Option<&'static str>),
+    start: Instant,
+    records: u64,
+    summary: Summary,
+}
+
+#[cfg(feature = "tracing")]
+impl Logger {
+    /// Creates a logger whose records have the field `node`.
+    #[must_use]
+    pub fn new(node: &str) -> Self {
+        Self {
+            node: Some(escape(node).into()),
+            windows: Vec::new(),
+        }
+    }
+
+    /// The value of the field `node`.
+    #[must_use]
+    pub fn node(&self) -> Option<&str> {
+        self.node.as_deref()
+    }
+
+    /// Counts a record, and returns whether it is within the rate limit.
+    pub fn admit(
+        &mut self,
+        now: Instant,
+        kind: (&'static str, Option<&'static str>),
+        summary: Summary,
+    ) -> bool {
+        self.flush(now);
+        if let Some(window) = self.windows.iter_mut().find(|window| window.kind == kind) {
+            window.records = window.records.saturating_add(1);
+            return window.records <= MAX_RECORDS_PER_WINDOW;
+        }
+        self.windows.push(Window {
+            kind,
+            start: now,
+            records: 1,
+            summary,
+        });
+        true
+    }
+
+    /// Closes the windows that have ended, and logs how many records each has suppressed.
+    pub fn flush(&mut self, now: Instant) {
+        self.windows.retain(|window| {
+            let is_open = now.saturating_since(window.start) < LOG_WINDOW;
+            let suppressed = window.records.saturating_sub(MAX_RECORDS_PER_WINDOW);
+            if !is_open && suppressed > 0 {
+                (window.summary)(self.node.as_deref(), window.kind.1, suppressed);
+            }
+            is_open
+        });
+    }
+}
+
+#[cfg(not(feature = "tracing"))]
+impl Logger {
+    /// Creates a logger that does nothing.
+    #[inline]
+    #[must_use]
+    pub const fn new(_node: &str) -> Self {
+        Self {}
+    }
+
+    /// Does nothing.
+    #[inline]
+    pub const fn flush(&mut self, _now: Instant) {}
+}
+
+/// Escapes line breaks, terminal escapes, quotes and invisible characters, because a subscriber may
+/// write a string field verbatim.
+#[must_use]
+pub fn escape(text: &str) -> String {
+    text.escape_debug().collect()
+}
+
+/// Logs a record under the target `gossip::<topic>`, without a rate limit.
+///
+/// `log!(debug, logger, "topic", "message", field = value, shown = %value, debugged = ?value)`
+#[cfg(feature = "tracing")]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __log {
+    ($level:ident, $logger:expr, $topic:literal, $message:literal $(, $($fields:tt)+)?) => {
+        $crate::logging::tracing::$level!(
+            target: concat!("gossip::", $topic),
+            { node = $logger.node() $(, $($fields)+)? },
+            $message
+        )
+    };
+}
+
+/// Type-checks the arguments, so that variables count as used.
+#[cfg(not(feature = "tracing"))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __log {
+    (
+        $level:ident, $logger:expr, $topic:literal, $message:literal
+        $(, $field:ident = $(%)? $(?)? $value:expr)*
+    ) => {
+        if false {
+            let _ = (&$logger, $(&$value,)*);
+        }
+    };
+}
+
+/// As [`log`], but records beyond the rate limit are counted and demoted to `debug`. Every record
+/// at `info` or above that can repeat uses it.
+///
+/// `log_limited!(warn, logger, now, "topic", "message", field = value)`
+///
+/// Each message has its own limit. With `"message" per reason`, each reason has.
+#[cfg(feature = "tracing")]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __log_limited {
+    (
+        $level:ident, $logger:expr, $now:expr, $topic:literal,
+        $message:literal $(per $reason:ident)? $(, $($fields:tt)+)?
+    ) => {{
+        let summary = |node: Option<&str>, reason: Option<&str>, suppressed: u64| {
+            $crate::logging::tracing::$level!(
+                target: concat!("gossip::", $topic),
+                { node, record = $message, reason, suppressed },
+                "suppressed similar records"
+            );
+        };
+        if $logger.admit($now, ($message, None $(.or(Some($reason)))?), summary) {
+            $crate::__log!($level, $logger, $topic, $message $(, $($fields)+)?);
+        } else {
+            $crate::__log!(debug, $logger, $topic, $message $(, $($fields)+)?);
+        }
+    }};
+}
+
+/// Type-checks the arguments, so that variables count as used.
+#[cfg(not(feature = "tracing"))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __log_limited {
+    (
+        $level:ident, $logger:expr, $now:expr, $topic:literal,
+        $message:literal $(per $reason:ident)? $(, $field:ident = $(%)? $(?)? $value:expr)*
+    ) => {
+        if false {
+            $logger.flush($now);
+            let _ = ($(&$reason,)? $(&$value,)*);
+        }
+    };
+}
+
+pub use {__log as log, __log_limited as log_limited};
+
+#[cfg(not(feature = "tracing"))]
+const _: () = assert!(size_of::<Logger>() == 0);

@@ -1,0 +1,158 @@
+//! The log records for events and dropped datagrams.
+//!
+//! What a healthy cluster does, including joins, restarts, graceful leaves and suspicions caused by
+//! packet loss, is `debug`. A fault is `warn`, and its end is `info`.
+
+use core::net::SocketAddr;
+
+use super::env::Env;
+use crate::api::event::{Event, JoinCause, UpCause};
+use crate::api::metrics::Dropped;
+use crate::base::logging::{Logger, escape, log, log_limited};
+
+/// Logs a datagram if handling it raised a drop counter, so that no reason can be left out.
+pub(crate) fn log_drop(
+    env: &Env,
+    logger: &mut Logger,
+    (before, after): (&Dropped, &Dropped),
+    from: SocketAddr,
+    bytes: usize,
+) {
+    if before == after {
+        return;
+    }
+    let counters = before.by_reason().into_iter().zip(after.by_reason());
+    for ((reason, _), _) in counters.filter(|(before, after)| before != after) {
+        // Restarts, upgrades and duplicated datagrams cause these in a healthy cluster.
+        if let "unknown" | "unrecognised" | "replayed" | "misdirected" | "own" = reason {
+            log!(debug, logger, "datagram", "dropped a datagram",
+                reason = reason, from = %from, bytes = bytes);
+        } else {
+            log_limited!(warn, logger, env.now, "datagram", "dropped a datagram" per reason,
+                reason = reason, from = %from, bytes = bytes);
+        }
+    }
+}
+
+/// Logs an event, unless it only carries application data or repeats a dropped datagram's record.
+pub(super) fn log_event(env: &Env, logger: &mut Logger, event: &Event) {
+    log_join(env, logger, event);
+    log_member(env, logger, event);
+    log_fault(env, logger, event);
+}
+
+fn log_join(env: &Env, logger: &mut Logger, event: &Event) {
+    let seeds = &env.config.seeds;
+    let is_only_seed = || !seeds.is_empty() && seeds.iter().all(|seed| *seed == env.address);
+    match event {
+        Event::Joined { cause, .. } if *cause == JoinCause::NoAnswer && !is_only_seed() => {
+            log!(warn, logger, "join", "no seed answered; running alone and retrying",
+                seeds = ?seeds);
+        }
+        Event::Joined { members, cause } => {
+            log!(debug, logger, "join", "joined", members = members, cause = ?cause);
+        }
+        Event::MapSynced => log!(debug, logger, "join", "synced the map"),
+        Event::LeaveCompleted => log!(debug, logger, "join", "left the cluster"),
+        Event::Refused { id, address } => {
+            log_limited!(warn, logger, env.now, "join", "rejected by a member with a full table",
+                member = %id, address = %address);
+        }
+        Event::IdentityConflict { address } => {
+            log!(error, logger, "join", "an older node has this name; stopping",
+                address = %address);
+        }
+        Event::NameContested { address } => {
+            log_limited!(warn, logger, env.now, "join", "a newer node claims this name",
+                address = %address);
+        }
+        _ => {}
+    }
+}
+
+#[rustfmt::skip]
+fn log_member(env: &Env, logger: &mut Logger, event: &Event) {
+    let now = env.now;
+    match event {
+        Event::MemberUp { id, name, address, cause: UpCause::Recovered, .. } => {
+            log_limited!(info, logger, now, "member", "member recovered",
+                member = %id, name = escape(name.as_str()), address = %address);
+        }
+        Event::MemberUp { id, name, address, cause, .. } => {
+            log!(debug, logger, "member", "member is up",
+                member = %id, name = escape(name.as_str()), address = %address, cause = ?cause);
+        }
+        Event::MemberSuspected { id, name, phi, votes, reason } => {
+            log!(debug, logger, "member", "suspected a member", member = %id,
+                name = escape(name.as_str()), reason = ?reason, phi = phi, votes = votes);
+        }
+        Event::SuspicionCleared { id, name } => {
+            log!(debug, logger, "member", "cleared a suspicion",
+                member = %id, name = escape(name.as_str()));
+        }
+        Event::MemberDown { id, name, phi, votes, reason, .. } => {
+            log_limited!(warn, logger, now, "member", "marked a member down", member = %id,
+                name = escape(name.as_str()), reason = ?reason, phi = phi, votes = votes);
+        }
+        Event::MemberLeft { id, name, .. } => {
+            log!(debug, logger, "member", "member left",
+                member = %id, name = escape(name.as_str()));
+        }
+        Event::MemberRemoved { id, name } => {
+            log!(debug, logger, "member", "removed a member",
+                member = %id, name = escape(name.as_str()));
+        }
+        Event::TableFull { id, name } => {
+            log_limited!(warn, logger, now, "member", "rejected a member; raise max_members",
+                member = %id, name = escape(name.as_str()));
+        }
+        Event::SettingsDiffer { id, theirs, ours } => {
+            log_limited!(warn, logger, now, "member", "a member has different settings",
+                member = %id, theirs = ?theirs, ours = ?ours);
+        }
+        Event::Isolated => log_limited!(warn, logger, now, "member", "all other members are down"),
+        Event::Rejoined => log_limited!(info, logger, now, "member", "no longer isolated"),
+        _ => {}
+    }
+}
+
+fn log_fault(env: &Env, logger: &mut Logger, event: &Event) {
+    let now = env.now;
+    match event {
+        Event::ClockSkew { id, by, .. } => {
+            log_limited!(warn, logger, now, "clock", "a member's clock exceeds max_clock_skew",
+                member = %id, skew = ?by);
+        }
+        Event::OwnClockDeviates { by } => {
+            log_limited!(warn, logger, now, "clock", "the local clock differs from its peers",
+                skew = ?by);
+        }
+        Event::OwnClockAgrees => {
+            log_limited!(info, logger, now, "clock", "the local clock is in sync");
+        }
+        Event::PathNarrowed { address, longest } => {
+            log_limited!(info, logger, now, "datagram", "lowered a path MTU",
+                address = %address, bytes = longest);
+        }
+        Event::PathWidened { address } => {
+            log_limited!(info, logger, now, "datagram", "restored a path MTU", address = %address);
+        }
+        Event::MapOverflow { id } => {
+            log_limited!(warn, logger, now, "repair", "a peer's map does not fit; raise max_map",
+                peer = %id);
+        }
+        Event::MapDropped { .. } => {
+            log_limited!(warn, logger, now, "repair", "dropped a pruned map value");
+        }
+        Event::AttributesNotRestored { attributes } => {
+            log!(
+                warn,
+                logger,
+                "store",
+                "discarded stored attributes that do not fit",
+                attributes = attributes.len()
+            );
+        }
+        _ => {}
+    }
+}
