@@ -11,6 +11,9 @@
 //! All futures are cancel-safe. The node stops when it has left, when [`Handle::shutdown`] is
 //! called, or when every [`Handle`] and the [`Events`] have been dropped.
 //!
+//! The `tracing` feature logs under targets that start with `gossip::`. Most records are emitted
+//! with the node locked, so a subscriber must not block or call a [`Handle`].
+//!
 //! async-std is discontinued. The crate's README explains what to use instead.
 //!
 //! ```

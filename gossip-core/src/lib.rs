@@ -122,6 +122,8 @@
 //!   timestamps and keys are strings. Values are strings, or `{"hex":"00ff"}` if they are not
 //!   UTF-8. Fields ending in `_s` are seconds, and those in `_ms` milliseconds. Encryption keys are
 //!   never serialised.
+//! - `tracing`: logging through [`tracing`](https://docs.rs/tracing), under targets that start with
+//!   `gossip::`. The manual (`docs/embedding.md`, under Logging) lists the targets and levels.
 //! - `unstable`: map internals for tests, exempt from the compatibility promise.
 #![no_std]
 #![cfg_attr(docsrs, feature(doc_cfg))]

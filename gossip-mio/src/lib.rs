@@ -45,6 +45,8 @@
 //! - `encryption`: authenticated encryption with shared keys.
 //! - `serde`: serde support for events, commands, members and metrics.
 //! - `srv`: seeds that are DNS SRV names.
+//! - `tracing`: logging under targets that start with `gossip::`. Most records are emitted with the
+//!   node locked, so a subscriber must not block or call a [`Handle`].
 //! - `cli`: the `gossip` command-line agent. It adds nothing to the library.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

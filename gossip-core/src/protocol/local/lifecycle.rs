@@ -255,13 +255,13 @@ impl Local {
             // generation.
             return request_new_generation(env, members, effects, vote.generation);
         }
-        count(&mut effects.metrics.refutations);
         log!(
             debug,
             effects.logger,
             "member",
             "refuted a vote against this node"
         );
+        count(&mut effects.metrics.refutations);
         self.declare(env, members, effects);
     }
 
