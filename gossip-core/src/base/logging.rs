@@ -175,9 +175,9 @@ macro_rules! __log_limited {
             );
         };
         if $logger.admit($now, ($message, None $(.or(Some($reason)))?), summary) {
-            $crate::__log!($level, $logger, $topic, $message $(, $($fields)+)?);
+            $crate::logging::log!($level, $logger, $topic, $message $(, $($fields)+)?);
         } else {
-            $crate::__log!(debug, $logger, $topic, $message $(, $($fields)+)?);
+            $crate::logging::log!(debug, $logger, $topic, $message $(, $($fields)+)?);
         }
     }};
 }
