@@ -7,7 +7,8 @@
 //! - **attributes** that each node publishes about itself ([`Command::Set`],
 //!   [`Member::attributes`]), and notification when all members agree on one ([`Command::Watch`]);
 //! - a **shared map**, a CRDT that any node can write, even during a partition ([`map`]);
-//! - best-effort **broadcasts** ([`Command::Broadcast`]) and **queries** ([`Command::Query`]).
+//! - best-effort **broadcasts** ([`Command::Broadcast`]) and **queries** ([`Command::Query`]);
+//! - **direct messages**, best effort ([`Command::Send`]) or acknowledged ([`Command::SendAcked`]).
 //!
 //! The repository's `docs/guarantees.md` states the guarantees and their exceptions, and
 //! `docs/concepts.md` has a glossary.
@@ -112,9 +113,11 @@
 //!   rejects map commands with [`CommandError::NoMap`].
 //! - `queries` (default): without it, a node rejects [`Command::Query`] with
 //!   [`CommandError::NoQueries`] and answers no queries.
+//! - `messages` (default): without it, a node rejects [`Command::Send`] with
+//!   [`CommandError::NoMessages`] and lacks [`Capability::Messages`].
 //! - `store`: persistence through `Node::poll_store` and `Node::restore`.
 //! - `std`: conversions from `std` clock types, the `adapter` module and `Node::rejections`.
-//!   Implies `map`, `queries` and `store`.
+//!   Implies `map`, `queries`, `messages` and `store`.
 //! - `encryption`: XChaCha20-Poly1305 with shared keys (`Config::keys`). Without a key, any host
 //!   that can reach the port can act as a member.
 //! - `serde`: `Serialize` for events, commands, members and metrics, and `Deserialize` for those
@@ -180,10 +183,12 @@ pub use crate::api::config::{
 pub use crate::api::event::{
     ClockDeviation, DownReason, Event, JoinCause, SuspicionReason, UpCause,
 };
+pub use crate::api::message::{MAX_PENDING_MESSAGES, MessageId, SendFailure};
 pub use crate::api::metrics::{Dropped, Metrics, Sample, SampleKind};
 pub use crate::api::seed::{Seed, SeedError, SeedList};
 #[cfg(feature = "store")]
 pub use crate::api::store::{RestoreError, StoreBatch};
+pub use crate::base::capability::{Capability, MemberName};
 pub use crate::base::hlc::Stamp;
 pub use crate::base::identity::{
     Generation, Identity, IdentityError, MAX_NAME, Name, NameError, NodeId,

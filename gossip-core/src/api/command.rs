@@ -7,6 +7,8 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use crate::api::message::{MAX_PENDING_MESSAGES, MessageId};
+use crate::base::capability::{Capability, MemberName};
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Policy, Value};
 #[cfg(feature = "queries")]
@@ -97,6 +99,40 @@ pub enum Command {
         token: AnswerToken,
         /// The answer.
         payload: Value,
+    },
+    /// Sends a best-effort message to one member, which emits
+    /// [`Event::Message`](crate::Event::Message) at most once. Construct it with [`Command::send`].
+    ///
+    /// The message is transmitted once, and may be lost or overtaken. The member needs
+    /// [`Capability::Messages`]. A message to this node itself is delivered locally.
+    #[non_exhaustive]
+    Send {
+        /// The receiver.
+        to: NodeId,
+        /// The topic.
+        topic: Key,
+        /// The payload.
+        payload: Value,
+    },
+    /// As [`Command::Send`], but retransmits the message until the member confirms it. Construct it
+    /// with [`Command::send_acked`].
+    ///
+    /// This node then emits either [`Event::MessageDelivered`](crate::Event::MessageDelivered) or
+    /// [`Event::MessageFailed`](crate::Event::MessageFailed). Concurrent messages are not ordered.
+    /// At most [`MAX_PENDING_MESSAGES`] can be pending.
+    #[non_exhaustive]
+    SendAcked {
+        /// Identifies the message in its outcome.
+        id: MessageId,
+        /// The receiver.
+        to: NodeId,
+        /// The topic.
+        topic: Key,
+        /// The payload.
+        payload: Value,
+        /// How long to wait for the confirmation, at most one minute.
+        #[cfg_attr(feature = "serde", serde(rename = "timeout_s", with = "seconds"))]
+        timeout: Duration,
     },
     /// Watches an attribute for cluster-wide agreement. The node then emits:
     ///
@@ -236,6 +272,30 @@ pub enum Command {
 }
 
 impl Command {
+    /// A [`Command::Send`].
+    #[must_use]
+    pub const fn send(to: NodeId, topic: Key, payload: Value) -> Self {
+        Self::Send { to, topic, payload }
+    }
+
+    /// A [`Command::SendAcked`].
+    #[must_use]
+    pub const fn send_acked(
+        id: MessageId,
+        to: NodeId,
+        topic: Key,
+        payload: Value,
+        timeout: Duration,
+    ) -> Self {
+        Self::SendAcked {
+            id,
+            to,
+            topic,
+            payload,
+            timeout,
+        }
+    }
+
     /// A [`Command::Put`] with last-write-wins and no TTL.
     #[must_use]
     pub const fn put(key: Key, value: Value) -> Self {
@@ -322,6 +382,36 @@ pub enum CommandError {
     /// This node was built without queries.
     #[error("queries are disabled: build gossip-core with the `queries` feature")]
     NoQueries,
+    /// A member that the command concerns lacks a capability: it runs an older release, or was
+    /// built without a feature. [`Node::members_without`](crate::Node::members_without) lists all
+    /// such members.
+    #[error(
+        "member {name} does not support {capability}: upgrade it{}",
+        if *others == 0 { alloc::string::String::new() } else { alloc::format!(" and {others} more") }
+    )]
+    #[non_exhaustive]
+    MissingCapability {
+        /// The capability that the command needs.
+        capability: Capability,
+        /// A member that lacks it.
+        member: NodeId,
+        /// That member's name.
+        name: MemberName,
+        /// The number of other members concerned that lack it.
+        others: usize,
+    },
+    /// The member is down or has left, or its state has not arrived yet.
+    #[error("member {0} is not up: wait until it is, or choose another member")]
+    MemberNotUp(NodeId),
+    /// This node has [`MAX_PENDING_MESSAGES`] pending messages, or the message is for this node and
+    /// its inbox is full.
+    #[error(
+        "too many pending messages (at most {MAX_PENDING_MESSAGES}, or 1024 to this node itself): consume events, and wait until some finish"
+    )]
+    TooManyMessages,
+    /// This node was built without direct messages.
+    #[error("direct messages are disabled: build gossip-core with the `messages` feature")]
+    NoMessages,
     /// The node would watch more than [`MAX_WATCHED`] attributes or prefixes.
     #[error("cannot watch more than {MAX_WATCHED} attributes or key prefixes: watch fewer")]
     TooManyWatched,

@@ -6,6 +6,8 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::api::config::SettingsDigest;
+#[cfg(feature = "messages")]
+use crate::api::message::{MessageId, SendFailure};
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, Name, NodeId};
 use crate::base::key_value::{Key, Value};
@@ -178,6 +180,52 @@ pub enum Event {
         answered: usize,
         /// The targets that did not answer: they were not up, went down, left or timed out.
         missing: Vec<NodeId>,
+    },
+    /// A target refused one of this node's queries because it is overloaded. It is not asked again,
+    /// and [`Event::QueryDone`] lists it as missing. Version 0.2.0 stays silent instead.
+    #[cfg(feature = "queries")]
+    #[non_exhaustive]
+    QueryRefused {
+        /// The query.
+        query: QueryId,
+        /// The overloaded member.
+        from: NodeId,
+    },
+    /// A member sent a direct message to this node. Each message is delivered at most once.
+    ///
+    /// Messages and their outcomes have their own queues, which are polled after other events and
+    /// do not overflow. While 1,024 messages are waiting, the node accepts no more.
+    #[cfg(feature = "messages")]
+    #[non_exhaustive]
+    Message {
+        /// The sender.
+        from: NodeId,
+        /// The topic.
+        topic: Key,
+        /// The payload.
+        payload: Value,
+    },
+    /// A member confirmed a [`Command::SendAcked`](crate::Command::SendAcked): the message is in
+    /// its event queue. Its application may not have processed it yet.
+    #[cfg(feature = "messages")]
+    #[non_exhaustive]
+    MessageDelivered {
+        /// The id from the command.
+        message: MessageId,
+        /// The receiver.
+        to: NodeId,
+    },
+    /// A [`Command::SendAcked`](crate::Command::SendAcked) ended without a confirmation. The
+    /// message was delivered once or not at all.
+    #[cfg(feature = "messages")]
+    #[non_exhaustive]
+    MessageFailed {
+        /// The id from the command.
+        message: MessageId,
+        /// The receiver.
+        to: NodeId,
+        /// Why it ended.
+        reason: SendFailure,
     },
     /// All live members now agree on a new value of an attribute watched with
     /// [`Command::Watch`](crate::Command::Watch).

@@ -99,9 +99,24 @@ pub struct Metrics {
     /// Concurrent map writes reported to the application.
     #[cfg(feature = "map")]
     pub map_conflicts: u64,
-    /// Incoming queries dropped because the node already tracks 1024.
+    /// Incoming queries refused because the node tracks 1,024 unanswered or 65,536 answered ones.
     #[cfg(feature = "queries")]
     pub questions_refused: u64,
+    /// Direct messages accepted for sending.
+    #[cfg(feature = "messages")]
+    pub messages_sent: u64,
+    /// Direct messages delivered to the application.
+    #[cfg(feature = "messages")]
+    pub messages_received: u64,
+    /// Retransmissions of acknowledged messages.
+    #[cfg(feature = "messages")]
+    pub messages_retransmitted: u64,
+    /// Direct messages that ended unconfirmed or unsent.
+    #[cfg(feature = "messages")]
+    pub messages_failed: u64,
+    /// Incoming direct messages dropped because the inbox was full.
+    #[cfg(feature = "messages")]
+    pub messages_refused: u64,
     /// Partially received deltas dropped because too many were pending.
     pub staging_dropped: u64,
     /// Messages that were dropped because the outbox was full.

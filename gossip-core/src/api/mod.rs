@@ -3,6 +3,7 @@
 pub(crate) mod command;
 pub(crate) mod config;
 pub(crate) mod event;
+pub(crate) mod message;
 pub(crate) mod metrics;
 pub(crate) mod seed;
 #[cfg(feature = "store")]

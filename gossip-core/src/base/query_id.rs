@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of open queries per node. One query can have any number of targets. To send
-/// more, wait for a [`QueryDone`](crate::Event::QueryDone), or contact the members through the
-/// application's own transport.
-pub const MAX_QUERIES: usize = 16;
+/// more, wait for a [`QueryDone`](crate::Event::QueryDone), or use
+/// [direct messages](crate::Command::SendAcked).
+pub const MAX_QUERIES: usize = 256;
 
 /// The maximum [`timeout`](crate::Command::Query::timeout). Longer ones are clamped to it.
 #[cfg(feature = "queries")]

@@ -28,7 +28,7 @@ impl RttEstimator {
     }
 
     /// The retransmission timeout: the smoothed RTT plus four deviations.
-    #[cfg(any(test, feature = "queries"))]
+    #[cfg(any(test, feature = "queries", feature = "messages"))]
     pub(crate) const fn timeout(&self) -> Duration {
         self.smoothed
             .saturating_add(self.deviation.saturating_mul(4))

@@ -22,6 +22,8 @@ pub(crate) use env::{Env, MAX_MESSAGE_HEADER_BYTES};
 #[cfg(feature = "tracing")]
 pub(crate) use log_records::log_drop;
 pub(crate) use members::Members;
+#[cfg(feature = "messages")]
+pub(crate) use outgoing::DirectOutgoing;
 #[cfg(feature = "queries")]
 pub(crate) use outgoing::QueryOutgoing;
 pub(crate) use outgoing::{Answer, Outgoing, PathProbe, Planned, Receiver, Updates};

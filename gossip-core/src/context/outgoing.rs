@@ -3,12 +3,16 @@
 //! An [`Outgoing`] becomes a [`Message`](crate::wire::message::Message) only when the caller polls
 //! it, so that the datagram carries the latest state.
 
+#[cfg(feature = "messages")]
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use smallvec::SmallVec;
 
 use crate::base::identity::NodeId;
+#[cfg(feature = "messages")]
+use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
 #[cfg(feature = "queries")]
 use crate::base::query_id::Ticket;
@@ -16,6 +20,8 @@ use crate::model::membership::Region;
 use crate::model::membership::segment::Delegation;
 #[cfg(feature = "map")]
 use crate::model::replica::{Run, VectorItem, Wanted};
+#[cfg(feature = "messages")]
+use crate::wire::direct::DirectHead;
 use crate::wire::message::ModeTag;
 #[cfg(feature = "map")]
 use alloc::sync::Arc;
@@ -56,6 +62,9 @@ pub(crate) enum Outgoing {
     /// A query request or response.
     #[cfg(feature = "queries")]
     Query(QueryOutgoing),
+    /// A step of the direct message protocol.
+    #[cfg(feature = "messages")]
+    Direct(Box<DirectOutgoing>),
 }
 
 /// A path MTU probe to be sent.
@@ -86,6 +95,8 @@ impl Outgoing {
             Self::Map(_) => false,
             #[cfg(feature = "queries")]
             Self::Query(_) => false,
+            #[cfg(feature = "messages")]
+            Self::Direct(_) => false,
         }
     }
 
@@ -107,6 +118,8 @@ impl Outgoing {
             Self::Map(message) => message.receiver(),
             #[cfg(feature = "queries")]
             Self::Query(message) => message.receiver(),
+            #[cfg(feature = "messages")]
+            Self::Direct(message) => message.to,
         }
     }
 
@@ -121,6 +134,8 @@ impl Outgoing {
             Self::Map(message) => !matches!(message, MapOutgoing::Push { .. }),
             #[cfg(feature = "queries")]
             Self::Query(_) => true,
+            #[cfg(feature = "messages")]
+            Self::Direct(_) => true,
             Self::Heartbeat { .. }
             | Self::Ping { .. }
             | Self::Pong { .. }
@@ -140,6 +155,8 @@ impl Outgoing {
             Self::Map(_) => true,
             #[cfg(feature = "queries")]
             Self::Query(_) => true,
+            #[cfg(feature = "messages")]
+            Self::Direct(_) => true,
             Self::Heartbeat { .. }
             | Self::Ping { .. }
             | Self::Pong { .. }
@@ -334,12 +351,27 @@ impl MapOutgoing {
     }
 }
 
+/// A step of the direct message protocol, with the topic and payload if it is a message.
+#[cfg(feature = "messages")]
+#[derive(Debug)]
+pub(crate) struct DirectOutgoing {
+    pub(crate) to: Receiver,
+    pub(crate) head: DirectHead,
+    pub(crate) content: Option<(Key, Value)>,
+}
+
 /// A query message. Its contents are looked up when it is encoded.
 #[cfg(feature = "queries")]
 #[derive(Debug)]
 pub(crate) enum QueryOutgoing {
     /// A request to a member.
     Ask { to: NodeId, ticket: Ticket },
+    /// The refusal of a member's request.
+    Refusal {
+        to: SocketAddr,
+        requester: Origin,
+        ticket: Ticket,
+    },
     /// The response to a member's request.
     Answer {
         to: SocketAddr,
@@ -354,7 +386,9 @@ impl QueryOutgoing {
     const fn receiver(&self) -> Receiver {
         match self {
             Self::Ask { to, .. } => Receiver::Member(*to),
-            Self::Answer { to, requester, .. } => Receiver::Peer(*to, *requester),
+            Self::Answer { to, requester, .. } | Self::Refusal { to, requester, .. } => {
+                Receiver::Peer(*to, *requester)
+            }
         }
     }
 }

@@ -41,13 +41,15 @@ pub(crate) enum Timer {
     Relocation,
     /// The next query requests are due, or a query times out.
     Query,
+    /// Direct messages are due to be sent, or one times out.
+    Message,
     /// The next step of leaving is due.
     Leave,
     /// Batched writes and queued updates are pushed.
     Flush,
 }
 
-const TIMER_COUNT: usize = 18;
+const TIMER_COUNT: usize = 19;
 
 impl Timer {
     /// All timers, in the order in which those due at the same time run.
@@ -68,6 +70,7 @@ impl Timer {
         Self::Repair,
         Self::Relocation,
         Self::Query,
+        Self::Message,
         Self::Leave,
         Self::Flush,
     ];

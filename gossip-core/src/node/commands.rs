@@ -114,6 +114,18 @@ impl Node {
             Command::Answer { token, payload } => self.answer(token, payload),
             #[cfg(not(feature = "queries"))]
             Command::Query { .. } | Command::Answer { .. } => Err(CommandError::NoQueries),
+            #[cfg(feature = "messages")]
+            Command::Send { to, topic, payload } => self.send_message(to, topic, payload, None),
+            #[cfg(feature = "messages")]
+            Command::SendAcked {
+                id,
+                to,
+                topic,
+                payload,
+                timeout,
+            } => self.send_message(to, topic, payload, Some((id, timeout))),
+            #[cfg(not(feature = "messages"))]
+            Command::Send { .. } | Command::SendAcked { .. } => Err(CommandError::NoMessages),
             Command::Watch { key } => self.local.watches.watch(env, members, effects, &key),
             Command::Unwatch { key } => {
                 self.local.watches.unwatch(members, &key);

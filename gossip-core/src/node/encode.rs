@@ -9,6 +9,8 @@ use super::machine::Node;
 use crate::base::time::Instant;
 use crate::context::{Outgoing, PathProbe, Receiver, add, count};
 use crate::protocol::anti_entropy::encoding::Syn;
+#[cfg(feature = "messages")]
+use crate::protocol::direct::write_direct;
 use crate::protocol::dissemination::datagrams::Summaries;
 use crate::protocol::path_mtu::Lengths;
 use crate::wire::datagram::{Encoder, Space, write_heartbeat};
@@ -145,6 +147,8 @@ impl Node {
             Outgoing::Query(message) => {
                 (self.queries).write_message(&self.env, now, &message, space)?
             }
+            #[cfg(feature = "messages")]
+            Outgoing::Direct(message) => write_direct(&self.env, &message, space)?,
             Outgoing::Push {
                 tree,
                 delegation,

@@ -274,6 +274,8 @@ impl Node {
         self.queries
             .requester
             .review(env, members, effects, Some(id));
+        #[cfg(feature = "messages")]
+        self.direct.sender.review_one(members, effects, id);
         let record = members.table.get(id);
         let reported = record.map(|record| self.failure.reported_generation(record));
         let attributes = emit_status(env, members, effects, change, reported.unwrap_or_default());

@@ -107,6 +107,8 @@ impl Node {
             Message::Heartbeat { .. } | Message::Pong { .. } => {}
             // These are retransmitted anyway.
             Message::Ask { .. } | Message::Answer { .. } => {}
+            // Their sender learns of a restart by gossip, and then fails its messages.
+            Message::QueryRefusal { .. } | Message::Direct(_) => {}
             Message::Exchange(_)
             | Message::Push(_)
             | Message::NameClaim { .. }

@@ -20,6 +20,7 @@ use super::stored::Stored;
 use crate::api::command::CommandError;
 use crate::api::config::{Config, ConfigError, Setting, SettingsDigest};
 use crate::api::event::Event;
+use crate::base::capability::Capability;
 use crate::base::hlc::{HybridClock, WallClock};
 use crate::base::identity::{Generation, Identity};
 use crate::base::key_value::{Key, Value};
@@ -28,14 +29,16 @@ use crate::base::rng::duration_below;
 use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members, Timer, add, count};
 use crate::model::member_log::attribute::{
-    ADDRESS, BRIDGE, DATACENTER, Declared, MEMBERSHIP_SETTINGS, NAME, SETTINGS, STATUS,
-    encode_address, encode_settings,
+    ADDRESS, BRIDGE, CAPABILITIES, DATACENTER, Declared, MEMBERSHIP_SETTINGS, NAME, SETTINGS,
+    STATUS, encode_address, encode_settings,
 };
 use crate::model::member_log::log::Log;
 use crate::model::member_log::table_hash::HashKey;
 use crate::model::membership::Table;
 use crate::protocol::anti_entropy::AntiEntropy;
 use crate::protocol::clock_skew::ClockSkew;
+#[cfg(feature = "messages")]
+use crate::protocol::direct::Direct;
 use crate::protocol::dissemination::Push;
 use crate::protocol::failure::Failure;
 use crate::protocol::local::{LeaveStep, Local, attributes, settings};
@@ -81,6 +84,8 @@ pub struct Node {
     pub(super) shared_map: Box<SharedMap>,
     #[cfg(feature = "queries")]
     pub(super) queries: Box<Queries>,
+    #[cfg(feature = "messages")]
+    pub(super) direct: Box<Direct>,
     pub(super) trust: Box<Trust>,
     pub(super) framing: Framing,
     #[cfg(feature = "encryption")]
@@ -146,6 +151,8 @@ impl Node {
             shared_map: Box::new(SharedMap::new(own, generation, &config)),
             #[cfg(feature = "queries")]
             queries: Box::default(),
+            #[cfg(feature = "messages")]
+            direct: Box::default(),
             trust: Box::new(Trust::new(secret, usize::from(config.outbox))),
             framing: Framing {
                 tag: ClusterTag::of(&config.cluster),
@@ -303,6 +310,10 @@ impl Node {
             Timer::Query => self.queries.requester.on_due(env, effects),
             #[cfg(not(feature = "queries"))]
             Timer::Query => {}
+            #[cfg(feature = "messages")]
+            Timer::Message => self.direct.sender.on_due(env, effects),
+            #[cfg(not(feature = "messages"))]
+            Timer::Message => {}
         }
     }
 
@@ -349,12 +360,19 @@ impl Node {
 
     /// Returns the next event, or `None` if there is none until the next input.
     pub fn poll_event(&mut self) -> Option<Event> {
-        self.events.pop()
+        let event = self.events.pop();
+        #[cfg(feature = "messages")]
+        let event = event.or_else(|| self.direct.poll_event());
+        event
     }
 
     /// Whether an event is ready to be polled.
     #[must_use]
     pub fn has_event(&self) -> bool {
+        #[cfg(feature = "messages")]
+        if self.direct.has_event() {
+            return true;
+        }
         !self.events.is_empty()
     }
 
@@ -450,6 +468,9 @@ fn first_log(config: &Config, identity: &Identity, generation: Generation) -> Lo
     }
     if config.bridge {
         log.write(0, BRIDGE, Some(&[1]));
+    }
+    if let Some(set) = Capability::own_set() {
+        log.write(0, CAPABILITIES, Some(&set));
     }
     log.write(0, STATUS, Some(Declared::Joining.encode()));
     log

@@ -21,9 +21,10 @@
 //! | [`settle`] | the end of each input |
 //! | [`encode`] | turning queued messages into datagrams |
 //! | [`outbox`], [`events`] | the bounded output queues |
-//! | [`view`], [`snapshot`], [`readiness`] | the read API |
+//! | [`view`], [`snapshot`], [`readiness`], [`capabilities`] | the read API |
 //! | `map`, `no_map` | routing to the shared map, with and without the feature `map` |
 //! | `queries` | routing to the query component (feature `queries`) |
+//! | `messages` | routing to the direct message component (feature `messages`) |
 //! | `keys`, `addressees` | keys and replay protection (feature `encryption`) |
 //! | `rejections`, `rejection_log` | the senders of rejected datagrams (feature `std`) |
 //! | `storing`, `stored` | state that survives a restart (feature `store`) |
@@ -36,6 +37,7 @@
 
 #[cfg(feature = "encryption")]
 mod addressees;
+mod capabilities;
 mod challenge;
 mod clock;
 mod commands;
@@ -47,6 +49,8 @@ mod keys;
 mod machine;
 #[cfg(feature = "map")]
 mod map;
+#[cfg(feature = "messages")]
+mod messages;
 #[cfg(not(feature = "map"))]
 mod no_map;
 mod outbox;

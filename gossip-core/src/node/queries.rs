@@ -29,9 +29,9 @@ impl Node {
         while let Some(request) = self.queries.deferred.take(now, source) {
             if self.query_access(source) == Access::Granted {
                 let (env, effects) = (&self.env, &mut self.effects);
-                let next = self
-                    .queries
-                    .accept(env, effects, source, request.incoming(now));
+                let next =
+                    self.queries
+                        .accept(env, &self.members, effects, source, request.incoming(now));
                 self.follow_up(source, next);
                 released = true;
             }

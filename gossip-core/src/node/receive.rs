@@ -144,11 +144,15 @@ impl Node {
             Message::MapPull | Message::MapChunk | Message::MapWant | Message::MapRuns => {
                 self.on_map_message(source, &datagram, &mut budget)
             }
-            Message::Ask { .. } | Message::Answer { .. } => {
+            Message::Ask { .. } | Message::Answer { .. } | Message::QueryRefusal { .. } => {
                 // Without the feature, these kinds are dropped as unknown when decoding.
                 #[cfg(feature = "queries")]
                 self.on_query_message(source, &datagram);
             }
+            #[cfg(feature = "messages")]
+            Message::Direct(head) => self.on_direct(to, &datagram, head),
+            #[cfg(not(feature = "messages"))]
+            Message::Direct(_) => {}
         }
     }
 
@@ -197,7 +201,10 @@ impl Node {
             | Message::MapChunk
             | Message::MapWant
             | Message::MapRuns => count(&mut effects.metrics.dropped.own),
-            Message::Ask { .. } | Message::Answer { .. } => {
+            Message::Ask { .. }
+            | Message::Answer { .. }
+            | Message::QueryRefusal { .. }
+            | Message::Direct(_) => {
                 count(&mut effects.metrics.dropped.own);
             }
         }
@@ -259,5 +266,7 @@ pub(super) const fn sign_of(datagram: &Datagram<'_>) -> Sign {
         | Message::MapWant => Sign::Sending,
         // An application may take a minute to respond, so this is no recent proof.
         Message::Ask { .. } | Message::Answer { .. } => Sign::Sending,
+        // Heartbeats and pings suffice to prove that a member hears this node.
+        Message::QueryRefusal { .. } | Message::Direct(_) => Sign::Sending,
     }
 }

@@ -25,6 +25,10 @@ impl Node {
         if matches!(self.local.standing(), Standing::Leaving | Standing::Left) {
             self.queries.requester.end(&self.env, &mut self.effects);
         }
+        #[cfg(feature = "messages")]
+        if matches!(self.local.standing(), Standing::Leaving | Standing::Left) {
+            self.direct.sender.end(&mut self.effects);
+        }
         if self.local.has_left() {
             // Work that was due together with the last step of leaving would set timers again.
             self.effects.stale = Stale::default();
@@ -56,6 +60,8 @@ impl Node {
                 self.queries
                     .requester
                     .review(&self.env, &self.members, &mut self.effects, None);
+                #[cfg(feature = "messages")]
+                self.direct.sender.review(&self.members, &mut self.effects);
             }
             if verdicts {
                 deferred = self

@@ -39,6 +39,8 @@ impl Node {
         );
         #[cfg(feature = "queries")]
         self.queries.on_round(&self.env);
+        #[cfg(feature = "messages")]
+        self.direct.on_round(&self.env, &self.members);
         self.maintain();
         #[cfg(feature = "map")]
         self.shared_map.maintain(

@@ -2,7 +2,11 @@
 //! [context](crate::context) that it needs.
 
 pub(crate) mod anti_entropy;
+#[cfg(feature = "messages")]
+pub(crate) mod capabilities;
 pub(crate) mod clock_skew;
+#[cfg(feature = "messages")]
+pub(crate) mod direct;
 pub(crate) mod dissemination;
 pub(crate) mod failure;
 pub(crate) mod local;

@@ -17,6 +17,7 @@ use serde_json::{from_str, json, to_string, to_value};
 use super::*;
 use crate::api::command::Command;
 use crate::api::event::{DownReason, Event, JoinCause, SuspicionReason, UpCause};
+use crate::api::message::{MessageId, SendFailure};
 use crate::base::key_value::{MAX_VALUE, Policy};
 use crate::base::origin::Version;
 use crate::base::query_id::{QueryId, Targets};
@@ -138,6 +139,24 @@ fn events() -> Vec<Event> {
             answered: 3,
             missing: vec![id],
         },
+        Event::QueryRefused {
+            query: QueryId(7),
+            from: id,
+        },
+        Event::Message {
+            from: id,
+            topic: key("job"),
+            payload: text("run"),
+        },
+        Event::MessageDelivered {
+            message: MessageId(7),
+            to: id,
+        },
+        Event::MessageFailed {
+            message: MessageId(7),
+            to: id,
+            reason: SendFailure::TimedOut,
+        },
         Event::AgreementReached {
             key: key("schema"),
             value: Some(text("v5")),
@@ -230,6 +249,14 @@ fn commands() -> Vec<Command> {
             token: token(),
             payload: value.clone(),
         },
+        Command::send(id(), key.clone(), value.clone()),
+        Command::send_acked(
+            MessageId(7),
+            id(),
+            key.clone(),
+            value.clone(),
+            Duration::from_secs(2),
+        ),
         Command::Watch { key: key.clone() },
         Command::Unwatch { key: key.clone() },
         Command::Put {

@@ -14,6 +14,7 @@ use crate::base::origin::Origin;
 use crate::base::query_id::TICKET_BYTES;
 use crate::model::replica::{ChunkHead, DeltaPiece, Pull, VectorItem, Wanted};
 use crate::spec_tests::trace::unhex;
+use crate::wire::direct::DirectHead;
 use crate::wire::frame::{FRAME_HEADER_BYTES, FRAME_TRAILER_BYTES};
 use crate::wire::message::{HINT_BYTES, Item, Message};
 
@@ -78,7 +79,7 @@ fn body_of(body: &[u8]) -> Vec<Part> {
         }
         Message::MapWant => parts.push(list("wanted", sequence::<Wanted>(rest))),
         Message::PathProbe { .. } => parts.push(head("zeros", Part::raw("zeros", rest))),
-        Message::Ask { .. } => {
+        Message::Ask { .. } | Message::Direct(DirectHead::Data { .. }) => {
             let (name, payload) = codec::take::<&str>(rest).unwrap();
             parts.push(head("name", trace(&name)));
             parts.push(head("payload", Part::raw("the rest", payload)));
@@ -87,6 +88,8 @@ fn body_of(body: &[u8]) -> Vec<Part> {
         Message::Heartbeat { .. }
         | Message::Ping { .. }
         | Message::Pong { .. }
+        | Message::QueryRefusal { .. }
+        | Message::Direct(_)
         | Message::NameClaim { .. } => assert!(rest.is_empty()),
     }
     parts

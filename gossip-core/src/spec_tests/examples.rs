@@ -27,6 +27,7 @@ use crate::model::replica::{
     Replaces, Run, VectorItem, Wanted, Write,
 };
 use crate::protocol::anti_entropy::filter::bits_of;
+use crate::wire::direct::{DirectHead, SessionId};
 use crate::wire::frame::{self, ClusterTag, FRAME_HEADER_BYTES, FRAME_TRAILER_BYTES};
 use crate::wire::message::{
     Delta, ExchangeHead, Extent, Hint, Item, MapSummary, Message, ModeTag, PushHead, Resume, Split,
@@ -206,6 +207,11 @@ fn writes() -> [Vec<u8>; 2] {
 /// One datagram per kind, with its name in the specification.
 pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
     let hint = Hint::at(a().id, a().generation).0.to_vec();
+    let (nonce, session) = (
+        [1, 2, 3, 4],
+        SessionId([0x51, 0x52, 0x53, 0x54, 0x55, 0x56, 0x57, 0x58]),
+    );
+    let direct = |head, rest: &[Vec<u8>]| from_a(Message::Direct(head), rest);
     let ticket = Ticket([0, 0, 0xd1, 0x5e, 0xa5, 0xed]);
     let (log, rare) = (log_of_a(), rare_entries());
     let [first, second] = writes();
@@ -349,6 +355,46 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
             from_a(Message::Answer { ticket }, &[b"0.25".into()]),
         ),
         ("short-answer", framed(&ticket.0)),
+        (
+            "query-refusal",
+            from_a(Message::QueryRefusal { ticket }, &[]),
+        ),
+        (
+            "direct-open",
+            direct(
+                DirectHead::Open {
+                    nonce,
+                    padding: [0; 8],
+                },
+                &[],
+            ),
+        ),
+        (
+            "direct-accept",
+            direct(DirectHead::Accept { nonce, session }, &[]),
+        ),
+        (
+            "direct-data",
+            direct(
+                DirectHead::Data {
+                    session,
+                    number: 300,
+                    wants_receipt: true,
+                },
+                &[encoded(&"job"), b"run".into()],
+            ),
+        ),
+        (
+            "direct-receipt",
+            direct(
+                DirectHead::Receipt {
+                    session,
+                    number: 300,
+                },
+                &[],
+            ),
+        ),
+        ("direct-reset", direct(DirectHead::Reset { session }, &[])),
         (
             "map-pull",
             from_a(

@@ -10,6 +10,7 @@
 
 use postcard::take_from_bytes;
 
+use super::direct::DirectHead;
 use super::message::{
     HAS_MAP, HINT_BYTES, Hint, ITEM_KINDS, Item, MapSummary, Message, is_known, read_beat,
     read_clock,
@@ -152,7 +153,10 @@ impl<'a> Datagram<'a> {
             | Message::Pong { .. }
             | Message::NameClaim { .. } => rest.is_empty().then_some(nothing),
             Message::PathProbe { .. } => rest.iter().all(|byte| *byte == 0).then_some(nothing),
-            Message::Ask { .. } => read_query(rest).map(|_| nothing),
+            Message::Ask { .. } | Message::Direct(DirectHead::Data { .. }) => {
+                read_query(rest).map(|_| nothing)
+            }
+            Message::QueryRefusal { .. } | Message::Direct(_) => rest.is_empty().then_some(nothing),
             // An answer without a payload must use the short form.
             Message::Answer { .. } => (1..=MAX_VALUE).contains(&rest.len()).then_some(nothing),
         };
@@ -165,7 +169,7 @@ impl<'a> Datagram<'a> {
     }
 }
 
-/// Decodes the topic and payload of a query.
+/// Decodes the topic and payload of a query or a direct message.
 pub(crate) fn read_query(bytes: &[u8]) -> Option<(Key, &[u8])> {
     let (name, payload): (&str, _) = codec::take(bytes)?;
     let name = Key::new(name).ok()?;
@@ -254,7 +258,7 @@ pub(crate) struct Space<'b> {
 
 impl<'b> Space<'b> {
     /// A space whose target size is the whole buffer.
-    #[cfg(any(test, feature = "map", feature = "queries"))]
+    #[cfg(any(test, feature = "map", feature = "queries", feature = "messages"))]
     pub(crate) const fn all(buffer: &'b mut [u8]) -> Self {
         let fill = buffer.len();
         Self { buffer, fill }
@@ -282,7 +286,7 @@ impl<'b> Encoder<'b> {
 
     /// Writes the header of a body whose rest the caller encodes. Returns the header's length and
     /// the remaining buffer.
-    #[cfg(any(feature = "map", feature = "queries"))]
+    #[cfg(any(feature = "map", feature = "queries", feature = "messages"))]
     pub(crate) fn split(
         space: Space<'b>,
         sender: Origin,

@@ -171,7 +171,7 @@ impl<'a> Dissection<'a> {
             }
             Message::PathProbe { .. } => body.extend(items.bytes()),
             Message::Answer { .. } => body.extend(items.bytes()),
-            Message::Ask { .. } => {
+            Message::Ask { .. } | Message::Direct(_) => {
                 if let Some((name, payload)) = read_query(items.bytes()) {
                     codec::append(&mut body, &name.as_str());
                     body.extend(payload);
@@ -180,6 +180,7 @@ impl<'a> Dissection<'a> {
             Message::Heartbeat { .. }
             | Message::Ping { .. }
             | Message::Pong { .. }
+            | Message::QueryRefusal { .. }
             | Message::NameClaim { .. } => {}
         }
         let len = body.len();

@@ -10,6 +10,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::direct::DirectHead;
 use crate::api::config::Mode;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::query_id::Ticket;
@@ -82,20 +83,25 @@ pub(crate) enum Message {
     /// An answer to a query. The payload follows. An empty answer has a short form, which is only
     /// its [`Ticket`].
     Answer { ticket: Ticket },
+    /// The refusal of a query by an overloaded responder.
+    QueryRefusal { ticket: Ticket },
+    /// A step of the direct message protocol.
+    Direct(DirectHead),
 }
 
 /// Whether this build has the shared map. Without it, map items are skipped unparsed.
 pub(super) const HAS_MAP: bool = cfg!(feature = "map");
 
-/// Whether this build knows a message kind, which is the first byte of a message. Map and query
-/// kinds need their features. Kind 0 never occurs, because heartbeats use a short form.
+/// Whether this build knows a message kind, which is the first byte of a message. Map, query and
+/// direct message kinds need their features. Kind 0 never occurs: heartbeats use a short form.
 ///
 /// Add every new kind of [`Message`] here, or all nodes will drop it as unknown.
 pub(super) const fn is_known(kind: u8) -> bool {
     match kind {
         1..=5 | 10 => true,
         6..=9 => HAS_MAP,
-        11 | 12 => cfg!(feature = "queries"),
+        11..=13 => cfg!(feature = "queries"),
+        14 => cfg!(feature = "messages"),
         _ => false,
     }
 }
@@ -349,7 +355,10 @@ mod tests {
     fn has_feature(message: &Message) -> bool {
         match message {
             Message::MapPull | Message::MapChunk | Message::MapWant | Message::MapRuns => HAS_MAP,
-            Message::Ask { .. } | Message::Answer { .. } => cfg!(feature = "queries"),
+            Message::Ask { .. } | Message::Answer { .. } | Message::QueryRefusal { .. } => {
+                cfg!(feature = "queries")
+            }
+            Message::Direct(_) => cfg!(feature = "messages"),
             Message::Heartbeat { .. }
             | Message::Ping { .. }
             | Message::Pong { .. }

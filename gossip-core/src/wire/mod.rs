@@ -16,6 +16,7 @@
 //! - The encoding is canonical: whatever decodes re-encodes to the same bytes.
 
 pub(crate) mod datagram;
+pub(crate) mod direct;
 pub(crate) mod dissect;
 #[cfg(feature = "encryption")]
 pub(crate) mod encryption;

@@ -140,6 +140,16 @@ impl Metrics {
             map_conflicts,
             #[cfg(feature = "queries")]
             questions_refused,
+            #[cfg(feature = "messages")]
+            messages_sent,
+            #[cfg(feature = "messages")]
+            messages_received,
+            #[cfg(feature = "messages")]
+            messages_retransmitted,
+            #[cfg(feature = "messages")]
+            messages_failed,
+            #[cfg(feature = "messages")]
+            messages_refused,
             staging_dropped,
             outbox_dropped,
             events_lost,
@@ -213,6 +223,16 @@ impl Metrics {
             counter("gossip_map_conflicts_total", "Concurrent map writes detected.", map_conflicts),
             #[cfg(feature = "queries")]
             counter("gossip_questions_refused_total", "Incoming queries dropped because too many were being tracked.", questions_refused),
+            #[cfg(feature = "messages")]
+            counter("gossip_messages_sent_total", "Direct messages accepted for sending.", messages_sent),
+            #[cfg(feature = "messages")]
+            counter("gossip_messages_received_total", "Direct messages delivered to the application.", messages_received),
+            #[cfg(feature = "messages")]
+            counter("gossip_messages_retransmitted_total", "Retransmissions of acknowledged messages.", messages_retransmitted),
+            #[cfg(feature = "messages")]
+            counter("gossip_messages_failed_total", "Direct messages that ended unconfirmed or unsent.", messages_failed),
+            #[cfg(feature = "messages")]
+            counter("gossip_messages_refused_total", "Incoming direct messages dropped because the inbox was full.", messages_refused),
             counter("gossip_staging_dropped_total", "Partially received deltas that were dropped.", staging_dropped),
             counter("gossip_outbox_dropped_total", "Messages dropped because the outbox was full.", outbox_dropped),
             counter("gossip_events_lost_total", "Events dropped because the event queue overflowed.", events_lost),

@@ -38,6 +38,9 @@ pub(crate) const SETTINGS: &[u8] = &[9];
 /// The digest of `max_members` and `admit`, in four bytes. Without this entry they are unknown.
 pub(crate) const MEMBERSHIP_SETTINGS: &[u8] = &[10];
 
+/// The member's capabilities, as a bit set without trailing zero bytes. Absent if it has none.
+pub(crate) const CAPABILITIES: &[u8] = &[11];
+
 /// The key as text, or `None` if it is not an application key.
 pub(crate) fn user_key(key: &[u8]) -> Option<&str> {
     core::str::from_utf8(key)

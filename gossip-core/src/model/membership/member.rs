@@ -9,11 +9,12 @@ use super::ownership::{
     ValidationFields,
 };
 use crate::api::config::{DEFAULT_NEIGHBOURS, SettingsDigest};
+use crate::base::capability::Capability;
 use crate::base::identity::{Generation, Name, NodeId, is_reachable};
 use crate::base::time::{Instant, UnixTime};
 use crate::model::member_log::attribute::{
-    ADDRESS, DATACENTER, Declared, NAME, SETTINGS, STATUS, decode_address, decode_settings,
-    decode_up,
+    ADDRESS, CAPABILITIES, DATACENTER, Declared, NAME, SETTINGS, STATUS, decode_address,
+    decode_settings, decode_up,
 };
 use crate::model::member_log::log::Log;
 
@@ -218,6 +219,12 @@ impl Record {
     /// The member's neighbour count and settings digest. `None` if it uses the defaults.
     pub(crate) fn settings(&self) -> Option<(u8, SettingsDigest)> {
         decode_settings(self.log.get(SETTINGS)?)
+    }
+
+    /// Whether the member advertises a capability.
+    pub(crate) fn has_capability(&self, capability: Capability) -> bool {
+        let set = self.log().get(CAPABILITIES);
+        set.is_some_and(|set| capability.is_in(set))
     }
 
     /// How many neighbours the member observes.

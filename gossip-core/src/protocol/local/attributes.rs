@@ -7,7 +7,9 @@ use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::base::key_value::{Key, Value};
 use crate::context::{Effects, Env, Members};
-use crate::model::member_log::attribute::{LOG_TOMBSTONE_DIVISOR, MEMBERSHIP_SETTINGS};
+use crate::model::member_log::attribute::{
+    CAPABILITIES, LOG_TOMBSTONE_DIVISOR, MEMBERSHIP_SETTINGS,
+};
 use crate::model::member_log::log::Log;
 
 /// Writes or deletes several attributes atomically.
@@ -93,9 +95,10 @@ fn check(env: &Env, own: &Log, key: &[u8], value: Option<&[u8]>) -> Result<(), C
         return Err(CommandError::EntryTooLarge { size, limit });
     }
     // Tombstones do not count, since they are collected when live entries need the space. The
-    // membership digest is in the protocol's reserve, so that what fit in 0.2.0 still fits.
+    // entries added after 0.2.0 are in the protocol's reserve, so that what fit then still fits.
     let exempt = own
         .dead_size()
+        .saturating_add(own.size_of(CAPABILITIES))
         .saturating_add(own.size_of(MEMBERSHIP_SETTINGS));
     let size = own.size_with(env.age(), key, value);
     let size = size.saturating_sub(exempt);

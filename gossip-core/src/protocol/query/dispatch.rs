@@ -2,8 +2,9 @@
 
 use super::Queries;
 use super::responder::{QueryRequest, Reply};
+use crate::base::capability::Capability;
 use crate::base::origin::Origin;
-use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing};
+use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, count};
 use crate::protocol::trust::Source;
 use crate::wire::datagram::{Datagram, read_query};
 use crate::wire::message::Message;
@@ -52,7 +53,7 @@ impl Queries {
                     payload,
                 };
                 match access {
-                    Access::Granted => self.accept(env, effects, source, request),
+                    Access::Granted => self.accept(env, members, effects, source, request),
                     Access::Unauthorised => {
                         self.defer(env, members, source, request);
                         FollowUp::Validate
@@ -63,6 +64,11 @@ impl Queries {
             Message::Answer { ticket } => {
                 self.requester
                     .on_answer(env, effects, source.sender.id, ticket, body);
+                FollowUp::None
+            }
+            Message::QueryRefusal { ticket } => {
+                self.requester
+                    .on_refusal(env, effects, source.sender.id, ticket);
                 FollowUp::None
             }
             _ => FollowUp::None,
@@ -83,12 +89,27 @@ impl Queries {
     pub(crate) fn accept(
         &mut self,
         env: &Env,
+        members: &Members,
         effects: &mut Effects,
         source: Source,
         request: QueryRequest<'_>,
     ) -> FollowUp {
         let Source { address, sender } = source;
         self.deferred.remove(sender, request.ticket);
+        let ticket = request.ticket;
+        if !self.responder.admit(env, sender, ticket) {
+            count(&mut effects.metrics.questions_refused);
+            // An older requester would count the refusal as an unknown message.
+            let record = members.table.get(sender.id);
+            if record.is_some_and(|it| it.has_capability(Capability::QueryRefusals)) {
+                effects.send(Outgoing::Query(QueryOutgoing::Refusal {
+                    to: address,
+                    requester: sender,
+                    ticket,
+                }));
+            }
+            return FollowUp::None;
+        }
         let reply = self
             .responder
             .on_request(env, effects, address, sender, request);
@@ -108,6 +129,7 @@ impl Queries {
     /// Forgets the incoming requests that have expired.
     pub(crate) fn on_round(&mut self, env: &Env) {
         self.responder.forget(env);
+        self.responder.forget_retired(env);
         self.deferred.expire(env.now);
     }
 }

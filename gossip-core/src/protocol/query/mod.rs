@@ -77,6 +77,10 @@ impl Queries {
                 let fits = writer.put(&name.as_str()) && writer.append(payload.as_bytes());
                 fits.then(|| head.saturating_add(writer.len()))
             }
+            QueryOutgoing::Refusal { ticket, .. } => {
+                let refusal = Message::QueryRefusal { ticket: *ticket };
+                Some(Encoder::new(space, sender, refusal)?.len())
+            }
             QueryOutgoing::Answer {
                 requester, ticket, ..
             } => {

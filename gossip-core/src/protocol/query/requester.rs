@@ -90,7 +90,7 @@ enum TargetState {
     Awaited { times: u8, at: Instant },
     /// It has answered.
     Answered,
-    /// It is down, has left, or is unknown.
+    /// It is down, has left, is unknown, or has refused the request.
     Gone,
 }
 
@@ -250,6 +250,31 @@ impl Requester {
         if query.awaited == 0 {
             self.end_where(env, effects, |query, _| query.awaited == 0);
         }
+    }
+
+    /// Handles an overloaded target's refusal, and stops waiting for it (rule Q7).
+    pub(crate) fn on_refusal(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        from: NodeId,
+        ticket: Ticket,
+    ) {
+        let (index, secret) = parts(ticket);
+        let Some(query) = self.open.iter_mut().find(|query| query.secret == secret) else {
+            return;
+        };
+        let target = query.targets.get_mut(index);
+        let Some(target) = target.filter(|it| it.id == from && it.is_awaited()) else {
+            return;
+        };
+        target.state = TargetState::Gone;
+        query.awaited = query.awaited.saturating_sub(1);
+        effects.emit(Event::QueryRefused {
+            query: query.id,
+            from,
+        });
+        self.end_where(env, effects, |query, _| query.awaited == 0);
     }
 
     /// Stops waiting for targets that are gone. Checks only `one` if given, otherwise all.

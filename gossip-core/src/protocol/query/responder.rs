@@ -3,21 +3,28 @@
 //! Each request is emitted to the application once, however often it arrives. Its answer is cached
 //! and sent again for each retransmission. The answer is dropped after the requester's timeout, and
 //! the request a little later, when no duplicate can still be in flight.
+//!
+//! Under load, the oldest answered requests are *retired*: only their tickets are kept.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::api::command::CommandError;
 use crate::api::event::Event;
+use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
 use crate::base::query_id::{AnswerToken, MAX_QUERY_TIMEOUT, Ticket};
 use crate::base::time::Instant;
-use crate::context::{Effects, Env, count};
+use crate::context::{Effects, Env};
 
-/// The maximum number of remembered requests. Further ones are counted and dropped.
+/// The maximum number of requests that are remembered in full.
 const MAX_REMEMBERED_REQUESTS: usize = 1024;
+
+/// The maximum number of retired requests, at about 50 bytes each.
+const MAX_RETIRED_REQUESTS: usize = 65_536;
 
 /// The maximum total size of cached answers. Beyond it, the oldest is evicted and not sent again.
 const MAX_CACHED_ANSWER_BYTES: usize = 65_536;
@@ -30,6 +37,8 @@ const REQUEST_LINGER_INTERVALS: u32 = 10;
 pub(crate) struct Responder {
     /// Oldest first.
     requests: Vec<ReceivedRequest>,
+    /// The deadlines of the retired requests.
+    retired: BTreeMap<(NodeId, Ticket), Instant>,
 }
 
 #[derive(Debug)]
@@ -43,6 +52,8 @@ struct ReceivedRequest {
     /// The deadline for the answer.
     until: Instant,
     answer: AnswerState,
+    /// Whether the application has answered, even if the answer has been dropped since.
+    is_answered: bool,
     /// Whether the answer is waiting for address validation.
     is_held: bool,
 }
@@ -78,8 +89,25 @@ pub(crate) struct Reply {
 }
 
 impl Responder {
-    /// Handles a request. Emits it if it is new; for a duplicate, returns the cached answer, if
-    /// any.
+    /// Makes room for a request if it is new. Returns `false` if this node is overloaded.
+    pub(crate) fn admit(&mut self, env: &Env, requester: Origin, ticket: Ticket) -> bool {
+        if self.deadline(requester, ticket).is_some() {
+            return true;
+        }
+        self.forget(env);
+        if self.requests.len() >= MAX_REMEMBERED_REQUESTS
+            && self.retired.len() < MAX_RETIRED_REQUESTS
+            && let Some(oldest) = self.requests.iter().position(|it| it.is_answered)
+        {
+            let request = self.requests.remove(oldest);
+            self.retired
+                .insert((request.requester.id, request.ticket), request.until);
+        }
+        self.requests.len() < MAX_REMEMBERED_REQUESTS
+    }
+
+    /// Handles a request that [`Responder::admit`] has accepted. Emits it if it is new; for a
+    /// duplicate, returns the cached answer, if any.
     pub(crate) fn on_request(
         &mut self,
         env: &Env,
@@ -93,11 +121,10 @@ impl Responder {
             (request.requester, request.address) = (requester, address);
             return request.reply();
         }
-        self.forget(env);
-        if self.requests.len() >= MAX_REMEMBERED_REQUESTS {
-            count(&mut effects.metrics.questions_refused);
+        if self.retired.contains_key(&(requester.id, incoming.ticket)) {
             return None;
         }
+        debug_assert!(self.requests.len() < MAX_REMEMBERED_REQUESTS);
         let payload = Value::new(incoming.payload).ok()?;
         let left = Duration::from_millis(incoming.left.into()).min(MAX_QUERY_TIMEOUT);
         self.requests.push(ReceivedRequest {
@@ -111,6 +138,7 @@ impl Responder {
                 .saturating_add(incoming.payload.len()),
             until: env.now.saturating_add(left),
             answer: AnswerState::Awaited,
+            is_answered: false,
             is_held: false,
         });
         effects.emit(Event::Query {
@@ -147,6 +175,7 @@ impl Responder {
         let request = self.requests.iter_mut().find(is_open);
         let request = request.ok_or(CommandError::QuestionOver)?;
         request.answer = AnswerState::Cached(payload);
+        request.is_answered = true;
         let reply = request.reply().ok_or(CommandError::QuestionOver)?;
         self.bound(token);
         Ok(reply)
@@ -189,11 +218,9 @@ impl Responder {
     /// The deadline of a request that has been emitted.
     pub(crate) fn deadline(&self, requester: Origin, ticket: Ticket) -> Option<Instant> {
         let mut requests = self.requests.iter();
-        Some(
-            requests
-                .find(|request| request.is(requester, ticket))?
-                .until,
-        )
+        let request = requests.find(|request| request.is(requester, ticket));
+        let retired = || self.retired.get(&(requester.id, ticket)).copied();
+        request.map(|request| request.until).or_else(retired)
     }
 
     /// The cached answer to a request.
@@ -214,6 +241,16 @@ impl Responder {
         for request in &mut self.requests {
             request.until = request.until.saturating_add(gap);
         }
+        for until in self.retired.values_mut() {
+            *until = until.saturating_add(gap);
+        }
+    }
+
+    /// Forgets the retired requests whose duplicates can no longer arrive.
+    pub(crate) fn forget_retired(&mut self, env: &Env) {
+        let lingers = env.intervals(REQUEST_LINGER_INTERVALS);
+        self.retired
+            .retain(|_, until| env.now < until.saturating_add(lingers));
     }
 
     /// Drops expired answers, and forgets requests whose duplicates can no longer arrive.

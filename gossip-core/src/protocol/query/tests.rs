@@ -368,21 +368,25 @@ fn remembered_requests_are_bounded() {
         id: NodeId::from_u64(number),
         generation: generation(),
     };
-    for number in 100..1100 {
-        let incoming = QueryRequest {
-            ticket: Ticket([0; 6]),
-            left: 2000,
-            name: key("who"),
-            payload: b"",
-        };
-        responder.on_request(
-            &context.env,
-            &mut context.effects,
-            address(1),
-            requester(number),
-            incoming,
-        );
+    let mut admitted = 0;
+    for number in 100..1200 {
+        let ticket = Ticket([0; 6]);
+        if responder.admit(&context.env, requester(number), ticket) {
+            admitted += 1;
+            let incoming = QueryRequest {
+                ticket,
+                left: 2000,
+                name: key("who"),
+                payload: b"",
+            };
+            let (env, effects) = (&context.env, &mut context.effects);
+            responder.on_request(env, effects, address(1), requester(number), incoming);
+        }
     }
-    assert_eq!(requests(&mut context).len(), 1024 - 70);
-    assert_eq!(context.effects.metrics.questions_refused, 70 - 24);
+    assert_eq!((admitted, requests(&mut context).len()), (1024, 1024));
+    assert_eq!(ask(&mut responder, &mut context, 0, b""), None);
+    assert!(
+        requests(&mut context).is_empty(),
+        "a retired request is still a duplicate"
+    );
 }

@@ -14,7 +14,43 @@ use crate::model::replica::{
     Cursor, DeltaPiece, Frontier, VectorItem, Write, read_chunk, read_pull, read_wanted,
 };
 use crate::wire::datagram::read_query;
+use crate::wire::direct::{DirectHead, SessionId};
 use crate::wire::message::{Delta, Extent, Item, Message, ModeTag, Summary, read_beat, read_clock};
+
+impl fmt::Display for SessionId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "session {:016x}", u64::from_be_bytes(self.0))
+    }
+}
+
+impl fmt::Display for DirectHead {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Open { nonce, .. } => {
+                write!(f, "session request {:08x}", u32::from_be_bytes(nonce))
+            }
+            Self::Accept { nonce, session } => {
+                write!(f, "{session} for request {:08x}", u32::from_be_bytes(nonce))
+            }
+            Self::Data {
+                session,
+                number,
+                wants_receipt,
+            } => {
+                let kind = if wants_receipt {
+                    "acknowledged"
+                } else {
+                    "best-effort"
+                };
+                write!(f, "{kind} message {number} of {session}")
+            }
+            Self::Receipt { session, number } => {
+                write!(f, "receipt for message {number} of {session}")
+            }
+            Self::Reset { session } => write!(f, "reset of {session}"),
+        }
+    }
+}
 
 impl fmt::Display for Dissection<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -48,6 +84,14 @@ impl fmt::Display for Dissection<'_> {
             }
             Message::Answer { ticket } if items.is_empty() => write!(f, "answer to {ticket}"),
             Message::Answer { ticket } => write!(f, "answer to {ticket} {from}\n  {}", Text(items)),
+            Message::QueryRefusal { ticket } => write!(f, "refusal of query {ticket} {from}"),
+            Message::Direct(head) => {
+                write!(f, "{head} {from}")?;
+                let Some((topic, payload)) = read_query(items) else {
+                    return Ok(());
+                };
+                write!(f, "\n  {:?} = {}", topic.as_str(), Text(payload))
+            }
             Message::NameClaim { since } => {
                 write!(f, "name claim {from}: held since {since}")
             }

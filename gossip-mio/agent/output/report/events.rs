@@ -95,6 +95,14 @@ impl Line {
                 answered, missing, ..
             } => line("query_done", "answered", Tone::Plain)
                 .with_details(format!("{answered} answered, {} did not", missing.len())),
+            Event::QueryRefused { .. } => line("query_refused", "refused", Tone::Doubt)
+                .with_details("is overloaded and refused the query".to_owned()),
+            Event::Message { topic, payload, .. } => line("message", "message", Tone::Plain)
+                .with_details(format!("{topic}: {}", readable(payload))),
+            Event::MessageDelivered { message, .. } => line("message_delivered", "delivered", Tone::Plain)
+                .with_details(format!("confirmed message {}", message.0)),
+            Event::MessageFailed { message, reason, .. } => line("message_failed", "unconfirmed", Tone::Doubt)
+                .with_details(format!("message {}: {reason}", message.0)),
             Event::AgreementReached { key, value } => {
                 let details = match value {
                     Some(value) => format!("all members have {key} = {}", readable(value)),

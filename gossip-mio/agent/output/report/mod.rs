@@ -305,6 +305,10 @@ fn subject(event: &Event) -> Option<NodeId> {
         | Event::Broadcast { from: id, .. }
         | Event::Query { from: id, .. }
         | Event::Answer { from: id, .. }
+        | Event::QueryRefused { from: id, .. }
+        | Event::Message { from: id, .. }
+        | Event::MessageDelivered { to: id, .. }
+        | Event::MessageFailed { to: id, .. }
         | Event::MapChanged { writer: id, .. }
         | Event::SettingsDiffer { id, .. }
         | Event::ClockSkew { id, .. }

@@ -1,0 +1,153 @@
+//! Incoming direct messages: sessions, delivery and receipts.
+
+use alloc::collections::{BTreeMap, VecDeque};
+
+use rand_core::Rng;
+
+use super::transmit;
+use super::window::{Seen, Window};
+use crate::api::event::Event;
+use crate::base::identity::{Generation, NodeId};
+use crate::base::key_value::{Key, Value};
+use crate::base::origin::Origin;
+use crate::base::time::Instant;
+use crate::context::{Effects, Env, Members, Receiver, count};
+use crate::wire::datagram::read_query;
+use crate::wire::direct::{DirectHead, SessionId};
+
+/// The maximum number of delivered messages that the application has not polled. Further ones are
+/// dropped without a receipt, which makes their senders back off.
+const MAX_UNPOLLED_MESSAGES: usize = 1024;
+
+/// A session is forgotten after this long without traffic. It is well above the time for which a
+/// sender relies on a session, plus the longest timeout of a message.
+const SESSION_IDLE_TIMEOUT: core::time::Duration = core::time::Duration::from_secs(180);
+
+/// The sessions, at most one per member, and the messages that wait for the application.
+#[derive(Debug, Default)]
+pub(crate) struct Inbox {
+    sessions: BTreeMap<NodeId, Session>,
+    unpolled: VecDeque<(NodeId, Key, Value)>,
+}
+
+#[derive(Debug)]
+struct Session {
+    id: SessionId,
+    /// The sender's generation when it opened the session.
+    generation: Generation,
+    window: Window,
+    used_at: Instant,
+}
+
+impl Inbox {
+    /// Tells a live member its session, which is new unless this generation already has one.
+    ///
+    /// The response goes to the advertised address, so a forged request reveals nothing. Knowing
+    /// the session then authorises messages from any source address, as NAT requires.
+    pub(super) fn on_open(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        from: Origin,
+        nonce: [u8; 4],
+    ) {
+        if !members.table.is_live_under(from.id, from.generation) {
+            return;
+        }
+        let mut new = || Session {
+            // The generation keeps ids distinct even if a restart repeats the random seed.
+            id: SessionId(
+                (effects.rng.next_u64() ^ env.generation.stamp().to_bits()).to_le_bytes(),
+            ),
+            generation: from.generation,
+            window: Window::default(),
+            used_at: env.now,
+        };
+        let session = self.sessions.entry(from.id).or_insert_with(&mut new);
+        if session.generation != from.generation {
+            *session = new();
+        }
+        session.used_at = env.now;
+        let session = session.id;
+        let accept = DirectHead::Accept { nonce, session };
+        transmit(effects, Receiver::Member(from.id), accept, None);
+    }
+
+    /// Delivers a message unless it is a duplicate. Returns the response, if any.
+    pub(super) fn on_data(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        from: NodeId,
+        head: DirectHead,
+        body: &[u8],
+    ) -> Option<DirectHead> {
+        let DirectHead::Data {
+            session,
+            number,
+            wants_receipt,
+        } = head
+        else {
+            return None;
+        };
+        let has_capacity = self.has_capacity();
+        let Some(open) = self.sessions.get_mut(&from).filter(|it| it.id == session) else {
+            return Some(DirectHead::Reset { session });
+        };
+        open.used_at = env.now;
+        match open.window.seen(number) {
+            Seen::Unknown => return None,
+            Seen::Before => {}
+            Seen::Never if !has_capacity => {
+                count(&mut effects.metrics.messages_refused);
+                return None;
+            }
+            Seen::Never => {
+                let (topic, payload) = read_query(body)?;
+                let payload = Value::new(payload).ok()?;
+                open.window.record(number);
+                self.deliver(effects, from, topic, payload);
+            }
+        }
+        wants_receipt.then_some(DirectHead::Receipt { session, number })
+    }
+
+    pub(super) fn has_capacity(&self) -> bool {
+        self.unpolled.len() < MAX_UNPOLLED_MESSAGES
+    }
+
+    /// Queues a message for the application. The caller has checked the capacity.
+    pub(super) fn deliver(
+        &mut self,
+        effects: &mut Effects,
+        from: NodeId,
+        topic: Key,
+        payload: Value,
+    ) {
+        count(&mut effects.metrics.messages_received);
+        self.unpolled.push_back((from, topic, payload));
+    }
+
+    pub(super) fn poll(&mut self) -> Option<Event> {
+        let (from, topic, payload) = self.unpolled.pop_front()?;
+        Some(Event::Message {
+            from,
+            topic,
+            payload,
+        })
+    }
+
+    pub(super) fn has_message(&self) -> bool {
+        !self.unpolled.is_empty()
+    }
+
+    /// Forgets the sessions that are idle or whose members are no longer in the table.
+    pub(super) fn expire_sessions(&mut self, env: &Env, members: &Members) {
+        self.sessions.retain(|id, session| {
+            env.now.saturating_since(session.used_at) < SESSION_IDLE_TIMEOUT
+                && members.table.get(*id).is_some()
+        });
+        self.unpolled.shrink_to_fit();
+    }
+}

@@ -1,0 +1,107 @@
+//! Direct messages from one member to another, best effort or acknowledged.
+//!
+//! A sender first obtains a *session* from the receiver, then numbers its messages. The receiver
+//! keeps one deduplication window per session.
+//!
+//! | Module | Responsibility |
+//! |---|---|
+//! | [`sender`] | All outgoing messages: limits, deadlines, pacing and outcomes |
+//! | [`channel`] | The messages to one member: session, numbering and retransmission |
+//! | [`inbox`] | Incoming messages: sessions, delivery and receipts |
+//! | [`window`] | Deduplication within one session |
+//!
+//! # Invariants
+//!
+//! The first three give at-most-once delivery, whatever the delays and clocks:
+//!
+//! - A message is transmitted under only one session and one number.
+//! - A window delivers each number at most once.
+//! - A session ends with its window, and is never issued again.
+//! - A process never uses a number twice for one member, so a receipt proves delivery.
+//! - Each acknowledged message has exactly one outcome, at its timeout at the latest.
+
+mod channel;
+mod inbox;
+mod sender;
+mod window;
+
+use alloc::boxed::Box;
+
+use crate::api::event::Event;
+use crate::base::codec::Writer;
+use crate::base::key_value::{Key, Value};
+use crate::context::{DirectOutgoing, Effects, Env, Members, Outgoing, Receiver};
+use crate::wire::datagram::{Datagram, Encoder, Space};
+use crate::wire::direct::DirectHead;
+use crate::wire::message::Message;
+use inbox::Inbox;
+pub(crate) use sender::NewMessage;
+use sender::Sender;
+
+/// The direct message component. See the [module](self).
+#[derive(Debug, Default)]
+pub(crate) struct Direct {
+    pub(crate) sender: Sender,
+    pub(crate) inbox: Inbox,
+}
+
+impl Direct {
+    /// Handles a step of the protocol. `reply_to` is the source of the datagram.
+    pub(crate) fn on_message(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        reply_to: Receiver,
+        datagram: &Datagram<'_>,
+        head: DirectHead,
+    ) {
+        let from = datagram.sender;
+        match head {
+            DirectHead::Open { nonce, .. } => {
+                self.inbox.on_open(env, members, effects, from, nonce);
+            }
+            DirectHead::Data { .. } => {
+                let body = datagram.items.bytes();
+                if let Some(response) = self.inbox.on_data(env, effects, from.id, head, body) {
+                    transmit(effects, reply_to, response, None);
+                }
+            }
+            DirectHead::Accept { .. } | DirectHead::Receipt { .. } | DirectHead::Reset { .. } => {
+                self.sender.on_response(env, effects, from.id, head);
+            }
+        }
+    }
+
+    /// Takes the next outcome or incoming message. They bypass the node's event queue, so that its
+    /// overflow cannot lose a message that has been confirmed.
+    pub(crate) fn poll_event(&mut self) -> Option<Event> {
+        self.sender.poll_outcome().or_else(|| self.inbox.poll())
+    }
+
+    pub(crate) fn has_event(&self) -> bool {
+        self.sender.has_outcome() || self.inbox.has_message()
+    }
+
+    /// Forgets idle channels and sessions.
+    pub(crate) fn on_round(&mut self, env: &Env, members: &Members) {
+        self.sender.expire_channels(env);
+        self.inbox.expire_sessions(env, members);
+    }
+}
+
+fn transmit(effects: &mut Effects, to: Receiver, head: DirectHead, content: Option<(Key, Value)>) {
+    let message = DirectOutgoing { to, head, content };
+    effects.send(Outgoing::Direct(Box::new(message)));
+}
+
+/// Encodes a step of the protocol. `None` if it does not fit.
+pub(crate) fn write_direct(env: &Env, message: &DirectOutgoing, space: Space<'_>) -> Option<usize> {
+    let space = Space::all(space.buffer);
+    let (head, buffer) = Encoder::split(space, env.sender(), Message::Direct(message.head))?;
+    let mut writer = Writer::new(buffer);
+    let fits = message.content.as_ref().is_none_or(|(topic, payload)| {
+        writer.put(&topic.as_str()) && writer.append(payload.as_bytes())
+    });
+    fits.then(|| head.saturating_add(writer.len()))
+}

@@ -1,0 +1,386 @@
+//! Outgoing direct messages: limits, deadlines, pacing and outcomes.
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use rand_core::Rng;
+
+use super::channel::{Channel, Step};
+use super::inbox::Inbox;
+use super::transmit;
+use crate::api::command::CommandError;
+use crate::api::event::Event;
+use crate::api::message::{MAX_PENDING_MESSAGES, MessageId, SendFailure};
+use crate::base::capability::Capability;
+use crate::base::identity::{Generation, NodeId};
+use crate::base::key_value::{Key, Value};
+use crate::base::time::Instant;
+use crate::context::{Effects, Env, Members, Receiver, Timer, count};
+use crate::model::member_log::attribute::{Declared, STATUS};
+use crate::model::membership::{MemberState, Record};
+use crate::protocol::capabilities;
+use crate::wire::direct::DirectHead;
+
+/// The maximum number of datagrams per [`MESSAGE_BURST_PERIOD`], to all members together. A larger
+/// burst of full datagrams would overflow a default socket buffer.
+const MAX_MESSAGE_BURST: usize = 32;
+const MESSAGE_BURST_PERIOD: Duration = Duration::from_millis(1);
+
+/// The maximum timeout of an acknowledged message.
+const MAX_MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long a best-effort message waits for a session and its turn before it is dropped.
+const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The parameters of a send command.
+pub(crate) struct NewMessage {
+    pub(crate) to: NodeId,
+    pub(crate) topic: Key,
+    pub(crate) payload: Value,
+    /// The id and timeout of an acknowledged message.
+    pub(crate) ack: Option<(MessageId, Duration)>,
+}
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(crate) struct Sender {
+    /// The number of messages accepted so far. It exceeds every message number used.
+    next_serial: u64,
+    pending: BTreeMap<u64, Pending>,
+    /// The deadline and serial number of each pending message.
+    deadlines: BTreeSet<(Instant, u64)>,
+    channels: BTreeMap<NodeId, Channel>,
+    schedule: Schedule,
+    outcomes: VecDeque<(MessageId, NodeId, Result<(), SendFailure>)>,
+    /// The datagrams that may still be sent before `refills_at`.
+    budget: usize,
+    refills_at: Instant,
+}
+
+#[derive(Debug)]
+struct Pending {
+    to: NodeId,
+    topic: Key,
+    payload: Value,
+    /// `None` for a best-effort message.
+    id: Option<MessageId>,
+    deadline: Instant,
+    /// Its number, once it has been transmitted.
+    number: Option<u64>,
+}
+
+/// When each channel has to be polled next.
+#[derive(Debug, Default)]
+struct Schedule {
+    by_time: BTreeSet<(Instant, NodeId)>,
+    by_member: BTreeMap<NodeId, Instant>,
+}
+
+impl Schedule {
+    /// Schedules a channel, unless it is scheduled earlier.
+    fn advance(&mut self, id: NodeId, at: Instant) {
+        if self.by_member.get(&id).is_none_or(|set| at < *set) {
+            self.remove(id);
+            self.by_member.insert(id, at);
+            self.by_time.insert((at, id));
+        }
+    }
+
+    fn remove(&mut self, id: NodeId) {
+        if let Some(at) = self.by_member.remove(&id) {
+            self.by_time.remove(&(at, id));
+        }
+    }
+}
+
+impl Sender {
+    /// Accepts a message, and sends it if the window and the pacing allow.
+    ///
+    /// # Errors
+    /// [`CommandError`] if the message is too large, the member cannot receive it, or too many are
+    /// pending.
+    pub(crate) fn send(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        inbox: &mut Inbox,
+        message: NewMessage,
+    ) -> Result<(), CommandError> {
+        let NewMessage {
+            to,
+            topic,
+            payload,
+            ack,
+        } = message;
+        let size = topic.as_str().len();
+        let size = size.saturating_add(payload.as_bytes().len());
+        let limit = env.max_entry_bytes();
+        if size > limit {
+            return Err(CommandError::EntryTooLarge { size, limit });
+        }
+        let generation = check_receiver(members, to)?;
+        let is_local = to == env.own_id;
+        if self.pending.len().saturating_add(self.outcomes.len()) >= MAX_PENDING_MESSAGES
+            || is_local && !inbox.has_capacity()
+        {
+            return Err(CommandError::TooManyMessages);
+        }
+        count(&mut effects.metrics.messages_sent);
+        let id = ack.map(|(id, _)| id);
+        if is_local {
+            inbox.deliver(effects, to, topic, payload);
+            self.outcomes.extend(id.map(|id| (id, to, Ok(()))));
+            return Ok(());
+        }
+        self.review_one(members, effects, to);
+        let serial = self.next_serial;
+        self.next_serial = serial.saturating_add(1);
+        let timeout = ack.map_or(BEST_EFFORT_TIMEOUT, |(_, it)| it.min(MAX_MESSAGE_TIMEOUT));
+        let deadline = env.now.saturating_add(timeout);
+        let pending = Pending {
+            to,
+            topic,
+            payload,
+            id,
+            deadline,
+            number: None,
+        };
+        self.pending.insert(serial, pending);
+        self.deadlines.insert((deadline, serial));
+        let channel = self.channels.entry(to);
+        let channel = channel.or_insert_with(|| Channel::new(generation, serial));
+        channel.push(serial);
+        self.schedule.advance(to, env.now);
+        self.on_due(env, effects);
+        Ok(())
+    }
+
+    /// Handles a member's `Accept`, `Receipt` or `Reset`.
+    pub(super) fn on_response(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        from: NodeId,
+        head: DirectHead,
+    ) {
+        let Some(channel) = self.channels.get_mut(&from) else {
+            return;
+        };
+        match head {
+            DirectHead::Accept { nonce, session } => channel.on_accept(env.now, nonce, session),
+            DirectHead::Receipt { session, number } => {
+                if let Some(serial) = channel.on_receipt(env.now, session, number) {
+                    self.finish(effects, serial, Ok(()));
+                }
+            }
+            DirectHead::Reset { session } => {
+                for serial in channel.on_reset(session) {
+                    self.finish(effects, serial, Err(SendFailure::MemberRestarted));
+                }
+            }
+            DirectHead::Open { .. } | DirectHead::Data { .. } => return,
+        }
+        self.schedule.advance(from, env.now);
+        self.on_due(env, effects);
+    }
+
+    /// Fails the messages that have timed out, sends what is due, and sets the timer.
+    pub(crate) fn on_due(&mut self, env: &Env, effects: &mut Effects) {
+        let now = env.now;
+        while let Some(&(_, serial)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
+            // Its place in the window is free now.
+            if let Some(to) = self.finish(effects, serial, Err(SendFailure::TimedOut)) {
+                self.schedule.advance(to, now);
+            }
+        }
+        if self.refills_at <= now {
+            // Leave room in the outbox for heartbeats.
+            let share = usize::from(env.config.outbox).div_ceil(2);
+            self.budget = MAX_MESSAGE_BURST.min(share);
+            self.refills_at = now.saturating_add(MESSAGE_BURST_PERIOD);
+        }
+        while self.budget > 0
+            && let Some(&(_, to)) = self.schedule.by_time.first().filter(|(at, _)| *at <= now)
+        {
+            self.schedule.remove(to);
+            self.serve(env, effects, to);
+        }
+        self.set_timer(effects);
+    }
+
+    fn set_timer(&self, effects: &mut Effects) {
+        let send = self
+            .schedule
+            .by_time
+            .first()
+            .map(|(at, _)| match self.budget {
+                0 => self.refills_at.max(*at),
+                _ => *at,
+            });
+        let deadline = self.deadlines.first().map(|(at, _)| *at);
+        let next = deadline.map(|deadline| send.map_or(deadline, |send| send.min(deadline)));
+        effects.timers.set(Timer::Message, next);
+    }
+
+    /// Sends a channel's due datagrams within the budget, and reschedules it.
+    fn serve(&mut self, env: &Env, effects: &mut Effects, to: NodeId) {
+        while self.budget > 0
+            && let Some(channel) = self.channels.get_mut(&to)
+            && let Some(step) = channel.poll(env.now, || effects.rng.next_u32().to_le_bytes())
+        {
+            self.budget = self.budget.saturating_sub(1);
+            self.emit_step(effects, to, step);
+        }
+        if let Some(due) = self.channels.get(&to).and_then(|it| it.due(env.now)) {
+            // A channel that has used up the budget goes behind those that are waiting.
+            self.schedule.advance(to, due.max(env.next_instant()));
+        }
+    }
+
+    fn emit_step(&mut self, effects: &mut Effects, to: NodeId, step: Step) {
+        let to = Receiver::Member(to);
+        match step {
+            Step::Open { nonce } => {
+                let padding = [0; 8];
+                transmit(effects, to, DirectHead::Open { nonce, padding }, None);
+            }
+            Step::Data {
+                session,
+                number,
+                serial,
+                is_first,
+            } => {
+                let Some(message) = self.pending.get_mut(&serial) else {
+                    return debug_assert!(false, "a channel holds only pending messages");
+                };
+                message.number = Some(number);
+                let wants_receipt = message.id.is_some();
+                let head = DirectHead::Data {
+                    session,
+                    number,
+                    wants_receipt,
+                };
+                let content = (message.topic.clone(), message.payload.clone());
+                transmit(effects, to, head, Some(content));
+                if !is_first {
+                    count(&mut effects.metrics.messages_retransmitted);
+                }
+                if !wants_receipt {
+                    self.finish(effects, serial, Ok(()));
+                }
+            }
+        }
+    }
+
+    /// Removes a pending message and records its outcome. Returns its receiver.
+    fn finish(
+        &mut self,
+        effects: &mut Effects,
+        serial: u64,
+        outcome: Result<(), SendFailure>,
+    ) -> Option<NodeId> {
+        let message = self.pending.remove(&serial)?;
+        self.deadlines.remove(&(message.deadline, serial));
+        if let Some(channel) = self.channels.get_mut(&message.to) {
+            channel.remove(serial, message.number);
+        }
+        if outcome.is_err() {
+            count(&mut effects.metrics.messages_failed);
+        }
+        self.outcomes
+            .extend(message.id.map(|id| (id, message.to, outcome)));
+        Some(message.to)
+    }
+
+    /// Fails the messages to all members that are down, have left or have restarted.
+    pub(crate) fn review(&mut self, members: &Members, effects: &mut Effects) {
+        for id in self.channels.keys().copied().collect::<Vec<_>>() {
+            self.review_one(members, effects, id);
+        }
+    }
+
+    /// As [`Sender::review`], for one member.
+    pub(crate) fn review_one(&mut self, members: &Members, effects: &mut Effects, id: NodeId) {
+        let Some(channel) = self.channels.get(&id) else {
+            return;
+        };
+        let failure = match members.table.get(id).map(reachable_generation) {
+            None => SendFailure::MemberDown,
+            Some(Err(failure)) => failure,
+            Some(Ok(generation)) if generation == channel.generation => return,
+            Some(Ok(_)) => SendFailure::MemberRestarted,
+        };
+        self.close(effects, id, failure);
+    }
+
+    /// Fails all messages, because this node is leaving.
+    pub(crate) fn end(&mut self, effects: &mut Effects) {
+        while let Some(id) = self.channels.keys().next().copied() {
+            self.close(effects, id, SendFailure::Left);
+        }
+    }
+
+    fn close(&mut self, effects: &mut Effects, id: NodeId, failure: SendFailure) {
+        self.schedule.remove(id);
+        if let Some(channel) = self.channels.remove(&id) {
+            for serial in channel.serials() {
+                self.finish(effects, serial, Err(failure));
+            }
+        }
+        self.set_timer(effects);
+    }
+
+    pub(super) fn poll_outcome(&mut self) -> Option<Event> {
+        let (message, to, outcome) = self.outcomes.pop_front()?;
+        Some(match outcome {
+            Ok(()) => Event::MessageDelivered { message, to },
+            Err(reason) => Event::MessageFailed {
+                message,
+                to,
+                reason,
+            },
+        })
+    }
+
+    pub(super) fn has_outcome(&self) -> bool {
+        !self.outcomes.is_empty()
+    }
+
+    /// Forgets the channels that have neither messages nor a usable session.
+    pub(super) fn expire_channels(&mut self, env: &Env) {
+        self.channels.retain(|id, channel| {
+            let is_idle = channel.is_idle(env.now);
+            if is_idle {
+                self.schedule.remove(*id);
+            }
+            !is_idle
+        });
+        self.outcomes.shrink_to_fit();
+    }
+}
+
+/// Checks that a member can receive messages, and returns its generation.
+fn check_receiver(members: &Members, id: NodeId) -> Result<Generation, CommandError> {
+    let record = members.table.get(id);
+    let record = record.filter(|record| record.state() != MemberState::Removed);
+    let record = record.ok_or(CommandError::UnknownMember(id))?;
+    let generation = reachable_generation(record).ok();
+    // The capabilities precede the status in a log, so they are unknown while that is missing.
+    let generation = generation.filter(|_| record.log().get(STATUS).is_some());
+    let generation = generation.ok_or(CommandError::MemberNotUp(id))?;
+    capabilities::require(Capability::Messages, [record])?;
+    Ok(generation)
+}
+
+/// A member's generation, unless it is down or has left.
+fn reachable_generation(record: &Record) -> Result<Generation, SendFailure> {
+    match (record.state(), record.declared()) {
+        (MemberState::Left, _) | (_, Declared::Leaving | Declared::Left) => {
+            Err(SendFailure::MemberLeft)
+        }
+        (MemberState::Down | MemberState::Removed, _) => Err(SendFailure::MemberDown),
+        (MemberState::Live, _) => Ok(record.log().generation()),
+    }
+}
