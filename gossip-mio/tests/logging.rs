@@ -184,6 +184,21 @@ fn a_crash_is_logged_with_its_evidence() {
 }
 
 #[test]
+fn a_failed_message_is_logged_without_its_content() {
+    let records = capture(|| {
+        let mut cluster = Cluster::of(3).form();
+        let (id, to) = (gossip_core::MessageId(1), cluster.id(2));
+        cluster.crash(2);
+        let send = Command::send_acked(id, to, key("private"), value("private"), SECOND / 2);
+        cluster.command(0, send);
+        cluster.pass(SECOND);
+    });
+    let failed = with_message(&records, "a message failed");
+    assert!(failed.len() == 1 && failed[0].has("reason", "TimedOut"));
+    assert!(!format!("{records:?}").contains("private"));
+}
+
+#[test]
 fn a_node_warns_once_if_no_seed_answers() {
     let records = capture(|| {
         let mut nodes = Loopback::new(2);

@@ -141,6 +141,10 @@ fn log_fault(env: &Env, logger: &mut Logger, event: &Event) {
             log_limited!(warn, logger, now, "repair", "a peer's map does not fit; raise max_map",
                 peer = %id);
         }
+        #[cfg(feature = "queries")]
+        Event::QueryRefused { from, .. } => {
+            log!(debug, logger, "message", "an overloaded member refused a query", peer = %from);
+        }
         Event::MapDropped { .. } => {
             log_limited!(warn, logger, now, "repair", "dropped a pruned map value");
         }

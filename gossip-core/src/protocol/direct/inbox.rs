@@ -9,6 +9,7 @@ use super::window::{Seen, Window};
 use crate::api::event::Event;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::{Key, Value};
+use crate::base::logging::{log, log_limited};
 use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, Receiver, count};
@@ -53,6 +54,8 @@ impl Inbox {
         nonce: [u8; 4],
     ) {
         if !members.table.is_live_under(from.id, from.generation) {
+            log!(debug, effects.logger, "message", "refused a session of a member that is not up",
+                peer = %from.id);
             return;
         }
         let mut new = || Session {
@@ -93,6 +96,8 @@ impl Inbox {
         };
         let has_capacity = self.has_capacity();
         let Some(open) = self.sessions.get_mut(&from).filter(|it| it.id == session) else {
+            log!(debug, effects.logger, "message", "dropped a message of an unknown session",
+                peer = %from);
             return Some(DirectHead::Reset { session });
         };
         open.used_at = env.now;
@@ -100,6 +105,8 @@ impl Inbox {
             Seen::Unknown => return None,
             Seen::Before => {}
             Seen::Never if !has_capacity => {
+                log_limited!(warn, effects.logger, env.now, "message",
+                    "refused a message because too many are unread", peer = %from);
                 count(&mut effects.metrics.messages_refused);
                 return None;
             }

@@ -15,6 +15,7 @@ use crate::api::message::{MAX_PENDING_MESSAGES, MessageId, SendFailure};
 use crate::base::capability::Capability;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::{Key, Value};
+use crate::base::logging::log;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, Receiver, Timer, count};
 use crate::model::member_log::attribute::{Declared, STATUS};
@@ -266,6 +267,8 @@ impl Sender {
                 transmit(effects, to, head, Some(content));
                 if !is_first {
                     count(&mut effects.metrics.messages_retransmitted);
+                    log!(trace, effects.logger, "message", "retransmitted a message",
+                        peer = %message.to, number = number);
                 }
                 if !wants_receipt {
                     self.finish(effects, serial, Ok(()));
@@ -286,7 +289,9 @@ impl Sender {
         if let Some(channel) = self.channels.get_mut(&message.to) {
             channel.remove(serial, message.number);
         }
-        if outcome.is_err() {
+        if let Err(reason) = outcome {
+            log!(debug, effects.logger, "message", "a message failed",
+                peer = %message.to, reason = ?reason);
             count(&mut effects.metrics.messages_failed);
         }
         self.outcomes

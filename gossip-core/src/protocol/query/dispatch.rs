@@ -3,6 +3,7 @@
 use super::Queries;
 use super::responder::{QueryRequest, Reply};
 use crate::base::capability::Capability;
+use crate::base::logging::log_limited;
 use crate::base::origin::Origin;
 use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, count};
 use crate::protocol::trust::Source;
@@ -98,6 +99,8 @@ impl Queries {
         self.deferred.remove(sender, request.ticket);
         let ticket = request.ticket;
         if !self.responder.admit(env, sender, ticket) {
+            log_limited!(warn, effects.logger, env.now, "message",
+                "refused a query because too many are open", peer = %sender.id);
             count(&mut effects.metrics.questions_refused);
             // An older requester would count the refusal as an unknown message.
             let record = members.table.get(sender.id);
