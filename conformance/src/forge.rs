@@ -34,6 +34,10 @@ pub mod message {
     pub const ASK: u8 = 11;
     /// The answer to a query.
     pub const ANSWER: u8 = 12;
+    /// The refusal of a query.
+    pub const QUERY_REFUSAL: u8 = 13;
+    /// A step of the direct message protocol.
+    pub const DIRECT: u8 = 14;
 }
 
 /// The kinds of items in exchanges and pushes, in the order in which the core declares them.
@@ -181,6 +185,20 @@ impl Body {
         self.0.push(message::ANSWER);
         self.0.extend(ticket);
         self
+    }
+
+    /// Appends a request for a direct message session.
+    #[must_use]
+    pub fn direct_open(mut self) -> Self {
+        self.0.extend([message::DIRECT, 0, 1, 2, 3, 4]);
+        self.fixed(0)
+    }
+
+    /// Appends an acknowledged direct message with the shortest topic and no payload.
+    #[must_use]
+    pub fn direct_data(self, session: u64, number: u64) -> Self {
+        let head = self.byte(message::DIRECT).byte(2).fixed(session);
+        head.varint(number).byte(1).bytes(b"t")
     }
 
     /// Starts a body with the sender's id and generation.

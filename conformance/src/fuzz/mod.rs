@@ -11,8 +11,8 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use gossip_core::{
-    Command, Config, Dissection, Event, Identity, Instant, Key, Node, QueryId, Targets, UnixTime,
-    Value,
+    Command, Config, Dissection, Event, Identity, Instant, Key, MessageId, Node, QueryId, Targets,
+    UnixTime, Value,
 };
 
 use crate::forge;
@@ -82,7 +82,22 @@ impl Trio {
         }
         cluster.pass(FORMS);
         cluster.ask();
+        cluster.send_messages();
         cluster
+    }
+
+    /// Exchanges acknowledged messages between the first two nodes, so that both have sessions.
+    fn send_messages(&mut self) {
+        let ids: Vec<_> = self.nodes.iter().take(2).map(Node::id).collect();
+        for (number, to) in ids.into_iter().rev().enumerate() {
+            let topic = Key::new("job").expect("a valid key");
+            let send = Command::send_acked(MessageId(1), to, topic, Value::default(), FORMS);
+            if let Some(node) = self.nodes.get_mut(number) {
+                let accepted = node.handle_command(self.now, send);
+                accepted.expect("the member is up");
+            }
+            self.settle(number);
+        }
     }
 
     /// The first node asks the others something.

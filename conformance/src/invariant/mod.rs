@@ -8,6 +8,7 @@
 //! - [`History`]: a view never regresses, and never contains what was not written.
 //! - [`Maps`]: no map value is lost, resurrected or misreported.
 //! - [`Queries`]: each member answers once or is missing, and each query ends once and in time.
+//! - [`Messages`]: each direct message is delivered at most once, and has one truthful outcome.
 //! - [`Words`]: the events that nodes emit are true.
 //! - [`Truth`]: all views match the ground truth at quiescence, that is, once the faults have ended
 //!   and updates have had time to spread.
@@ -17,6 +18,7 @@ mod broadcasts;
 mod forge;
 mod history;
 mod maps;
+mod messages;
 mod queries;
 mod quiescence;
 pub mod step;
@@ -32,6 +34,7 @@ pub use broadcasts::Broadcasts;
 pub use history::History;
 pub(crate) use maps::Clocks;
 pub use maps::{Held as HeldWrite, MapView, MapViolation, Maps};
+pub use messages::{MessageViolation, Messages};
 pub use queries::{Queries, QueryViolation};
 pub use quiescence::{Fate, Truth};
 pub use view::{Attribute, Mark, MemberView, View};
@@ -250,6 +253,8 @@ pub enum Violation {
     Map(MapViolation),
     /// A violated invariant of queries.
     Query(QueryViolation),
+    /// A violated invariant of direct messages.
+    Message(MessageViolation),
     /// A write has not reached all nodes within the latency bound.
     Late {
         /// The age of the write.
@@ -459,6 +464,7 @@ impl fmt::Display for Violation {
             ),
             Self::Map(wrong) => wrong.fmt(f),
             Self::Query(wrong) => wrong.fmt(f),
+            Self::Message(wrong) => wrong.fmt(f),
             Self::Late { age, limit } => write!(
                 f,
                 "has not read a write after {age:?}; the limit is {limit:?}"

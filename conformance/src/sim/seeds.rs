@@ -50,6 +50,8 @@ pub enum Stream {
     Limits,
     /// A plan's queries and answers.
     Queries,
+    /// A plan's direct messages.
+    Messages,
     /// The data that a disk loses in a crash.
     Disk {
         /// The host's number.
@@ -104,6 +106,7 @@ impl Seeds {
             Stream::LastDeath => (13, 0, 0),
             Stream::Narrow => (14, 0, 0),
             Stream::Queries => (15, 0, 0),
+            Stream::Messages => (15, 1, 0),
             Stream::Disk { host, life } => (16, host, life),
             Stream::Disks => (17, 0, 0),
             Stream::Clocks => (18, 0, 0),

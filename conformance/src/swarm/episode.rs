@@ -62,7 +62,7 @@ pub enum What {
     /// A node writes to the shared map: [`Command::Put`], [`Command::Delete`] or
     /// [`Command::Resolve`].
     Map(HostId, Command),
-    /// A node queries others: [`Command::Query`].
+    /// A host sends a query or a direct message.
     Query(HostId, Command),
     /// A node makes many writes at once.
     Burst(HostId, Writes),

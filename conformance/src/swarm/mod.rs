@@ -21,6 +21,7 @@ mod hosts;
 mod last_death;
 mod links;
 mod load;
+mod messages;
 mod networks;
 mod outcome;
 mod plan;

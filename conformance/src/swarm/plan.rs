@@ -11,7 +11,7 @@ use super::last_death::{self, LastDeath};
 use super::random::{choose, within};
 use super::sustained::Sustained;
 use super::{
-    capacity, clocks, disks, faults, links, load, queries, restarts, settings, shared_map,
+    capacity, clocks, disks, faults, links, load, messages, queries, restarts, settings, shared_map,
 };
 use crate::sim::network::{Delay, Effect, Fault, Links, Scope};
 use crate::sim::{
@@ -160,6 +160,9 @@ impl Plan {
             &places,
             (sustained.as_ref(), links),
         ));
+        if dimensions == Dimensions::Trial {
+            messages::draw(seed, &mut episodes, hosts, ends);
+        }
         episodes.sort_by_key(|episode| (episode.begins, episode.number));
         Self {
             seed,

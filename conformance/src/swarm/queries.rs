@@ -69,6 +69,10 @@ pub(super) fn words(command: &Command) -> String {
             timeout,
             ..
         } => format!("asks {targets:?} for {timeout:?} (query {})", id.0),
+        Command::Send { to, .. } => format!("sends a best-effort message to {to}"),
+        Command::SendAcked {
+            id, to, timeout, ..
+        } => format!("sends message {} to {to} within {timeout:?}", id.0),
         other => format!("is told to {other:?}"),
     }
 }

@@ -72,6 +72,19 @@ fn a_stranger_gets_no_more_bytes_than_it_sends_until_it_echoes_a_token() {
             liar().answer([1; 6]).bytes(&[7; 100]),
         ),
         ("a short answer to none", Body(vec![1; 6])),
+        ("a session request", liar().direct_open()),
+        (
+            "a member's session request from elsewhere",
+            Body::from(member.origin, member.generation).direct_open(),
+        ),
+        (
+            "a direct message without a session",
+            liar().direct_data(1, 0),
+        ),
+        (
+            "a member's direct message with a guessed session",
+            Body::from(member.origin, member.generation).direct_data(1, u64::MAX),
+        ),
         ("its own name", namesake().heartbeat(1)),
         ("its own name in a SYN", namesake().exchange(1, 7)),
         ("a claim", namesake().claim(u64::MAX)),

@@ -32,6 +32,7 @@ mod map_capacity;
 mod map_lies;
 mod map_memory;
 mod map_schedules;
+mod messages;
 mod networks;
 mod partition;
 mod paths;

@@ -12,6 +12,8 @@ mod joining;
 mod large_map;
 mod leaving;
 mod limits;
+#[cfg(all(feature = "messages", feature = "queries", feature = "unstable"))]
+mod messages;
 #[cfg(feature = "map")]
 mod nat;
 mod queries;

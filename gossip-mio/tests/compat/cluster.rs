@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{fs, thread};
 
+use gossip_mio::gossip_core::{Command, Key, MessageId, Name, NodeId, Status, Value as Payload};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -328,4 +329,39 @@ fn assert_all_have(agents: &[Agent], acknowledged: &[Acknowledged]) {
             },
         );
     }
+}
+
+#[test]
+#[ignore = "needs the agent of a release: run .ci/compat"]
+fn a_send_names_a_released_agent_and_succeeds_after_its_upgrade() {
+    let cluster = Cluster::new(Keys::None);
+    let mut old = cluster.start(&released_agent(), "old", None);
+    let mut config = gossip_mio::Config::new("sender", "127.0.0.1:0".parse().unwrap());
+    let name = cluster.dir.path().file_name().unwrap();
+    config.node.cluster = name.to_str().unwrap().to_owned();
+    config.seeds = vec![old.address.clone()];
+    let (node, _events) = gossip_mio::spawn(config).unwrap();
+    let to = NodeId::of(&Name::new("old").unwrap());
+    let send = || {
+        let (topic, payload) = (Key::new("job").unwrap(), Payload::new("run").unwrap());
+        let timeout = Duration::from_secs(30);
+        node.command(Command::send_acked(
+            MessageId(1),
+            to,
+            topic,
+            payload,
+            timeout,
+        ))
+    };
+    let is_up = || node.read(|node| node.member(to).is_some_and(|it| it.status() == Status::Up));
+    eventually("the released agent is up", || is_up().then_some(()));
+    let expected = "member old does not support direct messages: upgrade it";
+    if std::env::var("COMPAT_VERSION").unwrap() == "0.2.0" {
+        assert_eq!(send().unwrap_err().to_string(), expected);
+    }
+
+    old.stop();
+    let new = cluster.restart(&current_agent(), &old);
+    eventually("a send is accepted", || send().ok());
+    new.wait_for_event("message", |event| event["payload"] == "run");
 }

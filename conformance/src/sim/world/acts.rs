@@ -28,6 +28,7 @@ impl World {
             Action::Slow(id, lag) => {
                 self.host_mut(id)?.lag = lag;
                 self.queries.excuse(self.host(id).node_id());
+                self.messages.excuse(self.host(id).node_id());
                 // The timer that is queued may now be too early, or too late.
                 self.arm(id);
                 None
@@ -141,6 +142,7 @@ impl World {
         self.inspector.forget(self.now, host);
         self.broadcasts.end(node_id);
         self.queries.end(node_id);
+        self.messages.end(node_id);
         // What it wrote lives on only in others, and its next life replaces it.
         self.writes.retain(|(origin, _), _| *origin != node_id);
         None
@@ -149,6 +151,7 @@ impl World {
     fn pause(&mut self, id: HostId) -> Option<HostId> {
         let node_id = self.host(id).node_id();
         self.queries.excuse(node_id);
+        self.messages.excuse(node_id);
         let host = self.host_mut(id)?;
         host.process = match core::mem::replace(&mut host.process, Process::Off) {
             Process::Running(node) => Process::Paused(node, SocketBuffer::default()),
@@ -202,6 +205,16 @@ impl World {
         self.command(id, Command::SetWallClock { wall }).map(|_| id)
     }
 
+    /// Makes a running node advertise no capabilities, like version 0.2.0, until it restarts.
+    #[doc(hidden)]
+    pub fn withdraw_capabilities(&mut self, id: HostId) {
+        let process = self.hosts.get_mut(id.position()).map(|it| &mut it.process);
+        if let Some(Process::Running(node)) = process {
+            node.withdraw_capabilities();
+            self.settle(id);
+        }
+    }
+
     /// Gives a node a command. `None` where no node runs that could take it.
     pub(super) fn command(
         &mut self,
@@ -231,6 +244,8 @@ impl World {
             Command::Query { id, timeout, .. } => Some((*id, *timeout)),
             _ => None,
         };
+        let is_message = matches!(command, Command::Send { .. } | Command::SendAcked { .. });
+        let message = is_message.then(|| command.clone());
         let is_late = !host.lag.is_zero();
         let of_map = match &command {
             Command::Put { key, .. } | Command::Delete { key } | Command::Resolve { key, .. } => {
@@ -255,6 +270,13 @@ impl World {
             self.queries.asked(node_id, query, until);
             if is_late {
                 self.queries.excuse(node_id);
+            }
+        }
+        if let (Ok(()), Some(message)) = (accepted, message) {
+            self.messages
+                .sent(node_id, &message, now.since(Time::START));
+            if is_late {
+                self.messages.excuse(node_id);
             }
         }
         self.settle(id);

@@ -141,6 +141,9 @@ impl World {
             if let Some(violation) = self.queries.observe(host.node_id(), event, since) {
                 self.inspector.report(now, id, violation);
             }
+            if let Some(violation) = self.messages.observe(host.node_id(), event) {
+                self.inspector.report(now, id, violation);
+            }
             self.inspector.told(now, host, event);
         }
         self.answer(id, told);

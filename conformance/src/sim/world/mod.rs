@@ -25,7 +25,7 @@ use super::queue::{Due, Queue};
 use super::seeds::{Seeds, Stream, between};
 use super::time::{Time, nanos};
 use super::trace::TraceHash;
-use crate::invariant::{Broadcasts, Fate, MapView, Queries, Truth, View, Violation};
+use crate::invariant::{Broadcasts, Fate, MapView, Messages, Queries, Truth, View, Violation};
 use crate::num::{narrow, position};
 
 /// A simulated world. One seed determines everything that happens in it.
@@ -44,6 +44,7 @@ pub struct World {
     writes: BTreeMap<(NodeId, Key), Option<Value>>,
     broadcasts: Broadcasts,
     queries: Queries,
+    messages: Messages,
     answers: Option<Answers>,
     inspector: Inspector,
     trace: TraceHash,
@@ -112,6 +113,7 @@ impl World {
             writes: BTreeMap::new(),
             broadcasts: Broadcasts::default(),
             queries: Queries::default(),
+            messages: Messages::default(),
             answers: Some(Answers::default()),
             inspector: Inspector::default(),
             trace: TraceHash::default(),
@@ -441,6 +443,7 @@ impl World {
             let missing = |writer: &NodeId| self.broadcasts.missing(host.node_id(), *writer, now);
             wrong.extend(writers.filter_map(missing));
             wrong.extend(self.queries.late(host.node_id(), now));
+            wrong.extend(self.messages.late(host.node_id(), now));
             let suspected = self.inspector.suspected_by(host.node_id());
             wrong.extend(suspected.map(|about| Violation::SuspicionWithoutEnd { about }));
             found.extend(wrong.into_iter().map(|violation| Finding {

@@ -1,0 +1,297 @@
+//! Black-box tests of direct messages, capabilities and query overload.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::string::ToString;
+
+use rand_chacha::ChaCha8Rng;
+use rand_core::{Rng, SeedableRng};
+
+use super::*;
+use crate::api::message::{MAX_PENDING_MESSAGES, MessageId, SendFailure};
+use crate::base::capability::Capability;
+use crate::base::query_id::{QueryId, Targets};
+use crate::protocol::capabilities::require;
+use crate::protocol::direct::Direct;
+
+/// When [`pair`] has formed, in milliseconds.
+const FORMED: u64 = 4000;
+
+fn pair() -> [Node; 2] {
+    let mut nodes = [node_with("a", 1, |_| {}), node_with_seed("b", 2, 1)];
+    play(&mut nodes, 0, FORMED);
+    nodes
+}
+
+fn topic() -> Key {
+    Key::new("job").unwrap()
+}
+
+fn acked(number: u64, to: NodeId) -> Command {
+    let payload = Value::new(number.to_le_bytes()).unwrap();
+    Command::send_acked(
+        MessageId(number),
+        to,
+        topic(),
+        payload,
+        Duration::from_secs(2),
+    )
+}
+
+/// The numbers in the payloads of the delivered messages.
+fn delivered(events: &[Event]) -> Vec<u64> {
+    let numbers = events.iter().filter_map(|event| match event {
+        Event::Message { payload, .. } => payload.as_bytes().try_into().ok(),
+        _ => None,
+    });
+    numbers.map(u64::from_le_bytes).collect()
+}
+
+fn outcomes(events: &[Event]) -> Vec<(u64, Result<(), SendFailure>)> {
+    let outcomes = events.iter().filter_map(|event| match event {
+        Event::MessageDelivered { message, .. } => Some((message.0, Ok(()))),
+        Event::MessageFailed {
+            message, reason, ..
+        } => Some((message.0, Err(*reason))),
+        _ => None,
+    });
+    outcomes.collect()
+}
+
+/// Delivers everything that one node of a pair has to send, without polling events.
+fn relay(nodes: &mut [Node; 2], from: usize, now: u64) {
+    let source = own(&nodes[from]).address();
+    nodes[from].handle_timeout(at(now));
+    for (_, datagram) in sent(&mut nodes[from], at(now)) {
+        nodes[1 - from].handle_datagram(at(now), source, &datagram);
+    }
+}
+
+/// The network loses datagrams and replays any that it has ever carried, the receiver forgets its
+/// sessions, and both nodes raise their generations.
+#[test]
+fn no_replay_or_loss_of_state_delivers_a_message_twice() {
+    for seed in 0..3 {
+        let rng = &mut ChaCha8Rng::seed_from_u64(seed);
+        let mut nodes = pair();
+        let to = nodes[1].id();
+        let (mut recorded, mut emitted) = (Vec::new(), Vec::new());
+        for step in 0..1000 {
+            let now = at(FORMED + 10 * step);
+            if step < 700 {
+                nodes[0].handle_command(now, acked(step, to)).unwrap();
+            }
+            match rng.next_u32() % 200 {
+                0..4 => {
+                    emitted.extend(events(&mut nodes[1]));
+                    *nodes[1].direct = Direct::default();
+                }
+                4 => nodes[0].raise_generation(),
+                5 => nodes[1].raise_generation(),
+                _ => {}
+            }
+            for from in [0, 1] {
+                nodes[from].handle_timeout(now);
+                let source = own(&nodes[from]).address();
+                for (_, datagram) in sent(&mut nodes[from], now) {
+                    if rng.next_u32() % 5 > 0 {
+                        nodes[1 - from].handle_datagram(now, source, &datagram);
+                    }
+                    recorded.push((1 - from, source, datagram));
+                }
+                emitted.extend(events(&mut nodes[from]));
+            }
+            let index = usize::try_from(rng.next_u32()).unwrap() % recorded.len();
+            let (receiver, source, datagram) = &recorded[index];
+            nodes[*receiver].handle_datagram(now, *source, datagram);
+        }
+        let (delivered, outcomes) = (delivered(&emitted), outcomes(&emitted));
+        let distinct = BTreeSet::from_iter(delivered.iter().copied());
+        assert_eq!(distinct.len(), delivered.len(), "seed {seed}");
+        assert_eq!(outcomes.len(), 700);
+        let outcomes = BTreeMap::from_iter(outcomes);
+        assert_eq!(outcomes.len(), 700);
+        let confirmed = outcomes.iter().filter(|(_, outcome)| outcome.is_ok());
+        assert!(confirmed.clone().all(|(id, _)| distinct.contains(id)));
+        assert!((200..700).contains(&confirmed.count()), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_later_channel_does_not_reuse_the_numbers_of_a_session() {
+    let mut nodes = pair();
+    let to = nodes[1].id();
+    for (number, start) in [(1, FORMED), (2, FORMED + 40_000)] {
+        nodes[0]
+            .handle_command(at(start), acked(number, to))
+            .unwrap();
+        let emitted = play(&mut nodes, start, start + 40_000).concat();
+        assert_eq!(delivered(&emitted), [number]);
+        assert_eq!(outcomes(&emitted), [(number, Ok(()))]);
+    }
+}
+
+#[test]
+fn a_receiver_that_does_not_poll_confirms_only_what_it_can_hold() {
+    let mut nodes = pair();
+    let to = nodes[1].id();
+    for number in 0..1100 {
+        nodes[0]
+            .handle_command(at(FORMED), acked(number, to))
+            .unwrap();
+    }
+    for now in FORMED..FORMED + 2001 {
+        relay(&mut nodes, 0, now);
+        relay(&mut nodes, 1, now);
+    }
+    let outcomes = outcomes(&events(&mut nodes[0]));
+    let count = |wanted| outcomes.iter().filter(|(_, it)| *it == wanted).count();
+    assert_eq!(
+        (count(Ok(())), count(Err(SendFailure::TimedOut))),
+        (1024, 76)
+    );
+    assert_eq!(delivered(&events(&mut nodes[1])).len(), 1024);
+    assert!(nodes[1].metrics().messages_refused >= 76);
+}
+
+#[test]
+fn pending_messages_are_bounded_and_all_fail_when_the_node_leaves() {
+    let [mut node, peer] = pair();
+    let to = peer.id();
+    for number in (0..).take(MAX_PENDING_MESSAGES) {
+        node.handle_command(at(FORMED), acked(number, to)).unwrap();
+    }
+    let refused = node.handle_command(at(FORMED), acked(0, to));
+    assert_eq!(refused, Err(CommandError::TooManyMessages));
+    node.handle_command(at(FORMED), Command::Leave).unwrap();
+    let outcomes = outcomes(&events(&mut node));
+    assert_eq!(outcomes.len(), MAX_PENDING_MESSAGES);
+    assert!(outcomes.iter().all(|(_, it)| *it == Err(SendFailure::Left)));
+}
+
+#[test]
+fn no_session_response_is_larger_than_its_request() {
+    let [mut sender, mut receiver] = pair();
+    let (now, elsewhere) = (at(FORMED), address(77));
+    let empty = Command::send_acked(
+        MessageId(1),
+        receiver.id(),
+        Key::new("t").unwrap(),
+        Value::default(),
+        Duration::MAX,
+    );
+    sender.handle_command(now, empty).unwrap();
+    // The session goes to the advertised address, and the receipt to the source.
+    for expected in [address(1), elsewhere] {
+        let (_, request) = sent(&mut sender, now).pop().unwrap();
+        receiver.handle_datagram(now, elsewhere, &request);
+        let [(to, response)] = &sent(&mut receiver, now)[..] else {
+            panic!("there is one response");
+        };
+        assert!(*to == expected && response.len() <= request.len());
+        sender.handle_datagram(now, address(2), response);
+    }
+    assert_eq!(outcomes(&events(&mut sender)), [(1, Ok(()))]);
+}
+
+#[test]
+fn a_message_to_the_node_itself_is_delivered_locally() {
+    let mut node = node();
+    node.handle_command(at(1), acked(7, node.id())).unwrap();
+    let emitted = events(&mut node);
+    assert_eq!(delivered(&emitted), [7]);
+    assert_eq!(outcomes(&emitted), [(7, Ok(()))]);
+}
+
+#[test]
+fn a_send_fails_for_a_member_that_is_unknown_incomplete_or_old() {
+    let mut node = node();
+    let id = NodeId::from_u64;
+    let (whole, partial) = (entries_at(5), entries_with_votes(6, &[]));
+    push(&mut node, at(1), delta(5, generation_after(0), &whole));
+    push(&mut node, at(1), delta(6, generation_after(0), &partial));
+    let mut send = |to| node.handle_command(at(2), acked(1, id(to))).unwrap_err();
+    assert_eq!(send(4), CommandError::UnknownMember(id(4)));
+    assert_eq!(send(6), CommandError::MemberNotUp(id(6)));
+    assert!(matches!(
+        send(5),
+        CommandError::MissingCapability { member, others: 0, .. } if member == id(5)
+    ));
+    let lacking = node.members_without(Capability::Messages).map(|it| it.id());
+    assert_eq!(lacking.collect::<Vec<_>>(), [id(5), id(6)]);
+    let error = require(Capability::Messages, node.members.table.iter()).unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        "member ? does not support direct messages: upgrade it and 1 more"
+    );
+}
+
+fn query(id: u64) -> Command {
+    Command::Query {
+        id: QueryId(id),
+        targets: Targets::All,
+        name: topic(),
+        payload: Value::default(),
+        timeout: Duration::from_secs(60),
+    }
+}
+
+#[test]
+fn consecutive_queries_are_answered_beyond_the_number_remembered_in_full() {
+    let mut nodes = pair();
+    for round in 0..12 {
+        let start = FORMED + 10 * round;
+        for id in 0..100 {
+            nodes[0].handle_command(at(start), query(id)).unwrap();
+        }
+        for now in start..start + 10 {
+            relay(&mut nodes, 0, now);
+            for event in events(&mut nodes[1]) {
+                if let Event::Query { token, payload, .. } = event {
+                    let answer = Command::Answer { token, payload };
+                    nodes[1].handle_command(at(now), answer).unwrap();
+                }
+            }
+            relay(&mut nodes, 1, now);
+        }
+        let emitted = events(&mut nodes[0]).into_iter();
+        let answers = emitted.filter(|event| matches!(event, Event::Answer { .. }));
+        assert_eq!(answers.count(), 100, "round {round}");
+    }
+}
+
+#[test]
+fn an_overloaded_responder_refuses_a_query_if_the_requester_understands_that() {
+    let mut nodes = pair();
+    let responder = nodes[1].id();
+    let sender = nodes[0].env.sender();
+    let request = |number: u16| {
+        let [a, b] = number.to_le_bytes();
+        let mut body = Vec::new();
+        crate::base::codec::append(&mut body, &sender);
+        body.extend([11, a, b, 0, 0, 0, 0, 100, 1, b'q']);
+        framed(&body)
+    };
+    for number in 0..1024 {
+        nodes[1].handle_datagram(at(FORMED), address(1), &request(number));
+    }
+    nodes[0].handle_command(at(FORMED), query(1)).unwrap();
+    let query = QueryId(1);
+    let expected = [
+        Event::QueryRefused {
+            query,
+            from: responder,
+        },
+        Event::QueryDone {
+            query,
+            answered: 0,
+            missing: [responder].into(),
+        },
+    ];
+    assert_eq!(play(&mut nodes, FORMED, FORMED + 2)[0], expected);
+
+    nodes[0].withdraw_capabilities();
+    play(&mut nodes, FORMED + 2, FORMED + 20);
+    nodes[1].handle_datagram(at(FORMED + 20), address(1), &request(1024));
+    assert!(sent(&mut nodes[1], at(FORMED + 20)).is_empty());
+    assert_eq!(nodes[1].metrics().questions_refused, 2);
+}
