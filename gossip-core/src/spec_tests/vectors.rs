@@ -40,10 +40,13 @@ fn number(number: u128) -> String {
 
 #[test]
 fn datagram_decoding_matches_the_vectors() {
-    let known: Vec<Value> = datagrams()
+    let (extensions, known): (Vec<Value>, Vec<Value>) = datagrams()
         .iter()
         .map(|(name, bytes)| json!({ "name": name, "bytes": hex(bytes), "says": datagram(bytes).value }))
-        .collect();
+        .partition(|vector| {
+            let name = vector["name"].as_str().unwrap();
+            name == "query-refusal" || name.starts_with("direct-")
+        });
     let ping = from_a(Message::Ping { token: 5 }, &[]);
     let changed = |at: usize, to: u8| {
         let mut ping = ping.clone();
@@ -89,8 +92,13 @@ fn datagram_decoding_matches_the_vectors() {
     }
     let about = "Datagrams of the cluster test, with their decoded forms. A node drops those in \
         the second list. The last of these is a well-formed heartbeat, which is \
-        dropped because its sender is unknown.";
-    let lists = [("datagrams", known), ("dropped", dropped)];
+        dropped because its sender is unknown. Those in the third list are sent only to members \
+        that advertise a capability.";
+    let lists = [
+        ("datagrams", known),
+        ("dropped", dropped),
+        ("extensions", extensions),
+    ];
     assert_holds("vectors/datagrams.json", &lines(about, &lists));
 }
 

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 /// A random value that the receiver issues to one sender, and that identifies its deduplication
 /// window. Only that sender learns it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
 pub(crate) struct SessionId(pub(crate) [u8; 8]);
 
 /// A step of the direct message protocol. No response is larger than its request.

@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 
 use rand_core::Rng;
 
-use super::transmit;
+use super::output::transmit;
 use super::window::{Seen, Window};
 use crate::api::event::Event;
 use crate::base::identity::{Generation, NodeId};

@@ -8,6 +8,7 @@
 //! | [`sender`] | All outgoing messages: limits, deadlines, pacing and outcomes |
 //! | [`channel`] | The messages to one member: session, numbering and retransmission |
 //! | [`inbox`] | Incoming messages: sessions, delivery and receipts |
+//! | [`output`] | Queueing and encoding |
 //! | [`window`] | Deduplication within one session |
 //!
 //! # Invariants
@@ -22,19 +23,17 @@
 
 mod channel;
 mod inbox;
+mod output;
 mod sender;
 mod window;
 
-use alloc::boxed::Box;
-
 use crate::api::event::Event;
-use crate::base::codec::Writer;
-use crate::base::key_value::{Key, Value};
-use crate::context::{DirectOutgoing, Effects, Env, Members, Outgoing, Receiver};
-use crate::wire::datagram::{Datagram, Encoder, Space};
+use crate::context::{Effects, Env, Members, Receiver};
+use crate::wire::datagram::Datagram;
 use crate::wire::direct::DirectHead;
-use crate::wire::message::Message;
 use inbox::Inbox;
+use output::transmit;
+pub(crate) use output::write_direct;
 pub(crate) use sender::NewMessage;
 use sender::Sender;
 
@@ -88,20 +87,4 @@ impl Direct {
         self.sender.expire_channels(env);
         self.inbox.expire_sessions(env, members);
     }
-}
-
-fn transmit(effects: &mut Effects, to: Receiver, head: DirectHead, content: Option<(Key, Value)>) {
-    let message = DirectOutgoing { to, head, content };
-    effects.send(Outgoing::Direct(Box::new(message)));
-}
-
-/// Encodes a step of the protocol. `None` if it does not fit.
-pub(crate) fn write_direct(env: &Env, message: &DirectOutgoing, space: Space<'_>) -> Option<usize> {
-    let space = Space::all(space.buffer);
-    let (head, buffer) = Encoder::split(space, env.sender(), Message::Direct(message.head))?;
-    let mut writer = Writer::new(buffer);
-    let fits = message.content.as_ref().is_none_or(|(topic, payload)| {
-        writer.put(&topic.as_str()) && writer.append(payload.as_bytes())
-    });
-    fits.then(|| head.saturating_add(writer.len()))
 }

@@ -8,7 +8,7 @@ use rand_core::Rng;
 
 use super::channel::{Channel, Step};
 use super::inbox::Inbox;
-use super::transmit;
+use super::output::transmit;
 use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::api::message::{MAX_PENDING_MESSAGES, MessageId, SendFailure};

@@ -249,7 +249,7 @@ fn queries_are_bounded_and_each_has_its_own_id() {
     }
     let again = begin(&mut requester, &mut context, 3, &Targets::All);
     assert_eq!(again, Err(CommandError::QueryOpen(QueryId(3))));
-    let further = begin(&mut requester, &mut context, 99, &Targets::All);
+    let further = begin(&mut requester, &mut context, u64::MAX, &Targets::All);
     assert_eq!(further, Err(CommandError::TooManyQueries));
 }
 

@@ -19,7 +19,7 @@ use crate::wire::message::{Delta, Extent, Item, Message, ModeTag, Summary, read_
 
 impl fmt::Display for SessionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "session {:016x}", u64::from_be_bytes(self.0))
+        write!(f, "session {:016x}", u64::from_le_bytes(self.0))
     }
 }
 
@@ -27,10 +27,10 @@ impl fmt::Display for DirectHead {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::Open { nonce, .. } => {
-                write!(f, "session request {:08x}", u32::from_be_bytes(nonce))
+                write!(f, "session request {:08x}", u32::from_le_bytes(nonce))
             }
             Self::Accept { nonce, session } => {
-                write!(f, "{session} for request {:08x}", u32::from_be_bytes(nonce))
+                write!(f, "{session} for request {:08x}", u32::from_le_bytes(nonce))
             }
             Self::Data {
                 session,
