@@ -115,9 +115,10 @@
 //!   [`CommandError::NoQueries`] and answers no queries.
 //! - `messages` (default): without it, a node rejects [`Command::Send`] with
 //!   [`CommandError::NoMessages`] and lacks [`Capability::Messages`].
+//! - `coordinates`: network coordinates, through `Config::coordinates` and `Node::estimate_rtt`.
 //! - `store`: persistence through `Node::poll_store` and `Node::restore`.
 //! - `std`: conversions from `std` clock types, the `adapter` module and `Node::rejections`.
-//!   Implies `map`, `queries`, `messages` and `store`.
+//!   Implies `coordinates`, `map`, `queries`, `messages` and `store`.
 //! - `encryption`: XChaCha20-Poly1305 with shared keys (`Config::keys`). Without a key, any host
 //!   that can reach the port can act as a member.
 //! - `serde`: `Serialize` for events, commands, members and metrics, and `Deserialize` for those
@@ -180,6 +181,8 @@ pub use crate::api::config::{
     AddressRange, AddressRangeError, Admission, Config, ConfigError, ConfigWarning, Dissemination,
     Mode, PhiModel, Setting, SettingsDigest,
 };
+#[cfg(feature = "coordinates")]
+pub use crate::api::coordinate::Coordinate;
 pub use crate::api::event::{
     ClockDeviation, DownReason, Event, JoinCause, SuspicionReason, UpCause,
 };

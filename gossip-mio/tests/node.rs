@@ -256,3 +256,27 @@ fn a_node_that_is_alone_turns_again_and_again() {
         turns == 3
     });
 }
+
+#[test]
+fn nodes_with_coordinates_estimate_their_round_trip_time() {
+    let start = |name, seeds: &[String], coordinates| {
+        let mut config = config(name, seeds);
+        config.node.coordinates = coordinates;
+        spawn(config).unwrap()
+    };
+    let (a, _a_events) = start("a", &[], true);
+    let seeds = [a.read(|node| node.member(node.id()).unwrap().address().to_string())];
+    let (b, _b_events) = start("b", &seeds, true);
+    let (c, mut events) = start("c", &seeds, false);
+    let [a, b, own] = [&a, &b, &c].map(|handle| handle.read(Node::id));
+    wait_for(&mut events, "joined", |event| {
+        matches!(event, Event::Joined { .. })
+    });
+    poll_until("an estimate", || c.estimate_rtt(a, b).is_some());
+    poll_until("all up", || c.members_by_distance(b).len() == 3);
+    let nearest = c.members_by_distance(b);
+    let order: Vec<_> = nearest.iter().map(|(member, _)| member.id).collect();
+    assert_eq!(order, [b, a, own]);
+    assert!(nearest[1].1 > Some(Duration::ZERO));
+    assert_eq!((nearest[2].1, c.coordinate(own)), (None, None));
+}

@@ -131,12 +131,22 @@ impl Setup {
     /// # Errors
     /// [`SetupError`] if the configuration is invalid.
     pub fn cluster(&self, clock: &Clock) -> Result<Subject, SetupError> {
+        self.cluster_with(clock, |_| {})
+    }
+
+    /// As [`Setup::cluster`], with a change to the configuration of each node.
+    pub(crate) fn cluster_with(
+        &self,
+        clock: &Clock,
+        change: fn(&mut Config),
+    ) -> Result<Subject, SetupError> {
         let mut world = World::new(self.seed, self.delay);
         world.set_scrutiny(self.scrutiny);
         let mut rng = Seeds::new(self.seed).rng(Stream::Plan);
         let spread = crate::sim::nanos(STARTS);
         for number in 0..self.nodes {
             let mut config = self.config();
+            change(&mut config);
             let site = self.site(number);
             config.bridge = number.div_euclid(self.datacenters.max(1)) < self.named_bridges;
             if self.datacenters > 1 {

@@ -6,6 +6,7 @@
 
 mod churn;
 mod cluster;
+mod coordinates;
 mod crash;
 mod datacenters;
 mod disturb;
@@ -30,6 +31,7 @@ mod unanimity;
 
 pub use churn::Churn;
 pub use cluster::{Clock, Setup, Subject, Unplayable};
+pub use coordinates::Coordinates;
 pub use crash::Crash;
 pub use datacenters::Datacenters;
 pub use disturb::{Disturb, Disturbance};
@@ -86,6 +88,8 @@ pub enum Scenario {
     Soak(Soak),
     /// Several datacenters with limited traffic between them.
     Datacenters(Datacenters),
+    /// Nodes estimate round-trip times.
+    Coordinates(Coordinates),
     /// Some links fail.
     Links(MissingLinks),
     /// A node crashes after a random history.
@@ -142,6 +146,7 @@ impl Scenario {
             Self::Churn(_) => "churn",
             Self::Soak(_) => "soak",
             Self::Datacenters(_) => "datacenters",
+            Self::Coordinates(_) => "coordinates",
             Self::Links(_) => "links",
             Self::Histories(_) => "histories",
         }
@@ -192,6 +197,7 @@ impl Scenario {
             Self::Churn(churn) => churn.play(setup, clock),
             Self::Soak(soak) => soak.play(setup, clock),
             Self::Datacenters(datacenters) => datacenters.play(setup, clock),
+            Self::Coordinates(coordinates) => coordinates.play(setup, clock),
             Self::Links(links) => links.play(setup, clock),
             Self::Histories(histories) => histories.play(setup, clock),
         }

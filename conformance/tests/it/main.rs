@@ -15,6 +15,7 @@ mod bounds;
 mod broadcast;
 mod builds;
 mod clocks;
+mod coordinates;
 mod counters;
 mod datacenters;
 mod documents;

@@ -2,6 +2,8 @@
 
 pub(crate) mod command;
 pub(crate) mod config;
+#[cfg(feature = "coordinates")]
+pub(crate) mod coordinate;
 pub(crate) mod event;
 pub(crate) mod message;
 pub(crate) mod metrics;

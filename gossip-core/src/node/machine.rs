@@ -37,6 +37,8 @@ use crate::model::member_log::table_hash::HashKey;
 use crate::model::membership::Table;
 use crate::protocol::anti_entropy::AntiEntropy;
 use crate::protocol::clock_skew::ClockSkew;
+#[cfg(feature = "coordinates")]
+use crate::protocol::coordinates::Coordinates;
 #[cfg(feature = "messages")]
 use crate::protocol::direct::Direct;
 use crate::protocol::dissemination::Push;
@@ -86,6 +88,8 @@ pub struct Node {
     pub(super) queries: Box<Queries>,
     #[cfg(feature = "messages")]
     pub(super) direct: Box<Direct>,
+    #[cfg(feature = "coordinates")]
+    pub(super) coordinates: Option<Box<Coordinates>>,
     pub(super) trust: Box<Trust>,
     pub(super) framing: Framing,
     #[cfg(feature = "encryption")]
@@ -153,6 +157,8 @@ impl Node {
             queries: Box::default(),
             #[cfg(feature = "messages")]
             direct: Box::default(),
+            #[cfg(feature = "coordinates")]
+            coordinates: config.coordinates.then(Box::default),
             trust: Box::new(Trust::new(secret, usize::from(config.outbox))),
             framing: Framing {
                 tag: ClusterTag::of(&config.cluster),
@@ -409,6 +415,10 @@ impl Node {
             // Timers that were missed are due now. They must not count as a second pause.
             effects.timers.postpone(env.now);
             self.failure.on_pause(env, members, effects, gap);
+            #[cfg(feature = "coordinates")]
+            if let Some(coordinates) = &mut self.coordinates {
+                coordinates.on_pause();
+            }
             #[cfg(feature = "queries")]
             self.queries.responder.on_pause(gap);
         }

@@ -25,6 +25,7 @@
 //! | `map`, `no_map` | routing to the shared map, with and without the feature `map` |
 //! | `queries` | routing to the query component (feature `queries`) |
 //! | `messages` | routing to the direct message component (feature `messages`) |
+//! | `coordinates` | RTT samples and estimates (feature `coordinates`) |
 //! | `keys`, `addressees` | keys and replay protection (feature `encryption`) |
 //! | `rejections`, `rejection_log` | the senders of rejected datagrams (feature `std`) |
 //! | `storing`, `stored` | state that survives a restart (feature `store`) |
@@ -41,6 +42,8 @@ mod capabilities;
 mod challenge;
 mod clock;
 mod commands;
+#[cfg(feature = "coordinates")]
+mod coordinates;
 mod encode;
 mod events;
 mod exchange;

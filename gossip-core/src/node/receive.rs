@@ -131,6 +131,8 @@ impl Node {
         };
         let to = weight.receiver(from, sender);
         self.local.on_answer();
+        #[cfg(feature = "coordinates")]
+        self.sample_rtt(&datagram);
         match datagram.message {
             // A heartbeat is only evidence of liveness.
             Message::Heartbeat { .. } => {}

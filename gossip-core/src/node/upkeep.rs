@@ -41,6 +41,8 @@ impl Node {
         self.queries.on_round(&self.env);
         #[cfg(feature = "messages")]
         self.direct.on_round(&self.env, &self.members);
+        #[cfg(feature = "coordinates")]
+        self.on_coordinates_round();
         self.maintain();
         #[cfg(feature = "map")]
         self.shared_map.maintain(

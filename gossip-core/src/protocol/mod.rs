@@ -5,6 +5,8 @@ pub(crate) mod anti_entropy;
 #[cfg(feature = "messages")]
 pub(crate) mod capabilities;
 pub(crate) mod clock_skew;
+#[cfg(feature = "coordinates")]
+pub(crate) mod coordinates;
 #[cfg(feature = "messages")]
 pub(crate) mod direct;
 pub(crate) mod dissemination;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use conformance::scenario::{
-    Churn, Crash, Datacenters, Disturb, Disturbance, Fetch, Histories, Join, Load, Loss,
-    MissingLinks, Newcomer, Partition, Place, Query, Restart, Scenario, Setup, Soak, Spread,
+    Churn, Coordinates, Crash, Datacenters, Disturb, Disturbance, Fetch, Histories, Join, Load,
+    Loss, MissingLinks, Newcomer, Partition, Place, Query, Restart, Scenario, Setup, Soak, Spread,
     Steady, Target, Whose,
 };
 use conformance::sim::Scrutiny;
@@ -213,6 +213,13 @@ pub(crate) enum Command {
         #[arg(long, default_value_t = 20)]
         writes: u32,
     },
+    /// Accuracy and cost of network coordinates
+    #[command(
+        after_help = help::COORDINATES,
+        mut_arg("delay", |arg| arg.default_value("0.05ms..0.25ms")),
+        mut_arg("datacenters", |arg| arg.default_value("3"))
+    )]
+    Coordinates(Common),
     /// View stability when some links are permanently down
     #[command(after_help = help::LINKS)]
     Links {
@@ -590,6 +597,10 @@ impl Command {
                     limit: PATIENCE,
                 };
                 (Scenario::Datacenters(datacenters), common)
+            }
+            Self::Coordinates(common) => {
+                let lasts = common.seconds(600);
+                (Scenario::Coordinates(Coordinates { lasts }), common)
             }
             Self::Links {
                 common,

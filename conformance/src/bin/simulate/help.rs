@@ -218,6 +218,24 @@ Results:
   all_up_after_s            time after the last restart until all nodes are live
   differences               final differences between views, and from the true state";
 
+pub(crate) const COORDINATES: &str = "\
+All nodes have coordinates and run for --seconds (default 600); the last third counts as steady \
+state. Beyond --delay, each host has an access link of 0.05 to 0.4 ms, datacenters are 15, 40 or \
+50 ms apart with up to 10 % of jitter, and 1 % of all datagrams take 2 to 200 ms longer. Errors are \
+relative to the true median RTT, over all pairs of nodes.
+
+Results:
+  error_p50, error_p90             final error of the estimates
+  error_within_p50, error_across_p50
+                                   the same within a datacenter, and across datacenters
+  converged_s                      time from which both of these stay at or below 0.15
+  publications_per_node            coordinates that a node published
+  steady_publications              coordinates that all nodes published in steady state
+  startup_extra_bytes_per_node     additional traffic before steady state
+  extra_bytes_per_node_per_s       additional traffic in steady state
+  bytes_per_node_per_s_without     idle traffic without coordinates
+  wrong_down                       false positives";
+
 pub(crate) const DATACENTERS: &str = "\
 Nodes are assigned round-robin to --datacenters (default 2). The cluster is measured idle for \
 --seconds (default 60), then with --writes. Next, an ordinary node of the second datacenter crashes, \

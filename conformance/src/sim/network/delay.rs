@@ -61,6 +61,11 @@ impl Delay {
         Duration::from_nanos(self.high) + self.tail.map_or(Duration::ZERO, |tail| tail.most)
     }
 
+    /// The mean delay without the tail.
+    pub(crate) const fn midpoint(&self) -> Duration {
+        Duration::from_nanos(self.low.midpoint(self.high))
+    }
+
     /// One delay, in nanoseconds.
     pub(crate) fn sample(&self, rng: &mut ChaCha8Rng) -> u64 {
         let delay = between(rng, self.low, self.high);

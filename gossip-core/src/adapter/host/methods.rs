@@ -1,5 +1,7 @@
 //! The public methods of every adapter's `Handle`, with their documentation.
 
+mod coordinates;
+
 /// Expands to the methods of a `Handle`. Not covered by the compatibility promise.
 ///
 /// Invoke it inside `impl Handle` with `blocking` or `async`, which selects the form of the methods
@@ -37,6 +39,8 @@ macro_rules! handle_methods {
     (@complete nonblocking $handle:ident $future:expr) => { $future.await };
 
     (@methods $mode:ident $($async:tt $await:tt)?) => {
+        $crate::coordinate_methods!();
+
         /// Applies a command and wakes the node to send the result. Never waits for the network.
         ///
         /// # Errors

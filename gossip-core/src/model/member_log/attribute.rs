@@ -41,6 +41,9 @@ pub(crate) const MEMBERSHIP_SETTINGS: &[u8] = &[10];
 /// The member's capabilities, as a bit set without trailing zero bytes. Absent if it has none.
 pub(crate) const CAPABILITIES: &[u8] = &[11];
 
+/// The member's network coordinate. Absent unless it has opted in.
+pub(crate) const COORDINATE: &[u8] = &[12];
+
 /// The key as text, or `None` if it is not an application key.
 pub(crate) fn user_key(key: &[u8]) -> Option<&str> {
     core::str::from_utf8(key)

@@ -8,7 +8,7 @@ use crate::api::event::Event;
 use crate::base::key_value::{Key, Value};
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::{
-    CAPABILITIES, LOG_TOMBSTONE_DIVISOR, MEMBERSHIP_SETTINGS,
+    CAPABILITIES, COORDINATE, LOG_TOMBSTONE_DIVISOR, MEMBERSHIP_SETTINGS,
 };
 use crate::model::member_log::log::Log;
 
@@ -99,6 +99,7 @@ fn check(env: &Env, own: &Log, key: &[u8], value: Option<&[u8]>) -> Result<(), C
     let exempt = own
         .dead_size()
         .saturating_add(own.size_of(CAPABILITIES))
+        .saturating_add(own.size_of(COORDINATE))
         .saturating_add(own.size_of(MEMBERSHIP_SETTINGS));
     let size = own.size_with(env.age(), key, value);
     let size = size.saturating_sub(exempt);
