@@ -178,6 +178,11 @@ impl Trio {
         let number = number.checked_rem(self.nodes.len()).unwrap_or(0);
         if let Some(node) = self.nodes.get_mut(number) {
             node.handle_datagram(self.now, address(200), datagram);
+            // Coordinates are decoded only when they are read.
+            for member in node.members() {
+                let to_itself = node.estimate_rtt(member.id(), member.id());
+                assert_eq!(to_itself, member.coordinate().map(|_| Duration::ZERO));
+            }
         }
         self.settle(number);
     }

@@ -83,11 +83,12 @@ fn only_members_that_opt_in_have_coordinates_and_any_member_reads_them() {
 fn a_member_without_coordinates_sends_nothing_for_them() {
     let run = |others: bool| {
         let mut cluster = Cluster::of(3)
+            .delay(Delay::constant(5 * MILLI))
             .each(|number, config| config.coordinates = others && number > 0)
             .warm_up(2 * MINUTE)
             .form();
         let liveness = |cluster: &Cluster| cluster.node(0).metrics().liveness_bytes_out;
-        let sent = |cluster: &Cluster| cluster.world.host(host(0)).traffic.datagrams_out;
+        let sent = |cluster: &Cluster| cluster.world.host(host(0)).traffic().datagrams_out;
         let before = (liveness(&cluster), sent(&cluster));
         cluster.pass(3 * MINUTE);
         let own = cluster.node(0).member(cluster.id(0)).expect("itself");

@@ -32,8 +32,9 @@ const SPRING_SLACK: f64 = 0.03;
 /// at the expense of short ones. Its nearby peers then follow.
 const MISPLACED_ERROR: f64 = 0.08;
 
-/// Such a correction must reduce the spring energy to this fraction.
-const REQUIRED_ENERGY_RATIO: f64 = 0.5;
+/// Such a correction must reduce the spring energy to this fraction. It is lenient because, while
+/// the peers disagree with each other, no single move can remove most of the energy.
+const REQUIRED_ENERGY_RATIO: f64 = 0.85;
 
 /// Any other move must reduce the relative error to this fraction, less [`MIN_ERROR_GAIN`].
 const REQUIRED_ERROR_RATIO: f64 = 0.7;
