@@ -180,14 +180,13 @@ fn no_session_response_is_larger_than_its_request() {
         Duration::MAX,
     );
     sender.handle_command(now, empty).unwrap();
-    // The session goes to the advertised address, and the receipt to the source.
-    for expected in [address(1), elsewhere] {
+    for _request in ["open", "data"] {
         let (_, request) = sent(&mut sender, now).pop().unwrap();
         receiver.handle_datagram(now, elsewhere, &request);
         let [(to, response)] = &sent(&mut receiver, now)[..] else {
             panic!("there is one response");
         };
-        assert!(*to == expected && response.len() <= request.len());
+        assert!(*to == address(1) && response.len() <= request.len());
         sender.handle_datagram(now, address(2), response);
     }
     assert_eq!(outcomes(&events(&mut sender)), [(1, Ok(()))]);

@@ -63,7 +63,13 @@ impl Direct {
             DirectHead::Data { .. } => {
                 let body = datagram.items.bytes();
                 if let Some(response) = self.inbox.on_data(env, effects, from.id, head, body) {
-                    transmit(effects, reply_to, response, None);
+                    // A filtering NAT drops a response to the source address if this node is behind
+                    // a NAT too, and so responds from another address than the one contacted.
+                    let to = match members.table.is_live_under(from.id, from.generation) {
+                        true => Receiver::Member(from.id),
+                        false => reply_to,
+                    };
+                    transmit(effects, to, response, None);
                 }
             }
             DirectHead::Accept { .. } | DirectHead::Receipt { .. } | DirectHead::Reset { .. } => {

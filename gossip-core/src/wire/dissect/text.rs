@@ -364,6 +364,7 @@ fn fmt_entry(entry: &Entry<'_>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             let mut votes = attribute::decode_votes(value);
             votes.try_for_each(|vote| write!(f, " {}", vote.subject))
         }
+        attribute::CAPABILITIES => write!(f, "capabilities {value:02x?}"),
         attribute::MEMBER_TOMBSTONE => write!(f, "removed"),
         broadcast::EXPIRY_MARKER => write!(f, "expired broadcasts"),
         _ => match (broadcast::number(key), broadcast::Body::decode(value)) {
