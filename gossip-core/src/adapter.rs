@@ -35,6 +35,9 @@ pub use paging::read_page;
 
 /// The settings for starting a node with an adapter. Create them with [`Config::new`], then change
 /// fields as needed. The protocol's own settings are in [`Config::node`].
+///
+/// With the `serde` feature, they can be part of an application's settings file. The `Deserialize`
+/// implementation describes the format.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Config {

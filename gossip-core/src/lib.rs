@@ -203,6 +203,10 @@ pub use crate::base::query_id::{AnswerToken, MAX_QUERIES, QueryId, Targets};
 pub use crate::base::time::{Instant, UnixTime};
 #[cfg(feature = "unstable")]
 pub use crate::model::replica;
+// For the agent's config file. Exempt from the compatibility promise.
+#[cfg(feature = "serde")]
+#[doc(hidden)]
+pub use crate::serde_repr::config::{Preset, ProtocolTable, parse_duration};
 pub use node::{
     Agreement, Broadcast, Heartbeats, Member, MemberSnapshot, Node, Readiness, Shown, Standing,
     Status, Transmit, Vote,

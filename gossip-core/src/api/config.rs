@@ -81,6 +81,9 @@ pub enum PhiModel {
 /// [`Node::new`](crate::Node::new) rejects values outside their valid range. [`Config::warnings`]
 /// lists values that are valid but not recommended.
 ///
+/// With the `serde` feature, it can be part of an application's settings file. The `Deserialize`
+/// implementation describes the format.
+///
 /// # Settings that must match on all nodes
 ///
 /// - `bridges`, `interval`, `mode`, `neighbours`, `remove_after`, `max_map`, `max_datagram`,

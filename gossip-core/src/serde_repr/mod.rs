@@ -11,7 +11,10 @@
 //! | durations | seconds with microsecond precision, in a field ending in `_s` |
 //! | wall-clock times | Unix milliseconds, in a field ending in `_ms` |
 //! | events, commands | an object with a snake-case tag under `event` or `command` |
+//!
+//! Configuration is written by people, and has its own representation in `config`.
 
+pub(crate) mod config;
 #[cfg(test)]
 mod tests;
 

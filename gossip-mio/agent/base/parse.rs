@@ -31,8 +31,8 @@ pub(crate) fn range(text: &str) -> Result<AddressRange, String> {
 
 /// A duration with a unit.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text)
-        .map_err(|_| "expected a duration with a unit, like 500ms, 1s or 2m".to_owned())
+    gossip_mio::gossip_core::parse_duration(text)
+        .ok_or_else(|| "expected a duration with a unit, like 500ms, 1s or 2m".to_owned())
 }
 
 /// A small count, such as the fanout.
@@ -297,6 +297,29 @@ mod tests {
     fn complaint(line: &str) -> String {
         let error = Cli::try_parse_from(line.split(' ')).unwrap_err();
         sentence(&error)
+    }
+
+    /// Release 0.2.0 parses durations with `humantime`.
+    #[test]
+    fn every_humantime_duration_keeps_its_meaning() {
+        let units = "nanos nsec ns usec us µs millis msec ms seconds second secs sec s minutes \
+            minute min mins m hours hour hr hrs h days day d weeks week wk wks w months month M \
+            years year yr yrs y";
+        let mut accepted = 0;
+        for unit in units.split(' ') {
+            for number in [
+                "0", "7", " 007 ", "1 000", "1.5", "0.050", "1. 25", "99999999",
+            ] {
+                for tail in ["", " ", "3ms", " 1.5 h 2s"] {
+                    let text = format!("{number}{unit}{tail}");
+                    if let Ok(expected) = humantime::parse_duration(&text) {
+                        assert_eq!(duration(&text), Ok(expected), "{text}");
+                        accepted += 1;
+                    }
+                }
+            }
+        }
+        assert!(accepted > 1000, "{accepted}");
     }
 
     #[test]

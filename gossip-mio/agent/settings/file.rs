@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use gossip_mio::gossip_core::ProtocolTable;
+#[cfg(unix)]
 use toml::{Table, Value};
 
 use super::Settings;
@@ -31,11 +33,10 @@ impl Settings {
     }
 
     pub(crate) fn parse(text: &str) -> Result<Self, toml::de::Error> {
-        // Only errors from parsing the text directly have a position.
-        let file: Self = toml::from_str(text)?;
-        let mut all = Self::of(file.preset).table();
-        merge_tables(&mut all, toml::from_str(text)?);
-        all.try_into()
+        let mut settings: Self = toml::from_str(text)?;
+        // `config print` and reloads need the effective value of every key.
+        settings.protocol = ProtocolTable::of(&settings.tuned_preset());
+        Ok(settings)
     }
 }
 
@@ -43,18 +44,6 @@ impl std::fmt::Display for Settings {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let text = toml::to_string(self).map_err(|_| std::fmt::Error)?;
         f.write_str(text.trim_end())
-    }
-}
-
-/// Recursively merges `over` into `under`.
-fn merge_tables(under: &mut Table, over: Table) {
-    for (key, value) in over {
-        match (under.get_mut(&key), value) {
-            (Some(Value::Table(under)), Value::Table(over)) => merge_tables(under, over),
-            (_, value) => {
-                under.insert(key, value);
-            }
-        }
     }
 }
 
@@ -101,6 +90,10 @@ fn sentence(message: &str) -> String {
         return format!("unknown key or value {wrong}: {remedy}");
     }
     for (part, hint) in [
+        (
+            "expected a table of settings",
+            "expected a section: write [protocol] on its own line, with its settings below",
+        ),
         (
             "data did not match",
             "expected a string: put the value in quotes",
@@ -179,7 +172,7 @@ mod tests {
             ),
             (
                 "[protocol]\ninterval = 'soon'",
-                "expected a duration with a unit, like 500ms, 1s or 2m",
+                "invalid interval: found \"soon\", expected a duration with a unit (ms, s, m, h or d), like \"1s\"",
             ),
         ] {
             assert_eq!(complaint(text), expected, "{text}");
@@ -190,8 +183,22 @@ mod tests {
     fn file_overrides_its_preset() {
         let settings = Settings::parse("preset = 'wan'\n[protocol]\nfanout = 5").unwrap();
         let wan = gossip_core::Config::wan();
-        assert_eq!(settings.protocol.fanout, 5);
-        assert_eq!(settings.protocol.interval, wan.interval);
+        assert_eq!(settings.protocol.fanout, Some(5));
+        assert_eq!(settings.protocol.interval, Some(wan.interval));
+        let settings = Settings::parse("preset = 'wan'").unwrap();
+        assert_eq!(settings.tuned_preset(), wan);
+    }
+
+    #[test]
+    fn the_library_reads_the_keys_that_it_shares_with_the_agent() {
+        let text = "preset = 'wan'\nname = 'a'\nseeds = ['b:1']\ncluster = 'c'\nexpect = 2
+            [attributes]\nrole = 'db'\nraw = { hex = '00ff' }
+            [admit]\nranges = ['10.0.0.0/8']\nnames = ['b']
+            [protocol]\nmax_map = '1MiB'\ngc_grace = '60d'";
+        let (agent, _) = Settings::parse(text).unwrap().config().ok().unwrap();
+        let read = |text: &str| toml::from_str::<gossip_mio::Config>(text).unwrap();
+        assert_eq!(read(text), agent);
+        assert_eq!(read(&toml::to_string(&agent).unwrap()), agent);
     }
 
     #[test]
@@ -207,6 +214,7 @@ mod tests {
         let written = settings.to_string();
         let again = Settings::parse(&written).unwrap();
         assert_eq!(again.to_string(), written);
+        #[cfg(unix)]
         assert_eq!(again.table(), settings.table());
         for line in [
             "role = \"db\"",

@@ -150,8 +150,8 @@ impl Flags {
             return Err(missing("--key-file <FILE>"));
         }
         all.encryption.level = flags.encryption.unwrap_or(all.encryption.level);
-        all.protocol.interval = flags.interval.unwrap_or(all.protocol.interval);
-        all.protocol.fanout = flags.fanout.unwrap_or(all.protocol.fanout);
+        all.protocol.interval = flags.interval.or(all.protocol.interval);
+        all.protocol.fanout = flags.fanout.or(all.protocol.fanout);
         all.log.format = match flags.json {
             true => Format::Json,
             false => flags.output.unwrap_or(all.log.format),

@@ -9,7 +9,6 @@ mod flags;
 pub(crate) mod group;
 #[cfg(unix)]
 pub(crate) mod http;
-mod protocol;
 #[cfg(unix)]
 pub(crate) mod ready;
 #[cfg(unix)]
@@ -22,9 +21,12 @@ use std::path::Path;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-use gossip_mio::gossip_core::{self, AddressRange, Encryption, Key, Name, Value};
+use gossip_mio::gossip_core::{
+    self, AddressRange, Encryption, Key, Name, Preset, ProtocolTable, Value,
+};
 use gossip_mio::{Config, Store};
 use serde::{Deserialize, Serialize};
+#[cfg(unix)]
 use toml::Table;
 
 use crate::base::failure::Failure;
@@ -36,7 +38,6 @@ use crate::storage::store;
 use address::Advertise;
 #[cfg(unix)]
 use http::Http;
-use protocol::Protocol;
 #[cfg(unix)]
 use ready::Ready;
 #[cfg(unix)]
@@ -72,21 +73,13 @@ pub(crate) struct Settings {
     #[cfg(unix)]
     pub(crate) ready: Ready,
     log: Log,
-    protocol: Protocol,
+    // An empty table, so that the file's preset applies if the section is missing.
+    #[serde(default)]
+    protocol: ProtocolTable,
     /// The event handlers.
     #[cfg(unix)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) on: Vec<Rule>,
-}
-
-/// The set of defaults for `[protocol]`.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Preset {
-    #[default]
-    Lan,
-    Wan,
-    Local,
 }
 
 /// The nodes that are admitted to the cluster.
@@ -183,17 +176,8 @@ fn hide(value: &mut serde_json::Value) {
 
 impl Default for Settings {
     fn default() -> Self {
-        Self::of(Preset::default())
-    }
-}
-
-impl Settings {
-    fn of(preset: Preset) -> Self {
-        let config = match preset {
-            Preset::Lan => gossip_core::Config::lan(),
-            Preset::Wan => gossip_core::Config::wan(),
-            Preset::Local => gossip_core::Config::local(),
-        };
+        let preset = Preset::default();
+        let config = preset.config();
         Self {
             preset,
             name: None,
@@ -216,10 +200,19 @@ impl Settings {
             #[cfg(unix)]
             ready: Ready::default(),
             log: Log::default(),
-            protocol: Protocol::of(&config),
+            protocol: ProtocolTable::of(&config),
             #[cfg(unix)]
             on: Vec::new(),
         }
+    }
+}
+
+impl Settings {
+    /// The preset with the `[protocol]` section applied.
+    fn tuned_preset(&self) -> gossip_core::Config {
+        let mut config = self.preset.config();
+        self.protocol.apply(&mut config);
+        config
     }
 
     /// The node's name, which is required.
@@ -271,7 +264,7 @@ impl Settings {
         let name = self.name()?;
         let directory = self.state_dir.as_deref();
         let file = directory.map(|directory| store::roster_file(&store::file(directory, name)));
-        Ok(file.map(|file| Roster::open(file, self.protocol.remove_after)))
+        Ok(file.map(|file| Roster::open(file, self.tuned_preset().remove_after)))
     }
 
     /// Builds the node's configuration, and reads the key file if there is one.
@@ -281,8 +274,8 @@ impl Settings {
             advertise.apply(&mut config);
         }
         config.seeds.clone_from(&self.seeds);
+        config.node = self.tuned_preset();
         let node = &mut config.node;
-        self.protocol.apply(node);
         node.cluster.clone_from(&self.cluster);
         node.datacenter.clone_from(&self.datacenter);
         node.bridge = self.bridge;
@@ -343,6 +336,7 @@ impl Settings {
     }
 
     /// All settings as a TOML table.
+    #[cfg(unix)]
     fn table(&self) -> Table {
         // Tests ensure that every setting can be serialised.
         Table::try_from(self).unwrap_or_default()

@@ -29,8 +29,8 @@ const IPV4_MAPPED_PREFIX_BITS: u8 = 96;
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Admission {
-    /// The ids of the allowed names, sorted.
-    names: Vec<NodeId>,
+    /// The allowed names, ordered by id.
+    names: Vec<(NodeId, Name)>,
     /// The ranges, ordered by first address and prefix length.
     ranges: Vec<AddressRange>,
 }
@@ -48,8 +48,8 @@ impl Admission {
     /// Admits the node with this name. Once any name is listed, all unlisted names are excluded.
     pub fn allow_name(&mut self, name: &Name) {
         let id = NodeId::of(name);
-        if let Err(at) = self.names.binary_search(&id) {
-            self.names.insert(at, id);
+        if let Err(at) = self.find(id) {
+            self.names.insert(at, (id, name.clone()));
         }
     }
 
@@ -74,11 +74,22 @@ impl Admission {
         self.ranges.is_empty() || ranges.any(|range| range.contains(address.ip()))
     }
 
+    /// The listed names, in no particular order. If there are none, every name is admitted.
+    pub fn names(&self) -> impl Iterator<Item = &Name> {
+        self.names.iter().map(|(_, name)| name)
+    }
+
+    /// The listed ranges. If there are none, every address is admitted.
+    #[must_use]
+    pub fn ranges(&self) -> &[AddressRange] {
+        &self.ranges
+    }
+
     /// Hashes the lists in a form that depends on neither insertion order nor platform.
     pub(super) fn write_canonical(&self, hasher: &mut impl Hasher) {
         let names = u64::try_from(self.names.len()).unwrap_or(u64::MAX);
         hasher.write(&names.to_le_bytes());
-        for id in &self.names {
+        for (id, _) in &self.names {
             hasher.write(&id.as_u64().to_le_bytes());
         }
         for range in &self.ranges {
@@ -94,7 +105,11 @@ impl Admission {
 
     /// Whether the node with this id is admitted. O(log names).
     pub(crate) fn admits_id(&self, id: NodeId) -> bool {
-        self.names.is_empty() || self.names.binary_search(&id).is_ok()
+        self.names.is_empty() || self.find(id).is_ok()
+    }
+
+    fn find(&self, id: NodeId) -> Result<usize, usize> {
+        self.names.binary_search_by_key(&id, |(id, _)| *id)
     }
 }
 

@@ -1,0 +1,143 @@
+//! The fields of the adapters' [`Config`].
+
+use alloc::string::{String, ToString};
+use alloc::vec;
+use alloc::vec::Vec;
+use core::net::{IpAddr, Ipv4Addr, SocketAddr};
+use core::time::Duration;
+use std::sync::LazyLock;
+
+use serde::de::{Deserialize, Deserializer, Error};
+use serde::ser::{Serialize, Serializer};
+
+use super::form::{Form, List, Plain};
+use super::node::{NODE_KEYS, NodeTable, ProtocolTable, general_fields};
+use super::raw::Raw;
+use super::table::{Table, read_table, read_value, write_table};
+use crate::adapter::Config;
+
+/// Loopback, so that a node is not exposed unless its configuration says so.
+const DEFAULT_BIND: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7946);
+
+#[derive(Default)]
+struct AdapterTable {
+    name: Option<String>,
+    bind: Option<SocketAddr>,
+    advertise: Option<Option<SocketAddr>>,
+    advertise_host: Option<Option<String>>,
+    seeds: Option<Vec<String>>,
+    resolve_every: Option<Duration>,
+    node: NodeTable,
+}
+
+impl Table for AdapterTable {
+    fn keys() -> &'static [&'static str] {
+        static ADAPTER_KEYS: LazyLock<Vec<&str>> = LazyLock::new(|| {
+            let own = [
+                "name",
+                "bind",
+                "advertise",
+                "advertise_host",
+                "resolve_every",
+                "protocol",
+            ];
+            [own.as_slice(), NODE_KEYS].concat()
+        });
+        &ADAPTER_KEYS
+    }
+
+    fn read<'de, D: Deserializer<'de>>(&mut self, key: &str, from: D) -> Result<(), D::Error> {
+        match key {
+            "name" => read_value::<Plain, _, _>(&mut self.name, key, None, from),
+            "bind" => read_value::<Plain, _, _>(&mut self.bind, key, None, from),
+            "advertise" => read_value::<Plain, _, _>(&mut self.advertise, key, None, from),
+            "advertise_host" => {
+                read_value::<Plain, _, _>(&mut self.advertise_host, key, None, from)
+            }
+            "seeds" => read_value::<List, _, _>(&mut self.seeds, key, None, from),
+            "resolve_every" => {
+                let example = Config::new("", DEFAULT_BIND).resolve_every;
+                read_value::<Plain, _, _>(&mut self.resolve_every, key, Some(&example), from)
+            }
+            "protocol" => read_table(&mut self.node.protocol, from),
+            _ => self.node.read(key, from),
+        }
+    }
+}
+
+/// Writes every field, with a placeholder instead of each secret key. The addresses in `node.seeds`
+/// become the first entries of `seeds`.
+impl Serialize for Config {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let Self {
+            node,
+            name,
+            bind,
+            advertise,
+            advertise_host,
+            seeds,
+            resolve_every,
+        } = self;
+        let addresses = node.seeds.iter().map(ToString::to_string);
+        let seeds: Vec<String> = addresses.chain(seeds.iter().cloned()).collect();
+        let mut fields = vec![
+            ("name", Plain::write(name)),
+            ("bind", Plain::write(bind)),
+            ("advertise", Plain::write(advertise)),
+            ("advertise_host", Plain::write(advertise_host)),
+            ("seeds", List::write(&seeds)),
+            ("resolve_every", Plain::write(resolve_every)),
+        ];
+        let general = general_fields(node).into_iter();
+        fields.extend(general.filter(|(key, _)| *key != "seeds"));
+        let protocol = ProtocolTable::of(node).fields().into_iter();
+        let protocol = protocol.map(|(key, value)| (key.into(), value));
+        fields.push(("protocol", Raw::Table(protocol.collect())));
+        write_table(fields, to)
+    }
+}
+
+/// Reads this type's fields and those of [`node`](Config::node) from one table.
+///
+/// ```
+/// #[derive(serde::Deserialize)]
+/// struct Settings {
+///     gossip: gossip_core::adapter::Config,
+/// }
+///
+/// let settings: Settings = serde_json::from_str(
+///     r#"{ "gossip": {
+///         "name": "web-1",
+///         "bind": "10.0.0.1:7946",
+///         "cluster": "orders",
+///         "seeds": ["seed.example:7946"],
+///         "attributes": { "role": "web" },
+///         "protocol": { "interval": "2s", "max_map": "16MiB" }
+///     } }"#,
+/// )?;
+/// assert_eq!(settings.gossip.node.max_map, 16 << 20);
+/// # Ok::<(), serde_json::Error>(())
+/// ```
+///
+/// Only `name` is required, and `bind` defaults to `127.0.0.1:7946`. The `protocol` table is the
+/// same as the agent's. Its keys are also accepted at the top level, for sources without nesting.
+/// The `Deserialize` implementation of [the core's `Config`](crate::Config) describes the values.
+impl<'de> Deserialize<'de> for Config {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let mut table = AdapterTable::default();
+        read_table(&mut table, from)?;
+        let name = table.name.ok_or_else(|| {
+            D::Error::custom("missing field `name`: give the node a unique name, like \"web-1\"")
+        })?;
+        let defaults = Self::new(name, DEFAULT_BIND);
+        Ok(Self {
+            node: table.node.into_config(),
+            name: defaults.name,
+            bind: table.bind.unwrap_or(defaults.bind),
+            advertise: table.advertise.unwrap_or(defaults.advertise),
+            advertise_host: table.advertise_host.unwrap_or(defaults.advertise_host),
+            seeds: table.seeds.unwrap_or(defaults.seeds),
+            resolve_every: table.resolve_every.unwrap_or(defaults.resolve_every),
+        })
+    }
+}

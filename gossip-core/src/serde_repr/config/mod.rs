@@ -1,0 +1,18 @@
+//! Configuration through serde: the core's `Config`, the adapters' and the agent's `[protocol]`.
+//!
+//! The traits are implemented by hand, because defaults depend on `preset`, which may come last, and
+//! because an error names its setting and a valid value in every format.
+
+#[cfg(feature = "std")]
+mod adapter;
+mod form;
+mod node;
+mod raw;
+mod table;
+#[cfg(test)]
+mod tests;
+mod units;
+
+pub use form::Preset;
+pub use node::ProtocolTable;
+pub use units::parse_duration;

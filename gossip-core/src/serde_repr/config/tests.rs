@@ -1,0 +1,219 @@
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec;
+use core::time::Duration;
+
+use serde::Deserialize;
+use serde::de::value::{Error, MapDeserializer};
+use serde_json::{Value as Json, json};
+
+use super::units::{format_duration, parse_duration, parse_size};
+use crate::{Config, Dissemination, Key, Mode, Name, PhiModel, Value};
+
+fn read(json: Json) -> Config {
+    serde_json::from_value(json).unwrap()
+}
+
+fn refusal(json: Json) -> String {
+    let error = serde_json::from_value::<Config>(json).unwrap_err();
+    error.to_string()
+}
+
+/// Reads from a source that has only strings, as environment variables do.
+fn from_strings<'a, T: Deserialize<'a>>(entries: &[(&'a str, &'a str)]) -> Result<T, Error> {
+    T::deserialize(MapDeserializer::new(entries.iter().copied()))
+}
+
+fn attribute(key: &str, value: &[u8]) -> (Key, Value) {
+    (Key::new(key).unwrap(), Value::new(value).unwrap())
+}
+
+fn customised() -> Config {
+    let mut config = Config::wan();
+    config.cluster = " orders ".into();
+    config.datacenter = Some(Name::new("north").unwrap());
+    config.seeds = vec!["[::1]:7946".parse().unwrap()];
+    config.attributes = vec![attribute("raw", &[0, 255]), attribute("role", b"a=b, c")];
+    config.admit.allow_name(&Name::new("a").unwrap());
+    config.admit.allow_name(&Name::new("b,c").unwrap());
+    config.admit.allow_range("10.0.0.0/8".parse().unwrap());
+    config.bootstrap = true;
+    config.mode = Mode::Pull;
+    config.dissemination = Dissemination::Periodic;
+    config.phi_model = PhiModel::Normal;
+    config.interval = Duration::new(1, 2_003_004);
+    config.phi_suspect = 12.25;
+    config.gc_grace = Duration::MAX;
+    config.max_map = u32::MAX;
+    config
+}
+
+#[test]
+fn a_configuration_round_trips() {
+    for config in [Config::lan(), Config::local(), customised()] {
+        let text = serde_json::to_string(&config).unwrap();
+        assert_eq!(serde_json::from_str::<Config>(&text).unwrap(), config);
+    }
+}
+
+#[test]
+fn missing_fields_follow_the_preset_and_the_fields_that_bound_them() {
+    assert_eq!(read(json!({})), Config::lan());
+    let mut expected = Config::wan();
+    expected.fanout = 5;
+    assert_eq!(read(json!({ "fanout": 5, "preset": "wan" })), expected);
+
+    let derived = read(json!({ "phi_convict": 5, "gc_grace": "60d" }));
+    assert_eq!(derived.phi_suspect, 5.0);
+    assert_eq!(derived.forget_after, derived.gc_grace);
+    assert_eq!(derived.check(), Ok(()));
+    let explicit = read(json!({ "gc_grace": "60d", "forget_after": "30d" }));
+    assert_eq!(explicit.check().unwrap_err().field, "forget_after");
+}
+
+#[test]
+fn durations_and_sizes_are_exact_or_refused() {
+    for (text, millis) in [("500ms", 500), ("1.5 s", 1500), ("1m30s", 90_000)] {
+        assert_eq!(parse_duration(text), Some(Duration::from_millis(millis)));
+    }
+    let overflow = format!("{}s 1000000000ns", u64::MAX);
+    for text in [
+        "", "5", "s", "-1s", "+1s", "1,5s", "1s 5", "0.5ns", &overflow,
+    ] {
+        assert_eq!(parse_duration(text), None, "{text}");
+    }
+    for (seconds, text) in [(0, "0s"), (86_460, "1day 1m"), (3_888_000, "45days")] {
+        assert_eq!(format_duration(Duration::from_secs(seconds)), text);
+    }
+    for (text, bytes) in [("1400", 1400), ("10 kB", 10_000), ("1.5MiB", 3 << 19)] {
+        assert_eq!(parse_size(text), Some(bytes), "{text}");
+    }
+    for text in ["", "kB", "64M", "64.000", "1,400", "-1", "0.1KiB", "1e3"] {
+        assert_eq!(parse_size(text), None, "{text}");
+    }
+    assert_eq!(read(json!({ "max_map": "4GiB" })).max_map, u32::MAX);
+}
+
+#[test]
+fn an_error_names_the_setting_and_the_remedy() {
+    for (input, expected) in [
+        (
+            json!({ "interval": 2000 }),
+            "invalid interval: found 2000, expected a duration with a unit (ms, s, m, h or d), like \"1s\"",
+        ),
+        (json!({ "fanout": 300 }), "in the valid range, like 3"),
+        (json!({ "max_datagram": "64KiB" }), "size, like 1400"),
+        (json!({ "fanuot": 3 }), "did you mean `fanout`?"),
+        (json!({ "interval_ms": 3 }), "did you mean `interval`?"),
+        (json!({ "x": 3 }), "expected one of `preset`, `cluster`"),
+        (json!({ "mode": "push-pull" }), "did you mean `push_pull`?"),
+        (json!({ "admit": { "name": [] } }), "did you mean `names`?"),
+        (json!({ "seeds": ["a"] }), "found \"a\", expected IP:PORT"),
+        (
+            json!({ "attributes": { "version": 1.10 } }),
+            "\"version\": found 1.1, expected text in quotes",
+        ),
+    ] {
+        let message = refusal(input);
+        assert!(message.contains(expected), "{message}");
+    }
+    let twice = from_strings::<Config>(&[("fanout", "3"), ("fanout", "4")]);
+    assert!(twice.unwrap_err().to_string().contains("set twice"));
+}
+
+#[test]
+fn the_example_in_every_error_is_valid() {
+    let table = serde_json::to_value(super::ProtocolTable::of(&Config::lan())).unwrap();
+    for key in table.as_object().unwrap().keys() {
+        let message = refusal(json!({ key: "?" }));
+        let example = match message.rsplit_once(", like ") {
+            Some((_, example)) => serde_json::from_str(example).unwrap(),
+            None => json!(message.rsplit('`').nth(1).unwrap()),
+        };
+        assert_eq!(read(json!({ key: example })).check(), Ok(()), "{message}");
+    }
+}
+
+#[test]
+fn every_setting_can_be_text_even_when_flattened() {
+    #[derive(Deserialize)]
+    struct Settings {
+        own: String,
+        #[serde(flatten)]
+        gossip: Config,
+    }
+    let settings: Settings = from_strings(&[
+        ("fanout", "5"),
+        ("own", "kept"),
+        ("phi_convict", "9.5"),
+        ("bridge", "TRUE"),
+        ("datacenter", ""),
+        ("max_state", "2048"),
+        ("seeds", "10.0.0.1:1, 10.0.0.2:1"),
+        ("attributes", "zone=a, role=db"),
+        ("admit", "ranges=10.0.0.0/8,names=a,names=b"),
+    ])
+    .unwrap();
+    let typed = read(json!({
+        "fanout": 5, "phi_convict": 9.5, "bridge": true, "max_state": 2048,
+        "seeds": ["10.0.0.1:1", "10.0.0.2:1"],
+        "attributes": { "role": "db", "zone": "a" },
+        "admit": { "ranges": ["10.0.0.0/8"], "names": ["a", "b"] },
+    }));
+    assert_eq!((settings.own.as_str(), settings.gossip), ("kept", typed));
+}
+
+#[cfg(feature = "encryption")]
+#[test]
+fn keys_are_read_but_never_written_or_lost() {
+    let key = "ab".repeat(32);
+    let config = read(json!({ "keys": [key], "encryption": "prefer" }));
+    assert_eq!(config.keys, [crate::SecretKey::new([0xab; 32])]);
+
+    let mut written = serde_json::to_value(&config).unwrap();
+    assert_eq!(written.get("keys"), Some(&json!(["<redacted>"])));
+    assert!(refusal(written.clone()).contains("the keys were redacted"));
+    *written.get_mut("keys").unwrap() = json!(key);
+    assert_eq!(read(written), config);
+
+    for keys in [json!(""), json!(null), json!([""]), json!(key + "a")] {
+        let message = refusal(json!({ "keys": keys }));
+        assert!(message.contains("64 hexadecimal digits"), "{message}");
+        assert!(!message.contains("abab"), "{message}");
+    }
+}
+
+#[cfg(not(feature = "encryption"))]
+#[test]
+fn keys_are_refused_by_a_build_that_cannot_encrypt() {
+    assert!(refusal(json!({ "keys": ["ab".repeat(32)] })).contains("`encryption` feature"));
+}
+
+#[cfg(feature = "std")]
+#[test]
+fn an_adapter_configuration_round_trips() {
+    use crate::adapter;
+
+    let read = serde_json::from_value::<adapter::Config>;
+    let mut config = adapter::Config::new("a", "127.0.0.1:7946".parse().unwrap());
+    assert_eq!(read(json!({ "name": "a" })).unwrap(), config);
+    let flat: adapter::Config = from_strings(&[("name", "a"), ("fanout", "5")]).unwrap();
+    assert_eq!(flat.node.fanout, 5);
+    for (input, expected) in [
+        (json!({}), "missing field `name`"),
+        (json!({ "fanout": 4, "protocol": { "fanout": 5 } }), "twice"),
+    ] {
+        assert!(read(input).unwrap_err().to_string().contains(expected));
+    }
+
+    config.node = customised();
+    config.bind = "0.0.0.0:1".parse().unwrap();
+    config.advertise = Some("10.0.0.1:2".parse().unwrap());
+    config.advertise_host = Some("eth0".into());
+    config.seeds = vec!["seed.example:7946".into()];
+    config.resolve_every = Duration::from_secs(5);
+    let again = read(serde_json::to_value(&config).unwrap()).unwrap();
+    config.node.seeds.clear();
+    config.seeds.insert(0, "[::1]:7946".into());
+    assert_eq!(again, config);
+}
