@@ -76,6 +76,9 @@ fn field_docs() -> BTreeMap<String, String> {
 /// The valid and the recommended range of a protocol setting, as its error and warning state them.
 fn range(name: &str) -> String {
     let choices = &schema::definitions()["config"]["properties"]["protocol"]["properties"][name];
+    if choices["type"] == "boolean" {
+        return codes(["true", "false"].into_iter());
+    }
     if let Some(choices) = choices["enum"].as_array() {
         return codes(choices.iter().filter_map(Value::as_str));
     }
