@@ -155,7 +155,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 #[ignore = "long"]
 fn each_job_is_run_once_after_all_faults() {
     for seed in 1..=20 {
-        assert_eq!(play(seed, &[]).unwrap(), [], "seed {seed}");
+        assert_eq!(play(seed, &[]).unwrap(), [0_usize; 0], "seed {seed}");
     }
 }
 
@@ -166,6 +166,6 @@ fn each_job_is_run_once_whoever_stands_still() {
         let script: Vec<u8> = (1..=20)
             .map(|step| number.wrapping_mul(step).wrapping_mul(29))
             .collect();
-        assert_eq!(play(1, &script).unwrap(), [], "{script:?}");
+        assert_eq!(play(1, &script).unwrap(), [0_usize; 0], "{script:?}");
     }
 }

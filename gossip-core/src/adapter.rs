@@ -11,6 +11,8 @@ mod durations;
 #[doc(hidden)]
 pub mod host;
 mod paging;
+mod shared_set;
+mod write_error;
 
 use alloc::format;
 use alloc::string::String;
@@ -32,6 +34,8 @@ pub use advertise::{AdvertiseError, AdvertisedHost};
 pub use convergence::Convergence;
 pub use durations::Durations;
 pub use paging::read_page;
+pub use shared_set::SharedSet;
+pub use write_error::WriteError;
 
 /// The settings for starting a node with an adapter. Create them with [`Config::new`], then change
 /// fields as needed. The protocol's own settings are in [`Config::node`].
@@ -240,10 +244,11 @@ pub fn agreed(node: &Node, key: &Key) -> Option<Result<Option<Value>, CommandErr
     })
 }
 
-/// An owned copy of the value from [`Node::get`], for use after the node is unlocked.
+/// An owned copy of the value from [`Node::get`], for use after the node is unlocked. For a
+/// counter, it is the total.
 #[must_use]
 pub fn get(node: &Node, key: &Key) -> Option<Value> {
-    Value::new(node.get(key)?.value).ok()
+    Some(node.get(key)?.to_value())
 }
 
 /// Whether [`Command::Delete`](crate::Command::Delete) would delete anything. That includes a value
@@ -262,10 +267,10 @@ pub fn entries(node: &Node, prefix: &str) -> Vec<(Key, Value)> {
 /// An owned copy of the first `limit` entries of [`Node::entries_after`].
 #[must_use]
 pub fn page(node: &Node, prefix: &str, after: &str, limit: usize) -> Vec<(Key, Value)> {
-    let owned = |(key, value)| Some((Key::new(key).ok()?, Value::new(value).ok()?));
-    let entries = node.entries_after(prefix, after);
-    let read = entries.map(|(key, reading)| (key, reading.value));
-    read.filter_map(owned).take(limit).collect()
+    node.entries_after(prefix, after)
+        .filter_map(|(key, reading)| Some((Key::new(key).ok()?, reading.to_value())))
+        .take(limit)
+        .collect()
 }
 
 #[cfg(test)]

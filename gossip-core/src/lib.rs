@@ -126,6 +126,7 @@
 //!   timestamps and keys are strings. Values are strings, or `{"hex":"00ff"}` if they are not
 //!   UTF-8. Fields ending in `_s` are seconds, and those in `_ms` milliseconds. Encryption keys are
 //!   never serialised.
+//! - `json`: `Value::from_json` and `Value::parse_json`. Implies `std` and `serde`.
 //! - `tracing`: logging through [`tracing`](https://docs.rs/tracing), under targets that start with
 //!   `gossip::`. The manual (`docs/embedding.md`, under Logging) lists the targets and levels.
 //! - `unstable`: map internals for tests, exempt from the compatibility promise.
@@ -165,6 +166,8 @@ mod wire;
 // Built on top of the layers.
 #[cfg(feature = "std")]
 pub mod adapter;
+#[cfg(feature = "json")]
+mod json;
 pub mod map;
 pub mod placement;
 #[cfg(feature = "serde")]
@@ -176,7 +179,7 @@ pub mod split;
 
 pub use crate::api::command::{Command, CommandError, MAX_BROADCASTS, MAX_WATCHED};
 #[cfg(feature = "encryption")]
-pub use crate::api::config::secret::{Encryption, MAX_KEYS, SecretKey};
+pub use crate::api::config::secret::{Encryption, MAX_KEYS, SecretKey, SecretKeyError};
 pub use crate::api::config::{
     AddressRange, AddressRangeError, Admission, Config, ConfigError, ConfigWarning, Dissemination,
     Mode, PhiModel, Setting, SettingsDigest,
@@ -184,7 +187,7 @@ pub use crate::api::config::{
 #[cfg(feature = "coordinates")]
 pub use crate::api::coordinate::Coordinate;
 pub use crate::api::event::{
-    ClockDeviation, DownReason, Event, JoinCause, SuspicionReason, UpCause,
+    ClockDeviation, DownReason, Event, JoinCause, Severity, SuspicionReason, UpCause,
 };
 pub use crate::api::message::{MAX_PENDING_MESSAGES, MessageId, SendFailure};
 pub use crate::api::metrics::{Dropped, Metrics, Sample, SampleKind};
@@ -194,13 +197,15 @@ pub use crate::api::store::{RestoreError, StoreBatch};
 pub use crate::base::capability::{Capability, MemberName};
 pub use crate::base::hlc::Stamp;
 pub use crate::base::identity::{
-    Generation, Identity, IdentityError, MAX_NAME, Name, NameError, NodeId,
+    Generation, Identity, IdentityError, MAX_NAME, Name, NameError, NodeId, NodeIdError,
 };
 pub use crate::base::key_value::{Key, KeyError, MAX_KEY, MAX_VALUE, Policy, Value, ValueError};
 #[doc(hidden)]
 pub use crate::base::logging;
 pub use crate::base::query_id::{AnswerToken, MAX_QUERIES, QueryId, Targets};
 pub use crate::base::time::{Instant, UnixTime};
+#[cfg(feature = "json")]
+pub use crate::json::JsonError;
 #[cfg(feature = "unstable")]
 pub use crate::model::replica;
 // For the agent's config file. Exempt from the compatibility promise.

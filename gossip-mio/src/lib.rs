@@ -58,6 +58,16 @@ mod park;
 
 pub use gossip_core;
 
+#[cfg(feature = "json")]
+pub use gossip_core::JsonError;
+#[cfg(feature = "encryption")]
+pub use gossip_core::SecretKey;
+pub use gossip_core::adapter::{SharedSet, WriteError};
+pub use gossip_core::{
+    Command, CommandError, Event, Key, KeyError, Member, MemberSnapshot, Metrics, Name, Node,
+    NodeId, Policy, Readiness, Severity, Status, Targets, Value, ValueError,
+};
+
 pub use gossip_core::adapter::{Config, Durations, Faults, NoAgreement, SpawnError};
 #[cfg(feature = "store")]
 pub use gossip_store::{NotStored, OpenError, Store};

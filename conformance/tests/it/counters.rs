@@ -2,7 +2,7 @@
 
 use conformance::sim::network::{Effect, Scope};
 use conformance::testkit::{Cluster, MILLI, SECOND, key, value};
-use gossip_core::{Command, CommandError, Event, Policy};
+use gossip_core::{Command, CommandError, Event, Policy, Value};
 use proptest::prelude::*;
 
 fn add(cluster: &mut Cluster, number: usize, by: i64) {
@@ -182,6 +182,69 @@ fn a_counter_begins_anew_after_a_delete() {
     }
     cluster.pass(SECOND);
     assert_all_count(&cluster, 3);
+}
+
+/// The changes that a node has reported, each as `old>new`.
+fn changes(cluster: &Cluster, number: usize) -> Vec<String> {
+    let text = |value: &Option<Value>| match value {
+        Some(value) => String::from_utf8_lossy(value.as_bytes()).into_owned(),
+        None => String::new(),
+    };
+    let events = cluster.told().iter().filter(|told| told.by == number);
+    let changes = events.filter_map(|told| match &told.event {
+        Event::MapChanged { old, new, .. } => Some(format!("{}>{}", text(old), text(new))),
+        _ => None,
+    });
+    changes.collect()
+}
+
+#[test]
+fn counter_events_report_each_change_of_the_total() {
+    let mut cluster = Cluster::of(3).form();
+    for (number, by) in [(0, 5), (1, 5), (2, 5), (0, 0), (1, -15)] {
+        add(&mut cluster, number, by);
+        cluster.pass(SECOND);
+    }
+    cluster.delete(2, "hits");
+    cluster.pass(SECOND);
+    for number in 0..3 {
+        assert_eq!(
+            changes(&cluster, number),
+            [">5", "5>10", "10>15", "15>0", "0>"]
+        );
+    }
+}
+
+#[test]
+fn a_delta_reports_the_counter_total_once() {
+    let mut cluster = Cluster::of(3).form();
+    for number in 0..3 {
+        add(&mut cluster, number, 5);
+        cluster.pass(SECOND);
+    }
+    cluster.crash(2);
+    cluster.pass(10 * SECOND);
+    cluster.restart(2);
+    cluster.pass(10 * SECOND);
+    assert_eq!(changes(&cluster, 2), [">5", "5>10", "10>15", ">15"]);
+}
+
+#[test]
+fn the_expiry_of_an_older_subtotal_changes_the_counter_total() {
+    let mut cluster = Cluster::of(2).form();
+    let subtotal = Command::Put {
+        key: key("hits"),
+        value: value("7"),
+        policy: Policy::Merge,
+        lifetime: Some(3 * SECOND),
+    };
+    cluster.command(0, subtotal);
+    cluster.pass(SECOND);
+    add(&mut cluster, 1, 5);
+    cluster.pass(10 * SECOND);
+    for number in 0..2 {
+        assert_eq!(changes(&cluster, number), [">7", "7>12", "12>5"]);
+    }
 }
 
 #[test]

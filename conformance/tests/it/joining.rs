@@ -489,7 +489,7 @@ fn every_write_is_known_soon_whatever_passes_through_its_writer() {
         late.extend(took.is_none().then_some(write));
         cluster.pass(MILLI * u32::try_from(write % 7).unwrap());
     }
-    assert_eq!(late, [], "not known after 0.1 s");
+    assert_eq!(late, [0_usize; 0], "not known after 0.1 s");
 }
 
 /// What waits in the socket of a paused process was said long ago.

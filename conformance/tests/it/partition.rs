@@ -131,7 +131,7 @@ fn a_node_that_is_cut_off_says_so_and_says_when_it_is_back() {
     cluster.mend();
     cluster.pass(3 * SECOND);
     assert!(cluster.tells(4, |event| *event == Event::Rejoined));
-    assert_eq!(is_isolated(&cluster), []);
+    assert_eq!(is_isolated(&cluster), [0_usize; 0]);
 }
 
 /// Every other member is down or gone, in whichever order that has come.

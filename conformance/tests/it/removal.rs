@@ -237,7 +237,7 @@ fn leaving_forgetting_and_removal_are_told_apart_from_failure() {
     let knows = cluster
         .numbers()
         .filter(|n| *n < 4 && cluster.status(*n, 5).is_some());
-    assert_eq!(knows.collect::<Vec<_>>(), [], "soon by all");
+    assert_eq!(knows.collect::<Vec<_>>(), [0_usize; 0], "soon by all");
     cluster.pass(80 * SECOND);
     for (viewer, gone) in [(1, 4), (2, 4), (2, 5), (0, 5)] {
         assert_eq!(cluster.status(viewer, gone), None);

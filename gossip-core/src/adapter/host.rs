@@ -36,6 +36,8 @@ use crate::node::Node;
 pub use driver::{Driver, Next};
 pub use owner::Owner;
 pub use platform::{Clock, Network, Storage};
+#[cfg(feature = "json")]
+pub use serde::{Serialize, de::DeserializeOwned};
 pub use state::Host;
 pub use waits::{AgreementWait, EventStream};
 

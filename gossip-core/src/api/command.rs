@@ -168,7 +168,8 @@ pub enum Command {
         lifetime: Option<Duration>,
     },
     /// Increments or decrements a counter in the shared map. Concurrent increments are never lost,
-    /// even across a partition. `Node::count` reads the total.
+    /// even across a partition. `Node::count` reads the total, and owned values and events hold it
+    /// too: see [`Value::as_counter`].
     ///
     /// Each incarnation of each contributing node keeps its own subtotal under the key, about 50
     /// bytes. [`Command::Delete`] resets the counter, but an increment concurrent with the delete

@@ -1,5 +1,8 @@
 //! Events from a node to its application.
 
+mod display;
+mod severity;
+
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -15,11 +18,15 @@ use crate::base::origin::Version;
 #[cfg(feature = "queries")]
 use crate::base::query_id::{AnswerToken, QueryId};
 
+pub use severity::Severity;
+
 /// An event for the application, returned by [`Node::poll_event`](crate::Node::poll_event).
 ///
 /// The queue is bounded. On overflow, one [`Event::Lagged`] replaces the queued events. Map events
 /// may fill half of the queue; beyond that, one [`Event::MapLagged`] replaces the queued map
 /// events. The node's views stay accurate either way.
+///
+/// To log an event, use its `Display` text and its [`severity`](Event::severity).
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(
     feature = "serde",
@@ -241,6 +248,9 @@ pub enum Event {
         key: Key,
     },
     /// The value of a map key changed.
+    ///
+    /// For a counter, `old` and `new` are totals, which [`Value::as_counter`] returns as numbers.
+    /// Their bytes are equal only if a counter and a plain value have replaced each other.
     MapChanged {
         /// The key.
         key: Key,
@@ -441,7 +451,7 @@ impl Event {
 }
 
 /// Why a node completed its join.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(
     feature = "serde",
     derive(serde::Serialize, serde::Deserialize),
@@ -462,7 +472,7 @@ pub enum JoinCause {
 }
 
 /// What triggered a suspicion.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(
     feature = "serde",
     derive(serde::Serialize, serde::Deserialize),
@@ -479,7 +489,7 @@ pub enum SuspicionReason {
 }
 
 /// The offset of a wall clock from its peers' clocks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ClockDeviation {
     /// It shows a later time.
     Ahead(Duration),
@@ -501,7 +511,7 @@ impl ClockDeviation {
 }
 
 /// The evidence on which a member was marked down.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(
     feature = "serde",
     derive(serde::Serialize, serde::Deserialize),
@@ -517,7 +527,7 @@ pub enum DownReason {
 }
 
 /// Why a member is up.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(
     feature = "serde",
     derive(serde::Serialize, serde::Deserialize),

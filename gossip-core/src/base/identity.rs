@@ -121,6 +121,12 @@ impl fmt::Debug for NodeId {
     }
 }
 
+/// A text is not a [`NodeId`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a node id must be 16 hexadecimal digits: for a name, use NodeId::of")]
+#[non_exhaustive]
+pub struct NodeIdError;
+
 /// The [`Stamp`] that versions a node's state. State from a greater generation replaces all of that
 /// node's state from smaller ones.
 ///
@@ -161,7 +167,7 @@ impl fmt::Display for Generation {
 /// A node's name and advertised address.
 ///
 /// The id is derived from the name, and the generation from the wall clock at startup.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Identity {
     name: Name,
     address: SocketAddr,

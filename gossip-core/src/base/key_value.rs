@@ -1,7 +1,11 @@
 //! Keys, values and conflict policies, with their limits.
 
+use alloc::boxed::Box;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 use core::fmt;
+use core::hash::{Hash, Hasher};
 
 /// The maximum length of a [`Key`] in bytes.
 pub const MAX_KEY: usize = 64;
@@ -66,8 +70,22 @@ pub enum KeyError {
 }
 
 /// An attribute value, map value or payload: up to [`MAX_VALUE`] opaque bytes.
-#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Value(Vec<u8>);
+///
+/// ```
+/// use gossip_core::Value;
+///
+/// let value: Value = "db".parse()?;
+/// assert_eq!(value, "db");
+/// assert_eq!(value.as_str(), Some("db"));
+/// assert_eq!(value.into_bytes(), b"db");
+/// # Ok::<(), gossip_core::ValueError>(())
+/// ```
+#[derive(Clone, Default)]
+pub struct Value {
+    bytes: Box<[u8]>,
+    /// Whether the value was read from a counter. Not part of the value's identity.
+    is_counter: bool,
+}
 
 impl Value {
     /// Creates a value from bytes.
@@ -77,22 +95,112 @@ impl Value {
     pub fn new(bytes: impl Into<Vec<u8>>) -> Result<Self, ValueError> {
         let bytes = bytes.into();
         if bytes.len() > MAX_VALUE {
-            Err(ValueError(bytes.len()))
-        } else {
-            Ok(Self(bytes))
+            return Err(ValueError(bytes.len()));
         }
+        Ok(Self {
+            bytes: bytes.into(),
+            is_counter: false,
+        })
+    }
+
+    /// A value read from the map, whose length was checked when it was written or received.
+    pub(crate) fn from_map(bytes: &[u8], total: Option<i64>) -> Self {
+        let bytes = match total {
+            // A lone number keeps its spelling, because an application may have written "007".
+            Some(total) if parse_count(bytes) != Some(total) => {
+                total.to_string().into_bytes().into()
+            }
+            _ => bytes.into(),
+        };
+        let is_counter = total.is_some();
+        Self { bytes, is_counter }
     }
 
     /// The bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
-        &self.0
+        &self.bytes
+    }
+
+    /// Converts the value into its bytes.
+    #[must_use]
+    pub fn into_bytes(self) -> Vec<u8> {
+        self.bytes.into()
+    }
+
+    /// The text, or `None` if the bytes are not UTF-8.
+    #[must_use]
+    pub fn as_str(&self) -> Option<&str> {
+        core::str::from_utf8(&self.bytes).ok()
+    }
+
+    /// The length in bytes.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Whether the value has no bytes.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.bytes.is_empty()
+    }
+
+    /// The total, if this value comes from a read or an
+    /// [`Event::MapChanged`](crate::Event::MapChanged) of a [counter](crate::Command::Add). `None`
+    /// for any other value, even if it is a number.
+    ///
+    /// The bytes of such a value are the total in decimal. Comparing, hashing, serialising and
+    /// writing a value use only its bytes.
+    #[must_use]
+    #[doc(alias = "is_counter")]
+    pub fn as_counter(&self) -> Option<i64> {
+        self.is_counter.then(|| parse_count(&self.bytes))?
+    }
+}
+
+/// Parses a counter's total or subtotal.
+pub(crate) fn parse_count(bytes: &[u8]) -> Option<i64> {
+    core::str::from_utf8(bytes).ok()?.parse().ok()
+}
+
+impl PartialEq for Value {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes == other.bytes
+    }
+}
+
+impl Eq for Value {}
+
+impl PartialOrd for Value {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Value {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.bytes.cmp(&other.bytes)
+    }
+}
+
+impl Hash for Value {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.bytes.hash(state);
+    }
+}
+
+/// The bytes as text, with U+FFFD for invalid UTF-8. Nothing is escaped, so use `Debug` to log a
+/// value from another node.
+impl fmt::Display for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&String::from_utf8_lossy(&self.bytes))
     }
 }
 
 impl fmt::Debug for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "\"{}\"", self.0.escape_ascii())
+        write!(f, "\"{}\"", self.bytes.escape_ascii())
     }
 }
 
@@ -121,14 +229,30 @@ pub enum Policy {
     KeepSiblings,
     /// All concurrent writes are kept without a conflict: no event reports one, and the next write
     /// needs no `Command::Resolve`. A delete removes only the writes that its node has seen, so
-    /// keys with a common prefix form an add-wins set. Counters use this policy; see
-    /// `Command::Add`.
+    /// keys with a common prefix form an add-wins set. Counters use this policy (see
+    /// `Command::Add`), so a key whose values are all decimal integers reads as their sum.
     Merge,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_counter_value_equals_the_same_plain_bytes() {
+        let (counter, plain) = (Value::from_map(b"5", Some(15)), Value::new("15").unwrap());
+        assert_eq!((counter.as_counter(), plain.as_counter()), (Some(15), None));
+        assert_eq!(counter.cmp(&plain), Ordering::Equal);
+        assert!(std::collections::HashSet::from([counter]).contains(&plain));
+        assert_eq!(Value::from_map(b"007", Some(7)), "007");
+    }
+
+    #[test]
+    fn a_binary_value_has_only_lossy_text() {
+        let value = Value::new(b"a\xff").unwrap();
+        assert_eq!((value.as_str(), value.len()), (None, 2));
+        assert_eq!(value.to_string(), "a\u{fffd}");
+    }
 
     #[test]
     fn invalid_keys_and_values_are_rejected() {

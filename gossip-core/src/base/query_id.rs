@@ -20,6 +20,12 @@ pub(crate) const MAX_QUERY_TIMEOUT: core::time::Duration = core::time::Duration:
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct QueryId(pub u64);
 
+impl core::fmt::Display for QueryId {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
 /// The targets of a query. They never include the requesting node itself.
 ///
 /// In this example, one node queries another and has the answer after one round trip:

@@ -54,6 +54,20 @@ pub struct MemberSnapshot {
     pub attributes: BTreeMap<Key, Value>,
 }
 
+impl MemberSnapshot {
+    /// The value of an attribute.
+    #[must_use]
+    pub fn attribute(&self, key: impl AsRef<str>) -> Option<&Value> {
+        self.attributes.get(&Key::new(key.as_ref()).ok()?)
+    }
+
+    /// The value of an attribute as text. `None` if it is not set or not UTF-8.
+    #[must_use]
+    pub fn attribute_str(&self, key: impl AsRef<str>) -> Option<&str> {
+        self.attribute(key)?.as_str()
+    }
+}
+
 impl Member<'_> {
     /// Takes a snapshot of the member. O(size of its state).
     #[must_use]

@@ -60,7 +60,7 @@ impl fmt::Display for Status {
 }
 
 /// An observer's statement that a member is unresponsive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Vote {
@@ -274,6 +274,13 @@ impl Node {
         self.env.own_id
     }
 
+    /// This node's name.
+    #[must_use]
+    pub fn name(&self) -> Name {
+        let own = self.members.table.get(self.env.own_id);
+        own.map_or_else(Name::placeholder, Record::display_name)
+    }
+
     /// This node's generation. It is raised if peers know a greater one.
     #[must_use]
     pub const fn generation(&self) -> Generation {
@@ -440,6 +447,9 @@ impl Node {
     /// The value of a key in the shared map, or the latest one if there are several. `None` if the
     /// key was deleted, has expired or is unknown; [`Node::is_deleted`] distinguishes the last
     /// case.
+    ///
+    /// A counter's total is not stored, so it cannot be borrowed: read it with [`Reading::total`]
+    /// or [`Reading::to_value`].
     #[must_use]
     pub fn get(&self, key: &Key) -> Option<Reading<'_>> {
         self.shared_map.map().get(key.as_str().as_bytes())
@@ -472,7 +482,8 @@ impl Node {
         count.unwrap_or(0)
     }
 
-    /// All visible values of a key in the shared map, the latest first.
+    /// All visible values of a key in the shared map, the latest first. For a counter, these are
+    /// the subtotals of its writers.
     #[must_use]
     pub fn siblings(&self, key: &Key) -> Vec<Reading<'_>> {
         let siblings = self.shared_map.map().siblings(key.as_str().as_bytes());

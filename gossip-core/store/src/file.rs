@@ -28,9 +28,16 @@ pub(crate) struct File {
 impl File {
     pub(crate) fn open(path: &Path) -> Result<(Self, Vec<Record>), OpenError> {
         with_path(path, || {
+            // If the directory is something else, opening the file gives the clearer error.
+            if let Some(directory) = path.parent().filter(|directory| !directory.exists()) {
+                fs::create_dir_all(directory)?;
+            }
             let lock = Lock::acquire(path, Access::Write)?;
-            // On every open, because the process that created the file may have died before this.
-            sync_parent(&fs::canonicalize(path)?)?;
+            // On every open, because the process that created the file or its directories may have
+            // died before this.
+            fs::canonicalize(path)?
+                .ancestors()
+                .try_for_each(sync_parent)?;
             let (mut database, records) = Database::open(lock.backend()?)?;
             // Compaction needs free space, and a full disk must not keep the node from starting. If
             // the error persists, the next write reports it.
@@ -147,7 +154,10 @@ fn sync_parent(path: &Path) -> io::Result<()> {
     let synced = fs::File::open(directory).and_then(|directory| directory.sync_all());
     synced.or_else(|error| match error.kind() {
         // The directory is not readable, or its file system cannot sync directories.
-        ErrorKind::PermissionDenied | ErrorKind::InvalidInput | ErrorKind::Unsupported => Ok(()),
+        ErrorKind::PermissionDenied
+        | ErrorKind::InvalidInput
+        | ErrorKind::Unsupported
+        | ErrorKind::ReadOnlyFilesystem => Ok(()),
         _ => Err(error),
     })
 }

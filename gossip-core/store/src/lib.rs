@@ -85,7 +85,8 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens or creates a store, verifies its checksums, and locks it exclusively.
+    /// Opens or creates a store, verifies its checksums, and locks it exclusively. Missing parent
+    /// directories are created.
     ///
     /// [`follow`](Self::follow) polls the node at most once per `pace`, or on every call if `pace`
     /// is [`Duration::ZERO`]. A longer pace saves CPU and I/O, because only the last of several

@@ -228,7 +228,7 @@ impl Control {
     /// All concurrently written values of a map key, newest first.
     pub(super) fn values(&self, key: &Key) -> Result<Value, Refusal> {
         let written: Vec<_> = self.handle.read(|node| {
-            let readings = node.siblings(key);
+            let readings = map::visible_values(node, key);
             if readings.is_empty() {
                 let status = if node.is_deleted(key) { 410 } else { 404 };
                 let nothing = map::nothing_under(node, key);
@@ -304,7 +304,7 @@ impl Control {
 /// A copy of a map value and its writer, so that the JSON can be built outside the node's lock.
 struct MapValueCopy {
     key: String,
-    value: Option<gossip_core::Value>,
+    value: gossip_core::Value,
     stamp: Stamp,
     writer: NodeId,
     name: Option<Name>,
@@ -315,7 +315,7 @@ impl MapValueCopy {
         let writer = reading.writer.id;
         Self {
             key: key.to_owned(),
-            value: gossip_core::Value::new(reading.value).ok(),
+            value: reading.to_value(),
             stamp: reading.stamp,
             writer,
             name: node.member(writer).map(|member| member.name()),
@@ -326,6 +326,7 @@ impl MapValueCopy {
         timed(json!({
             "key": self.key,
             "value": self.value,
+            "counter": self.value.as_counter().is_some(),
             "stamp": self.stamp,
             "written_ms": self.stamp.time(),
             "writer": self.writer,

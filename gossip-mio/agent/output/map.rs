@@ -75,10 +75,18 @@ pub(crate) fn nothing_under(node: &Node, key: &Key) -> String {
     }
 }
 
+/// The values to show for a key: a counter's total, or else all concurrent values, newest first.
+pub(crate) fn visible_values<'a>(node: &'a Node, key: &Key) -> Vec<Reading<'a>> {
+    match node.get(key) {
+        Some(counter) if counter.total.is_some() => vec![counter],
+        _ => node.siblings(key),
+    }
+}
+
 impl Line {
     /// The output of `get`: one line for each concurrently written value, with its writer.
     pub(crate) fn values(node: &Node, key: &Key) -> Vec<Self> {
-        let readings = node.siblings(key);
+        let readings = visible_values(node, key);
         let line = || Self::new("value", "value", Tone::Plain);
         if readings.is_empty() {
             let line = line().with("key", key.as_str()).with("value", json!(null));
@@ -89,14 +97,14 @@ impl Line {
         let siblings = readings.len();
         let line = |reading: &Reading<'_>| {
             let writer = reading.writer.id;
-            let value = Value::new(reading.value).ok();
+            let value = reading.to_value();
             line()
                 .about(writer, name_of(node, writer))
                 .with("key", key.as_str())
                 .with("value", json!(value))
                 .with("stamp", reading.stamp.to_string())
                 .with("siblings", siblings)
-                .with_details(format!("{key} = {}", display_value(value.as_ref())))
+                .with_details(format!("{key} = {}", readable(&value)))
         };
         readings.iter().map(line).collect()
     }

@@ -198,7 +198,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
             let attributes = own.into_iter().flat_map(|own| own.attributes());
             let attributes = attributes.map(|(key, bytes)| (key.to_owned(), json!(value(bytes))));
             let map = node.entries("");
-            let map = map.map(|(key, read)| (key.to_owned(), json!(value(read.value))));
+            let map = map.map(|(key, read)| (key.to_owned(), json!(read.to_value())));
             let all = json!({
                 "name": own.map(|own| own.name()),
                 "cluster": cluster,

@@ -1,5 +1,6 @@
 //! The public methods of every adapter's `Handle`, with their documentation.
 
+mod basics;
 mod coordinates;
 
 /// Expands to the methods of a `Handle`. Not covered by the compatibility promise.
@@ -40,6 +41,7 @@ macro_rules! handle_methods {
 
     (@methods $mode:ident $($async:tt $await:tt)?) => {
         $crate::coordinate_methods!();
+        $crate::basic_methods!();
 
         /// Applies a command and wakes the node to send the result. Never waits for the network.
         ///
@@ -59,7 +61,7 @@ macro_rules! handle_methods {
         }
 
         /// Writes a key of the shared map, with last-write-wins and no TTL. For other options, use
-        /// [`Command::Put`](gossip_core::Command::Put).
+        /// [`Handle::put_with_ttl`] or [`Command::Put`](gossip_core::Command::Put).
         ///
         /// # Errors
         /// As [`Handle::command`].
@@ -93,6 +95,9 @@ macro_rules! handle_methods {
         }
 
         /// The value of a key in the shared map. See [`Node::get`](gossip_core::Node::get).
+        ///
+        /// For a counter, this and the other reads give the total in decimal. See
+        /// [`Value::as_counter`](gossip_core::Value::as_counter).
         #[must_use]
         pub fn get(&self, key: &$crate::Key) -> Option<$crate::Value> {
             self.read(|node| $crate::adapter::get(node, key))
@@ -134,9 +139,7 @@ macro_rules! handle_methods {
                 |view| self.read(view),
                 (prefix, after),
                 limit,
-                |_, key, reading| {
-                    Some(($crate::Key::new(key).ok()?, $crate::Value::new(reading.value).ok()?))
-                },
+                |_, key, reading| Some(($crate::Key::new(key).ok()?, reading.to_value())),
             )
         }
 

@@ -1,19 +1,30 @@
 //! The cluster's shared encryption keys and the enforcement level.
 
 use core::fmt;
+use core::str::FromStr;
 
 use chacha20poly1305::aead::{AeadInPlace, KeyInit};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
+use subtle::ConstantTimeEq;
 use zeroize::Zeroize;
+
+use crate::base::convert::decode_hex;
 
 /// The maximum number of keys that a node holds. A rotation needs two.
 pub const MAX_KEYS: usize = 8;
 
 /// A 256-bit secret shared by the members of a cluster.
 ///
-/// Generate it randomly; do not derive it from a password. It is zeroed on drop, and `Debug` does
-/// not show it.
-#[derive(Clone, PartialEq, Eq)]
+/// Generate it randomly; do not derive it from a password. It is zeroed on drop and compared in
+/// constant time. `Debug` does not show it, and it has no `Display`.
+///
+/// It parses from 64 hexadecimal digits, as in the agent's key file:
+///
+/// ```no_run
+/// let key: gossip_core::SecretKey = std::env::var("CLUSTER_KEY")?.parse()?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone)]
 pub struct SecretKey([u8; 32]);
 
 impl SecretKey {
@@ -39,6 +50,52 @@ impl SecretKey {
     pub(crate) const fn bytes(&self) -> &[u8; 32] {
         &self.0
     }
+}
+
+impl PartialEq for SecretKey {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.ct_eq(&other.0).into()
+    }
+}
+
+impl Eq for SecretKey {}
+
+impl From<[u8; 32]> for SecretKey {
+    fn from(bytes: [u8; 32]) -> Self {
+        Self(bytes)
+    }
+}
+
+impl TryFrom<&[u8]> for SecretKey {
+    type Error = SecretKeyError;
+
+    fn try_from(bytes: &[u8]) -> Result<Self, SecretKeyError> {
+        let key = bytes.try_into().map(Self);
+        key.map_err(|_| SecretKeyError::Length(bytes.len()))
+    }
+}
+
+/// Parses 64 hexadecimal digits. Surrounding whitespace, such as a file's last newline, is ignored.
+impl FromStr for SecretKey {
+    type Err = SecretKeyError;
+
+    fn from_str(text: &str) -> Result<Self, SecretKeyError> {
+        let mut key = Self([0; 32]);
+        decode_hex(text.trim(), &mut key.0).ok_or(SecretKeyError::NotHex)?;
+        Ok(key)
+    }
+}
+
+/// Why an input is not a [`SecretKey`]. It never contains any of the input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SecretKeyError {
+    /// The text is not 64 hexadecimal digits.
+    #[error("a secret key must be 64 hexadecimal digits: encode 32 random bytes")]
+    NotHex,
+    /// The slice has this length instead of 32.
+    #[error("the secret key is {0} bytes long: use 32 random bytes")]
+    Length(usize),
 }
 
 impl Drop for SecretKey {
@@ -75,6 +132,22 @@ pub enum Encryption {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_secret_key_converts_from_exactly_32_bytes() {
+        let key = SecretKey::from([0xab; 32]);
+        assert_eq!(("aB".repeat(32) + "\n").parse(), Ok(key.clone()));
+        assert_eq!(SecretKey::try_from(&[0xab; 32][..]), Ok(key.clone()));
+        assert_ne!(("ab".repeat(31) + "aa").parse(), Ok(key.clone()));
+        for text in ["ab".repeat(31), "ab".repeat(33), "ag".repeat(32)] {
+            assert_eq!(text.parse::<SecretKey>(), Err(SecretKeyError::NotHex));
+        }
+        assert_eq!(
+            SecretKey::try_from(&[0; 31][..]),
+            Err(SecretKeyError::Length(31))
+        );
+        assert_eq!(std::format!("{key:?}"), "SecretKey(…)");
+    }
 
     /// Fingerprints must be stable across versions.
     #[test]

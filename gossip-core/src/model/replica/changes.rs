@@ -30,16 +30,13 @@ impl Map {
         if concurrent && let Some(conflict) = self.conflict(&key, first) {
             self.changes.push(MapChange::Conflict(Box::new(conflict)));
         }
-        let latest = self.latest_of(first);
-        let is_part = latest.is_some_and(|reading| reading.policy == Policy::Merge);
-        let new = latest.and_then(|reading| Value::new(reading.value).ok());
-        // A counter's sum can change even if its latest part equals the previous one.
-        if is_part || old != new {
+        let new = self.latest_of(first).map(|reading| reading.to_value());
+        if differs(old.as_ref(), new.as_ref()) {
             self.push_change(key, old, new, origin, stamp);
         }
     }
 
-    /// Queues a value change, unless `old` equals `new`.
+    /// Queues a value change, unless the key reads as before.
     pub(super) fn queue_value_change(
         &mut self,
         key: &[u8],
@@ -50,7 +47,7 @@ impl Map {
     ) {
         let key = core::str::from_utf8(key).ok().map(Key::new);
         if let Some(Ok(key)) = key
-            && old != new
+            && differs(old.as_ref(), new.as_ref())
         {
             self.push_change(key, old, new, origin, stamp);
         }
@@ -105,6 +102,11 @@ impl Map {
             lost: lost.versions(),
         })
     }
+}
+
+/// Whether a key reads differently: its bytes changed, or it became or ceased to be a counter.
+fn differs(old: Option<&Value>, new: Option<&Value>) -> bool {
+    old != new || old.and_then(Value::as_counter) != new.and_then(Value::as_counter)
 }
 
 /// One of the concurrent writes of a key, with its writer.

@@ -71,8 +71,7 @@ impl Map {
     /// The value that `get` returns for a key, with its timestamp and writer.
     fn snapshot(&self, first: WriteSlot) -> Option<((Stamp, Origin), Value)> {
         let reading = self.latest_of(first)?;
-        let value = Value::new(reading.value).ok()?;
-        Some(((reading.stamp, reading.writer), value))
+        Some(((reading.stamp, reading.writer), reading.to_value()))
     }
 
     /// Erases the values that this replica has held for their whole TTL. `uptime` is the monotonic

@@ -9,14 +9,15 @@ use super::map::Map;
 use super::slab::WriteSlot;
 use super::write::Write;
 use crate::base::hlc::Stamp;
-use crate::base::key_value::{Policy, Value};
+use crate::base::key_value::{Policy, Value, parse_count};
 use crate::base::origin::Origin;
 
 /// A value with its metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reading<'a> {
-    /// The value.
+    /// The stored bytes. For a counter, these are only the subtotal of `writer`: use
+    /// [`total`](Self::total) or [`to_value`](Self::to_value).
     pub value: &'a [u8],
     /// The node and generation that wrote the value.
     pub writer: Origin,
@@ -24,14 +25,22 @@ pub struct Reading<'a> {
     pub stamp: Stamp,
     /// How concurrent writes of the key are resolved.
     pub policy: Policy,
+    /// The sum of all writers' subtotals, if the key is a counter. Always `None` in the result of
+    /// `siblings`, which lists the subtotals themselves.
+    pub total: Option<i64>,
 }
 
 impl Reading<'_> {
+    /// An owned copy of the value. For a counter, it is the total in decimal: see
+    /// [`Value::as_counter`].
+    #[must_use]
+    pub fn to_value(&self) -> Value {
+        Value::from_map(self.value, self.total)
+    }
+
     /// The total that one writer has added to a counter, if this value is part of one.
     pub(super) fn counter_part(&self) -> Option<i64> {
-        let text = core::str::from_utf8(self.value).ok();
-        let number = text.and_then(|text| text.parse().ok());
-        number.filter(|_| self.policy == Policy::Merge)
+        (self.policy == Policy::Merge).then(|| parse_count(self.value))?
     }
 }
 
@@ -66,7 +75,8 @@ impl Map {
     }
 
     /// The newest readable value of the key whose writes start at `first`, as [`read`](Self::read)
-    /// would return it first. O(writes of the key), without allocating.
+    /// would return it first, with the total if the key is a counter. O(writes of the key), without
+    /// allocating.
     pub(super) fn latest_of(&self, first: WriteSlot) -> Option<Reading<'_>> {
         let at = |(origin, write): &(Origin, Write<'_>)| (write.stamp, *origin);
         let mut kept: Option<(Origin, Write<'_>)> = None;
@@ -82,8 +92,26 @@ impl Map {
             }
         }
         let last = last.filter(|(_, write)| !self.is_dead(write));
-        let latest = [kept, last].into_iter().flatten().max_by_key(at);
-        latest.and_then(|(origin, write)| self.reading(origin, &write))
+        let has_plain_value = last.is_some();
+        let (origin, write) = [kept, last].into_iter().flatten().max_by_key(at)?;
+        let mut reading = self.reading(origin, &write)?;
+        if reading.policy == Policy::Merge && !has_plain_value {
+            reading.total = self.total_of(first);
+        }
+        Some(reading)
+    }
+
+    /// The saturating sum of a key's readable values, ignoring last-write-wins writes. `None` if
+    /// any of them is not a subtotal.
+    fn total_of(&self, first: WriteSlot) -> Option<i64> {
+        let sum = self
+            .writes_of(first)
+            .filter(|(_, write)| write.policy != Policy::LastWriteWins)
+            .filter_map(|(origin, write)| self.reading(origin, &write))
+            .try_fold(0_i128, |sum, part| {
+                Some(sum.saturating_add(part.counter_part()?.into()))
+            })?;
+        i64::try_from(sum.clamp(i64::MIN.into(), i64::MAX.into())).ok()
     }
 
     /// All readable values of a key, newest first.
@@ -97,11 +125,7 @@ impl Map {
     /// anything other than a counter.
     #[must_use]
     pub fn count(&self, key: &[u8]) -> Option<i64> {
-        let siblings = self.siblings(key);
-        let mut parts = siblings.iter().map(Reading::counter_part);
-        let sum = parts.try_fold(0_i128, |sum, part| Some(sum.saturating_add(part?.into())))?;
-        let (min, max) = (i128::from(i64::MIN), i128::from(i64::MAX));
-        i64::try_from(sum.clamp(min, max)).ok()
+        self.get(key).map_or(Some(0), |reading| reading.total)
     }
 
     /// The total that the current generation of this node has added to a counter.
@@ -188,6 +212,7 @@ impl Map {
             writer,
             stamp: write.stamp,
             policy: write.policy,
+            total: None,
         })
     }
 
@@ -205,8 +230,8 @@ impl Map {
             .filter_map(|(_, held)| Some((self.origin_of(held)?, held.write())))
     }
 
-    /// The value that `get` returns for the key at `key_pos`.
+    /// The value that `get` returns for the key at `key_pos`: the total, if it is a counter.
     pub(super) fn first_value(&self, key_pos: KeyPosition) -> Option<Value> {
-        Value::new(self.latest_of(self.key_index.first(key_pos))?.value).ok()
+        Some(self.latest_of(self.key_index.first(key_pos))?.to_value())
     }
 }

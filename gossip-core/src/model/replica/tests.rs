@@ -199,6 +199,37 @@ fn siblings_are_kept_until_a_write_has_seen_them() {
 }
 
 #[test]
+fn a_key_is_a_counter_only_if_all_its_values_are_subtotals() {
+    let max = "9223372036854775807";
+    for (other, policy, total) in [
+        ("7", Policy::Merge, Some(12)),
+        (max, Policy::Merge, Some(i64::MAX)),
+        ("x", Policy::Merge, None),
+        ("7", Policy::KeepSiblings, None),
+        ("7", Policy::LastWriteWins, None),
+    ] {
+        let (mut a, mut b) = (map(1), map(2));
+        a.put(at(100), &key("X"), Put::value(other.as_bytes(), policy));
+        b.put(at(105), &key("X"), Put::value(b"5", Policy::Merge));
+        sync_both(&mut a, &mut b);
+        assert_eq!(a.get(b"X").unwrap().total, total, "{other} {policy:?}");
+    }
+}
+
+#[test]
+fn replacing_a_counter_with_the_same_plain_number_is_a_change() {
+    let mut a = map(1);
+    a.put(at(100), &key("X"), Put::value(b"5", Policy::Merge));
+    while a.poll_change().is_some() {}
+    put(&mut a, 105, "X", "5");
+    let Some(MapChange::Value(change)) = a.poll_change() else {
+        panic!("no change is queued");
+    };
+    let totals = [change.old, change.new].map(|value| value.unwrap().as_counter());
+    assert_eq!(totals, [Some(5), None]);
+}
+
+#[test]
 fn a_later_write_that_has_seen_the_earlier_is_no_conflict() {
     let (mut a, mut b) = (map(1), map(2));
     put(&mut a, 100, "X", "10");

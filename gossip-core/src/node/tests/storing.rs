@@ -64,6 +64,27 @@ fn stored() -> (Records, Node) {
 }
 
 #[test]
+fn a_restored_counter_continues_from_its_total() {
+    let (mut records, hits) = (Records::new(), Key::new("hits").unwrap());
+    let mut previous = None;
+    for (elapsed, total) in [(0, 5), (10, 10), (20, 15)] {
+        let wall = WALL.saturating_add(Duration::from_secs(elapsed));
+        let mut node = restore("a", 1, wall, &records, |_| ()).unwrap();
+        assert_eq!(node.get(&hits).and_then(|reading| reading.total), previous);
+        let key = hits.clone();
+        node.handle_command(at(1), Command::Add { key, by: 5 })
+            .unwrap();
+        let changes = core::iter::from_fn(|| node.poll_event()).filter_map(|event| match event {
+            Event::MapChanged { old, new, .. } => Some([old, new].map(|value| value?.as_counter())),
+            _ => None,
+        });
+        assert_eq!(changes.collect::<Vec<_>>(), [[previous, Some(total)]]);
+        keep(&mut records, node.poll_store());
+        previous = Some(total);
+    }
+}
+
+#[test]
 fn an_overwritten_write_is_removed_from_the_store() {
     let (mut records, mut node) = stored();
     let before = records.len();

@@ -72,9 +72,19 @@ fn a_foreign_file_is_left_untouched() {
     assert!(matches!(refused, OpenError::Damaged { .. }), "{refused:?}");
     let text = std::fs::read_to_string(&path).unwrap();
     assert_eq!(text, "not a store, but a letter");
-    let nowhere = folder.path().join("no/such/folder/a.redb");
-    let refused = Store::open(nowhere, Duration::ZERO).unwrap_err();
+    let refused = Store::open(path.join("below/a.redb"), Duration::ZERO).unwrap_err();
     assert!(matches!(refused, OpenError::System { .. }), "{refused:?}");
+}
+
+#[test]
+fn only_opening_creates_missing_directories() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("new/nested/a.redb");
+    Store::read(&path).unwrap_err();
+    Store::remove(&path).unwrap_err();
+    assert!(!folder.path().join("new").exists());
+    Store::open(&path, Duration::ZERO).unwrap();
+    assert!(path.is_file());
 }
 
 #[test]

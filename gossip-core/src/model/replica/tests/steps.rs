@@ -73,7 +73,7 @@ impl Observed {
 fn entries(map: &Map) -> BTreeMap<String, Vec<u8>> {
     let entries = map.prefix(b"");
     entries
-        .map(|(key, reading)| (key.into(), reading.value.to_vec()))
+        .map(|(key, reading)| (key.into(), reading.to_value().into_bytes()))
         .collect()
 }
 

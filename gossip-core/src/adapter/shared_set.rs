@@ -1,0 +1,98 @@
+//! An add-wins set of strings in the shared map.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::host::Host;
+use super::paging::read_page;
+use super::write_error::WriteError;
+use crate::api::command::Command;
+use crate::base::key_value::{Key, KeyError, Policy, Value};
+
+/// Ends the name of a set within a key. Names cannot contain it, so every key belongs to at most
+/// one set.
+const SET_SEPARATOR: char = '#';
+
+/// A replicated set of strings, returned by `Handle::shared_set`.
+///
+/// Any node can insert and remove elements, even during a partition. If an insertion and a removal
+/// of one element are concurrent, the insertion wins.
+///
+/// Each element is the map key `name#element`, with an empty value and [`Policy::Merge`]. The whole
+/// key must be a valid [`Key`]. Elements may contain `#`; names may not.
+#[derive(Clone, Debug)]
+#[doc(alias = "OrSet")]
+pub struct SharedSet<'a> {
+    host: &'a Host,
+    prefix: Key,
+}
+
+impl<'a> SharedSet<'a> {
+    /// For `Handle::shared_set`. Not covered by the compatibility promise.
+    #[doc(hidden)]
+    pub fn new(host: &'a Host, name: &str) -> Result<Self, WriteError> {
+        if name.is_empty() || name.contains(SET_SEPARATOR) {
+            return Err(WriteError::SetName);
+        }
+        let prefix = Key::new(&format!("{name}{SET_SEPARATOR}"))?;
+        Ok(Self { host, prefix })
+    }
+
+    /// Inserts an element. This writes even if the element is present, so that it survives a
+    /// concurrent removal.
+    ///
+    /// # Errors
+    /// [`WriteError`] if the element does not form a valid key, or the node rejects the write.
+    pub fn insert(&self, element: impl AsRef<str>) -> Result<(), WriteError> {
+        Ok(self.host.command(Command::Put {
+            key: self.key(element.as_ref())?,
+            value: Value::default(),
+            policy: Policy::Merge,
+            lifetime: None,
+        })?)
+    }
+
+    /// Removes an element, and returns whether this node held it. An insertion that this node has
+    /// not received yet is unaffected.
+    ///
+    /// # Errors
+    /// As [`SharedSet::insert`].
+    pub fn remove(&self, element: impl AsRef<str>) -> Result<bool, WriteError> {
+        Ok(self.host.delete(self.key(element.as_ref())?)?)
+    }
+
+    /// Whether the set contains an element, in this node's view.
+    #[must_use]
+    pub fn contains(&self, element: impl AsRef<str>) -> bool {
+        let key = self.key(element.as_ref());
+        key.is_ok_and(|key| self.host.read(|node| node.get(&key).is_some()))
+    }
+
+    /// The elements in order. The node is locked while they are copied.
+    #[must_use]
+    pub fn list(&self) -> Vec<String> {
+        read_page(
+            |view| self.host.read(view),
+            (self.prefix.as_str(), ""),
+            usize::MAX,
+            |_, key, _| key.strip_prefix(self.prefix.as_str()).map(String::from),
+        )
+    }
+
+    /// The prefix of this set's map keys, for watching them.
+    #[must_use]
+    pub const fn prefix(&self) -> &Key {
+        &self.prefix
+    }
+
+    /// The element that a map key stands for, or `None` if the key is not part of this set.
+    #[must_use]
+    pub fn element_of<'k>(&self, key: &'k Key) -> Option<&'k str> {
+        key.as_str().strip_prefix(self.prefix.as_str())
+    }
+
+    fn key(&self, element: &str) -> Result<Key, KeyError> {
+        Key::new(&format!("{}{element}", self.prefix))
+    }
+}

@@ -1,0 +1,191 @@
+//! The handle methods for members, attributes, counters, sets and JSON documents.
+#![expect(clippy::unwrap_used, reason = "a test may panic")]
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use gossip_mio::gossip_core::{self, MAX_KEY, MAX_VALUE};
+use gossip_mio::{
+    CommandError, Config, Event, Events, Handle, Key, KeyError, NodeId, Value, ValueError,
+    WriteError, spawn,
+};
+
+const LIMIT: Duration = Duration::from_secs(30);
+
+fn start(name: &str, seed: Option<&Handle>) -> (Handle, Events) {
+    let mut config = Config::new(name, "127.0.0.1:0".parse().unwrap());
+    config.node = gossip_core::Config::local();
+    config.node.cluster = format!("{:?} of {}", thread::current().id(), std::process::id());
+    config
+        .seeds
+        .extend(seed.map(|seed| seed.local_addr().to_string()));
+    spawn(config).unwrap()
+}
+
+/// Two nodes that have joined each other.
+fn pair() -> [(Handle, Events); 2] {
+    let mut a = start("a", None);
+    let mut b = start("b", Some(&a.0));
+    for (_, events) in [&mut a, &mut b] {
+        wait_for(events, |event| {
+            matches!(event, Event::MemberUp { .. }).then_some(())
+        });
+    }
+    [a, b]
+}
+
+fn wait_for<T>(events: &mut Events, pick: impl Fn(Event) -> Option<T>) -> T {
+    let deadline = Instant::now() + LIMIT;
+    loop {
+        let left = deadline.saturating_duration_since(Instant::now());
+        if let Some(found) = pick(events.next_timeout(left).unwrap()) {
+            return found;
+        }
+    }
+}
+
+fn next_map_change(events: &mut Events) -> (Key, [Option<Value>; 2]) {
+    wait_for(events, |event| match event {
+        Event::MapChanged { key, old, new, .. } => Some((key, [old, new])),
+        _ => None,
+    })
+}
+
+#[test]
+fn attributes_and_broadcasts_reach_a_peer() {
+    let [(a, _events), (b, mut events)] = pair();
+    assert_eq!(a.name(), "a");
+    assert_eq!(a.id(), NodeId::of(&a.name()));
+    let mut ids = [a.id(), b.id()];
+    ids.sort();
+    assert!(b.members().iter().map(|member| member.id).eq(ids));
+    assert_eq!(b.member(NodeId::from(1)), None);
+    assert_eq!(b.metrics().members, 2);
+
+    let changed = |event| matches!(event, Event::AttributeChanged { .. }).then_some(());
+    a.set("role", "db").unwrap();
+    wait_for(&mut events, changed);
+    assert_eq!(b.member(a.id()).unwrap().attribute_str("role"), Some("db"));
+    let role = Key::new("role").unwrap();
+    a.unset(&role).unwrap();
+    wait_for(&mut events, changed);
+    assert_eq!(b.member(a.id()).unwrap().attribute(&role), None);
+
+    a.broadcast("deploy", b"v2").unwrap();
+    let (topic, payload) = wait_for(&mut events, |event| match event {
+        Event::Broadcast { name, payload, .. } => Some((name, payload)),
+        _ => None,
+    });
+    assert_eq!((topic.as_str(), payload.as_str()), ("deploy", Some("v2")));
+}
+
+#[test]
+fn writes_report_invalid_arguments_and_a_stopped_node() {
+    let (a, _events) = start("a", None);
+    assert_eq!(a.set("", "v"), Err(WriteError::Key(KeyError::Empty)));
+    let too_long = WriteError::Value(ValueError(MAX_VALUE + 1));
+    assert_eq!(a.broadcast("t", vec![0; MAX_VALUE + 1]), Err(too_long));
+    a.shutdown();
+    assert_eq!(
+        a.unset("k"),
+        Err(WriteError::Command(CommandError::Stopped))
+    );
+    assert_eq!(a.name(), "a");
+}
+
+#[test]
+fn a_value_with_a_ttl_expires() {
+    let (a, mut events) = start("a", None);
+    a.put_with_ttl("lease", "a", Duration::from_millis(200))
+        .unwrap();
+    let value = Value::new("a").ok();
+    assert_eq!(next_map_change(&mut events).1, [None, value.clone()]);
+    assert_eq!(next_map_change(&mut events).1, [value, None]);
+}
+
+#[test]
+fn reads_and_events_give_the_total_of_a_counter() {
+    let [(a, _events), (b, mut events)] = pair();
+    let hits = Key::new("hits").unwrap();
+    let mut next_totals = || {
+        next_map_change(&mut events)
+            .1
+            .map(|value| value?.as_counter())
+    };
+    a.add(hits.clone(), 5).unwrap();
+    assert_eq!(next_totals(), [None, Some(5)]);
+    b.add(hits.clone(), 5).unwrap();
+    assert_eq!(next_totals(), [Some(5), Some(10)]);
+
+    let total = b.get(&hits).unwrap();
+    assert_eq!((total.as_str(), total.as_counter()), (Some("10"), Some(10)));
+    let entries = [(hits.clone(), total.clone())];
+    assert_eq!(b.entries(""), entries);
+    assert_eq!(b.page("", "", 1), entries);
+
+    let copy = Key::new("copy").unwrap();
+    b.put(copy.clone(), total).unwrap();
+    assert_eq!(b.get(&copy).unwrap().as_counter(), None);
+}
+
+#[test]
+fn a_set_is_replicated() {
+    let [(a, _events), (b, mut events)] = pair();
+    let (ours, theirs) = (a.shared_set("on").unwrap(), b.shared_set("on").unwrap());
+    ours.insert("alice").unwrap();
+    let (key, _) = next_map_change(&mut events);
+    assert_eq!(theirs.element_of(&key), Some("alice"));
+    assert!(theirs.contains("alice"));
+    assert_eq!(theirs.remove("alice"), Ok(true));
+    assert_eq!(theirs.remove("alice"), Ok(false));
+    assert!(!theirs.contains("alice"));
+}
+
+#[test]
+fn sets_with_overlapping_names_stay_separate() {
+    let (a, _events) = start("a", None);
+    let [short, nested, long] = ["a", "a/b", "ab"].map(|name| a.shared_set(name).unwrap());
+    for element in ["b/c", "b#c", ""] {
+        short.insert(element).unwrap();
+    }
+    nested.insert("c").unwrap();
+    assert_eq!(short.list(), ["", "b#c", "b/c"]);
+    assert_eq!(nested.list(), ["c"]);
+    assert!(long.list().is_empty());
+    for name in ["a#b", ""] {
+        assert_eq!(a.shared_set(name).unwrap_err(), WriteError::SetName);
+    }
+    let element = "e".repeat(MAX_KEY);
+    assert_eq!(
+        short.insert(&element),
+        Err(KeyError::TooLong(MAX_KEY + 2).into())
+    );
+    assert!(!short.contains(&element));
+}
+
+#[cfg(feature = "json")]
+#[test]
+fn json_documents_round_trip_or_fail_with_the_reason() {
+    use gossip_mio::JsonError;
+    use std::collections::BTreeMap;
+
+    let (a, _events) = start("a", None);
+    assert_eq!(a.get_json::<Vec<u16>>("ports").unwrap(), None);
+    a.put_json("ports", &[80, 443]).unwrap();
+    assert!(matches!(
+        a.get_json::<String>("ports"),
+        Err(JsonError::Decode(_))
+    ));
+    assert!(matches!(a.get_json::<String>(""), Err(JsonError::Key(_))));
+    let long = "v".repeat(MAX_VALUE);
+    assert!(matches!(
+        a.put_json("ports", &long),
+        Err(JsonError::Value(_))
+    ));
+    let tuple_keys = BTreeMap::from([((1, 2), 3)]);
+    assert!(matches!(
+        a.put_json("ports", &tuple_keys),
+        Err(JsonError::Encode(_))
+    ));
+    assert_eq!(a.get_json("ports").unwrap(), Some([80_u16, 443]));
+}
