@@ -14,14 +14,16 @@ const SLACK: Duration = Duration::from_secs(1);
 /// The sender, receiver, topic and payload of a message.
 type Content = (NodeId, NodeId, String, Vec<u8>);
 
+/// An acknowledged message without an outcome, with its deadline unless it is excused.
+type Open = (Content, Option<Duration>);
+
 /// Tracks all direct messages, across restarts of their senders and receivers.
 ///
 /// Messages are identified by their contents, so the checks are strictest if those are unique.
 #[derive(Debug, Default)]
 pub struct Messages {
     counts: BTreeMap<Content, Counts>,
-    /// The acknowledged messages without an outcome, with their deadlines unless they are excused.
-    open: BTreeMap<(NodeId, MessageId), Vec<(Content, Option<Duration>)>>,
+    open: BTreeMap<(NodeId, MessageId), Vec<Open>>,
 }
 
 #[derive(Debug, Default)]

@@ -97,12 +97,36 @@ fn a_node_without_news_begins_one_exchange_in_a_round() {
     let at_rest = begun(&mut cluster, 10);
     assert!((200..240).contains(&at_rest), "{at_rest} in 200 rounds");
     cluster.set(3, "key", "value");
-    let with_news = begun(&mut cluster, 2);
-    assert!(with_news >= 120, "{with_news} in 40 rounds");
+    assert_two_full_rounds(&mut cluster);
     cluster.pass(10 * SECOND);
     cluster.put(3, "key", "value");
-    let with_news = begun(&mut cluster, 2);
-    assert!(with_news >= 120, "{with_news} in 40 rounds");
+    assert_two_full_rounds(&mut cluster);
+}
+
+/// Asserts that every node begins three exchanges in each of its next two rounds.
+///
+/// Rounds are counted per node, because jitter varies how many of them fall into a fixed time.
+fn assert_two_full_rounds(cluster: &mut Cluster) {
+    let exchanges = |cluster: &Cluster| -> Vec<u64> {
+        let numbers = cluster.numbers();
+        numbers
+            .map(|n| cluster.node(n).metrics().exchanges)
+            .collect()
+    };
+    // The push of the update reaches everyone.
+    cluster.pass(50 * MILLI);
+    let mut before = exchanges(cluster);
+    let mut full_rounds = vec![0; before.len()];
+    // Two of the longest intervals.
+    for _ in 0..22 {
+        cluster.pass(100 * MILLI);
+        let after = exchanges(cluster);
+        for (rounds, (after, before)) in full_rounds.iter_mut().zip(after.iter().zip(&before)) {
+            *rounds += u32::from(after - before >= 3);
+        }
+        before = after;
+    }
+    assert!(full_rounds.iter().all(|n| *n >= 2), "{full_rounds:?}");
 }
 
 /// Those in the middle of a segment that has missed a push agree with all of their neighbours.

@@ -77,7 +77,7 @@ fn field_docs() -> BTreeMap<String, String> {
 fn range(name: &str) -> String {
     let choices = &schema::definitions()["config"]["properties"]["protocol"]["properties"][name];
     if choices["type"] == "boolean" {
-        return codes(["true", "false"].into_iter());
+        return codes(["true", "false"]);
     }
     if let Some(choices) = choices["enum"].as_array() {
         return codes(choices.iter().filter_map(Value::as_str));

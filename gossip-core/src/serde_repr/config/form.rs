@@ -350,8 +350,7 @@ impl Form<Vec<crate::SecretKey>> for Secrets {
                     "the keys were redacted when this configuration was written: put them back",
                 ));
             }
-            let bytes = from_hex(text.trim()).and_then(|bytes| bytes.as_slice().try_into().ok());
-            bytes.map(crate::SecretKey::new).ok_or_else(malformed)
+            text.trim().parse().map_err(|_| malformed())
         };
         keys.iter().map(read).collect()
     }
