@@ -65,6 +65,8 @@ impl Handle {
     }
 }
 
+gossip_core::stream_types!(async);
+
 /// A node's events, as a stream that ends when the node has stopped.
 #[derive(Debug)]
 pub struct Events(EventStream);

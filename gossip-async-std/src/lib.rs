@@ -59,9 +59,14 @@ pub use gossip_core::{
     NodeId, Policy, Readiness, Severity, Status, Targets, Value, ValueError,
 };
 
-pub use gossip_core::adapter::{Config, Durations, Faults, NoAgreement, SpawnError};
+pub use gossip_core::adapter::{
+    Answer, Config, Durations, Faults, MapUpdate, MemberFilter, Message, NoAgreement, NotReady,
+    Query, QueryOutcome, SendError, SpawnError,
+};
 #[cfg(feature = "store")]
 pub use gossip_store::{NotStored, OpenError, Store};
 #[cfg(feature = "store")]
 pub use handle::restore;
-pub use handle::{Events, Handle, spawn};
+pub use handle::{
+    Answers, Events, Handle, MemberWatch, Messages, PrefixWatch, Queries, Subscription, spawn,
+};

@@ -10,6 +10,7 @@ mod convergence;
 mod durations;
 #[doc(hidden)]
 pub mod host;
+mod items;
 mod paging;
 mod shared_set;
 mod write_error;
@@ -33,6 +34,9 @@ use crate::node::{Agreement, Node, Standing};
 pub use advertise::{AdvertiseError, AdvertisedHost};
 pub use convergence::Convergence;
 pub use durations::Durations;
+pub use items::{
+    Answer, MapUpdate, MemberFilter, Message, NotReady, Query, QueryOutcome, SendError,
+};
 pub use paging::read_page;
 pub use shared_set::SharedSet;
 pub use write_error::WriteError;

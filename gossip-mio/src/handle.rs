@@ -58,6 +58,8 @@ impl Handle {
     }
 }
 
+gossip_core::stream_types!(blocking);
+
 /// A node's events, as a blocking iterator that ends when the node has stopped.
 #[derive(Debug)]
 pub struct Events(pub(crate) EventStream);
@@ -97,13 +99,13 @@ impl Iterator for Events {
     }
 }
 
-/// The reason why no event was returned.
+/// The reason why no event or other item was returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoEvent {
     /// No event is available yet.
     #[error("no event is available yet")]
     Yet,
-    /// The node has stopped, and all its events have been consumed.
+    /// The node has stopped or the query is done, and everything has been consumed.
     #[error("the node has stopped and will emit no more events")]
     Ended,
 }

@@ -68,9 +68,15 @@ pub use gossip_core::{
     NodeId, Policy, Readiness, Severity, Status, Targets, Value, ValueError,
 };
 
-pub use gossip_core::adapter::{Config, Durations, Faults, NoAgreement, SpawnError};
+pub use gossip_core::adapter::{
+    Answer, Config, Durations, Faults, MapUpdate, MemberFilter, Message, NoAgreement, NotReady,
+    Query, QueryOutcome, SendError, SpawnError,
+};
 #[cfg(feature = "store")]
 pub use gossip_store::{NotStored, OpenError, Store};
 #[cfg(feature = "store")]
 pub use handle::restore;
-pub use handle::{Events, Handle, NoEvent, spawn};
+pub use handle::{
+    Answers, Events, Handle, MemberWatch, Messages, NoEvent, PrefixWatch, Queries, Subscription,
+    spawn,
+};

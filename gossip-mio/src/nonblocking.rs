@@ -46,7 +46,10 @@ use futures_core::Stream;
 use gossip_core::Event;
 use gossip_core::adapter::host::{EventStream, Host, Owner};
 
-pub use crate::{Config, Faults, NoAgreement, SpawnError, gossip_core};
+pub use crate::{
+    Answer, Config, Faults, MapUpdate, MemberFilter, Message, NoAgreement, NotReady, Query,
+    QueryOutcome, SendError, SpawnError, gossip_core,
+};
 #[cfg(feature = "store")]
 pub use crate::{NotStored, OpenError, Store};
 
@@ -93,6 +96,8 @@ impl Handle {
         self.0.timeout(timeout, future).await
     }
 }
+
+gossip_core::stream_types!(async);
 
 /// A node's events, as a stream that ends when the node has stopped.
 #[derive(Debug)]

@@ -9,13 +9,21 @@
 //! - an [`EventStream`], which an adapter's `Events` wraps;
 //! - a [`Driver`], which the adapter's event loop feeds with the results of its I/O.
 //!
+//! A handle creates further consumers, each a [`Source`] that
+//! [`stream_types`](crate::stream_types) wraps in an iterator or a stream.
+//!
 //! Nothing here opens a socket or starts a thread, and the caller supplies the [`Clock`], the
 //! [`Network`] and the [`Storage`]. Every wait, including the event loop's, registers a `Waker`.
 
 mod driver;
+mod member_views;
+mod messages;
 mod methods;
 mod owner;
 mod platform;
+mod prefix_watch;
+mod router;
+mod sources;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -34,10 +42,13 @@ use crate::base::key_value::Key;
 use crate::node::Node;
 
 pub use driver::{Driver, Next};
+pub use messages::{MessageSource, SendWait};
 pub use owner::Owner;
 pub use platform::{Clock, Network, Storage};
+pub use prefix_watch::PrefixSource;
 #[cfg(feature = "json")]
 pub use serde::{Serialize, de::DeserializeOwned};
+pub use sources::{AnswerSource, EventSource, MemberSource, QuerySource, Source};
 pub use state::Host;
 pub use waits::{AgreementWait, EventStream};
 

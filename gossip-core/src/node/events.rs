@@ -4,6 +4,8 @@
 //! of the queue. Beyond that, one [`Event::MapLagged`] replaces only them, so a flood of writes
 //! cannot displace membership events.
 //!
+//! A subscription's queue is also limited in bytes, and overflows in the same way.
+//!
 //! # Invariants
 //!
 //! - The queue never exceeds its capacity.
@@ -12,6 +14,7 @@
 use alloc::collections::VecDeque;
 
 use crate::api::event::Event;
+use crate::base::key_value::Value;
 use crate::context::add;
 
 /// The capacity that an empty queue keeps allocated.
@@ -24,6 +27,11 @@ pub(crate) struct Events {
     map_events: usize,
     capacity: usize,
     lost: u64,
+    /// The payload bytes of the queued map events, and of the others.
+    map_bytes: usize,
+    other_bytes: usize,
+    /// The limit on each of the two, which one event may exceed.
+    max_bytes: usize,
 }
 
 impl Events {
@@ -34,6 +42,18 @@ impl Events {
             map_events: 0,
             capacity,
             lost: 0,
+            map_bytes: 0,
+            other_bytes: 0,
+            max_bytes: usize::MAX,
+        }
+    }
+
+    /// A queue that also overflows at `max_bytes` of payload, half of which is for map events.
+    #[cfg(any(test, feature = "std"))]
+    pub(crate) fn with_byte_limit(capacity: usize, max_bytes: usize) -> Self {
+        Self {
+            max_bytes: max_bytes.div_euclid(2),
+            ..Self::new(capacity)
         }
     }
 
@@ -44,23 +64,34 @@ impl Events {
 
     /// Queues an event.
     pub(crate) fn push(&mut self, event: Event) {
-        if self.queue.len() >= self.capacity {
+        if self.queue.len() >= self.capacity || self.other_bytes > self.max_bytes {
             add(&mut self.lost, self.queue.len());
             self.queue.clear();
             self.map_events = 0;
+            (self.map_bytes, self.other_bytes) = (0, 0);
             self.queue.push_back(Event::Lagged);
         }
         if event.is_map_event() {
-            if self.map_events >= self.capacity.div_euclid(2) {
+            if self.map_events >= self.capacity.div_euclid(2) || self.map_bytes > self.max_bytes {
                 add(&mut self.lost, self.map_events);
                 self.queue.retain(|held| !held.is_map_event());
                 self.map_events = 1;
+                self.map_bytes = 0;
                 self.queue.push_back(Event::MapLagged);
             }
             self.map_events = self.map_events.saturating_add(1);
         }
+        let bytes = self.bytes_of_kind(&event);
+        *bytes = bytes.saturating_add(payload_bytes(&event));
         self.queue.push_back(event);
         debug_assert!(self.queue.len() <= self.capacity);
+    }
+
+    const fn bytes_of_kind(&mut self, event: &Event) -> &mut usize {
+        match event.is_map_event() {
+            true => &mut self.map_bytes,
+            false => &mut self.other_bytes,
+        }
     }
 
     /// Whether the queue is empty.
@@ -78,11 +109,31 @@ impl Events {
         let event = self.queue.pop_front();
         let is_map_event = event.as_ref().is_some_and(Event::is_map_event);
         self.map_events = self.map_events.saturating_sub(usize::from(is_map_event));
+        if let Some(event) = &event {
+            let bytes = self.bytes_of_kind(event);
+            *bytes = bytes.saturating_sub(payload_bytes(event));
+        }
         if self.queue.is_empty() {
             // A joining node reports all members at once, and never needs that capacity again.
             self.queue.shrink_to(RETAINED_QUEUE_CAPACITY);
         }
         event
+    }
+}
+
+/// The bytes of application data in an event.
+fn payload_bytes(event: &Event) -> usize {
+    let len = |value: &Option<Value>| value.as_ref().map_or(0, |value| value.as_bytes().len());
+    match event {
+        Event::MapChanged { old, new, .. } => len(old).saturating_add(len(new)),
+        Event::Conflict { standing, lost, .. } => (standing.iter().chain(lost))
+            .fold(0, |sum, version| len(&version.value).saturating_add(sum)),
+        Event::MapDropped { dropped, .. } => len(&dropped.value),
+        Event::AttributeChanged { value, .. } | Event::AgreementReached { value, .. } => len(value),
+        Event::Broadcast { payload, .. } => payload.as_bytes().len(),
+        #[cfg(feature = "queries")]
+        Event::Query { payload, .. } | Event::Answer { payload, .. } => payload.as_bytes().len(),
+        _ => 0,
     }
 }
 
@@ -119,6 +170,22 @@ mod tests {
         assert!(emitted.contains(&Event::MapLagged));
         assert!(!emitted.contains(&Event::Lagged));
         assert_eq!(events.map_events, 0);
+    }
+
+    #[test]
+    fn a_byte_limit_overflows_before_the_capacity_is_reached() {
+        let large = || Event::AgreementReached {
+            key: crate::Key::new("k").unwrap(),
+            value: Some(Value::new([0; 600]).unwrap()),
+        };
+        let mut events = Events::with_byte_limit(100, 2000);
+        for _ in 0..10 {
+            events.push(large());
+            assert_eq!(events.pop(), Some(large()));
+        }
+        (0..3).for_each(|_| events.push(large()));
+        assert_eq!(events.pop(), Some(Event::Lagged));
+        assert_eq!((events.pop(), events.pop()), (Some(large()), None));
     }
 
     #[test]

@@ -96,6 +96,9 @@ pub struct Node {
     pub(super) keys: Keys,
     pub(super) outbox: Outbox,
     pub(super) events: Events,
+    /// New events, while an adapter routes them to several consumers.
+    #[cfg(feature = "std")]
+    pub(super) diverted: Option<Vec<Event>>,
     #[cfg(feature = "std")]
     pub(super) rejections: Rejections,
     #[cfg(feature = "store")]
@@ -169,6 +172,8 @@ impl Node {
             keys: Keys::default(),
             outbox: Outbox::new(usize::from(config.outbox)),
             events: Events::new(usize::from(config.event_queue)),
+            #[cfg(feature = "std")]
+            diverted: None,
             #[cfg(feature = "std")]
             rejections: Rejections::default(),
             #[cfg(feature = "store")]

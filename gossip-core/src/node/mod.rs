@@ -28,6 +28,7 @@
 //! | `coordinates` | RTT samples and estimates (feature `coordinates`) |
 //! | `keys`, `addressees` | keys and replay protection (feature `encryption`) |
 //! | `rejections`, `rejection_log` | the senders of rejected datagrams (feature `std`) |
+//! | `hosting` | hooks for the adapters' subscriptions and watches (feature `std`) |
 //! | `storing`, `stored` | state that survives a restart (feature `store`) |
 //!
 //! # Invariants
@@ -47,6 +48,8 @@ mod coordinates;
 mod encode;
 mod events;
 mod exchange;
+#[cfg(feature = "std")]
+mod hosting;
 #[cfg(feature = "encryption")]
 mod keys;
 mod machine;
@@ -87,3 +90,5 @@ pub use machine::Node;
 pub use rejection_log::{MAX_REJECTED_SENDERS, RejectReason, Rejection};
 pub use snapshot::MemberSnapshot;
 pub use view::{Member, Status, Vote};
+#[cfg(feature = "std")]
+pub(crate) use {events::Events, hosting::MembersRevision};

@@ -156,6 +156,11 @@ impl Node {
             );
         }
         for event in self.effects.drain_events() {
+            #[cfg(feature = "std")]
+            if let Some(diverted) = &mut self.diverted {
+                diverted.push(event);
+                continue;
+            }
             self.events.push(event);
         }
         self.effects.release_lists();

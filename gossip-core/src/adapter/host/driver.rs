@@ -193,12 +193,13 @@ impl Driver {
             state.faults.store = store.failure();
             Some(now.saturating_add(delay?))
         });
+        state.wake_consumers();
         let has_event = state.node.has_event();
         state.waiters.wake(|interest| match interest {
             Interest::Event => has_event,
             Interest::Change => true,
             Interest::Deadline(deadline) => deadline <= now,
-            Interest::Work | Interest::End => false,
+            Interest::Work | Interest::Item | Interest::End => false,
         });
         let has_left = state.node.standing() == Standing::Left && self.pending.is_none();
         if has_left || !state.is_running() {

@@ -2,6 +2,8 @@
 
 mod basics;
 mod coordinates;
+mod messages;
+mod streams;
 
 /// Expands to the methods of a `Handle`. Not covered by the compatibility promise.
 ///
@@ -262,6 +264,9 @@ macro_rules! handle_methods {
             let reached = self.within(timeout, wait.reached())$(.$await)?;
             reached.unwrap_or_else(|| wait.timed_out())
         }
+
+        $crate::stream_methods!($mode $($async $await)?);
+        $crate::message_methods!($mode $($async $await)?);
 
         /// Leaves the cluster gracefully. The node stops once it has announced its departure. See
         /// [`Command::Leave`](gossip_core::Command::Leave).

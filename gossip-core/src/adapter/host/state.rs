@@ -8,8 +8,10 @@ use core::ops::{Deref, DerefMut};
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use super::member_views::MemberViews;
 use super::platform::{Clock, Network, Storage};
-use super::waiters::{Interest, Released, Waiters};
+use super::router::Router;
+use super::waiters::{Interest, Released, WaiterId, Waiters};
 use crate::adapter::{Convergence, Durations, Faults};
 use crate::api::command::{Command, CommandError};
 use crate::base::time::Instant;
@@ -34,6 +36,8 @@ pub(super) struct State {
     /// Taken and closed when the event loop finishes.
     pub(super) store: Option<Arc<dyn Storage>>,
     pub(super) waiters: Waiters,
+    pub(super) router: Router,
+    pub(super) member_views: MemberViews,
     /// Whether the event loop has been given work since its current turn began.
     pub(super) needs_turn: bool,
     /// Read only under the lock, so that the times passed to the node never go backwards.
@@ -69,6 +73,8 @@ impl Host {
             network,
             store,
             waiters: Waiters::default(),
+            router: Router::default(),
+            member_views: MemberViews::default(),
             needs_turn: false,
             clock,
             origin,
@@ -141,6 +147,16 @@ impl State {
             .poll_seeds(now, &mut self.node, &mut self.faults)
     }
 
+    /// Wakes the watches whose state has changed, and the receivers that have a message.
+    pub(super) fn wake_consumers(&mut self) {
+        self.router
+            .wake_receivers(&mut self.node, &mut self.waiters);
+        self.member_views.refresh(&self.node, &mut self.waiters);
+        for id in self.node.watched_map().changed_watches() {
+            self.waiters.wake_one(WaiterId(id));
+        }
+    }
+
     /// Wakes the event loop. A burst of requests wakes it once.
     pub(super) fn request_turn(&mut self) {
         if !core::mem::replace(&mut self.needs_turn, true) {
@@ -169,8 +185,8 @@ impl Wake for TurnWaker {
     }
 }
 
-/// The lock guard of the [`State`]. It wakes or drops the wakers that were removed under the lock
-/// only after unlocking.
+/// The lock guard of the [`State`]. It routes new events before unlocking, and wakes or drops the
+/// wakers that were removed under the lock only after unlocking.
 pub(super) struct Guard<'a> {
     // Fields are dropped in this order.
     state: MutexGuard<'a, State>,
@@ -203,6 +219,8 @@ impl DerefMut for Guard<'_> {
 
 impl Drop for Guard<'_> {
     fn drop(&mut self) {
-        self.released = self.state.waiters.take_released();
+        let state = &mut *self.state;
+        state.router.route(&mut state.node, &mut state.waiters);
+        self.released = state.waiters.take_released();
     }
 }

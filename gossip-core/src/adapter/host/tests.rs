@@ -324,3 +324,74 @@ fn the_node_stops_when_its_last_owner_is_dropped() {
     drop(events);
     assert_eq!(turn(&mut driver), Next::Exit);
 }
+
+fn put_at(host: &Host, key: &str, value: &str) {
+    let put = Command::put(Key::new(key).unwrap(), Value::new(value).unwrap());
+    host.command(put).unwrap();
+}
+
+#[test]
+fn a_snapshot_is_read_in_steps_and_includes_the_writes_between_them() {
+    let (host, _events, _driver) = joining(None);
+    for n in 0..=prefix_watch::MAX_KEYS_PER_STEP {
+        put_at(&host, &alloc::format!("k{n:04}"), "old");
+    }
+    let (mut watch, wakeups) = (host.watch_prefix("k"), Arc::default());
+    assert!(watch.poll_next(Some(&probe(&host, &wakeups))).is_pending());
+    assert_eq!(wakeups.load(SeqCst), 1, "the next step is scheduled");
+    put_at(&host, "k0000", "new");
+    put_at(&host, "k", "new");
+    host.delete(Key::new("k0001").unwrap()).unwrap();
+    let entries = host.read(|node| crate::adapter::entries(node, "k"));
+    let snapshot = crate::adapter::MapUpdate::Snapshot(entries.into_iter().collect());
+    assert_eq!(watch.poll_next(None), Poll::Ready(Some(snapshot)));
+    assert!(watch.poll_next(None).is_pending());
+}
+
+#[test]
+fn watches_are_woken_only_by_changes_of_their_view() {
+    let (host, _events, mut driver) = joining(None);
+    let set = |key, value| {
+        let (key, value) = (Key::new(key).unwrap(), Value::new(value).unwrap());
+        host.command(Command::Set { key, value }).unwrap();
+    };
+    let filter = crate::adapter::MemberFilter::all().attribute("role", "db");
+    let (mut members, mut keys) = (host.watch_members(filter), host.watch_prefix("w/"));
+    let wakeups = Arc::default();
+    for is_first in [true, false] {
+        assert_eq!(
+            members.poll_next(Some(&probe(&host, &wakeups))).is_ready(),
+            is_first
+        );
+        assert_eq!(
+            keys.poll_next(Some(&probe(&host, &wakeups))).is_ready(),
+            is_first
+        );
+    }
+    set("role", "web");
+    put_at(&host, "x/1", "v");
+    turn(&mut driver);
+    assert_eq!(wakeups.load(SeqCst), 0);
+    set("role", "db");
+    put_at(&host, "w/1", "v");
+    turn(&mut driver);
+    assert_eq!(wakeups.load(SeqCst), 2);
+}
+
+#[test]
+fn events_are_diverted_only_while_a_consumer_exists() {
+    let (host, mut events, _driver) = joining(None);
+    let (mut subscription, wakeups) = (host.subscribe(), Arc::default());
+    assert!(
+        subscription
+            .poll_next(Some(&probe(&host, &wakeups)))
+            .is_pending()
+    );
+    host.command(put()).unwrap();
+    assert_eq!(wakeups.load(SeqCst), 1);
+    let event = events.try_next();
+    assert!(event.is_ready());
+    assert_eq!(subscription.poll_next(None), event);
+    drop(subscription);
+    assert!(!host.read(Node::is_diverting));
+}

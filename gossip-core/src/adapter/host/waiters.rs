@@ -19,6 +19,8 @@ pub(super) enum Interest {
     Work,
     /// An event in the node's queue.
     Event,
+    /// An item for one consumer, which is woken by its id.
+    Item,
     /// Any turn of the event loop, for conditions that no event reports.
     Change,
     /// A point in time.
@@ -27,8 +29,8 @@ pub(super) enum Interest {
     End,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct WaiterId(u64);
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct WaiterId(pub(super) u64);
 
 /// Registered wakers. Waking removes the registration, so a stalled task is woken only once.
 #[derive(Debug, Default)]
@@ -64,6 +66,12 @@ impl Waiters {
             self.released.to_wake.extend(ready);
             waker.is_some()
         });
+    }
+
+    /// Schedules one waiter to be woken after unlocking.
+    pub(super) fn wake_one(&mut self, id: WaiterId) {
+        let removed = self.registered.remove(&id).and_then(|(_, waker)| waker);
+        self.released.to_wake.extend(removed);
     }
 
     /// The earliest [`Interest::Deadline`].

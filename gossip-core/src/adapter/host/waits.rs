@@ -8,12 +8,14 @@ use core::time::Duration;
 use std::io;
 
 use super::owner::Owner;
-use super::state::{Host, Phase, State};
+use super::state::{Guard, Host, Phase, State};
 use super::waiters::{Interest, WaiterId};
+use crate::adapter::items::NotReady;
 use crate::adapter::{NoAgreement, agreed};
 use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::base::key_value::{Key, Value};
+use crate::node::Readiness;
 
 /// A slot for one waker, which is cleared on drop.
 #[derive(Debug)]
@@ -46,7 +48,27 @@ impl Waiter {
         result
     }
 
-    async fn until<T>(&self, mut check: impl FnMut(&mut State) -> Poll<T>) -> T {
+    /// Like [`Waiter::poll`], but registers nothing if there is no waker.
+    pub(super) fn check<T>(
+        &self,
+        waker: Option<&Waker>,
+        check: impl FnOnce(&mut State) -> Poll<T>,
+    ) -> Poll<T> {
+        match waker {
+            Some(waker) => self.poll(waker, check),
+            None => check(&mut self.lock()),
+        }
+    }
+
+    pub(super) const fn id(&self) -> WaiterId {
+        self.id
+    }
+
+    pub(super) fn lock(&self) -> Guard<'_> {
+        self.host.lock()
+    }
+
+    pub(super) async fn until<T>(&self, mut check: impl FnMut(&mut State) -> Poll<T>) -> T {
         poll_fn(|cx| self.poll(cx.waker(), &mut check)).await
     }
 }
@@ -88,7 +110,36 @@ fn next_event(state: &mut State) -> Poll<Option<Event>> {
     }
 }
 
+fn check_ready(state: &State) -> Result<(), NotReady> {
+    match state.node.readiness() {
+        _ if !state.is_running() => Err(NotReady::Stopped),
+        Readiness::Leaving | Readiness::Left => Err(NotReady::Stopped),
+        Readiness::Ready => Ok(()),
+        other => Err(NotReady::Yet(other)),
+    }
+}
+
 impl Host {
+    /// Waits until the node is ready.
+    ///
+    /// # Errors
+    /// [`NotReady::Stopped`] if the node leaves or stops.
+    pub async fn ready(&self) -> Result<(), NotReady> {
+        let check = |state: &mut State| match check_ready(state) {
+            Err(NotReady::Yet(_)) => Poll::Pending,
+            result => Poll::Ready(result),
+        };
+        Waiter::new(self, Interest::Change).until(check).await
+    }
+
+    /// The result of a wait for readiness that ends now.
+    ///
+    /// # Errors
+    /// The reason why the node is not ready.
+    pub fn check_ready(&self) -> Result<(), NotReady> {
+        check_ready(&self.lock())
+    }
+
     /// Waits until the socket and the store are closed.
     ///
     /// # Errors

@@ -75,6 +75,8 @@ pub(crate) struct Table {
     min_neighbours: u8,
     /// The members changed since the last `take_changes`. `None` unless changes are tracked.
     changes: Option<Vec<NodeId>>,
+    /// Rises, and wraps, with every change of a member that the application can see.
+    revision: u32,
 }
 
 impl Table {
@@ -94,6 +96,7 @@ impl Table {
             state_bytes: 0,
             min_neighbours: DEFAULT_NEIGHBOURS,
             changes: None,
+            revision: 0,
         }
     }
 
@@ -116,7 +119,18 @@ impl Table {
             .unwrap_or_default()
     }
 
+    /// A number that changes whenever a member's log, state or reported status does.
+    #[cfg(feature = "std")]
+    pub(crate) const fn revision(&self) -> u32 {
+        self.revision
+    }
+
+    pub(crate) const fn raise_revision(&mut self) {
+        self.revision = self.revision.wrapping_add(1);
+    }
+
     fn record_change(&mut self, id: NodeId) {
+        self.raise_revision();
         if let Some(changes) = &mut self.changes {
             changes.push(id);
         }

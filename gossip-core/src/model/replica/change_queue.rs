@@ -71,6 +71,8 @@ pub struct DroppedValue {
 pub(super) struct ChangeQueue {
     queue: VecDeque<MapChange>,
     capacity: usize,
+    /// The key prefixes whose changes are queued. Empty means all keys.
+    prefixes: Vec<Key>,
 }
 
 impl ChangeQueue {
@@ -78,6 +80,7 @@ impl ChangeQueue {
         Self {
             queue: VecDeque::new(),
             capacity,
+            prefixes: Vec::new(),
         }
     }
 
@@ -90,7 +93,31 @@ impl ChangeQueue {
         self.queue.len() < self.capacity
     }
 
+    pub(super) fn set_prefixes(&mut self, prefixes: Vec<Key>) {
+        self.prefixes = prefixes;
+    }
+
+    /// Whether only some keys' changes are queued.
+    pub(super) const fn is_filtered(&self) -> bool {
+        !self.prefixes.is_empty()
+    }
+
+    /// Whether a key passes the filter.
+    pub(super) fn covers(&self, key: &[u8]) -> bool {
+        let is_prefix = |prefix: &Key| key.starts_with(prefix.as_str().as_bytes());
+        !self.is_filtered() || self.prefixes.iter().any(is_prefix)
+    }
+
+    /// Queues a change if its key passes the filter. Data loss and lag always do.
     pub(super) fn push(&mut self, change: MapChange) {
+        let key = match &change {
+            MapChange::Value(changed) => Some(&changed.key),
+            MapChange::Conflict(conflict) => Some(&conflict.key),
+            MapChange::Dropped(_) | MapChange::Lagged => None,
+        };
+        if key.is_some_and(|key| !self.covers(key.as_str().as_bytes())) {
+            return;
+        }
         if self.is_open() {
             self.queue.push_back(change);
         }

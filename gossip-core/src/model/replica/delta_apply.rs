@@ -53,6 +53,7 @@ impl Map {
         limit: usize,
     ) {
         debug_assert!(!self.is_busy(), "a busy replica accepts no chunk");
+        self.watches.begin_delta();
         self.merge = Some(Box::new(Merge {
             phase: MergePhase::IndexLiveSet,
             delta,

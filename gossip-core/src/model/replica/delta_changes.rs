@@ -15,25 +15,39 @@ use crate::base::key_value::{Key, Value};
 use crate::base::origin::{Origin, Version};
 
 impl Map {
+    /// Limits change events to keys with one of these prefixes, or lifts the limit if there is
+    /// none.
+    pub(crate) fn filter_changes(&mut self, prefixes: Vec<Key>) {
+        if let Some(merge) = &mut self.merge {
+            // The delta may have skipped keys that the new filter covers.
+            merge.changes.has_overflowed |= self.changes.is_filtered();
+        }
+        self.changes.set_prefixes(prefixes);
+    }
+
     /// Records that the delta inserts or drops the write in `slot`, so that the commit can emit a
     /// change event. `first` heads the list of its key's writes.
     pub(super) fn record_delta_change(
-        &self,
+        &mut self,
         changes: &mut DeltaChanges,
         first: WriteSlot,
         slot: WriteSlot,
         effect: Effect,
     ) {
+        let Some(held) = self.slab.get(slot) else {
+            return;
+        };
+        if let Some(key) = self.watches.covered(held.key()) {
+            self.watches.stage(&key);
+        }
         let has_value = |(_, held): (_, &Held)| held.write().value.is_some();
         if changes.has_overflowed
+            || !self.changes.covers(held.key())
             || !self.slab.linked(first).any(has_value)
             || !changes.has_capacity(self.changes.capacity())
         {
             return;
         }
-        let Some(held) = self.slab.get(slot) else {
-            return;
-        };
         let write = held.write();
         if let (Ok(key), Some(origin)) = (Key::new(write.key_text()), self.origin_of(held)) {
             let (rank, cause) = (changes.keys.len(), (effect, write.stamp, origin));
@@ -65,6 +79,13 @@ impl Map {
 
     /// Makes the delta's insertions and removals visible, and queues the resulting change events.
     pub(super) fn commit_slab(&mut self, changes: DeltaChanges) {
+        let staged = self.watches.take_staged();
+        let watched = self.before_changes(&staged);
+        self.commit_with_events(changes);
+        self.after_change(watched);
+    }
+
+    fn commit_with_events(&mut self, changes: DeltaChanges) {
         if changes.has_overflowed {
             self.slab.commit();
             if self.changes.is_open() {

@@ -7,10 +7,12 @@
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use core::ops::Range;
 use core::time::Duration;
 
 use super::change_queue::MapChange;
 use super::expiry_index::{Deadline, Expiries, Position, UNSCHEDULED};
+use super::key_watch::Before;
 use super::map::Map;
 use super::slab::{Held, WriteSlot};
 use crate::base::hlc::Stamp;
@@ -20,6 +22,10 @@ use crate::base::time::{UnixTime, millis};
 
 /// The monotonic clock may run fast by one part in this many without erasing a value early.
 const DRIFT_DIVISOR: u64 = 2000;
+
+/// The maximum number of expired values that one tick compares with filters and watches. If more
+/// expire at once, all consumers read the map again.
+const MAX_SCANNED_EXPIRIES: usize = 65_536;
 
 impl Map {
     /// Bytes of the values that have expired but are not erased yet, as of the last sweep.
@@ -44,13 +50,52 @@ impl Map {
             self.expiries.cursor = end_of(wall);
         }
         let range = end_of(wall.min(self.wall))..end_of(wall.max(self.wall));
-        let mut crossed = self.expiries.by_expiry.range(range);
+        let max_scanned = MAX_SCANNED_EXPIRIES.max(self.changes.capacity());
+        let is_scanned = !self.watches.is_empty() || self.changes.is_filtered();
+        let is_too_many = is_scanned
+            && (self
+                .expiries
+                .by_expiry
+                .range(range.clone())
+                .nth(max_scanned))
+            .is_some();
+        if is_too_many {
+            self.wall = wall;
+            self.watches.overflow();
+            return self.changes.push(MapChange::Lagged);
+        }
+        let watched = self.watched_in(range.clone());
+        self.tick_with_events(wall, range);
+        self.after_change(watched);
+    }
+
+    /// The keys of the values in a range of the expiry index.
+    fn keys_in(&self, range: Range<Position>) -> impl Iterator<Item = &[u8]> {
+        let crossed = self.expiries.by_expiry.range(range);
+        crossed.filter_map(|((_, slot), _)| Some(self.slab.get(*slot)?.key()))
+    }
+
+    /// Reads the watched keys in a range of the expiry index. A watch that covers too many of them
+    /// overflows instead.
+    fn watched_in(&mut self, range: Range<Position>) -> Vec<Before> {
+        if self.watches.is_empty() {
+            return Vec::new();
+        }
+        let keys = self.keys_in(range);
+        let keys: Vec<_> = keys.filter_map(|key| self.watches.covered(key)).collect();
+        let keys = self.watches.limit(&keys);
+        self.before_changes(&keys)
+    }
+
+    /// Sets the time, and queues the events for the values in `range`, whose expiry it crosses.
+    fn tick_with_events(&mut self, wall: UnixTime, range: Range<Position>) {
+        let mut crossed = self.keys_in(range).filter(|key| self.changes.covers(key));
         let keys: BTreeSet<WriteSlot> = crossed
             .by_ref()
             .take(self.changes.capacity())
-            .filter_map(|((_, slot), _)| self.first_of(self.slab.get(*slot)?.key()))
+            .filter_map(|key| self.first_of(key))
             .collect();
-        if crossed.next().is_some() {
+        if crossed.take(1).count() > 0 {
             self.wall = wall;
             return self.changes.push(MapChange::Lagged);
         }
@@ -174,7 +219,9 @@ impl Map {
         let old = self.first_value(key_pos);
         self.expiries.remove(position, bytes);
         self.tombstones.insert(position);
+        let watched = self.before_change(&key);
         self.slab.rewrite(slot, erased);
+        self.after_change(watched);
         self.mark_unstored(slot);
         self.record_hider(slot);
         let new = self.first_value(key_pos);

@@ -72,6 +72,7 @@ impl Map {
             let old = key_pos.ok().and_then(|key_pos| self.first_value(key_pos));
             (key, old, write.stamp)
         });
+        let watched = self.before_change(write.key);
         let slot = self.hold(key_pos, log, bytes)?;
         self.mark_unstored(slot);
         if let Ok(key_pos) = key_pos {
@@ -90,6 +91,7 @@ impl Map {
             self.record_next_hider(slot);
         }
         self.append_applied(Applied::Write(slot));
+        self.after_change(watched);
         if let Some((Some(key), old, stamp)) = previous {
             let first = key_pos.map_or(slot, |key_pos| self.key_index.first(key_pos));
             self.queue_write_events(key, first, old, (origin, stamp), replaced.concurrent);
@@ -287,7 +289,9 @@ impl Map {
             .slab
             .get(slot)
             .and_then(|held| Some((self.origin_of(held)?, held.write().stamp)));
+        let watched = self.before_change(&key);
         let gone = self.unlink(key_pos, slot);
+        self.after_change(watched);
         if !gone {
             self.record_hider(self.key_index.first(key_pos));
         }

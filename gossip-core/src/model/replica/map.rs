@@ -16,6 +16,7 @@ use super::pruned_origins::PrunedOrigins;
 use super::slab::{Held, Slab, WriteSlot};
 use super::unpushed::Unpushed;
 use super::unstored::Unstored;
+use super::watch_set::KeyWatches;
 use super::write::{MAX_CONTEXT_DOTS, Write};
 use crate::base::origin::Origin;
 use crate::base::time::UnixTime;
@@ -63,6 +64,7 @@ pub struct Map {
     pub(super) wall: UnixTime,
     pub(super) unpushed: Unpushed,
     pub(super) changes: ChangeQueue,
+    pub(super) watches: KeyWatches,
     pub(super) unstored: Unstored,
     /// The number of remote writes applied.
     pub(super) merged: u64,
@@ -110,6 +112,7 @@ impl Map {
             wall: UnixTime::default(),
             unpushed: Unpushed::default(),
             changes: ChangeQueue::new(changes),
+            watches: KeyWatches::default(),
             unstored: Unstored::default(),
             merged: 0,
             collected: 0,

@@ -73,6 +73,7 @@ mod expiry_index;
 mod gc;
 mod insert;
 mod key_index;
+mod key_watch;
 mod live_set;
 mod live_set_builder;
 mod logs;
@@ -97,6 +98,7 @@ mod stored;
 mod unpushed;
 mod unstored;
 mod version_vector;
+mod watch_set;
 mod work;
 mod write;
 
@@ -123,4 +125,6 @@ pub use recent_batches::{BatchOutcome, RecentBatches, Wanted, read_wanted, write
 #[cfg(feature = "store")]
 pub use stored::StoredReplica;
 pub use version_vector::ReplicaSummary;
+#[cfg(feature = "std")]
+pub(crate) use watch_set::MAX_CHANGED_KEYS;
 pub use write::{CausalContext, ContextDots, Replaces, Write};

@@ -10,6 +10,7 @@ mod recent_batches;
 #[cfg(feature = "store")]
 mod steps;
 mod streams;
+mod watches;
 
 use super::*;
 use crate::base::hlc::Stamp;

@@ -28,8 +28,13 @@ const SESSION_IDLE_TIMEOUT: core::time::Duration = core::time::Duration::from_se
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     sessions: BTreeMap<NodeId, Session>,
-    unpolled: VecDeque<(NodeId, Key, Value)>,
+    unpolled: Unpolled,
+    /// The topics that have their own consumer. Each has its own queue and limit, so that a stalled
+    /// consumer blocks no other.
+    claimed: BTreeMap<Key, Unpolled>,
 }
+
+type Unpolled = VecDeque<(NodeId, Key, Value)>;
 
 #[derive(Debug)]
 struct Session {
@@ -94,7 +99,10 @@ impl Inbox {
         else {
             return None;
         };
-        let has_capacity = self.has_capacity();
+        let content = read_query(body);
+        let has_capacity = content
+            .as_ref()
+            .is_none_or(|(topic, _)| self.has_capacity(topic));
         let Some(open) = self.sessions.get_mut(&from).filter(|it| it.id == session) else {
             log!(debug, effects.logger, "message", "dropped a message of an unknown session",
                 peer = %from);
@@ -111,7 +119,7 @@ impl Inbox {
                 return None;
             }
             Seen::Never => {
-                let (topic, payload) = read_query(body)?;
+                let (topic, payload) = content?;
                 let payload = Value::new(payload).ok()?;
                 open.window.record(number);
                 self.deliver(effects, from, topic, payload);
@@ -120,8 +128,8 @@ impl Inbox {
         wants_receipt.then_some(DirectHead::Receipt { session, number })
     }
 
-    pub(super) fn has_capacity(&self) -> bool {
-        self.unpolled.len() < MAX_UNPOLLED_MESSAGES
+    pub(super) fn has_capacity(&self, topic: &Key) -> bool {
+        self.claimed.get(topic).unwrap_or(&self.unpolled).len() < MAX_UNPOLLED_MESSAGES
     }
 
     /// Queues a message for the application. The caller has checked the capacity.
@@ -133,7 +141,8 @@ impl Inbox {
         payload: Value,
     ) {
         count(&mut effects.metrics.messages_received);
-        self.unpolled.push_back((from, topic, payload));
+        let queue = self.claimed.get_mut(&topic).unwrap_or(&mut self.unpolled);
+        queue.push_back((from, topic, payload));
     }
 
     pub(super) fn poll(&mut self) -> Option<Event> {
@@ -156,5 +165,34 @@ impl Inbox {
                 && members.table.get(*id).is_some()
         });
         self.unpolled.shrink_to_fit();
+    }
+}
+
+/// Topics with their own consumer.
+#[cfg(feature = "std")]
+impl Inbox {
+    /// Gives a topic its own queue, and moves its unpolled messages there.
+    pub(crate) fn claim(&mut self, topic: &Key) {
+        let unpolled = core::mem::take(&mut self.unpolled).into_iter();
+        let (own, others): (Unpolled, _) = unpolled.partition(|(_, of, _)| of == topic);
+        self.unpolled = others;
+        self.claimed.entry(topic.clone()).or_default().extend(own);
+    }
+
+    /// Returns a topic's messages to the common queue. They are confirmed, so none is dropped even
+    /// if that exceeds its limit.
+    pub(crate) fn release(&mut self, topic: &Key) {
+        self.unpolled
+            .extend(self.claimed.remove(topic).unwrap_or_default());
+    }
+
+    pub(crate) fn poll_topic(&mut self, topic: &Key) -> Option<(NodeId, Key, Value)> {
+        self.claimed.get_mut(topic)?.pop_front()
+    }
+
+    pub(crate) fn has_topic_message(&self, topic: &Key) -> bool {
+        self.claimed
+            .get(topic)
+            .is_some_and(|queue| !queue.is_empty())
     }
 }

@@ -54,6 +54,9 @@ pub(crate) struct Sender {
     channels: BTreeMap<NodeId, Channel>,
     schedule: Schedule,
     outcomes: VecDeque<(MessageId, NodeId, Result<(), SendFailure>)>,
+    /// The messages whose outcome goes to `claimed_outcomes` instead of becoming an event.
+    claimed: BTreeSet<MessageId>,
+    claimed_outcomes: Vec<(MessageId, Result<(), SendFailure>)>,
     /// The datagrams that may still be sent before `refills_at`.
     budget: usize,
     refills_at: Instant,
@@ -124,7 +127,7 @@ impl Sender {
         let generation = check_receiver(members, to)?;
         let is_local = to == env.own_id;
         if self.pending.len().saturating_add(self.outcomes.len()) >= MAX_PENDING_MESSAGES
-            || is_local && !inbox.has_capacity()
+            || is_local && !inbox.has_capacity(&topic)
         {
             return Err(CommandError::TooManyMessages);
         }
@@ -132,7 +135,7 @@ impl Sender {
         let id = ack.map(|(id, _)| id);
         if is_local {
             inbox.deliver(effects, to, topic, payload);
-            self.outcomes.extend(id.map(|id| (id, to, Ok(()))));
+            self.record_outcome(id, to, Ok(()));
             return Ok(());
         }
         self.review_one(members, effects, to);
@@ -294,8 +297,7 @@ impl Sender {
                 peer = %message.to, reason = ?reason);
             count(&mut effects.metrics.messages_failed);
         }
-        self.outcomes
-            .extend(message.id.map(|id| (id, message.to, outcome)));
+        self.record_outcome(message.id, message.to, outcome);
         Some(message.to)
     }
 
@@ -335,6 +337,35 @@ impl Sender {
             }
         }
         self.set_timer(effects);
+    }
+
+    fn record_outcome(
+        &mut self,
+        id: Option<MessageId>,
+        to: NodeId,
+        outcome: Result<(), SendFailure>,
+    ) {
+        match id {
+            Some(id) if self.claimed.remove(&id) => self.claimed_outcomes.push((id, outcome)),
+            Some(id) => self.outcomes.push_back((id, to, outcome)),
+            None => {}
+        }
+    }
+
+    /// Reserves a message's outcome for [`Sender::poll_claimed`].
+    #[cfg(feature = "std")]
+    pub(crate) fn claim(&mut self, id: MessageId) {
+        self.claimed.insert(id);
+    }
+
+    #[cfg(feature = "std")]
+    pub(crate) fn unclaim(&mut self, id: MessageId) {
+        self.claimed.remove(&id);
+    }
+
+    #[cfg(feature = "std")]
+    pub(crate) fn poll_claimed(&mut self) -> Option<(MessageId, Result<(), SendFailure>)> {
+        self.claimed_outcomes.pop()
     }
 
     pub(super) fn poll_outcome(&mut self) -> Option<Event> {

@@ -146,6 +146,14 @@ impl Failure {
         self.observation(id).is_some_and(Observation::is_silent)
     }
 
+    /// The neighbours that are suspected or silent.
+    #[cfg(feature = "std")]
+    pub(crate) fn suspects(&self) -> impl Iterator<Item = NodeId> {
+        (self.observations.iter())
+            .filter(|seen| seen.is_suspect() || seen.is_silent())
+            .map(|seen| seen.id)
+    }
+
     /// The live members that this node observes and finds silent.
     pub(crate) fn silent_but_live(&self, members: &Members) -> Vec<NodeId> {
         let is_live = |id: &NodeId| members.table.is_live(*id);

@@ -297,6 +297,15 @@ impl Requester {
         self.end_where(env, effects, |query, _| query.awaited == 0);
     }
 
+    /// Ends a query without an event, because nothing waits for its answers.
+    #[cfg(feature = "std")]
+    pub(crate) fn cancel(&mut self, effects: &mut Effects, id: QueryId) {
+        self.open.retain(|query| query.id != id);
+        if self.open.is_empty() {
+            effects.timers.set(Timer::Query, None);
+        }
+    }
+
     /// Ends all queries, because this node is leaving.
     pub(crate) fn end(&mut self, env: &Env, effects: &mut Effects) {
         self.end_where(env, effects, |_, _| true);

@@ -233,27 +233,13 @@ impl SharedMap {
         if prefixes.len() > MAX_WATCHED {
             return Err(CommandError::TooManyWatched);
         }
-        self.watched = prefixes;
+        self.map.filter_changes(prefixes);
         Ok(())
-    }
-
-    /// Whether a change is reported to the application. Data loss and lag always are.
-    fn is_watched(&self, change: &MapChange) -> bool {
-        let key = match change {
-            MapChange::Value(changed) => &changed.key,
-            MapChange::Conflict(conflict) => &conflict.key,
-            MapChange::Dropped(_) | MapChange::Lagged => return true,
-        };
-        let begins = |prefix: &Key| key.as_str().starts_with(prefix.as_str());
-        self.watched.is_empty() || self.watched.iter().any(begins)
     }
 
     /// Emits events for the replica's queued changes.
     pub(super) fn emit_changes(&mut self, effects: &mut Effects) {
         while let Some(change) = self.map.poll_change() {
-            if !self.is_watched(&change) {
-                continue;
-            }
             let event = match change {
                 MapChange::Value(changed) => Event::MapChanged {
                     key: changed.key,

@@ -19,7 +19,6 @@ use crate::api::event::Event;
 use crate::api::store::{RestoreError, StoreBatch};
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
-use crate::base::key_value::Key;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members, Receiver, SharedBatch, Timer, count};
@@ -52,8 +51,6 @@ pub(crate) struct SharedMap {
     stepping: Stepping,
     /// Scratch space for encoding a batch.
     buffer: Vec<u8>,
-    /// The key prefixes for which change events are emitted. Empty means all keys.
-    pub(super) watched: Vec<Key>,
 }
 
 impl SharedMap {
@@ -70,7 +67,6 @@ impl SharedMap {
             first_sync: FirstSync::default(),
             stepping: Stepping::default(),
             buffer: Vec::new(),
-            watched: Vec::new(),
         }
     }
 
@@ -97,6 +93,12 @@ impl SharedMap {
     /// The replica.
     pub(crate) const fn map(&self) -> &Map {
         &self.map
+    }
+
+    /// The replica, for its prefix watches.
+    #[cfg(feature = "std")]
+    pub(crate) const fn map_mut(&mut self) -> &mut Map {
+        &mut self.map
     }
 }
 

@@ -18,6 +18,8 @@ struct Observed {
     map: Map,
     records: BTreeMap<Vec<u8>, Vec<u8>>,
     view: BTreeMap<String, Vec<u8>>,
+    /// The keys under `k1`, as a prefix watch has reported them.
+    watched: BTreeMap<String, Vec<u8>>,
 }
 
 impl Observed {
@@ -25,10 +27,12 @@ impl Observed {
         let mut map = map(id);
         map.restore(StoredReplica::default()).unwrap();
         map.limit_steps(step);
+        map.add_watch(0, "k1");
         Self {
             map,
             records: BTreeMap::new(),
             view: BTreeMap::new(),
+            watched: BTreeMap::new(),
         }
     }
 
@@ -47,6 +51,16 @@ impl Observed {
             assert_eq!(old, bytes(change.old));
         }
         assert_eq!(self.view, entries(&self.map));
+        while let Some((key, value)) = self.map.poll_watch(0) {
+            match value {
+                Some(value) => self
+                    .watched
+                    .insert(key.to_string(), value.as_bytes().to_vec()),
+                None => self.watched.remove(key.as_str()),
+            };
+        }
+        let expected = self.view.iter().filter(|(key, _)| key.starts_with("k1"));
+        assert!(self.watched.iter().eq(expected));
     }
 
     /// Stores a batch, and asserts that the store then holds exactly the visible state.
@@ -194,6 +208,25 @@ fn a_merge_in_steps_is_atomic_for_readers_events_and_the_store() {
         let id = sender.own();
         assert_eq!(receiver.map.frontier(id), sender.frontier(id));
     }
+}
+
+#[test]
+fn a_watch_or_filter_that_is_set_during_a_merge_resynchronises_at_the_commit() {
+    let (mut receiver, mut sender) = (map(1), map(2));
+    receiver.limit_steps(8);
+    receiver.filter_changes(vec![key("other")]);
+    (0..MERGE_KEYS).for_each(|n| put(&mut sender, 10, &format!("k{n}"), "v"));
+    let chunks = delta(&receiver, &sender);
+    assert!(!receive(&mut receiver, sender.own(), &chunks));
+    while receiver.clone().work().is_none() {
+        receiver.work();
+    }
+    receiver.add_watch(0, "k");
+    receiver.filter_changes(vec![key("k")]);
+    assert!(!receiver.take_watch_overflow(0));
+    assert!(receiver.work().is_some());
+    assert!(receiver.take_watch_overflow(0));
+    assert_eq!(receiver.poll_change(), Some(MapChange::Lagged));
 }
 
 #[test]

@@ -10,6 +10,7 @@ use super::*;
 use crate::api::command::CommandError;
 use crate::api::config::Mode;
 use crate::base::hlc::WallClock;
+use crate::base::key_value::Key;
 use crate::base::key_value::{Policy, Value};
 use crate::base::memory_budget::MemoryBudget;
 use crate::base::time::Instant;

@@ -1,0 +1,125 @@
+//! Direct messages through a handle: per-topic receivers, and sends that wait for their outcome.
+//!
+//! Incoming messages stay in the node until a receiver takes them, so the node confirms only as
+//! many as it can hold, and none is lost between the node and the application.
+
+use alloc::vec::Vec;
+use core::task::{Poll, Waker};
+use core::time::Duration;
+
+use super::sources::{Source, poll_item};
+use super::state::{Host, State};
+use super::waiters::Interest;
+use super::waits::Waiter;
+use crate::adapter::items::{Message, SendError};
+use crate::api::command::{Command, CommandError};
+use crate::api::message::MessageId;
+use crate::base::identity::NodeId;
+use crate::base::key_value::{Key, KeyError, Value};
+
+/// The source of `Messages`.
+#[derive(Debug)]
+pub struct MessageSource {
+    waiter: Waiter,
+    topic: Key,
+}
+
+impl Source for MessageSource {
+    type Item = Message;
+
+    fn poll_next(&mut self, waker: Option<&Waker>) -> Poll<Option<Message>> {
+        poll_item(&self.waiter, waker, |state| {
+            let (from, topic, payload) = state.node.direct().inbox.poll_topic(&self.topic)?;
+            Some(Message {
+                from,
+                topic,
+                payload,
+            })
+        })
+    }
+}
+
+impl Drop for MessageSource {
+    fn drop(&mut self) {
+        let state = &mut *self.waiter.lock();
+        (state.router).stop_receiving(&mut state.node, self.waiter.id());
+        state.request_turn();
+    }
+}
+
+/// An acknowledged message in flight. Dropping this discards its outcome.
+#[derive(Debug)]
+pub struct SendWait {
+    waiter: Waiter,
+    message: MessageId,
+}
+
+impl SendWait {
+    /// Waits for the outcome.
+    ///
+    /// # Errors
+    /// The message was not confirmed, or the node has stopped.
+    pub async fn outcome(&self) -> Result<(), SendError> {
+        let check = |state: &mut State| match state.router.send_outcome(self.message) {
+            Some(outcome) => Poll::Ready(outcome.map_err(SendError::from)),
+            None if state.has_ended() => Poll::Ready(Err(CommandError::Stopped.into())),
+            None => Poll::Pending,
+        };
+        self.waiter.until(check).await
+    }
+}
+
+impl Drop for SendWait {
+    fn drop(&mut self) {
+        self.waiter.lock().router.end_send(self.message);
+    }
+}
+
+/// [`handle_methods`](crate::handle_methods) documents these operations.
+impl Host {
+    /// Adds a receiver for the messages of a topic.
+    ///
+    /// # Errors
+    /// The topic is not a valid key.
+    pub fn messages(&self, topic: &str) -> Result<MessageSource, KeyError> {
+        let topic = Key::new(topic)?;
+        let waiter = Waiter::new(self, Interest::Item);
+        let state = &mut *self.lock();
+        (state.router).receive(&mut state.node, topic.clone(), waiter.id());
+        Ok(MessageSource { waiter, topic })
+    }
+
+    /// Sends a best-effort message.
+    ///
+    /// # Errors
+    /// An argument is invalid, or the node refuses the command.
+    pub fn send(&self, to: NodeId, topic: &str, payload: Vec<u8>) -> Result<(), SendError> {
+        Ok(self.command(Command::send(to, Key::new(topic)?, Value::new(payload)?))?)
+    }
+
+    /// Sends an acknowledged message.
+    ///
+    /// # Errors
+    /// An argument is invalid, or the node refuses the command.
+    pub fn begin_send(
+        &self,
+        to: NodeId,
+        topic: &str,
+        payload: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<SendWait, SendError> {
+        let (topic, payload) = (Key::new(topic)?, Value::new(payload)?);
+        let waiter = Waiter::new(self, Interest::Item);
+        let mut state = self.lock();
+        let message = MessageId(state.router.random_id(waiter.id()));
+        // The claim comes first, because a message to this node has its outcome at once.
+        state.node.direct().sender.claim(message);
+        let sent = state.command(Command::send_acked(message, to, topic, payload, timeout));
+        if let Err(error) = sent {
+            state.node.direct().sender.unclaim(message);
+            return Err(error.into());
+        }
+        state.router.begin_send(message, waiter.id());
+        Ok(SendWait { waiter, message })
+    }
+}

@@ -1,0 +1,257 @@
+//! Routes a node's events to subscriptions, open queries and query servers, and the
+//! outcomes of messages to their senders.
+//!
+//! While there is such a consumer, the node diverts its events and the router distributes them
+//! before the lock is released. Every consumer has its own queue, so none can delay another.
+//! Without such consumers, events go straight to the node's queue.
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use core::hash::BuildHasher;
+use std::hash::RandomState;
+
+use super::waiters::{WaiterId, Waiters};
+use crate::adapter::items::{Answer, Query, QueryOutcome};
+use crate::api::event::Event;
+use crate::api::message::{MessageId, SendFailure};
+use crate::base::key_value::Key;
+use crate::base::query_id::QueryId;
+use crate::node::{Events, Node};
+
+/// The maximum payload bytes in a subscription's queue.
+const MAX_SUBSCRIPTION_BYTES: usize = 16 << 20;
+
+/// The maximum number of unread queries per topic, each of which fits a datagram. It exceeds the
+/// number that a node keeps open, so those that are discarded have already timed out.
+const MAX_UNREAD_QUERIES: usize = 4096;
+
+#[derive(Debug, Default)]
+pub(super) struct Router {
+    subscriptions: BTreeMap<WaiterId, Events>,
+    /// Holds at most one answer per target.
+    open_queries: BTreeMap<QueryId, OpenQuery>,
+    topics: BTreeMap<Key, Topic>,
+    /// The topic of each receiver of direct messages.
+    receivers: BTreeMap<WaiterId, Key>,
+    sends: BTreeMap<MessageId, PendingSend>,
+    ids: RandomState,
+}
+
+#[derive(Debug)]
+pub(super) struct OpenQuery {
+    consumer: WaiterId,
+    pub(super) answers: VecDeque<Answer>,
+    pub(super) outcome: QueryOutcome,
+    pub(super) is_done: bool,
+}
+
+#[derive(Debug)]
+struct PendingSend {
+    sender: WaiterId,
+    outcome: Option<Result<(), SendFailure>>,
+}
+
+/// The queries of one topic, and the servers that share them.
+#[derive(Debug, Default)]
+struct Topic {
+    servers: BTreeSet<WaiterId>,
+    queries: VecDeque<Query>,
+}
+
+impl Router {
+    /// An id for a consumer's query or message. It is random, so that it cannot be expected to
+    /// equal one that the application chooses for a command.
+    pub(super) fn random_id(&self, consumer: WaiterId) -> u64 {
+        self.ids.hash_one(consumer)
+    }
+
+    pub(super) fn subscribe(&mut self, node: &mut Node, id: WaiterId) {
+        let queue = Events::with_byte_limit(node.event_capacity(), MAX_SUBSCRIPTION_BYTES);
+        self.subscriptions.insert(id, queue);
+        node.divert_events();
+    }
+
+    pub(super) fn unsubscribe(&mut self, id: WaiterId) {
+        self.subscriptions.remove(&id);
+    }
+
+    pub(super) fn next_event(&mut self, id: WaiterId) -> Option<Event> {
+        self.subscriptions.get_mut(&id)?.pop()
+    }
+
+    /// Prepares for the events of a query that is about to start.
+    pub(super) fn open_query(&mut self, node: &mut Node, query: QueryId, consumer: WaiterId) {
+        let open = OpenQuery {
+            consumer,
+            answers: VecDeque::new(),
+            outcome: QueryOutcome::default(),
+            is_done: false,
+        };
+        self.open_queries.insert(query, open);
+        node.divert_events();
+    }
+
+    pub(super) fn query(&mut self, query: QueryId) -> Option<&mut OpenQuery> {
+        self.open_queries.get_mut(&query)
+    }
+
+    /// Discards a query's answers, and frees its slot in the node if it is still open.
+    pub(super) fn close_query(&mut self, node: &mut Node, query: QueryId) {
+        if (self.open_queries.remove(&query)).is_some_and(|open| !open.is_done) {
+            node.cancel_query(query);
+        }
+    }
+
+    pub(super) fn serve(&mut self, node: &mut Node, topic: Key, id: WaiterId) {
+        self.topics.entry(topic).or_default().servers.insert(id);
+        node.divert_events();
+    }
+
+    /// Removes a server. The last one of a topic returns its unread queries to the node's queue.
+    pub(super) fn stop_serving(&mut self, node: &mut Node, topic: &Key, id: WaiterId) {
+        let is_last = self.topics.get_mut(topic).is_some_and(|topic| {
+            topic.servers.remove(&id);
+            topic.servers.is_empty()
+        });
+        if is_last && let Some(topic) = self.topics.remove(topic) {
+            for query in topic.queries {
+                node.queue_event(Event::Query {
+                    from: query.from,
+                    token: query.token,
+                    name: query.topic,
+                    payload: query.payload,
+                });
+            }
+        }
+    }
+
+    pub(super) fn next_query(&mut self, topic: &Key) -> Option<Query> {
+        self.topics.get_mut(topic)?.queries.pop_front()
+    }
+
+    pub(super) fn receive(&mut self, node: &mut Node, topic: Key, id: WaiterId) {
+        node.direct().inbox.claim(&topic);
+        self.receivers.insert(id, topic);
+    }
+
+    pub(super) fn stop_receiving(&mut self, node: &mut Node, id: WaiterId) {
+        if let Some(topic) = self.receivers.remove(&id)
+            && !self.receivers.values().any(|other| *other == topic)
+        {
+            node.direct().inbox.release(&topic);
+        }
+    }
+
+    /// Wakes the receivers whose topic has a message.
+    pub(super) fn wake_receivers(&self, node: &mut Node, waiters: &mut Waiters) {
+        for (id, topic) in &self.receivers {
+            if node.direct().inbox.has_topic_message(topic) {
+                waiters.wake_one(*id);
+            }
+        }
+    }
+
+    pub(super) fn begin_send(&mut self, message: MessageId, sender: WaiterId) {
+        let outcome = None;
+        self.sends.insert(message, PendingSend { sender, outcome });
+    }
+
+    pub(super) fn send_outcome(&self, message: MessageId) -> Option<Result<(), SendFailure>> {
+        self.sends.get(&message)?.outcome
+    }
+
+    pub(super) fn end_send(&mut self, message: MessageId) {
+        self.sends.remove(&message);
+    }
+
+    /// Distributes the events that the node has diverted, and wakes their consumers.
+    pub(super) fn route(&mut self, node: &mut Node, waiters: &mut Waiters) {
+        while let Some((message, outcome)) = node.direct().sender.poll_claimed() {
+            if let Some(send) = self.sends.get_mut(&message) {
+                send.outcome = Some(outcome);
+                waiters.wake_one(send.sender);
+            }
+        }
+        if !node.is_diverting() {
+            return;
+        }
+        for event in node.take_diverted() {
+            let Some(event) = self.claim(event, waiters) else {
+                continue;
+            };
+            for (id, queue) in &mut self.subscriptions {
+                queue.push(event.clone());
+                waiters.wake_one(*id);
+            }
+            node.queue_event(event);
+        }
+        if self.subscriptions.is_empty() && self.open_queries.is_empty() && self.topics.is_empty() {
+            node.stop_diverting();
+        }
+    }
+
+    /// Gives an event to the one consumer that owns it, or returns it if there is none.
+    fn claim(&mut self, event: Event, waiters: &mut Waiters) -> Option<Event> {
+        if let Event::Query { name, .. } = &event
+            && let Some(topic) = self.topics.get_mut(name)
+        {
+            topic.push(event, waiters);
+            return None;
+        }
+        if let Event::Answer { query, .. }
+        | Event::QueryRefused { query, .. }
+        | Event::QueryDone { query, .. } = &event
+            && let Some(open) = self.open_queries.get_mut(query)
+        {
+            open.push(event);
+            waiters.wake_one(open.consumer);
+            return None;
+        }
+        Some(event)
+    }
+}
+
+impl Topic {
+    fn push(&mut self, event: Event, waiters: &mut Waiters) {
+        let Event::Query {
+            from,
+            token,
+            name: topic,
+            payload,
+        } = event
+        else {
+            return;
+        };
+        if self.queries.len() >= MAX_UNREAD_QUERIES {
+            self.queries.pop_front();
+        }
+        self.queries.push_back(Query {
+            from,
+            token,
+            topic,
+            payload,
+        });
+        self.servers.iter().for_each(|id| waiters.wake_one(*id));
+    }
+}
+
+impl OpenQuery {
+    fn push(&mut self, event: Event) {
+        match event {
+            Event::Answer { from, payload, .. } => self.answers.push_back(Answer { from, payload }),
+            Event::QueryRefused { from, .. } => self.outcome.overloaded.push(from),
+            Event::QueryDone {
+                answered,
+                mut missing,
+                ..
+            } => {
+                // A target that refused and then answered a retransmission is not missing.
+                let refused: BTreeSet<_> = self.outcome.overloaded.drain(..).collect();
+                self.outcome.overloaded =
+                    missing.extract_if(.., |id| refused.contains(id)).collect();
+                (self.outcome.answered, self.outcome.missing) = (answered, missing);
+                self.is_done = true;
+            }
+            _ => {}
+        }
+    }
+}

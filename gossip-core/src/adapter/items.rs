@@ -1,0 +1,176 @@
+//! The arguments, items and errors of the handles' watches, queries and messages.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::api::command::CommandError;
+use crate::api::message::SendFailure;
+use crate::base::identity::NodeId;
+use crate::base::key_value::{Key, KeyError, Value, ValueError};
+use crate::base::query_id::AnswerToken;
+use crate::node::{Member, Readiness, Status};
+
+/// Selects the members of a membership watch. A member must meet all conditions.
+///
+/// ```
+/// # use gossip_core::adapter::MemberFilter;
+/// let databases = MemberFilter::up().attribute("role", "db").has_attribute("port");
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MemberFilter {
+    is_up_only: bool,
+    /// Each key, with the required value or `None` for any.
+    attributes: Vec<(String, Option<Vec<u8>>)>,
+}
+
+impl MemberFilter {
+    /// Members with any status, including those that are down or have left.
+    #[must_use]
+    pub fn all() -> Self {
+        Self::default()
+    }
+
+    /// Members that are [`Status::Up`] or [`Status::Suspect`].
+    #[must_use]
+    pub fn up() -> Self {
+        Self {
+            is_up_only: true,
+            ..Self::default()
+        }
+    }
+
+    /// Requires an attribute to have this value.
+    #[must_use]
+    pub fn attribute(mut self, key: impl AsRef<str>, value: impl Into<Vec<u8>>) -> Self {
+        self.attributes
+            .push((key.as_ref().into(), Some(value.into())));
+        self
+    }
+
+    /// Requires an attribute to be set, to any value.
+    #[must_use]
+    pub fn has_attribute(mut self, key: impl AsRef<str>) -> Self {
+        self.attributes.push((key.as_ref().into(), None));
+        self
+    }
+
+    /// Whether a member meets all conditions.
+    #[must_use]
+    pub fn matches(&self, member: &Member<'_>) -> bool {
+        let is_met = |(key, required): &(String, Option<Vec<u8>>)| {
+            let found = member.attributes().find(|(held, _)| held == key);
+            found.is_some_and(|(_, value)| required.as_ref().is_none_or(|it| it == value))
+        };
+        (!self.is_up_only || matches!(member.status(), Status::Up | Status::Suspect))
+            && self.attributes.iter().all(is_met)
+    }
+}
+
+/// An item of a prefix watch. Applying each one in order reproduces the watched part of the map.
+///
+/// A counter's value is its total, and [`Value::as_counter`] tells it from a plain value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MapUpdate {
+    /// All entries under the prefix. They replace everything that the watch has yielded before.
+    Snapshot(BTreeMap<Key, Value>),
+    /// The keys that changed since the previous item, each with its current value, or `None` if it
+    /// was deleted or has expired. Never empty.
+    Changes(BTreeMap<Key, Option<Value>>),
+}
+
+impl MapUpdate {
+    /// Updates a copy of the watched entries.
+    pub fn apply_to(self, entries: &mut BTreeMap<Key, Value>) {
+        match self {
+            Self::Snapshot(snapshot) => *entries = snapshot,
+            Self::Changes(changes) => {
+                for (key, value) in changes {
+                    match value {
+                        Some(value) => entries.insert(key, value),
+                        None => entries.remove(&key),
+                    };
+                }
+            }
+        }
+    }
+}
+
+/// A query from another member. Pass its token to the handle's `answer`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Query {
+    /// The requester.
+    pub from: NodeId,
+    /// The token to pass with the answer.
+    pub token: AnswerToken,
+    /// The topic.
+    pub topic: Key,
+    /// The request payload.
+    pub payload: Value,
+}
+
+/// A direct message from a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Message {
+    /// The sender.
+    pub from: NodeId,
+    /// The topic.
+    pub topic: Key,
+    /// The payload.
+    pub payload: Value,
+}
+
+/// One member's answer to a query.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Answer {
+    /// The responder.
+    pub from: NodeId,
+    /// The response payload.
+    pub payload: Value,
+}
+
+/// How a query ended. Each target is counted in exactly one field.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueryOutcome {
+    /// The number of members that answered.
+    pub answered: usize,
+    /// The targets that did not respond: they were not up, went down, left or timed out.
+    pub missing: Vec<NodeId>,
+    /// The targets that refused the query because they had too many open.
+    pub overloaded: Vec<NodeId>,
+}
+
+/// The reason why a query, an answer or a direct message was not sent or not confirmed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SendError {
+    /// The topic is not a valid key.
+    #[error("invalid topic: {0}")]
+    Topic(#[from] KeyError),
+    /// The payload is too large.
+    #[error("invalid payload: {0}")]
+    Payload(#[from] ValueError),
+    /// The node refused the command, or has stopped.
+    #[error(transparent)]
+    Refused(#[from] CommandError),
+    /// An acknowledged message was not confirmed. It may still have been delivered.
+    #[error(transparent)]
+    Failed(#[from] SendFailure),
+}
+
+/// The reason why a wait for readiness ended before the node was ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum NotReady {
+    /// The timeout elapsed. Holds what the node is waiting for.
+    #[error("the node is not ready yet: {0}")]
+    Yet(Readiness),
+    /// The node is leaving or has stopped, so it will never be ready.
+    #[error("the node is leaving or has stopped: start a new one")]
+    Stopped,
+}

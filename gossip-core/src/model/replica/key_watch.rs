@@ -1,0 +1,73 @@
+//! The replica's side of [prefix watches](super::watch_set).
+#![cfg_attr(
+    not(feature = "std"),
+    allow(dead_code, reason = "only adapters create watches")
+)]
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use super::map::Map;
+use crate::base::key_value::{Key, Value};
+
+/// A watched key with its value before an operation that may change it.
+pub(super) struct Before(Key, Option<Value>);
+
+impl Map {
+    /// Starts to track the keys with a prefix.
+    pub(crate) fn add_watch(&mut self, id: u64, prefix: &str) {
+        let staged = self.watches.add(id, prefix);
+        if self.merge.is_some() {
+            // The keys that the delta has touched so far are unknown.
+            staged.overflow();
+        }
+    }
+
+    pub(crate) fn remove_watch(&mut self, id: u64) {
+        self.watches.remove(id);
+    }
+
+    /// The watches that have changed keys or have overflowed.
+    pub(crate) fn changed_watches(&self) -> impl Iterator<Item = u64> {
+        self.watches.changed()
+    }
+
+    /// Whether a watch has lost changes since the last call.
+    pub(crate) fn take_watch_overflow(&mut self, id: u64) -> bool {
+        self.watches.take_overflow(id)
+    }
+
+    /// Takes one changed key of a watch, with its current value.
+    pub(crate) fn poll_watch(&mut self, id: u64) -> Option<(Key, Option<Value>)> {
+        let key = self.watches.pop(id)?;
+        let value = self.watched_value(key.as_str().as_bytes());
+        Some((key, value))
+    }
+
+    /// The value of a key, which is its total if it is a counter.
+    fn watched_value(&self, key: &[u8]) -> Option<Value> {
+        self.get(key).map(|reading| reading.to_value())
+    }
+
+    /// Reads a key before an operation, if it is watched.
+    pub(super) fn before_change(&self, key: &[u8]) -> Option<Before> {
+        Some(Before(self.watches.covered(key)?, self.watched_value(key)))
+    }
+
+    /// As [`Map::before_change`], for several keys.
+    pub(super) fn before_changes(&self, keys: &BTreeSet<Key>) -> Vec<Before> {
+        let keys = keys.iter().map(|key| key.as_str().as_bytes());
+        keys.filter_map(|key| self.before_change(key)).collect()
+    }
+
+    /// Marks the keys that read differently after an operation.
+    pub(super) fn after_change(&mut self, before: impl IntoIterator<Item = Before>) {
+        for Before(key, old) in before {
+            let new = self.watched_value(key.as_str().as_bytes());
+            let total = |value: &Option<Value>| value.as_ref().and_then(Value::as_counter);
+            if new != old || total(&new) != total(&old) {
+                self.watches.mark(&key);
+            }
+        }
+    }
+}

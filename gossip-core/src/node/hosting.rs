@@ -1,0 +1,75 @@
+//! What an adapter's host needs from a node in order to serve several consumers.
+
+use alloc::vec::Vec;
+
+use super::machine::Node;
+use crate::api::event::Event;
+use crate::base::identity::NodeId;
+use crate::base::query_id::QueryId;
+use crate::model::replica::Map;
+use crate::protocol::direct::Direct;
+
+/// Changes whenever the status, address or attributes of any member may have changed.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct MembersRevision {
+    table: u32,
+    /// Suspicion is local to the failure detector and leaves the table unchanged.
+    suspects: Vec<NodeId>,
+}
+
+impl Node {
+    /// Holds new events back for [`Node::take_diverted`] instead of queueing them.
+    pub(crate) fn divert_events(&mut self) {
+        self.diverted.get_or_insert_default();
+    }
+
+    pub(crate) const fn is_diverting(&self) -> bool {
+        self.diverted.is_some()
+    }
+
+    /// Queues new events directly again.
+    pub(crate) fn stop_diverting(&mut self) {
+        for event in self.diverted.take().unwrap_or_default() {
+            self.events.push(event);
+        }
+    }
+
+    /// Takes the events that were held back.
+    pub(crate) fn take_diverted(&mut self) -> Vec<Event> {
+        let diverted = self.diverted.as_mut();
+        diverted.map(core::mem::take).unwrap_or_default()
+    }
+
+    /// Queues a diverted event for [`Node::poll_event`].
+    pub(crate) fn queue_event(&mut self, event: Event) {
+        self.events.push(event);
+    }
+
+    /// The capacity of the event queue.
+    pub(crate) fn event_capacity(&self) -> usize {
+        usize::from(self.env.config.event_queue)
+    }
+
+    /// O(ring neighbours).
+    pub(crate) fn members_revision(&self) -> MembersRevision {
+        MembersRevision {
+            table: self.members.table.revision(),
+            suspects: self.failure.suspects().collect(),
+        }
+    }
+
+    /// The replica, for its prefix watches only.
+    pub(crate) const fn watched_map(&mut self) -> &mut Map {
+        self.shared_map.map_mut()
+    }
+
+    /// The direct message component, for its claimed topics and outcomes only.
+    pub(crate) fn direct(&mut self) -> &mut Direct {
+        &mut self.direct
+    }
+
+    /// Ends an open query without an event.
+    pub(crate) fn cancel_query(&mut self, id: QueryId) {
+        self.queries.requester.cancel(&mut self.effects, id);
+    }
+}
