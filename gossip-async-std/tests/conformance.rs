@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use async_std::future::timeout;
 use async_std::task::block_on;
-use conformance::suite::{self, Adapter, NoEvent, PollEvent, SetSeeds, Spec, StartError};
+use conformance::suite::{self, Adapter, GetCalls, NoEvent, PollEvent, SetSeeds, Spec, StartError};
 use futures_lite::StreamExt;
-use gossip_async_std::gossip_core::{Command, CommandError, Event, Node};
+use gossip_async_std::gossip_core::{self, Command, CommandError, Event, Node};
 
 struct AsyncStd;
 
@@ -27,6 +27,10 @@ impl Adapter for AsyncStd {
         Ok((Handle(handle), Events(events)))
     }
 
+    fn calls(&self) -> Option<GetCalls<Handle>> {
+        Some(|handle| handle)
+    }
+
     fn seed_setter(&self) -> Option<SetSeeds<Handle>> {
         Some(|handle, seeds| Ok(handle.0.set_seeds(seeds)?))
     }
@@ -35,6 +39,8 @@ impl Adapter for AsyncStd {
         Some(|events, cx| events.0.poll_next(cx))
     }
 }
+
+conformance::impl_calls!(async Handle);
 
 impl suite::Handle for Handle {
     fn command(&self, command: Command) -> Result<(), CommandError> {

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use conformance::suite::{self, Adapter, NoEvent, SetSeeds, Spec, StartError};
-use gossip_mio::gossip_core::{Command, CommandError, Event, Node};
+use conformance::suite::{self, Adapter, GetCalls, NoEvent, SetSeeds, Spec, StartError};
+use gossip_mio::gossip_core::{self, Command, CommandError, Event, Node};
 
 struct Mio;
 
@@ -24,10 +24,16 @@ impl Adapter for Mio {
         Ok((Handle(handle), Events(events)))
     }
 
+    fn calls(&self) -> Option<GetCalls<Handle>> {
+        Some(|handle| handle)
+    }
+
     fn seed_setter(&self) -> Option<SetSeeds<Handle>> {
         Some(|handle, seeds| Ok(handle.0.set_seeds(seeds)?))
     }
 }
+
+conformance::impl_calls!(blocking Handle);
 
 impl suite::Handle for Handle {
     fn command(&self, command: Command) -> Result<(), CommandError> {

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use conformance::suite::{self, Adapter, NoEvent, PollEvent, SetSeeds, Spec, StartError};
+use conformance::suite::{self, Adapter, GetCalls, NoEvent, PollEvent, SetSeeds, Spec, StartError};
 use futures_lite::{FutureExt, StreamExt};
-use gossip_mio::gossip_core::{Command, CommandError, Event, Node};
+use gossip_mio::gossip_core::{self, Command, CommandError, Event, Node};
 use gossip_mio::nonblocking;
 
 static TOKIO: LazyLock<tokio::runtime::Runtime> =
@@ -53,6 +53,10 @@ impl Adapter for Runtime {
         Ok((Handle(handle), Events(*self, events)))
     }
 
+    fn calls(&self) -> Option<GetCalls<Handle>> {
+        Some(|handle| handle)
+    }
+
     fn seed_setter(&self) -> Option<SetSeeds<Handle>> {
         Some(|handle, seeds| Ok(handle.0.set_seeds(seeds)?))
     }
@@ -61,6 +65,8 @@ impl Adapter for Runtime {
         Some(|events, cx| events.1.poll_next(cx))
     }
 }
+
+conformance::impl_calls!(async Handle);
 
 impl suite::Handle for Handle {
     fn command(&self, command: Command) -> Result<(), CommandError> {

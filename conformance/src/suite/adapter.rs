@@ -10,6 +10,8 @@ use std::time::Instant;
 
 use gossip_core::{Command, CommandError, Config, Event, Node};
 
+use super::calls::GetCalls;
+
 /// The parameters for starting a node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Spec {
@@ -69,6 +71,12 @@ pub trait Adapter: Send + Sync + Sized + 'static {
     /// The function that polls events, if the adapter is asynchronous. Without it, the cases about
     /// wakers are skipped.
     fn event_poller(&self) -> Option<PollEvent<Self::Events>> {
+        None
+    }
+
+    /// The function that gives a handle's watches, queries and messages. Without it, the cases
+    /// about them are skipped.
+    fn calls(&self) -> Option<GetCalls<Self::Handle>> {
         None
     }
 

@@ -20,6 +20,7 @@
 //! generous timeout, and a failure names that condition. Cases that measure this process run alone.
 
 mod adapter;
+mod calls;
 mod cases;
 mod garbage;
 mod machine;
@@ -37,6 +38,7 @@ use libtest_mimic::{Arguments, Failed, Trial};
 pub use adapter::{
     Ability, Adapter, Events, Handle, NoEvent, PollEvent, Room, SetSeeds, Spec, StartError,
 };
+pub use calls::{Boxed, Calls, GetCalls, Items, NO_CALLS, block_on};
 pub use cases::cases;
 pub use stage::Failure;
 use stage::{Check, Stage};

@@ -227,6 +227,8 @@ fn main() {
         Trial::test(name, move || {
             match case.ask(Blocking::default(), suite::PATIENCE) {
                 Outcome::Passed => Ok(()),
+                // This adapter drives the core directly, so it has none of the handles' calls.
+                Outcome::Skipped(suite::NO_CALLS) => Ok(()),
                 other => Err(format!("{other:?}").into()),
             }
         })

@@ -5,10 +5,14 @@ mod data;
 mod ends;
 mod map;
 mod meeting;
+mod messages;
+mod requests;
 mod seeds;
+mod streams;
 mod telling;
 mod trouble;
 mod wakers;
+mod watches;
 
 use super::stage::{Check, Stage};
 use super::{Ability, Adapter, Case, Company};
@@ -66,6 +70,50 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
         case("wakers_may_use_the_node", wakers::reentrant).unless(wakers::unsupported),
         case("a_stalled_consumer_holds_up_nobody", telling::stalled).needs(&[Backlog]),
         case("a_stalled_consumer_is_told_that_it_lagged", telling::lagged).needs(&[Backlog]),
+        call("a_slow_subscriber_lags_alone", watches::slow_subscriber),
+        call(
+            "a_member_watch_yields_every_kind_of_change",
+            watches::members,
+        ),
+        call(
+            "a_filtered_member_watch_ignores_other_members",
+            watches::filtered_members,
+        ),
+        call(
+            "a_prefix_watch_yields_a_snapshot_and_then_changes",
+            watches::prefix,
+        ),
+        call(
+            "a_prefix_watch_overflows_alone_and_resynchronises",
+            watches::prefix_overflow,
+        ),
+        call("watches_end_when_the_node_is_dropped", watches::shutdown),
+        call(
+            "wait_ready_times_out_succeeds_and_fails_after_leaving",
+            requests::ready,
+        ),
+        call("wait_ready_ends_at_shutdown", requests::ready_at_shutdown),
+        call(
+            "a_query_yields_answers_and_then_the_missing_members",
+            requests::query,
+        ),
+        call("a_dropped_query_frees_its_slot", requests::query_cancelled),
+        call(
+            "a_query_names_an_overloaded_member",
+            requests::query_overload,
+        ),
+        call(
+            "a_query_ends_at_its_timeout_or_at_shutdown",
+            requests::query_ends,
+        ),
+        call(
+            "messages_reach_the_receiver_of_their_topic",
+            messages::by_topic,
+        ),
+        call(
+            "a_full_topic_confirms_nothing_and_blocks_no_other",
+            messages::overflow,
+        ),
         case("a_crash_is_told_as_down", ends::crash),
         case("a_restart_has_a_newer_generation", ends::restart),
         case("a_leave_is_told_as_left_and_not_as_down", ends::leave),
@@ -103,6 +151,11 @@ const fn case<A>(name: &'static str, run: fn(&Stage<A>) -> Check) -> Case<A> {
         company: Company::Welcome,
         run,
     }
+}
+
+/// A case that needs the adapter's [`Calls`](super::Calls).
+fn call<A: Adapter>(name: &'static str, run: fn(&Stage<A>) -> Check) -> Case<A> {
+    case(name, run).unless(streams::unsupported)
 }
 
 impl<A> Case<A> {

@@ -1,0 +1,133 @@
+//! Waiting for readiness, and queries through a handle.
+
+use core::time::Duration;
+
+use gossip_core::adapter::{NotReady, SendError};
+use gossip_core::{Command, CommandError, Event, MAX_QUERIES, QueryId, Targets, Value};
+
+use super::streams::{FOREVER, calls, equal, is_idle, next, ok, rest};
+use crate::suite::stage::{Check, Stage, ensure, fail, key, value};
+use crate::suite::{Adapter, Handle};
+
+/// The number of unanswered queries at which a node refuses more.
+const MAX_OPEN_REQUESTS: usize = 1024;
+
+pub(super) fn ready<A: Adapter>(stage: &Stage<A>) -> Check {
+    let mut spec = stage.spec("a", &[]);
+    spec.config.expect = 2;
+    let a = stage.start_as(spec)?;
+    let handle = calls(stage, &a)?;
+    handle.abandon_wait_ready();
+    let early = handle.wait_ready(Duration::from_millis(20));
+    ensure(matches!(early, Err(NotReady::Yet(_))), || {
+        format!("a node without the expected members returned {early:?}")
+    })?;
+    let b = stage.start("b", &[&a])?;
+    equal(handle.wait_ready(FOREVER), Ok(()))?;
+    equal(calls(stage, &b)?.wait_ready(FOREVER), Ok(()))?;
+    a.commands(Command::Leave)?;
+    equal(handle.wait_ready(FOREVER), Err(NotReady::Stopped))
+}
+
+pub(super) fn ready_at_shutdown<A: Adapter>(stage: &Stage<A>) -> Check {
+    let mut spec = stage.spec("a", &[]);
+    spec.config.expect = 2;
+    let a = stage.start_as(spec)?;
+    let (handle, owner) = (calls(stage, &a)?, a.handle.clone());
+    std::thread::scope(|scope| {
+        scope.spawn(|| owner.shutdown());
+        equal(handle.wait_ready(FOREVER), Err(NotReady::Stopped))
+    })
+}
+
+pub(super) fn query<A: Adapter>(stage: &Stage<A>) -> Check {
+    let [mut a, b, mut c] = stage.cluster()?;
+    let (asker, server) = (calls(stage, &a)?, calls(stage, &b)?);
+    ok(server.wait_ready(FOREVER))?;
+    let (mut load, mut other) = (ok(server.queries("load"))?, ok(server.queries("other"))?);
+    let mut answers = ok(asker.query(Targets::All, "load", "cpu", FOREVER))?;
+    let request = next(stage, &mut load)?;
+    equal((request.from, request.payload), (a.id, value("cpu")?))?;
+    is_idle(&mut other)?;
+    is_idle(&mut answers)?;
+    ok(server.answer(request.token, "0.7"))?;
+    let answer = next(stage, &mut answers)?;
+    equal((answer.from, answer.payload), (b.id, value("0.7")?))?;
+    equal(answers.outcome(), None)?;
+    // A topic without a receiver reaches the events.
+    c.hears("a query", |event| {
+        matches!(event, Event::Query { .. }).then_some(())
+    })?;
+    c.commands(Command::Leave)?;
+    equal(rest(stage, &mut answers)?, vec![])?;
+    let outcome = answers
+        .outcome()
+        .map(|it| (it.answered, it.missing, it.overloaded));
+    equal(outcome, Some((1, vec![c.id], vec![])))?;
+    a.handle.shutdown();
+    let is_of_query =
+        |event: &Event| matches!(event, Event::Answer { .. } | Event::QueryDone { .. });
+    equal(a.hears_the_end()?.into_iter().find(is_of_query), None)
+}
+
+pub(super) fn query_cancelled<A: Adapter>(stage: &Stage<A>) -> Check {
+    let [mut a, _b] = stage.cluster()?;
+    let asker = calls(stage, &a)?;
+    let ask = || asker.query(Targets::All, "unanswered", "", FOREVER);
+    let mut open = ok((0..MAX_QUERIES)
+        .map(|_| ask())
+        .collect::<Result<Vec<_>, _>>())?;
+    equal(ask().err(), Some(CommandError::TooManyQueries.into()))?;
+    open.pop();
+    // The slot is free, and the ids that applications choose are still available.
+    for id in [0, 1, 2, u64::MAX].map(QueryId) {
+        a.commands(Command::Query {
+            id,
+            targets: Targets::Members(vec![]),
+            name: key("own")?,
+            payload: Value::default(),
+            timeout: FOREVER,
+        })?;
+        let done = a.hears("the end of a query", |event| match event {
+            Event::QueryDone { query, .. } => Some(*query),
+            _ => None,
+        })?;
+        equal(done, id)?;
+    }
+    Ok(())
+}
+
+pub(super) fn query_overload<A: Adapter>(stage: &Stage<A>) -> Check {
+    let [a, b] = stage.cluster()?;
+    let (asker, server) = (calls(stage, &a)?, calls(stage, &b)?);
+    ok(server.wait_ready(FOREVER))?;
+    let mut unanswered = ok(server.queries("q"))?;
+    // The server keeps each request open, because it does not learn that the query was dropped.
+    for _ in 0..MAX_OPEN_REQUESTS {
+        let _answers = ok(asker.query(Targets::All, "q", "", FOREVER))?;
+        next(stage, &mut unanswered)?;
+    }
+    let mut answers = ok(asker.query(Targets::All, "q", "", FOREVER))?;
+    equal(rest(stage, &mut answers)?, vec![])?;
+    let outcome = answers.outcome().map(|it| (it.missing, it.overloaded));
+    equal(outcome, Some((vec![], vec![b.id])))
+}
+
+pub(super) fn query_ends<A: Adapter>(stage: &Stage<A>) -> Check {
+    let [a, b] = stage.cluster()?;
+    let asker = calls(stage, &a)?;
+    let ask = |topic, timeout| asker.query(Targets::All, topic, "", timeout);
+    if !matches!(ask("", FOREVER), Err(SendError::Topic(_))) || asker.queries("").is_ok() {
+        return fail("an empty topic was accepted");
+    }
+    let mut late = ok(ask("unanswered", Duration::from_millis(20)))?;
+    equal(rest(stage, &mut late)?, vec![])?;
+    equal(late.outcome().map(|it| it.missing), Some(vec![b.id]))?;
+    let (mut answers, mut queries) = (ok(ask("unanswered", FOREVER))?, ok(asker.queries("q"))?);
+    is_idle(&mut answers)?;
+    a.handle.shutdown();
+    equal(rest(stage, &mut answers)?, vec![])?;
+    equal(rest(stage, &mut queries)?, vec![])?;
+    equal(answers.outcome(), None)?;
+    equal(ask("q", FOREVER).err(), Some(CommandError::Stopped.into()))
+}
