@@ -165,7 +165,7 @@ fn listen(events: Events, counts: &Counts) {
             Event::Joined { .. } => joined = joined.or(Some(now())),
             Event::MemberSuspected { .. } => drop(counts.suspected.fetch_add(1, Ordering::Relaxed)),
             Event::MemberDown { .. } => drop(counts.down.fetch_add(1, Ordering::Relaxed)),
-            Event::Lagged => drop(counts.lagged.fetch_add(1, Ordering::Relaxed)),
+            Event::Lagged | Event::MapLagged => drop(counts.lagged.fetch_add(1, Ordering::Relaxed)),
             Event::MapChanged {
                 new: Some(value), ..
             } => {
