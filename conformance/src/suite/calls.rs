@@ -9,9 +9,10 @@ use std::thread::{self, Thread};
 use std::time::Instant;
 
 use gossip_core::adapter::{
-    Answer, MapUpdate, MemberFilter, Message, NotReady, Query, QueryOutcome, SendError,
+    Answer, MapUpdate, MemberFilter, Message, NotReady, Query, QueryOutcome, SendError, SharedSet,
+    WriteError,
 };
-use gossip_core::{AnswerToken, Event, KeyError, MemberSnapshot, NodeId, Targets};
+use gossip_core::{AnswerToken, Event, KeyError, MemberSnapshot, Metrics, NodeId, Targets};
 
 use super::adapter::NoEvent;
 
@@ -40,6 +41,16 @@ pub type Boxed<T> = Box<dyn Items<T>>;
     reason = "each is the handle's method of the same name"
 )]
 pub trait Calls: Send + Sync {
+    fn id(&self) -> NodeId;
+    fn members(&self) -> Vec<MemberSnapshot>;
+    fn metrics(&self) -> Metrics;
+    fn set(&self, key: &str, value: &str) -> Result<(), WriteError>;
+    fn unset(&self, key: &str) -> Result<(), WriteError>;
+    fn broadcast(&self, topic: &str, payload: &str) -> Result<(), WriteError>;
+    fn put_with_ttl(&self, key: &str, value: &str, ttl: Duration) -> Result<(), WriteError>;
+    fn shared_set(&self, name: &str) -> Result<SharedSet<'_>, WriteError>;
+    fn estimate_rtt(&self, from: NodeId, to: NodeId) -> Option<Duration>;
+    fn members_by_distance(&self, from: NodeId) -> Vec<(MemberSnapshot, Option<Duration>)>;
     fn subscribe(&self) -> Boxed<Event>;
     fn watch_members(&self) -> Boxed<Vec<MemberSnapshot>>;
     fn watch_members_where(&self, filter: MemberFilter) -> Boxed<Vec<MemberSnapshot>>;
@@ -127,7 +138,7 @@ macro_rules! impl_calls {
         const _: () = {
             use ::core::time::Duration;
             use gossip_core::adapter::*;
-            use gossip_core::{AnswerToken, Event, KeyError, MemberSnapshot, NodeId, Targets};
+            use gossip_core::{AnswerToken, Event, KeyError, MemberSnapshot, Metrics, NodeId, Targets};
             use $crate::suite::{Boxed, Calls, Items, NoEvent};
 
             struct Erased<S, T>(
@@ -147,6 +158,54 @@ macro_rules! impl_calls {
             }
 
             impl Calls for $handle {
+                fn id(&self) -> NodeId {
+                    self.0.id()
+                }
+
+                fn members(&self) -> Vec<MemberSnapshot> {
+                    self.0.members()
+                }
+
+                fn metrics(&self) -> Metrics {
+                    self.0.metrics()
+                }
+
+                fn set(&self, key: &str, value: &str) -> Result<(), WriteError> {
+                    self.0.set(key, value)
+                }
+
+                fn unset(&self, key: &str) -> Result<(), WriteError> {
+                    self.0.unset(key)
+                }
+
+                fn broadcast(&self, topic: &str, payload: &str) -> Result<(), WriteError> {
+                    self.0.broadcast(topic, payload)
+                }
+
+                fn put_with_ttl(
+                    &self,
+                    key: &str,
+                    value: &str,
+                    ttl: Duration,
+                ) -> Result<(), WriteError> {
+                    self.0.put_with_ttl(key, value, ttl)
+                }
+
+                fn shared_set(&self, name: &str) -> Result<SharedSet<'_>, WriteError> {
+                    self.0.shared_set(name)
+                }
+
+                fn estimate_rtt(&self, from: NodeId, to: NodeId) -> Option<Duration> {
+                    self.0.estimate_rtt(from, to)
+                }
+
+                fn members_by_distance(
+                    &self,
+                    from: NodeId,
+                ) -> Vec<(MemberSnapshot, Option<Duration>)> {
+                    self.0.members_by_distance(from)
+                }
+
                 fn subscribe(&self) -> Boxed<Event> {
                     $crate::impl_calls!(@boxed $mode self.0.subscribe(), |_| None)
                 }

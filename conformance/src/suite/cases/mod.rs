@@ -1,5 +1,6 @@
 //! The list of cases.
 
+mod basics;
 mod cost;
 mod data;
 mod ends;
@@ -114,6 +115,8 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
             "a_full_topic_confirms_nothing_and_blocks_no_other",
             messages::overflow,
         ),
+        call("simple_writes_reach_other_members", basics::writes),
+        call("members_have_estimated_distances", basics::distances),
         case("a_crash_is_told_as_down", ends::crash),
         case("a_restart_has_a_newer_generation", ends::restart),
         case("a_leave_is_told_as_left_and_not_as_down", ends::leave),
