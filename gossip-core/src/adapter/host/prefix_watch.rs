@@ -17,6 +17,7 @@ use super::waiters::Interest;
 use super::waits::Waiter;
 use crate::adapter::items::MapUpdate;
 use crate::base::key_value::{Key, Value};
+use crate::base::logging::log;
 use crate::model::replica::{MAX_CHANGED_KEYS, Map};
 
 /// The maximum number of keys, with or without a value, that a step scans for a snapshot.
@@ -72,6 +73,12 @@ impl PrefixSource {
         self.waiter.check(waker, |state| {
             let map = state.node.watched_map();
             if map.take_watch_overflow(id) {
+                log!(
+                    debug,
+                    state.node.logger(),
+                    "watch",
+                    "resynchronising a prefix watch"
+                );
                 return Poll::Ready(Step::Overflowed);
             }
             let mut entries = Vec::new();

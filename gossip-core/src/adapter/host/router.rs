@@ -14,6 +14,7 @@ use crate::adapter::items::{Answer, Query, QueryOutcome};
 use crate::api::event::Event;
 use crate::api::message::{MessageId, SendFailure};
 use crate::base::key_value::Key;
+use crate::base::logging::log;
 use crate::base::query_id::QueryId;
 use crate::node::{Events, Node};
 
@@ -179,7 +180,11 @@ impl Router {
                 continue;
             };
             for (id, queue) in &mut self.subscriptions {
+                let lost = queue.lost();
                 queue.push(event.clone());
+                if queue.lost() != lost {
+                    log!(debug, node.logger(), "watch", "a subscription lagged");
+                }
                 waiters.wake_one(*id);
             }
             node.queue_event(event);
