@@ -131,7 +131,7 @@ impl<'de> Deserialize<'de> for Config {
         })?;
         let defaults = Self::new(name, DEFAULT_BIND);
         Ok(Self {
-            node: table.node.into_config(),
+            node: table.node.into_config()?,
             name: defaults.name,
             bind: table.bind.unwrap_or(defaults.bind),
             advertise: table.advertise.unwrap_or(defaults.advertise),

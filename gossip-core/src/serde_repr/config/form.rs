@@ -293,8 +293,13 @@ impl Form<Admission> for Plain {
     fn read(raw: &Raw) -> Result<Admission, Problem> {
         let mut admit = Admission::everybody();
         let form = "a table like { ranges = [\"10.0.0.0/8\"], names = [\"node-1\"] }";
+        // Blank text usually comes from an unset variable, and would admit everyone.
+        if raw.is_blank() {
+            return Err(Problem::Expected(form));
+        }
         entries(raw, form, |key, value| {
             match key {
+                _ if value.is_blank() => return Err(Problem::Expected("a list in brackets")),
                 "ranges" => {
                     let ranges: Vec<AddressRange> = List::read(value)?;
                     ranges.iter().for_each(|range| admit.allow_range(*range));
@@ -339,11 +344,11 @@ impl Form<Vec<crate::SecretKey>> for Secrets {
                 "expected keys of 64 hexadecimal digits, as `openssl rand -hex 32` prints; for no encryption, omit the setting",
             )
         };
+        let keys: Vec<String> = List::read(raw).map_err(|_| malformed())?;
         // Blank input is refused: it usually comes from a secret that was not provided.
-        if raw.is_blank() {
+        if keys.is_empty() {
             return Err(malformed());
         }
-        let keys: Vec<String> = List::read(raw).map_err(|_| malformed())?;
         let read = |text: &String| {
             if text == REDACTED_KEY {
                 return Err(Problem::other(

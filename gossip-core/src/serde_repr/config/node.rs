@@ -119,7 +119,13 @@ macro_rules! settings {
         }
 
         impl NodeTable {
-            pub(super) fn into_config(self) -> Config {
+            pub(super) fn into_config<E: Error>(self) -> Result<Config, E> {
+                #[cfg(feature = "encryption")]
+                if self.encryption == Some(crate::Encryption::Require) && self.keys.is_none() {
+                    return Err(E::custom(
+                        "encryption is required, but there are no keys: set `keys`, or omit `encryption`",
+                    ));
+                }
                 let preset = self.preset.unwrap_or_default().config();
                 // If a field is missing here, add it to the list in the call of `settings!`.
                 let mut config = Config {
@@ -131,7 +137,7 @@ macro_rules! settings {
                     encryption: self.encryption.unwrap_or(preset.encryption),
                 };
                 self.protocol.apply(&mut config);
-                config
+                Ok(config)
             }
         }
 
@@ -191,13 +197,14 @@ settings! {
 /// Omits the defaults, so that a build without encryption can read a plaintext configuration.
 #[cfg(feature = "encryption")]
 fn encryption_fields(config: &Config) -> Fields {
-    if config.keys.is_empty() && config.encryption == crate::Encryption::default() {
-        return Vec::new();
+    let mode = ("encryption", Plain::write(&config.encryption));
+    if !config.keys.is_empty() {
+        vec![("keys", Secrets::write(&config.keys)), mode]
+    } else if config.encryption == crate::Encryption::default() {
+        Vec::new()
+    } else {
+        vec![mode]
     }
-    vec![
-        ("keys", Secrets::write(&config.keys)),
-        ("encryption", Plain::write(&config.encryption)),
-    ]
 }
 
 #[cfg(not(feature = "encryption"))]
@@ -264,12 +271,14 @@ impl Serialize for Config {
 ///   and `names`.
 /// - `keys` is a list of keys of 64 hexadecimal digits. They are serialised as `"<redacted>"`,
 ///   which is refused when read, so a round trip cannot turn encryption off.
+/// - Blank `keys` or `admit`, and `encryption = "require"` without keys, are refused, because they
+///   usually come from a variable that was not set.
 /// - Unknown fields are refused, except under `#[serde(flatten)]`, which leaves them to the outer
 ///   type. Ranges are checked when the node is created.
 impl<'de> Deserialize<'de> for Config {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let mut table = NodeTable::default();
         read_table(&mut table, from)?;
-        Ok(table.into_config())
+        table.into_config()
     }
 }

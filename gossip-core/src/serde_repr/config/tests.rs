@@ -176,10 +176,37 @@ fn keys_are_read_but_never_written_or_lost() {
     *written.get_mut("keys").unwrap() = json!(key);
     assert_eq!(read(written), config);
 
-    for keys in [json!(""), json!(null), json!([""]), json!(key + "a")] {
+    for keys in [
+        json!([]),
+        json!(""),
+        json!(null),
+        json!([""]),
+        json!(key + "a"),
+    ] {
         let message = refusal(json!({ "keys": keys }));
         assert!(message.contains("64 hexadecimal digits"), "{message}");
         assert!(!message.contains("abab"), "{message}");
+    }
+}
+
+#[cfg(feature = "encryption")]
+#[test]
+fn required_encryption_needs_keys() {
+    assert!(refusal(json!({ "encryption": "require" })).contains("there are no keys"));
+    // The first stage of a migration from plaintext has no keys yet.
+    let migrating = read(json!({ "encryption": "accept" }));
+    assert_eq!(read(serde_json::to_value(&migrating).unwrap()), migrating);
+}
+
+#[test]
+fn a_blank_admission_list_is_refused() {
+    for admit in [
+        json!(""),
+        json!(null),
+        json!({ "ranges": "" }),
+        json!("names="),
+    ] {
+        assert!(refusal(json!({ "admit": admit })).contains("admit"));
     }
 }
 
