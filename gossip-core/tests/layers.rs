@@ -12,7 +12,7 @@ const LAYERS: &[&[&str]] = &[
     &["context"],
     &["protocol"],
     &["node"],
-    &["adapter", "map", "placement", "serde_repr", "split"],
+    &["adapter", "json", "map", "placement", "serde_repr", "split"],
 ];
 
 /// Two files may import each other, such as a type and a file that extends it.

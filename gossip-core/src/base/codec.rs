@@ -61,7 +61,7 @@ impl<'b> Writer<'b> {
     }
 
     /// Appends raw bytes if all of them fit. Returns whether they did.
-    #[cfg(feature = "queries")]
+    #[cfg(any(feature = "queries", feature = "messages"))]
     pub(crate) fn append(&mut self, bytes: &[u8]) -> bool {
         let end = self.len.saturating_add(bytes.len());
         let Some(free) = self.buffer.get_mut(self.len..end) else {
