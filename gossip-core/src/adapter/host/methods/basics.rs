@@ -119,6 +119,7 @@ macro_rules! basic_methods {
         /// [`JsonError`](crate::JsonError) if the key is invalid, the document cannot be encoded or
         /// is too long, or as [`Handle::command`].
         #[cfg(feature = "json")]
+        #[doc(alias = "set_json")]
         pub fn put_json<T: $crate::adapter::host::Serialize + ?Sized>(
             &self,
             key: impl AsRef<str>,
