@@ -18,6 +18,7 @@ use crate::task;
 ///
 /// # Errors
 /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
+#[doc(alias = "start")]
 pub async fn spawn(config: Config) -> Result<(Handle, Events), SpawnError> {
     launch(config, None).await
 }

@@ -18,24 +18,20 @@
 //!
 //! ```
 //! use futures_lite::StreamExt;
-//! use gossip_async_std::gossip_core::{Command, Event, Key, Value};
-//! use gossip_async_std::{Config, spawn};
+//! use gossip_async_std::{Config, MemberFilter, spawn};
 //!
 //! # async_std::task::block_on(async {
 //! let loopback = "127.0.0.1:0".parse()?; // port 0: the system chooses one
 //! let (alice, _) = spawn(Config::new("alice", loopback)).await?;
-//! alice.command(Command::Set { key: Key::new("role")?, value: Value::new("db")? })?;
+//! alice.set("role", "db")?;
 //!
 //! let mut config = Config::new("bob", loopback);
 //! config.seeds = vec![alice.local_addr().to_string()];
-//! let (bob, mut events) = spawn(config).await?;
+//! let (bob, _) = spawn(config).await?;
 //!
-//! let met = events.find_map(|event| match event {
-//!     Event::MemberUp { name, .. } => Some(name),
-//!     _ => None,
-//! });
-//! assert_eq!(met.await.unwrap().as_str(), "alice");
-//! assert_eq!(bob.read(|node| node.members().count()), 2);
+//! let mut databases = bob.watch_members_where(MemberFilter::up().attribute("role", "db"));
+//! let found = databases.find(|members| !members.is_empty()).await.unwrap();
+//! assert_eq!(found[0].name, "alice");
 //!
 //! bob.leave()?;
 //! bob.join().await?;
@@ -53,7 +49,7 @@ pub use gossip_core;
 pub use gossip_core::JsonError;
 #[cfg(feature = "encryption")]
 pub use gossip_core::SecretKey;
-pub use gossip_core::adapter::{SharedSet, WriteError};
+pub use gossip_core::adapter::{Counter, MapView, SharedSet, WriteError};
 pub use gossip_core::{
     Command, CommandError, Event, Key, KeyError, Member, MemberSnapshot, Metrics, Name, Node,
     NodeId, Policy, Readiness, Severity, Status, Targets, Value, ValueError,

@@ -12,7 +12,7 @@ fn the_basic_methods_read_back_their_writes() {
         handle.set("role", "db").unwrap();
         let own = handle.member(handle.id()).unwrap();
         assert_eq!(own.attribute_str("role"), Some("db"));
-        let online = handle.shared_set("online").unwrap();
+        let online = handle.shared_set("online");
         online.insert("alice").unwrap();
         assert_eq!(online.list(), ["alice"]);
         #[cfg(feature = "json")]

@@ -11,6 +11,7 @@ mod durations;
 #[doc(hidden)]
 pub mod host;
 mod items;
+mod map_view;
 mod paging;
 mod shared_set;
 mod write_error;
@@ -37,6 +38,7 @@ pub use durations::Durations;
 pub use items::{
     Answer, MapUpdate, MemberFilter, Message, NotReady, Query, QueryOutcome, SendError,
 };
+pub use map_view::{Counter, MapView};
 pub use paging::read_page;
 pub use shared_set::SharedSet;
 pub use write_error::WriteError;
@@ -81,8 +83,10 @@ pub struct Config {
 }
 
 impl Config {
-    /// The default settings for a node with this name and bind address.
+    /// The default settings for a node with this name and bind address. There is no `Default`
+    /// implementation, because each node needs a name of its own.
     #[must_use]
+    #[doc(alias = "default")]
     pub fn new(name: impl Into<String>, bind: SocketAddr) -> Self {
         Self {
             node: crate::Config::lan(),

@@ -63,7 +63,7 @@ use alloc::vec::Vec;
 use siphasher::sip::SipHasher24;
 
 use crate::base::identity::NodeId;
-use crate::node::{Member, Node, Status};
+use crate::node::{Member, MemberSnapshot, Node, Status};
 
 pub use agreed::AgreedRing;
 
@@ -112,6 +112,16 @@ impl Site {
     }
 }
 
+impl From<&MemberSnapshot> for Site {
+    /// As [`Site::of`].
+    fn from(member: &MemberSnapshot) -> Self {
+        Self {
+            datacenter: member.datacenter.clone().unwrap_or_default(),
+            ..Self::new(member.id)
+        }
+    }
+}
+
 /// A consistent hash ring, which maps keys to members.
 #[derive(Clone, Debug)]
 pub struct Ring {
@@ -148,6 +158,14 @@ impl Ring {
     pub fn of(node: &Node) -> Self {
         let is_up = |member: &Member<'_>| matches!(member.status(), Status::Up | Status::Suspect);
         Self::new(node.members().filter(is_up).map(|member| Site::of(&member)))
+    }
+
+    /// Builds a ring like [`Ring::of`] from those of `members` that are up, such as the list that a
+    /// membership watch yields.
+    #[must_use]
+    pub fn from_members<'a>(members: impl IntoIterator<Item = &'a MemberSnapshot>) -> Self {
+        let is_up = |it: &&MemberSnapshot| matches!(it.status, Status::Up | Status::Suspect);
+        Self::new(members.into_iter().filter(is_up).map(Site::from))
     }
 
     /// Builds a ring from sites in any order. If an id is repeated, the first site wins. O(n log n)

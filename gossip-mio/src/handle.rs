@@ -16,6 +16,7 @@ use crate::{event_loop, park};
 ///
 /// # Errors
 /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
+#[doc(alias = "start")]
 pub fn spawn(config: Config) -> Result<(Handle, Events), SpawnError> {
     launch(&config, None)
 }

@@ -3,8 +3,9 @@
 //! The protocol is in [`gossip_core`], which does no I/O. This crate adds a socket, a clock and one
 //! [mio](https://docs.rs/mio) event loop per node. [`spawn`] starts a node and returns:
 //!
-//! - a cloneable [`Handle`] for any thread: [`Handle::command`] writes, [`Handle::read`] reads, and
-//!   [`Handle::leave`] or [`Handle::shutdown`] stops the node;
+//! - a cloneable [`Handle`] for any thread: [`Handle::map`] reads and writes the shared map,
+//!   [`Handle::watch_members`] follows the membership, and [`Handle::leave`] or
+//!   [`Handle::shutdown`] stops the node;
 //! - [`Events`], an iterator over the node's bounded event queue. A stalled consumer never blocks
 //!   the node, and receives `Event::Lagged` if it has missed events.
 //!
@@ -14,23 +15,19 @@
 //! Two nodes that discover each other:
 //!
 //! ```
-//! use gossip_mio::gossip_core::{Command, Event, Key, Value};
-//! use gossip_mio::{Config, spawn};
+//! use gossip_mio::{Config, MemberFilter, spawn};
 //!
 //! let loopback = "127.0.0.1:0".parse()?; // port 0: the system chooses one
 //! let (alice, _) = spawn(Config::new("alice", loopback))?;
-//! alice.command(Command::Set { key: Key::new("role")?, value: Value::new("db")? })?;
+//! alice.set("role", "db")?;
 //!
 //! let mut config = Config::new("bob", loopback);
 //! config.seeds = vec![alice.local_addr().to_string()];
-//! let (bob, mut events) = spawn(config)?;
+//! let (bob, _) = spawn(config)?;
 //!
-//! let met = events.find_map(|event| match event {
-//!     Event::MemberUp { name, .. } => Some(name),
-//!     _ => None,
-//! });
-//! assert_eq!(met.unwrap().as_str(), "alice");
-//! assert_eq!(bob.read(|node| node.members().count()), 2);
+//! let mut databases = bob.watch_members_where(MemberFilter::up().attribute("role", "db"));
+//! let found = databases.find(|members| !members.is_empty()).unwrap();
+//! assert_eq!(found[0].name, "alice");
 //!
 //! bob.leave()?;
 //! // Waits for the node to stop, like JoinHandle::join.
@@ -62,7 +59,7 @@ pub use gossip_core;
 pub use gossip_core::JsonError;
 #[cfg(feature = "encryption")]
 pub use gossip_core::SecretKey;
-pub use gossip_core::adapter::{SharedSet, WriteError};
+pub use gossip_core::adapter::{Counter, MapView, SharedSet, WriteError};
 pub use gossip_core::{
     Command, CommandError, Event, Key, KeyError, Member, MemberSnapshot, Metrics, Name, Node,
     NodeId, Policy, Readiness, Severity, Status, Targets, Value, ValueError,

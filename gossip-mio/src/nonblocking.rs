@@ -14,23 +14,20 @@
 //!
 //! ```
 //! use futures_lite::StreamExt; // or that of tokio-stream or futures
-//! use gossip_mio::gossip_core::{Command, Event, Key, Value};
-//! use gossip_mio::nonblocking::{Config, spawn};
+//! use gossip_mio::nonblocking::{Config, MemberFilter, spawn};
 //!
 //! # futures_lite::future::block_on(async {
 //! let loopback = "127.0.0.1:0".parse()?; // port 0: the system chooses one
 //! let (alice, _) = spawn(Config::new("alice", loopback)).await?;
-//! alice.command(Command::Set { key: Key::new("role")?, value: Value::new("db")? })?;
+//! alice.set("role", "db")?;
 //!
 //! let mut config = Config::new("bob", loopback);
 //! config.seeds = vec![alice.local_addr().to_string()];
-//! let (bob, mut events) = spawn(config).await?;
+//! let (bob, _) = spawn(config).await?;
 //!
-//! let met = events.find_map(|event| match event {
-//!     Event::MemberUp { name, .. } => Some(name),
-//!     _ => None,
-//! });
-//! assert_eq!(met.await.unwrap().as_str(), "alice");
+//! let mut databases = bob.watch_members_where(MemberFilter::up().attribute("role", "db"));
+//! let found = databases.find(|members| !members.is_empty()).await.unwrap();
+//! assert_eq!(found[0].name, "alice");
 //!
 //! bob.leave()?;
 //! bob.join().await?;
@@ -60,6 +57,7 @@ pub use crate::{NotStored, OpenError, Store};
 ///
 /// # Errors
 /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
+#[doc(alias = "start")]
 pub async fn spawn(config: Config) -> Result<(Handle, Events), SpawnError> {
     let (handle, events) = crate::spawn(config)?;
     Ok((handle.into(), events.into()))

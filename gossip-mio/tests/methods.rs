@@ -131,7 +131,7 @@ fn reads_and_events_give_the_total_of_a_counter() {
 #[test]
 fn a_set_is_replicated() {
     let [(a, _events), (b, mut events)] = pair();
-    let (ours, theirs) = (a.shared_set("on").unwrap(), b.shared_set("on").unwrap());
+    let (ours, theirs) = (a.shared_set("on"), b.shared_set("on"));
     ours.insert("alice").unwrap();
     let (key, _) = next_map_change(&mut events);
     assert_eq!(theirs.element_of(&key), Some("alice"));
@@ -144,7 +144,7 @@ fn a_set_is_replicated() {
 #[test]
 fn sets_with_overlapping_names_stay_separate() {
     let (a, _events) = start("a", None);
-    let [short, nested, long] = ["a", "a/b", "ab"].map(|name| a.shared_set(name).unwrap());
+    let [short, nested, long] = ["a", "a/b", "ab"].map(|name| a.shared_set(name));
     for element in ["b/c", "b#c", ""] {
         short.insert(element).unwrap();
     }
@@ -153,7 +153,7 @@ fn sets_with_overlapping_names_stay_separate() {
     assert_eq!(nested.list(), ["c"]);
     assert!(long.list().is_empty());
     for name in ["a#b", ""] {
-        assert_eq!(a.shared_set(name).unwrap_err(), WriteError::SetName);
+        assert_eq!(a.shared_set(name).insert("x"), Err(WriteError::SetName));
     }
     let element = "e".repeat(MAX_KEY);
     assert_eq!(

@@ -48,7 +48,7 @@ pub trait Calls: Send + Sync {
     fn unset(&self, key: &str) -> Result<(), WriteError>;
     fn broadcast(&self, topic: &str, payload: &str) -> Result<(), WriteError>;
     fn put_with_ttl(&self, key: &str, value: &str, ttl: Duration) -> Result<(), WriteError>;
-    fn shared_set(&self, name: &str) -> Result<SharedSet<'_>, WriteError>;
+    fn shared_set(&self, name: &str) -> SharedSet<'_>;
     fn estimate_rtt(&self, from: NodeId, to: NodeId) -> Option<Duration>;
     fn members_by_distance(&self, from: NodeId) -> Vec<(MemberSnapshot, Option<Duration>)>;
     fn subscribe(&self) -> Boxed<Event>;
@@ -191,7 +191,7 @@ macro_rules! impl_calls {
                     self.0.put_with_ttl(key, value, ttl)
                 }
 
-                fn shared_set(&self, name: &str) -> Result<SharedSet<'_>, WriteError> {
+                fn shared_set(&self, name: &str) -> SharedSet<'_> {
                     self.0.shared_set(name)
                 }
 

@@ -8,7 +8,7 @@ use super::host::Host;
 use super::paging::read_page;
 use super::write_error::WriteError;
 use crate::api::command::Command;
-use crate::base::key_value::{Key, KeyError, Policy, Value};
+use crate::base::key_value::{Key, Policy, Value};
 
 /// Ends the name of a set within a key. Names cannot contain it, so every key belongs to at most
 /// one set.
@@ -20,30 +20,33 @@ const SET_SEPARATOR: char = '#';
 /// of one element are concurrent, the insertion wins.
 ///
 /// Each element is the map key `name#element`, with an empty value and [`Policy::Merge`]. The whole
-/// key must be a valid [`Key`]. Elements may contain `#`; names may not.
+/// key must be a valid [`Key`]. Elements may contain `#`; names may not. If the name is invalid,
+/// the set is empty and writes report the error.
 #[derive(Clone, Debug)]
 #[doc(alias = "OrSet")]
 pub struct SharedSet<'a> {
     host: &'a Host,
-    prefix: Key,
+    prefix: String,
+    is_name_valid: bool,
 }
 
 impl<'a> SharedSet<'a> {
     /// For `Handle::shared_set`. Not covered by the compatibility promise.
     #[doc(hidden)]
-    pub fn new(host: &'a Host, name: &str) -> Result<Self, WriteError> {
-        if name.is_empty() || name.contains(SET_SEPARATOR) {
-            return Err(WriteError::SetName);
+    pub fn new(host: &'a Host, name: &str) -> Self {
+        Self {
+            host,
+            prefix: format!("{name}{SET_SEPARATOR}"),
+            is_name_valid: !name.is_empty() && !name.contains(SET_SEPARATOR),
         }
-        let prefix = Key::new(&format!("{name}{SET_SEPARATOR}"))?;
-        Ok(Self { host, prefix })
     }
 
     /// Inserts an element. This writes even if the element is present, so that it survives a
     /// concurrent removal.
     ///
     /// # Errors
-    /// [`WriteError`] if the element does not form a valid key, or the node rejects the write.
+    /// [`WriteError`] if the name and the element do not form a valid key, or the node rejects the
+    /// write.
     pub fn insert(&self, element: impl AsRef<str>) -> Result<(), WriteError> {
         Ok(self.host.command(Command::Put {
             key: self.key(element.as_ref())?,
@@ -76,23 +79,31 @@ impl<'a> SharedSet<'a> {
             |view| self.host.read(view),
             (self.prefix.as_str(), ""),
             usize::MAX,
-            |_, key, _| key.strip_prefix(self.prefix.as_str()).map(String::from),
+            |_, key, _| self.strip(key).map(String::from),
         )
     }
 
     /// The prefix of this set's map keys, for watching them.
     #[must_use]
-    pub const fn prefix(&self) -> &Key {
+    pub fn prefix(&self) -> &str {
         &self.prefix
     }
 
     /// The element that a map key stands for, or `None` if the key is not part of this set.
     #[must_use]
     pub fn element_of<'k>(&self, key: &'k Key) -> Option<&'k str> {
-        key.as_str().strip_prefix(self.prefix.as_str())
+        self.strip(key.as_str())
     }
 
-    fn key(&self, element: &str) -> Result<Key, KeyError> {
-        Key::new(&format!("{}{element}", self.prefix))
+    fn strip<'k>(&self, key: &'k str) -> Option<&'k str> {
+        key.strip_prefix(&self.prefix)
+            .filter(|_| self.is_name_valid)
+    }
+
+    fn key(&self, element: &str) -> Result<Key, WriteError> {
+        if !self.is_name_valid {
+            return Err(WriteError::SetName);
+        }
+        Ok(Key::new(&format!("{}{element}", self.prefix))?)
     }
 }

@@ -55,7 +55,14 @@ pub struct MemberSnapshot {
 }
 
 impl MemberSnapshot {
-    /// The value of an attribute.
+    /// The member's id, as [`Member::id`].
+    #[must_use]
+    pub const fn id(&self) -> NodeId {
+        self.id
+    }
+
+    /// The value of an attribute. To compare it with text, as in `== Some("web")`, use
+    /// [`MemberSnapshot::attribute_str`].
     #[must_use]
     pub fn attribute(&self, key: impl AsRef<str>) -> Option<&Value> {
         self.attributes.get(&Key::new(key.as_ref()).ok()?)

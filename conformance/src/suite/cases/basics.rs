@@ -25,7 +25,7 @@ pub(super) fn writes<A: Adapter>(stage: &Stage<A>) -> Check {
     ensure(matches!(refused, Err(WriteError::Key(_))), || {
         format!("an empty key returned {refused:?}")
     })?;
-    let (written, read) = (ok(writer.shared_set("s"))?, ok(reader.shared_set("s"))?);
+    let (written, read) = (writer.shared_set("s"), reader.shared_set("s"));
     ok(written.insert("x"))?;
     stage.until("the element", || read.list() == ["x"])?;
     ok(writer.put_with_ttl("lease", "a", Duration::from_millis(50)))?;

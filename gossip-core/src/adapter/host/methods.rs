@@ -65,6 +65,8 @@ macro_rules! handle_methods {
         /// Writes a key of the shared map, with last-write-wins and no TTL. For other options, use
         /// [`Handle::put_with_ttl`] or [`Command::Put`](gossip_core::Command::Put).
         ///
+        /// [`map().put`](crate::MapView::put) takes strings.
+        ///
         /// # Errors
         /// As [`Handle::command`].
         pub fn put(
@@ -76,6 +78,7 @@ macro_rules! handle_methods {
         }
 
         /// Adds to a counter in the shared map. See [`Command::Add`](gossip_core::Command::Add).
+        /// [`Handle::counter`] takes the key as a string.
         ///
         /// # Errors
         /// As [`Handle::command`].
@@ -85,6 +88,7 @@ macro_rules! handle_methods {
 
         /// Deletes a key of the shared map, and returns whether this node held a value for it. See
         /// [`Command::Delete`](gossip_core::Command::Delete).
+        /// [`map().delete`](crate::MapView::delete) takes the key as a string.
         ///
         /// If it held none, nothing is deleted and the key may still arrive from a peer. A node
         /// that has just started can lack keys even after
@@ -97,6 +101,7 @@ macro_rules! handle_methods {
         }
 
         /// The value of a key in the shared map. See [`Node::get`](gossip_core::Node::get).
+        /// [`map().get`](crate::MapView::get) takes the key as a string.
         ///
         /// For a counter, this and the other reads give the total in decimal. See
         /// [`Value::as_counter`](gossip_core::Value::as_counter).
@@ -113,6 +118,7 @@ macro_rules! handle_methods {
         }
 
         /// The value of a counter in the shared map. See [`Node::count`](gossip_core::Node::count).
+        /// [`Handle::counter`] takes the key as a string.
         #[must_use]
         pub fn count(&self, key: &$crate::Key) -> i64 {
             self.read(|node| node.count(key))
@@ -218,7 +224,8 @@ macro_rules! handle_methods {
             self.host().unsettled()
         }
 
-        /// Replaces all seeds. Each is the text form of a [`Seed`](gossip_core::Seed).
+        /// Replaces all seeds. Each is the text form of a [`Seed`](gossip_core::Seed). A node that
+        /// is alone joins the cluster of its new seeds.
         ///
         /// Addresses apply immediately. Names are resolved in the background and periodically, like
         /// those in [`Config::seeds`](crate::Config#structfield.seeds). If there are only names,
@@ -227,6 +234,7 @@ macro_rules! handle_methods {
         /// # Errors
         /// [`SpawnError::Seed`](crate::SpawnError::Seed) names the first invalid seed, and the
         /// seeds are unchanged.
+        #[doc(alias = "join", alias = "connect")]
         pub fn set_seeds(&self, seeds: &[String]) -> Result<(), $crate::adapter::SpawnError> {
             self.host().set_seeds(seeds)
         }
@@ -281,14 +289,17 @@ macro_rules! handle_methods {
             self.command($crate::Command::Leave)
         }
 
-        /// Stops the node immediately without notifying its peers, which see a crash.
+        /// Stops the node immediately without notifying its peers, which see a crash. For a
+        /// graceful shutdown, call [`Handle::leave`] and then [`Handle::join`].
         pub fn shutdown(&self) {
             self.host().stop();
         }
 
         /// Waits until the node has stopped, like [`std::thread::JoinHandle::join`]. It does not
-        /// join a cluster and does not stop the node: call [`Handle::leave`] or
-        /// [`Handle::shutdown`] first.
+        /// stop the node: call [`Handle::leave`] or [`Handle::shutdown`] first.
+        ///
+        /// To join a cluster, set [`Config::seeds`](crate::Config#structfield.seeds) or call
+        /// [`Handle::set_seeds`], and then [`Handle::wait_ready`].
         ///
         /// When it returns, the socket and the store are closed.
         /// [`Faults::store`](crate::Faults::store) shows whether any data could not be stored, and

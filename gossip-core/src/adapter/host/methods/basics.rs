@@ -40,12 +40,12 @@ macro_rules! basic_methods {
             self.read($crate::Node::metrics)
         }
 
-        /// Sets an attribute of this node, such as `set("role", "db")`. To write the shared map,
-        /// use [`Handle::put`].
+        /// Sets an attribute of this node, such as `set("role", "db")`. It does not write the
+        /// shared map: for that, use [`map().put`](crate::MapView::put) or [`Handle::put`].
         ///
         /// # Errors
         /// [`WriteError`](crate::WriteError) for an invalid argument, or as [`Handle::command`].
-        #[doc(alias = "set_attribute", alias = "set_tag")]
+        #[doc(alias = "set_tag")]
         pub fn set(
             &self,
             key: impl AsRef<str>,
@@ -53,6 +53,18 @@ macro_rules! basic_methods {
         ) -> Result<(), $crate::adapter::WriteError> {
             let (key, value) = ($crate::Key::new(key.as_ref())?, $crate::Value::new(value)?);
             Ok(self.command($crate::Command::Set { key, value })?)
+        }
+
+        /// The same as [`Handle::set`], under a name that cannot be mistaken for a map write.
+        ///
+        /// # Errors
+        /// As [`Handle::set`].
+        pub fn set_attribute(
+            &self,
+            key: impl AsRef<str>,
+            value: impl Into<Vec<u8>>,
+        ) -> Result<(), $crate::adapter::WriteError> {
+            self.set(key, value)
         }
 
         /// Deletes an attribute of this node. Does nothing if it is not set.
@@ -81,6 +93,20 @@ macro_rules! basic_methods {
             Ok(self.command($crate::Command::Broadcast { name, payload })?)
         }
 
+        /// The shared map with strings as keys: `map().put("color", "blue")`, `map().get("color")`.
+        #[must_use]
+        #[doc(alias = "kv")]
+        pub fn map(&self) -> $crate::adapter::MapView<'_> {
+            $crate::adapter::MapView::new(self.host())
+        }
+
+        /// The counter under this key of the shared map: `counter("hits").increment(1)`. A counter
+        /// needs no creation, and starts at 0.
+        #[must_use]
+        pub fn counter(&self, key: impl AsRef<str>) -> $crate::adapter::Counter<'_> {
+            $crate::adapter::Counter::new(self.host(), key.as_ref())
+        }
+
         /// Writes a key of the shared map that expires after `ttl`, with last-write-wins. Write it
         /// again to renew it.
         ///
@@ -101,14 +127,9 @@ macro_rules! basic_methods {
         }
 
         /// The add-wins set with this name in the shared map. A set needs no creation, and is empty
-        /// until a node inserts an element.
-        ///
-        /// # Errors
-        /// [`WriteError`](crate::WriteError) if the name is not a valid key or contains `#`.
-        pub fn shared_set(
-            &self,
-            name: impl AsRef<str>,
-        ) -> Result<$crate::adapter::SharedSet<'_>, $crate::adapter::WriteError> {
+        /// until a node inserts an element. The name must not be empty or contain `#`.
+        #[must_use]
+        pub fn shared_set(&self, name: impl AsRef<str>) -> $crate::adapter::SharedSet<'_> {
             $crate::adapter::SharedSet::new(self.host(), name.as_ref())
         }
 

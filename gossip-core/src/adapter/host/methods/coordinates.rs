@@ -16,13 +16,19 @@ macro_rules! coordinate_methods {
         /// The estimated round-trip time between any two members. `None` if either has no
         /// [coordinate](Handle::coordinate).
         #[must_use]
-        #[doc(alias = "rtt", alias = "latency")]
+        #[doc(alias = "latency")]
         pub fn estimate_rtt(
             &self,
             from: $crate::NodeId,
             to: $crate::NodeId,
         ) -> Option<::std::time::Duration> {
             self.read(|node| node.estimate_rtt(from, to))
+        }
+
+        /// The estimated round-trip time from this node to a member. See [`Handle::estimate_rtt`].
+        #[must_use]
+        pub fn rtt(&self, to: $crate::NodeId) -> Option<::std::time::Duration> {
+            self.read(|node| node.estimate_rtt(node.id(), to))
         }
 
         /// The members that are up or suspected, with their estimated RTT from the member `from`,

@@ -12,6 +12,7 @@ macro_rules! message_methods {
         /// [`SendError`](crate::SendError) if the topic or payload is invalid, the member is not up
         /// or runs a version without messages, too many messages are pending, or the node has
         /// stopped.
+        #[doc(alias = "send_to")]
         pub fn send(
             &self,
             to: $crate::NodeId,

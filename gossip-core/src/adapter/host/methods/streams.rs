@@ -128,11 +128,18 @@ macro_rules! stream_types {
         }
         $crate::stream_types! { @type $mode
             /// The latest list of members, whenever it changes. See [`Handle::watch_members`].
+            ///
+            /// `next` yields the current list at once, and then waits for each change.
+            /// [`Handle::members`] reads the list without a watch.
+            #[doc(alias = "borrow", alias = "changed")]
             MemberWatch(MemberSource) -> Vec<$crate::MemberSnapshot>
         }
         $crate::stream_types! { @type $mode
             /// A snapshot of part of the shared map, then its changes. See
             /// [`Handle::watch_prefix`].
+            ///
+            /// `next` yields the snapshot first, and then waits for each change.
+            #[doc(alias = "changed")]
             PrefixWatch(PrefixSource) -> $crate::adapter::MapUpdate
         }
         $crate::stream_types! { @type $mode
