@@ -13,7 +13,7 @@ use std::time::{Duration, Instant as Clock};
 use async_std::task;
 use futures_lite::StreamExt;
 use gossip_async_std::gossip_core::split::{Advice, Split, Strategy, oldest};
-use gossip_async_std::gossip_core::{Command, Event, Instant, Key, Status, Value};
+use gossip_async_std::gossip_core::{Event, Instant, Key, Status, Value};
 use gossip_async_std::{Config, Events, Handle, spawn};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
@@ -68,15 +68,8 @@ impl Member {
 
     /// Advertises this member's choice of singleton. Members have converged when all agree.
     fn show_singleton(&self, role: &str) -> Outcome<()> {
-        let (key, name) = (
-            Key::new("singleton")?,
-            self.singleton(role)?.unwrap_or_default(),
-        );
-        self.handle.command(Command::Set {
-            key,
-            value: Value::new(name)?,
-        })?;
-        Ok(())
+        let name = self.singleton(role)?.unwrap_or_default();
+        Ok(self.handle.set("singleton", name)?)
     }
 
     /// Asks once per interval whether this side of a partition continues, until that is decided.
@@ -146,7 +139,7 @@ async fn play(members: &mut Vec<Member>) -> Outcome<Vec<String>> {
             .handle
             .wait_agreement(&Key::new("singleton")?, INTERVAL * 100)
             .await?;
-        let agreed = String::from_utf8(agreed.ok_or("no singleton")?.as_bytes().to_vec())?;
+        let agreed = agreed.ok_or("no singleton")?.to_string();
         let place = MEMBERS
             .iter()
             .position(|(name, _)| *name == agreed)

@@ -12,8 +12,8 @@ use std::thread;
 use std::time::Duration;
 
 use gossip_mio::gossip_core::placement::{Ring, Site};
-use gossip_mio::gossip_core::{Command, Event, Key, Node, NodeId, Status, Value};
-use gossip_mio::{Config, Events, Handle, spawn};
+use gossip_mio::gossip_core::{Key, NodeId, Status, Value};
+use gossip_mio::{Config, Handle, spawn};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
@@ -33,7 +33,7 @@ fn main() -> Outcome<()> {
     for key in ["ada", "grace", "edsger"] {
         println!(
             "{key} is stored on {}",
-            describe(coordinator, &replicas(coordinator, key)?)
+            describe(coordinator, &replicas(coordinator, key))
         );
     }
     coordinator.read(|node| {
@@ -54,14 +54,12 @@ fn start_all() -> Outcome<[Handle; 5]> {
         config.node.cluster = "cassandra".to_owned();
         config.seeds.clone_from(&seeds);
         config.node.attributes = vec![(Key::new("rack")?, Value::new(rack)?)];
-        let (handle, mut events) = spawn(config)?;
-        // Wait until the new node has seen all earlier ones.
-        for _ in 0..seeds.len() {
-            let met = events.find(|event| matches!(event, Event::MemberUp { .. }));
-            met.ok_or("the node has stopped")?;
-        }
+        let (handle, _) = spawn(config)?;
         seeds.push(handle.local_addr().to_string());
-        follow_schema(handle.clone(), events)?;
+        // Wait until the new node has seen all earlier ones.
+        let met = handle.watch_members().find(|all| all.len() == seeds.len());
+        met.ok_or("the node has stopped")?;
+        follow_schema(handle.clone());
         Outcome::Ok(handle)
     };
     let [a, b, c, d, e] = NODES;
@@ -69,28 +67,21 @@ fn start_all() -> Outcome<[Handle; 5]> {
 }
 
 /// Makes a node apply every schema that is written to the shared map.
-fn follow_schema(handle: Handle, events: Events) -> Outcome<()> {
-    handle.watch_map(vec![Key::new("schema")?])?;
+fn follow_schema(handle: Handle) {
     thread::spawn(move || {
-        for event in events {
-            let is_news = matches!(
-                event,
-                Event::MapChanged { .. } | Event::MapLagged | Event::Lagged
-            );
-            if is_news && let Err(error) = apply_schema(&handle) {
+        for _ in handle.watch_prefix("schema") {
+            if let Err(error) = apply_schema(&handle) {
                 eprintln!("a node cannot apply the schema: {error}");
             }
         }
     });
-    Ok(())
 }
 
 /// Applies the schema in the shared map, and advertises its version.
 fn apply_schema(handle: &Handle) -> Outcome<()> {
-    let key = Key::new("schema")?;
-    if let Some(value) = handle.get(&key) {
+    if let Some(value) = handle.map().get("schema") {
         // A database would change its tables here.
-        handle.command(Command::Set { key, value })?;
+        handle.set("schema", value)?;
     }
     Ok(())
 }
@@ -98,39 +89,28 @@ fn apply_schema(handle: &Handle) -> Outcome<()> {
 /// Changes the schema and waits until all live nodes agree on a version, which differs from this
 /// one if another node changed the schema concurrently.
 fn alter(coordinator: &Handle, schema: &str) -> Outcome<Option<Value>> {
-    let key = Key::new("schema")?;
-    coordinator.put(key.clone(), Value::new(schema)?)?;
+    coordinator.map().put("schema", schema)?;
     // Apply it locally first, so that agreement on the old schema does not end the wait.
     apply_schema(coordinator)?;
-    Ok(coordinator.wait_agreement(&key, PATIENCE)?)
+    Ok(coordinator.wait_agreement(&Key::new("schema")?, PATIENCE)?)
 }
 
 /// The three replicas of a key, on different racks where possible.
-fn replicas(coordinator: &Handle, key: &str) -> Outcome<Vec<NodeId>> {
-    let rack = Key::new("rack")?;
-    let ring = coordinator.read(|node| {
-        // Down nodes keep their keys, because moving them costs more than a short outage.
-        let members = node
-            .members()
-            .filter(|member| member.status() != Status::Left);
-        Ring::new(members.map(|member| {
-            let mut site = Site::of(&member);
-            site.zone = String::from_utf8_lossy(member.attribute(&rack).unwrap_or_default()).into();
-            site
-        }))
-    });
-    Ok(ring.owners(key.as_bytes(), 3))
+fn replicas(coordinator: &Handle, key: &str) -> Vec<NodeId> {
+    let mut members = coordinator.members();
+    // Down nodes keep their keys, because moving them costs more than a short outage.
+    members.retain(|member| member.status != Status::Left);
+    let ring = Ring::new(members.iter().map(|member| {
+        let mut site = Site::from(member);
+        site.zone = member.attribute_str("rack").unwrap_or_default().into();
+        site
+    }));
+    ring.owners(key.as_bytes(), 3)
 }
 
 fn describe(coordinator: &Handle, members: &[NodeId]) -> String {
-    let name = |node: &Node, id| node.member(id).map(|member| member.name().to_string());
-    let names = coordinator.read(|node| {
-        members
-            .iter()
-            .filter_map(|id| name(node, *id))
-            .collect::<Vec<_>>()
-    });
-    names.join(", ")
+    let name = |id: &NodeId| Some(coordinator.member(*id)?.name.to_string());
+    Vec::from_iter(members.iter().filter_map(name)).join(", ")
 }
 
 fn stop(nodes: &[Handle]) -> Outcome<()> {
@@ -150,7 +130,7 @@ fn all_agree_on_a_schema_and_replicas_stand_on_three_racks() {
     let agreed = alter(&nodes[4], "v2").unwrap();
     assert_eq!(agreed, Some(Value::new("v2").unwrap()));
     for key in ["ada", "grace", "edsger", "barbara"] {
-        let names = describe(&nodes[4], &replicas(&nodes[4], key).unwrap());
+        let names = describe(&nodes[4], &replicas(&nodes[4], key));
         let rack = |name| NODES.iter().find(|(node, _)| *node == name).unwrap().1;
         let mut racks: Vec<&str> = names.split(", ").map(rack).collect();
         racks.sort_unstable();

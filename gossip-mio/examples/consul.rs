@@ -10,9 +10,10 @@
 //! machine.
 
 use std::error::Error;
+use std::thread;
 use std::time::Duration;
 
-use gossip_mio::gossip_core::{Command, Event, Key, QueryId, SecretKey, Status, Targets, Value};
+use gossip_mio::gossip_core::{Command, Event, Key, SecretKey, Status, Targets, Value};
 use gossip_mio::{Config, Events, Handle, spawn};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
@@ -61,23 +62,14 @@ fn start_all(key: &SecretKey) -> Outcome<Vec<Agent>> {
 }
 
 /// The instances of a service on live nodes, in one agent's view.
-fn instances(agent: &Handle, service: &str) -> Outcome<Vec<String>> {
-    let service = Key::new(service)?;
-    let instances = agent.read(|node| {
-        let alive = node
-            .members()
-            .filter(|member| member.status() == Status::Up);
-        let instances = alive.filter_map(|member| {
-            let port = String::from_utf8_lossy(member.attribute(&service)?);
-            Some(format!(
-                "{} at {}:{port}",
-                member.name(),
-                member.address().ip()
-            ))
-        });
-        instances.collect()
+fn instances(agent: &Handle, service: &str) -> Vec<String> {
+    let members = agent.members().into_iter();
+    let alive = members.filter(|member| member.status == Status::Up);
+    let instances = alive.filter_map(|member| {
+        let port = member.attribute(service)?;
+        Some(format!("{} at {}:{port}", member.name, member.address.ip()))
     });
-    Ok(instances)
+    instances.collect()
 }
 
 /// Broadcasts a deployment. Returns the payload that each other agent received.
@@ -85,13 +77,10 @@ fn deploy(agents: &mut [Agent], version: &str) -> Outcome<Vec<Value>> {
     let [(first, _), others @ ..] = agents else {
         return Err("no agents".into());
     };
-    first.command(Command::Broadcast {
-        name: Key::new("deploy")?,
-        payload: Value::new(version)?,
-    })?;
+    first.broadcast("deploy", version)?;
     let heard = others.iter_mut().map(|(_, events)| {
         let heard = events.find_map(|event| match event {
-            Event::Broadcast { name, payload, .. } if name.as_str() == "deploy" => Some(payload),
+            Event::Broadcast { name, payload, .. } if name == "deploy" => Some(payload),
             _ => None,
         });
         heard.ok_or_else(|| "the agent has stopped".into())
@@ -100,33 +89,21 @@ fn deploy(agents: &mut [Agent], version: &str) -> Outcome<Vec<Value>> {
 }
 
 /// Queries the load of all other agents.
-fn loads(agents: &mut [Agent]) -> Outcome<Vec<Value>> {
-    let [(first, events), others @ ..] = agents else {
+fn loads(agents: &[Agent]) -> Outcome<Vec<Value>> {
+    let [(first, _), others @ ..] = agents else {
         return Err("no agents".into());
     };
-    first.command(Command::Query {
-        id: QueryId(1),
-        targets: Targets::All,
-        name: Key::new("load")?,
-        payload: Value::default(),
-        timeout: PATIENCE,
-    })?;
-    for (agent, events) in others {
-        let token = events.find_map(|event| match event {
-            Event::Query { token, .. } => Some(token),
-            _ => None,
+    for (agent, _) in others {
+        let (agent, queries) = (agent.clone(), agent.queries("load")?);
+        // A real agent would measure its load, and answer every query.
+        thread::spawn(move || {
+            queries
+                .take(1)
+                .try_for_each(|it| agent.answer(it.token, "0.7"))
         });
-        let token = token.ok_or("the agent has stopped")?;
-        // A real agent would measure it.
-        let payload = Value::new("0.7")?;
-        agent.command(Command::Answer { token, payload })?;
     }
-    let until_done = events.take_while(|event| !matches!(event, Event::QueryDone { .. }));
-    let answers = until_done.filter_map(|event| match event {
-        Event::Answer { payload, .. } => Some(payload),
-        _ => None,
-    });
-    Ok(answers.collect())
+    let answers = first.query(Targets::All, "load", "", PATIENCE)?;
+    Ok(answers.map(|answer| answer.payload).collect())
 }
 
 /// Rotates the key: all agents accept the new key, then use it, then drop the old one. Each step
@@ -140,13 +117,9 @@ fn rotate(agents: &[Agent], old: &SecretKey, new: &SecretKey) -> Outcome<()> {
     let progress = Key::new("key-step")?;
     for (number, step) in steps.into_iter().enumerate() {
         // In production, an operator gives each agent the key, and the agent advertises that.
-        let value = Value::new(number.to_string())?;
         for (agent, _) in agents {
             agent.command(step.clone())?;
-            agent.command(Command::Set {
-                key: progress.clone(),
-                value: value.clone(),
-            })?;
+            agent.set(&progress, number.to_string())?;
         }
         for (agent, _) in agents {
             agent.wait_agreement(&progress, PATIENCE)?;
@@ -160,31 +133,24 @@ fn main() -> Outcome<()> {
     let (old, new) = (SecretKey::new([1; 32]), SecretKey::new([2; 32]));
     let mut agents = start_all(&old)?;
     if let Some((agent, _)) = agents.last() {
-        println!(
-            "web runs on {}",
-            instances(agent, "service/web")?.join(", ")
-        );
+        println!("web runs on {}", instances(agent, "service/web").join(", "));
     }
     println!(
         "{} agents received the deployment broadcast",
         deploy(&mut agents, "web 2.0")?.len()
     );
-    println!("their loads are {:?}", loads(&mut agents)?);
+    println!("their loads are {:?}", loads(&agents)?);
     rotate(&agents, &old, &new)?;
     println!("the key has been rotated");
     let seeds: Vec<String> = agents
         .iter()
         .map(|(agent, _)| agent.local_addr().to_string())
         .collect();
-    let (late, events) = start(("web-3", "service/web", "8082"), &new, &seeds)?;
-    for event in events {
-        if matches!(event, Event::Joined { .. }) {
-            break;
-        }
-    }
+    let (late, _) = start(("web-3", "service/web", "8082"), &new, &seeds)?;
+    late.wait_ready(PATIENCE)?;
     println!(
         "an agent with only the new key finds web on {}",
-        instances(&late, "service/web")?.join(", ")
+        instances(&late, "service/web").join(", ")
     );
     Ok(())
 }
@@ -194,7 +160,7 @@ fn services_are_found_events_arrive_queries_are_answered_and_keys_are_replaced()
     let (old, new) = (SecretKey::new([1; 32]), SecretKey::new([2; 32]));
     let mut agents = start_all(&old).unwrap();
     for (agent, _) in &agents {
-        let found = instances(agent, "service/web").unwrap();
+        let found = instances(agent, "service/web");
         assert_eq!(
             found,
             ["web-1 at 127.0.0.1:8080", "web-2 at 127.0.0.1:8081"]
@@ -203,7 +169,7 @@ fn services_are_found_events_arrive_queries_are_answered_and_keys_are_replaced()
     let heard = deploy(&mut agents, "web 2.0").unwrap();
     assert_eq!(heard, vec![Value::new("web 2.0").unwrap(); 2]);
 
-    let answers = loads(&mut agents).unwrap();
+    let answers = loads(&agents).unwrap();
     assert_eq!(answers, vec![Value::new("0.7").unwrap(); 2]);
 
     rotate(&agents, &old, &new).unwrap();
@@ -217,8 +183,5 @@ fn services_are_found_events_arrive_queries_are_answered_and_keys_are_replaced()
         _ => None,
     });
     assert_eq!(joined, Some(3), "the new key must be enough to join");
-    assert_eq!(
-        instances(&late, "service/db").unwrap(),
-        ["db-1 at 127.0.0.1:5432"]
-    );
+    assert_eq!(instances(&late, "service/db"), ["db-1 at 127.0.0.1:5432"]);
 }

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::{BufRead, BufReader, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -109,25 +109,25 @@ impl Store {
 
     /// The owners of a key. A node that is down stays an owner: it will be back.
     fn owners(&self, key: &str) -> Vec<NodeId> {
-        let ring = self.handle.read(|node| {
-            let members = node
-                .members()
-                .filter(|member| member.status() != Status::Left);
-            Ring::new(members.map(|member| Site::of(&member)))
-        });
+        let mut members = self.handle.members();
+        members.retain(|member| member.status != Status::Left);
+        let ring = Ring::new(members.iter().map(Site::from));
         ring.owners(key.as_bytes(), OWNERS)
+    }
+
+    /// The address at which a member accepts writes.
+    fn address(&self, id: NodeId) -> Outcome<SocketAddr> {
+        let member = self
+            .handle
+            .member(id)
+            .filter(|it| it.status != Status::Down);
+        let member = member.ok_or("the owner is down")?;
+        Ok(member.attribute_str("store").ok_or("no address")?.parse()?)
     }
 
     /// Sends a write to one owner and waits for its acknowledgement.
     fn send(&self, owner: NodeId, key: &str, value: &str) -> Outcome<()> {
-        let attribute = Key::new("store")?;
-        let address = self.handle.read(|node| {
-            let member = node
-                .member(owner)
-                .filter(|member| member.status() != Status::Down)?;
-            String::from_utf8(member.attribute(&attribute)?.to_vec()).ok()
-        });
-        let address = address.ok_or("the owner is down")?.parse()?;
+        let address = self.address(owner)?;
         let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(1))?;
         writeln!(stream, "{key}={value}")?;
         let mut answer = String::new();
@@ -148,14 +148,11 @@ impl Store {
 
     /// Stops without announcing a departure.
     fn crash(self) -> Outcome<()> {
-        let (attribute, own) = (Key::new("store")?, self.handle.read(|node| node.id()));
-        let address = self
-            .handle
-            .read(|node| node.member(own)?.attribute(&attribute).map(<[u8]>::to_vec));
+        let address = self.address(self.handle.id())?;
         self.handle.shutdown();
         self.handle.join()?;
         // Makes the listener thread notice the crash.
-        TcpStream::connect(String::from_utf8(address.unwrap_or_default())?)?;
+        TcpStream::connect(address)?;
         Ok(())
     }
 }
@@ -191,7 +188,7 @@ fn play(key: &str, value: &str) -> Outcome<BTreeMap<String, String>> {
     let mut others = BTreeMap::new();
     for name in ["b", "c", "d"] {
         let store = Store::start(name, &Disk::default(), &seeds)?;
-        let id = store.handle.read(|node| node.id());
+        let id = store.handle.id();
         others.insert(id, (name, store));
         coordinator
             .run_until(|event| matches!(event, Event::MemberUp { id: up, .. } if *up == id))?;

@@ -12,8 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use gossip_mio::gossip_core::{Event, Key, Value};
-use gossip_mio::{Config, Events, Handle, spawn};
+use gossip_mio::{Config, Handle, spawn};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
@@ -28,7 +27,6 @@ const REDIRECTIONS: usize = 1000;
 struct Server {
     name: &'static str,
     handle: Handle,
-    events: Events,
 }
 
 /// A node's reply to a request for a slot.
@@ -44,20 +42,13 @@ impl Server {
         let mut config = Config::new(name, "127.0.0.1:0".parse()?);
         config.node.cluster = "redis".to_owned();
         config.seeds = seeds.to_vec();
-        let (handle, events) = spawn(config)?;
-        Ok(Self {
-            name,
-            handle,
-            events,
-        })
+        let (handle, _) = spawn(config)?;
+        Ok(Self { name, handle })
     }
 
     fn ask(&self, slot: u16) -> Outcome<Answer> {
-        let server = self
-            .handle
-            .get(&place(slot)?)
-            .ok_or("the slot has no server")?;
-        let server = String::from_utf8(server.as_bytes().to_vec())?;
+        let server = self.handle.map().get(place(slot));
+        let server = server.ok_or("the slot has no server")?.to_string();
         Ok(if server == self.name {
             Answer::Served
         } else {
@@ -68,23 +59,26 @@ impl Server {
     /// Transfers a slot. Only its current server does this, and stops serving it immediately, so a
     /// slot never has two servers.
     fn give(&self, slot: u16, to: &str) -> Outcome<()> {
-        Ok(self.handle.put(place(slot)?, Value::new(to)?)?)
+        Ok(self.handle.map().put(place(slot), to)?)
     }
 
     /// Waits until this node has learned who serves a slot.
-    fn learn(&mut self, slot: u16, server: &str) -> Outcome<()> {
-        let place = place(slot)?;
-        let is_known = |value: Value| value.as_bytes() == server.as_bytes();
-        while !self.handle.get(&place).is_some_and(is_known) {
-            self.events.next().ok_or("the node has stopped")?;
-        }
+    fn learn(&self, slot: u16, server: &str) -> Outcome<()> {
+        let is_known = |_: &_| {
+            self.handle
+                .map()
+                .get(place(slot))
+                .is_some_and(|it| it == server)
+        };
+        let known = self.handle.watch_prefix(place(slot)).find(is_known);
+        known.ok_or("the node has stopped")?;
         Ok(())
     }
 }
 
 /// The map key that names a slot's server.
-fn place(slot: u16) -> Outcome<Key> {
-    Ok(Key::new(&format!("slot/{slot:05}"))?)
+fn place(slot: u16) -> String {
+    format!("slot/{slot:05}")
 }
 
 /// Asks for a slot, at any node first, and follows redirections. Returns how many there were.
@@ -109,19 +103,17 @@ fn look_up(servers: &[Server], slot: u16) -> Outcome<usize> {
 fn start_all() -> Outcome<[Server; 3]> {
     let a = Server::start("a", &[])?;
     let seeds = [a.handle.local_addr().to_string()];
-    let mut servers = [a, Server::start("b", &seeds)?, Server::start("c", &seeds)?];
-    for server in &mut servers {
+    let servers = [a, Server::start("b", &seeds)?, Server::start("c", &seeds)?];
+    for server in &servers {
         // Writes made before the peers are known would not be pushed to them.
-        let met = server
-            .events
-            .find(|event| matches!(event, Event::MemberUp { .. }));
+        let met = server.handle.watch_members().find(|all| all.len() > 1);
         met.ok_or("the node has stopped")?;
     }
     let [a, ..] = &servers;
     for slot in 0..SLOTS {
         a.give(slot, a.name)?;
     }
-    for server in &mut servers {
+    for server in &servers {
         for slot in 0..SLOTS {
             server.learn(slot, "a")?;
         }
@@ -175,12 +167,12 @@ fn main() -> Outcome<()> {
 
 #[test]
 fn slots_are_found_while_they_move() {
-    let mut servers = start_all().unwrap();
+    let servers = start_all().unwrap();
     let (asked, _) = reshard(&servers).unwrap();
     assert!(asked > 0);
     for slot in 0..SLOTS {
         let server = ["b", "c", "a"][usize::from(slot % 3)];
-        for server_that_learns in &mut servers {
+        for server_that_learns in &servers {
             server_that_learns.learn(slot, server).unwrap();
         }
         assert!(look_up(&servers, slot).unwrap() <= 1);

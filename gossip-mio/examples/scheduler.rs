@@ -101,10 +101,7 @@ impl Scheduler {
                         .ok_or("no job")?;
                     if lock(&self.store).finish(number.parse()?, job) {
                         // Fails if the query has timed out. The leader then retries the job.
-                        let _ = self.node.command(Command::Answer {
-                            token,
-                            payload: Value::default(),
-                        });
+                        let _ = self.node.answer(token, "");
                     }
                 }
                 Ok(Event::Answer { query, .. }) => {
@@ -179,7 +176,7 @@ fn run_jobs(
     let mut open = BTreeSet::new();
     for job in jobs {
         let job = format!("job/{job}");
-        by.put(Key::new(&job)?, Value::default())?;
+        by.map().put(&job, "")?;
         open.insert(job);
     }
     while !open.is_empty() {

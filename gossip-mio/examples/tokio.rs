@@ -9,7 +9,6 @@
 use std::error::Error;
 
 use futures_lite::StreamExt;
-use gossip_mio::gossip_core::{Command, Key, Value};
 use gossip_mio::nonblocking::{Config, spawn};
 
 #[tokio::main]
@@ -21,12 +20,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     config.seeds = arguments.collect();
 
     let (node, mut events) = spawn(config).await?;
-    let (key, value) = (Key::new("role")?, Value::new("db")?);
-    node.command(Command::Set { key, value })?;
+    node.set("role", "db")?;
     loop {
         tokio::select! {
             event = events.next() => match event {
-                Some(event) => println!("{event:?}"),
+                Some(event) => println!("{event}"),
                 None => break,
             },
             // The stream ends once the node has announced its departure.

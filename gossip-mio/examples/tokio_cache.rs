@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures_lite::StreamExt;
 use gossip_mio::gossip_core::placement::{AgreedRing, Ring};
-use gossip_mio::gossip_core::{Command, Event, Generation, Key, Node, NodeId, Value};
+use gossip_mio::gossip_core::{Command, Event, Generation, Key, NodeId, Value};
 use gossip_mio::nonblocking::{Config, Events, Handle, spawn};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -77,7 +77,7 @@ impl Cache {
     fn on_event(&self, event: &Event) -> Vec<Command> {
         let mut agreed = lock(&self.agreed);
         if self.node.read(|node| agreed.settle(node)).is_some() {
-            let own = self.node.read(Node::id);
+            let own = self.node.id();
             let owns = |key: &String| agreed.ring().owner(key.as_bytes()) == Some(own);
             lock(&self.kept).retain(|key, _| owns(key));
         }
@@ -144,11 +144,9 @@ impl Cache {
     /// Reads a key, at its owner.
     async fn get(&self, key: &str) -> Outcome<String> {
         let owner = lock(&self.agreed).ring().owner(key.as_bytes());
-        let attribute = Key::new("cache")?;
-        let address = self.node.read(|node| {
-            let owner = node.member(owner.filter(|owner| *owner != node.id())?)?;
-            String::from_utf8(owner.attribute(&attribute)?.to_vec()).ok()
-        });
+        let remote = owner.filter(|owner| *owner != self.node.id());
+        let member = remote.and_then(|owner| self.node.member(owner));
+        let address = member.as_ref().and_then(|it| it.attribute_str("cache"));
         let Some(address) = address else {
             return Ok(self.load(key));
         };
@@ -163,11 +161,7 @@ impl Cache {
     fn put(&self, key: &str, value: &str) -> Outcome<()> {
         lock(&self.database).0.insert(key.into(), value.into());
         lock(&self.kept).remove(key);
-        let payload = Value::new(key)?;
-        Ok(self.node.command(Command::Broadcast {
-            name: Key::new("forget")?,
-            payload,
-        })?)
+        Ok(self.node.broadcast("forget", key)?)
     }
 
     /// Waits until a condition holds.
