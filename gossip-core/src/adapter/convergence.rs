@@ -3,7 +3,7 @@
 use core::mem;
 use core::time::Duration;
 
-use super::Durations;
+use super::durations::Durations;
 use crate::api::metrics::Metrics;
 use crate::base::time::Instant;
 use crate::node::Node;

@@ -36,7 +36,9 @@ use alloc::sync::Arc;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::{Config, Durations, Faults, SpawnError};
+use super::durations::Durations;
+use super::faults::Faults;
+use super::spawn::{Config, SpawnError};
 use crate::api::command::{Command, CommandError};
 use crate::base::key_value::Key;
 use crate::node::Node;

@@ -8,7 +8,8 @@ use core::task::{Context, Poll, Waker};
 use core::time::Duration;
 use std::time::SystemTime;
 
-use crate::adapter::{Faults, SpawnError};
+use crate::adapter::faults::Faults;
+use crate::adapter::spawn::SpawnError;
 use crate::base::time::Instant;
 use crate::node::Node;
 

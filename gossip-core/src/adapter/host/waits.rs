@@ -11,7 +11,7 @@ use super::owner::Owner;
 use super::state::{Guard, Host, Phase, State};
 use super::waiters::{Interest, WaiterId};
 use crate::adapter::items::NotReady;
-use crate::adapter::{NoAgreement, agreed};
+use crate::adapter::reads::{NoAgreement, agreed};
 use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::base::key_value::{Key, Value};

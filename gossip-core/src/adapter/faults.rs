@@ -1,0 +1,19 @@
+//! The failures that a running node survives.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// Non-fatal failures of a node's socket, resolver and store. The node keeps running and retries.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Faults {
+    /// Failed sends, for example because there is no route or the datagram is too large.
+    pub send: u64,
+    /// Failed receives, for example an ICMP error because a peer's port is closed.
+    pub receive: u64,
+    /// The seed names whose latest lookup failed, each with the error.
+    pub unresolved: Vec<(String, String)>,
+    /// The error of the store's latest commit, if it failed.
+    pub store: Option<String>,
+}

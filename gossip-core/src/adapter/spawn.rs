@@ -1,0 +1,244 @@
+//! The settings for starting a node, and the reasons why that fails.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+use std::io::{self, ErrorKind};
+
+use super::advertise::AdvertiseError;
+use crate::api::config::{ConfigError, ConfigWarning};
+use crate::api::seed::{SeedError, SeedList};
+use crate::api::store::RestoreError;
+use crate::base::identity::{Identity, IdentityError};
+use crate::base::time::{Instant, UnixTime};
+use crate::node::Node;
+
+/// The settings for starting a node with an adapter. Create them with [`Config::new`], then change
+/// fields as needed. The protocol's own settings are in [`Config::node`].
+///
+/// With the `serde` feature, they can be part of an application's settings file. The `Deserialize`
+/// implementation describes the format.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Config {
+    /// The protocol settings. Default [`Config::lan`](crate::Config::lan).
+    pub node: crate::Config,
+    /// The node's name, unique in the cluster. A node that restarts under the same name is the same
+    /// member.
+    ///
+    /// If host names repeat across datacenters, add a prefix, as in `eu/db-1` and `us/db-1`.
+    pub name: String,
+    /// The local address to bind. With port 0 the system chooses a free port.
+    pub bind: SocketAddr,
+    /// The address at which peers reach this node, if it differs from the bound one, as behind a
+    /// NAT. Port 0 stands for the bound port.
+    ///
+    /// Default `None`: `advertise_host`, or else the bound address. If `bind` is `0.0.0.0` or
+    /// `[::]`, the adapter advertises the host's only routable address, and fails with
+    /// [`SpawnError::Advertise`] if there are several or none.
+    pub advertise: Option<SocketAddr>,
+    /// An interface, host name or IP address to advertise, with an optional port: `eth0` or
+    /// `node.example:7946`. Ignored if `advertise` is set. Default `None`.
+    ///
+    /// The adapter resolves it once, at start. If the address changes later, send
+    /// [`Command::SetAddress`](crate::Command::SetAddress).
+    pub advertise_host: Option<String>,
+    /// Where to find the cluster, each a [`Seed`](crate::Seed) as text, after the addresses in
+    /// `node.seeds`. The adapter resolves names periodically.
+    pub seeds: Vec<String>,
+    /// The period of the lookups of seed names, at least 2 s. Default 60 s, a common DNS TTL. A
+    /// failed lookup is retried after 2 s. While no seed is a live member, lookups back off
+    /// exponentially from 1 s to this period, or to 8 s if the node has no live peer.
+    pub resolve_every: Duration,
+}
+
+impl Config {
+    /// The default settings for a node with this name and bind address. There is no `Default`
+    /// implementation, because each node needs a name of its own.
+    #[must_use]
+    #[doc(alias = "default")]
+    pub fn new(name: impl Into<String>, bind: SocketAddr) -> Self {
+        Self {
+            node: crate::Config::lan(),
+            name: name.into(),
+            bind,
+            advertise: None,
+            advertise_host: None,
+            seeds: Vec::new(),
+            resolve_every: Duration::from_secs(60),
+        }
+    }
+
+    /// Warnings about settings that are valid but not recommended.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<ConfigWarning> {
+        let mut node = self.node.clone();
+        // Only the number of seeds is checked, so any address can stand in for a name.
+        let seeds = node.seeds.len().saturating_add(self.seeds.len());
+        node.seeds.resize(seeds, self.bind);
+        node.warnings()
+    }
+
+    /// All seeds, including those in `node.seeds`.
+    ///
+    /// # Errors
+    /// [`SeedError`] names the first invalid seed.
+    pub fn seeds(&self) -> Result<SeedList, SeedError> {
+        SeedList::parse(&self.node.seeds, &self.seeds)
+    }
+
+    /// Creates the node for a socket bound to `local`. Its time starts at [`Instant::ORIGIN`].
+    /// `random` and `wall` are the `seed` and `wall` arguments of [`Node::new`].
+    ///
+    /// # Errors
+    /// [`SpawnError`] if the settings, the name, the address or a seed is invalid.
+    pub fn node(
+        &self,
+        local: SocketAddr,
+        random: [u8; 32],
+        wall: UnixTime,
+    ) -> Result<Node, SpawnError> {
+        let (settings, identity) = self.parts(local)?;
+        let mut node = Node::new(settings, identity, random, Instant::ORIGIN, wall)?;
+        node.set_seed_order(&self.seeds()?);
+        Ok(node)
+    }
+
+    /// Creates the node like [`Config::node`], from its stored records. See [`Node::restore`].
+    ///
+    /// # Errors
+    /// As [`Config::node`], and [`SpawnError::Restore`].
+    pub fn restore<K: AsRef<[u8]>, V: AsRef<[u8]>>(
+        &self,
+        local: SocketAddr,
+        random: [u8; 32],
+        wall: UnixTime,
+        records: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Node, SpawnError> {
+        let (settings, identity) = self.parts(local)?;
+        let mut node = Node::restore(settings, identity, random, Instant::ORIGIN, wall, records)?;
+        node.set_seed_order(&self.seeds()?);
+        Ok(node)
+    }
+
+    fn parts(&self, local: SocketAddr) -> Result<(crate::Config, Identity), SpawnError> {
+        let identity = Identity::bound(&self.name, local, self.advertise)?;
+        let mut settings = self.node.clone();
+        let seeds = self.seeds()?;
+        settings.seeds = seeds.addresses();
+        settings.seeds_to_come |= !seeds.names().is_empty();
+        Ok((settings, identity))
+    }
+}
+
+/// The reason why an adapter could not start a node.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SpawnError {
+    /// A protocol setting is invalid.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// The name is invalid, or peers cannot send to the address.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// A seed is malformed.
+    #[error(transparent)]
+    Seed(#[from] SeedError),
+    /// The node cannot be restored from its store.
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
+    /// The address cannot be bound.
+    #[error("{}", bind_message(address, source))]
+    Bind {
+        /// The address.
+        address: SocketAddr,
+        /// The operating system's error.
+        source: io::Error,
+    },
+    /// The operating system could not provide a thread, a poller or random numbers.
+    #[error("cannot allocate a system resource for the node: {0}; check the process limits")]
+    System(#[source] io::Error),
+    /// No address to advertise was found.
+    #[error(transparent)]
+    Advertise(#[from] AdvertiseError),
+    /// This seed is an SRV name, but the adapter was built without its `srv` feature.
+    #[error("seed {0:?} is an SRV name: enable the adapter's `srv` feature, or use host:port")]
+    SrvUnsupported(String),
+}
+
+fn bind_message(address: &SocketAddr, source: &io::Error) -> String {
+    match source.kind() {
+        ErrorKind::AddrInUse => format!(
+            "address {address} is in use: stop the program that uses it, or bind another port (0 picks a free one)"
+        ),
+        ErrorKind::AddrNotAvailable => {
+            format!("{address} is not a local address: bind a local one, and advertise {address}")
+        }
+        ErrorKind::PermissionDenied => {
+            format!("no permission to bind {address}: choose a port above 1023")
+        }
+        _ => format!("cannot bind {address}: {source}; choose another address"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::string::ToString;
+    use std::vec;
+
+    #[test]
+    fn seeds_given_by_name_count_as_seeds() {
+        let mut config = Config::new("a", "127.0.0.1:0".parse().unwrap());
+        config.seeds = vec!["one.example:1".into()];
+        assert_eq!(config.warnings().len(), 1);
+        let more = ["two.example:1".into(), "three.example:1".into()];
+        config.seeds.extend(more);
+        assert_eq!(config.warnings(), []);
+    }
+
+    #[test]
+    fn a_bind_error_names_the_remedy() {
+        let address = "127.0.0.1:7946".parse().unwrap();
+        let message = |kind: ErrorKind| {
+            let source = io::Error::from(kind);
+            SpawnError::Bind { address, source }.to_string()
+        };
+        for (kind, expected) in [
+            (
+                ErrorKind::AddrInUse,
+                "address 127.0.0.1:7946 is in use: stop",
+            ),
+            (
+                ErrorKind::AddrNotAvailable,
+                "127.0.0.1:7946 is not a local address",
+            ),
+            (
+                ErrorKind::PermissionDenied,
+                "no permission to bind 127.0.0.1:7946",
+            ),
+            (ErrorKind::Other, "cannot bind 127.0.0.1:7946: other error"),
+        ] {
+            assert!(message(kind).starts_with(expected), "{}", message(kind));
+        }
+    }
+
+    #[test]
+    fn a_node_is_made_from_the_bound_and_the_advertised_address() {
+        let mut config = Config::new("a", "0.0.0.0:0".parse().unwrap());
+        let local = "0.0.0.0:4000".parse().unwrap();
+        let node = |config: &Config| config.node(local, [1; 32], UnixTime::from_millis(1));
+        let refused = node(&config).unwrap_err().to_string();
+        assert!(refused.contains("advertise"), "{refused}");
+
+        config.advertise = Some("10.0.0.1:0".parse().unwrap());
+        let made = node(&config).unwrap();
+        let advertised = made.member(made.id()).unwrap().address();
+        assert_eq!(advertised.to_string(), "10.0.0.1:4000");
+
+        config.seeds = vec!["no where".into()];
+        assert!(matches!(node(&config), Err(SpawnError::Seed(_))));
+    }
+}
