@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use conformance::forge::{self, Body, Known, item, message};
 use conformance::invariant::View;
 use conformance::testkit::{LIAR, Loopback, SECOND, address, liar, stamp};
-use gossip_core::{Dissection, Dissemination, Node, Status};
+use gossip_core::{Command, Dissection, Dissemination, Key, MessageId, Node, Status, Value};
 
 /// A cluster that has written its shared map, and a real datagram of each kind and length: pushed, and of a
 /// cluster that exchanges only, so that of the map there are requests and deltas, too. Lengths count as
@@ -22,6 +22,12 @@ fn talkative(number: usize, grain: usize) -> (Loopback, Vec<Vec<u8>>) {
             cluster.forge(&liar().ping(7));
         }
         cluster.pass(10 * SECOND);
+        let (to, topic) = (cluster.node(1).id(), Key::new("t").unwrap());
+        cluster.command(
+            0,
+            Command::send_acked(MessageId(1), to, topic, Value::default(), SECOND),
+        );
+        cluster.pass(SECOND);
         cluster
     };
     let quiet = written(Dissemination::Periodic);
@@ -44,6 +50,7 @@ fn talkative(number: usize, grain: usize) -> (Loopback, Vec<Vec<u8>>) {
         message::PUSH,
         message::MAP_PULL,
         message::MAP_CHUNK,
+        message::DIRECT,
     ];
     assert_eq!(seen, BTreeSet::from(expected));
     (cluster, kinds)
@@ -156,6 +163,15 @@ fn forged_lengths_senders_and_regions_are_malformed_or_harmless() {
         liar().exchange(2, 7).complete(1, 1),
         // A heartbeat with something behind it.
         liar().heartbeat(1).byte(0),
+        // A query refusal and a `Busy` with something behind them, and an unknown direct step.
+        liar().byte(message::QUERY_REFUSAL).fixed(1),
+        liar()
+            .byte(message::DIRECT)
+            .byte(5)
+            .fixed(1)
+            .varint(1)
+            .byte(0),
+        liar().byte(message::DIRECT).byte(6).fixed(1),
         // Entries without a key, out of order, above their delta.
         liar()
             .exchange(2, 7)

@@ -141,7 +141,8 @@ pub struct QueryOutcome {
     pub answered: usize,
     /// The targets that did not respond: they were not up, went down, left or timed out.
     pub missing: Vec<NodeId>,
-    /// The targets that refused the query because they had too many open.
+    /// The targets that refused the query because they had too many open. One that lost its answer
+    /// to the overload has run its handler.
     pub overloaded: Vec<NodeId>,
 }
 

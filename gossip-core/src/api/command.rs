@@ -405,7 +405,7 @@ pub enum CommandError {
     #[error("member {0} is not up: wait until it is, or choose another member")]
     MemberNotUp(NodeId),
     /// This node has [`MAX_PENDING_MESSAGES`] pending messages, or the message is for this node and
-    /// its inbox is full.
+    /// its topic's queue is full or has no consumer.
     #[error(
         "too many pending messages (at most {MAX_PENDING_MESSAGES}, or 1024 to this node itself): consume events, and wait until some finish"
     )]

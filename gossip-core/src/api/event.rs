@@ -190,6 +190,9 @@ pub enum Event {
     },
     /// A target refused one of this node's queries because it is overloaded. It is not asked again,
     /// and [`Event::QueryDone`] lists it as missing. Version 0.2.0 stays silent instead.
+    ///
+    /// Its handler may have run: a target also refuses a retransmission if it has had to discard
+    /// the answer.
     #[cfg(feature = "queries")]
     #[non_exhaustive]
     QueryRefused {
@@ -200,7 +203,7 @@ pub enum Event {
     },
     /// A member sent a direct message to this node. Each message is delivered at most once.
     ///
-    /// Messages and their outcomes have their own queues, which are polled after other events and
+    /// Messages and their outcomes have their own queues, which take turns with other events and
     /// do not overflow. While 1,024 messages are waiting, the node accepts no more.
     #[cfg(feature = "messages")]
     #[non_exhaustive]

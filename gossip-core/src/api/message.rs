@@ -21,7 +21,7 @@ pub struct MessageId(pub u64);
 )]
 #[non_exhaustive]
 pub enum SendFailure {
-    /// No confirmation arrived in time: the member is unreachable or does not consume its events.
+    /// No confirmation arrived in time.
     #[error("the member did not confirm the message in time")]
     TimedOut,
     /// The member was marked down.
@@ -37,4 +37,12 @@ pub enum SendFailure {
     /// This node is leaving or has left.
     #[error("this node has left the cluster")]
     Left,
+    /// The member refused the message until the timeout, because the topic's queue is full or
+    /// nothing consumes it. The message was not delivered.
+    #[error("the member is overloaded or does not consume the topic")]
+    Overloaded,
+    /// The message exceeds the path MTU to the member. See
+    /// [`Event::PathNarrowed`](crate::Event::PathNarrowed).
+    #[error("the message exceeds the path MTU to the member: send a smaller one")]
+    PathMtuExceeded,
 }

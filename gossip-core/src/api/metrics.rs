@@ -99,7 +99,7 @@ pub struct Metrics {
     /// Concurrent map writes reported to the application.
     #[cfg(feature = "map")]
     pub map_conflicts: u64,
-    /// Incoming queries refused because the node tracks 1,024 unanswered or 65,536 answered ones.
+    /// Incoming queries refused because the node tracks too many, or has discarded the answer.
     #[cfg(feature = "queries")]
     pub questions_refused: u64,
     /// Direct messages accepted for sending.
@@ -114,7 +114,8 @@ pub struct Metrics {
     /// Direct messages that ended unconfirmed or unsent.
     #[cfg(feature = "messages")]
     pub messages_failed: u64,
-    /// Incoming direct messages dropped because the inbox was full.
+    /// Incoming direct messages refused because their topic's queue was full or had no consumer,
+    /// or discarded after their receiver was dropped.
     #[cfg(feature = "messages")]
     pub messages_refused: u64,
     /// Partially received deltas dropped because too many were pending.

@@ -20,6 +20,18 @@ use crate::context::add;
 /// The capacity that an empty queue keeps allocated.
 const RETAINED_QUEUE_CAPACITY: usize = 16;
 
+/// The events that each queue still contributes to the current pass.
+///
+/// A pass covers what was queued when it began, and starts with the event queue. So no queue can
+/// starve another, and a message follows the membership events that preceded it.
+#[cfg(feature = "messages")]
+#[derive(Debug, Default)]
+pub(super) struct Pass {
+    pub(super) events: usize,
+    pub(super) outcomes: usize,
+    pub(super) messages: usize,
+}
+
 /// The queue.
 #[derive(Debug)]
 pub(crate) struct Events {
@@ -97,6 +109,16 @@ impl Events {
     /// Whether the queue is empty.
     pub(crate) fn is_empty(&self) -> bool {
         self.queue.is_empty()
+    }
+
+    #[cfg(feature = "messages")]
+    pub(super) fn len(&self) -> usize {
+        self.queue.len()
+    }
+
+    #[cfg(feature = "messages")]
+    pub(super) fn peek(&self) -> Option<&Event> {
+        self.queue.front()
     }
 
     /// Releases spare capacity.

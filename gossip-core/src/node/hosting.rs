@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use super::machine::Node;
 use crate::api::event::Event;
 use crate::base::identity::NodeId;
+use crate::base::key_value::Key;
 use crate::base::query_id::QueryId;
 use crate::model::replica::Map;
 use crate::protocol::direct::Direct;
@@ -66,6 +67,11 @@ impl Node {
     /// The direct message component, for its claimed topics and outcomes only.
     pub(crate) fn direct(&mut self) -> &mut Direct {
         &mut self.direct
+    }
+
+    /// Ends the claim on a topic of direct messages.
+    pub(crate) fn release_topic(&mut self, topic: &Key) {
+        (self.direct.inbox).release(&self.env, &mut self.effects, topic);
     }
 
     /// Ends an open query without an event.

@@ -12,6 +12,8 @@ use siphasher::sip::SipHasher13;
 #[cfg(feature = "encryption")]
 use super::addressees::Keys;
 use super::events::Events;
+#[cfg(feature = "messages")]
+use super::events::Pass;
 use super::outbox::Outbox;
 #[cfg(feature = "std")]
 use super::rejection_log::Rejections;
@@ -19,6 +21,7 @@ use super::rejection_log::Rejections;
 use super::stored::Stored;
 use crate::api::command::CommandError;
 use crate::api::config::{Config, ConfigError, Setting, SettingsDigest};
+#[cfg(feature = "std")]
 use crate::api::event::Event;
 use crate::base::capability::Capability;
 use crate::base::hlc::{HybridClock, WallClock};
@@ -88,6 +91,8 @@ pub struct Node {
     pub(super) queries: Box<Queries>,
     #[cfg(feature = "messages")]
     pub(super) direct: Box<Direct>,
+    #[cfg(feature = "messages")]
+    pub(super) pass: Pass,
     #[cfg(feature = "coordinates")]
     pub(super) coordinates: Option<Box<Coordinates>>,
     pub(super) trust: Box<Trust>,
@@ -160,6 +165,8 @@ impl Node {
             queries: Box::default(),
             #[cfg(feature = "messages")]
             direct: Box::default(),
+            #[cfg(feature = "messages")]
+            pass: Pass::default(),
             #[cfg(feature = "coordinates")]
             coordinates: config.coordinates.then(Box::default),
             trust: Box::new(Trust::new(secret, usize::from(config.outbox))),
@@ -322,7 +329,7 @@ impl Node {
             #[cfg(not(feature = "queries"))]
             Timer::Query => {}
             #[cfg(feature = "messages")]
-            Timer::Message => self.direct.sender.on_due(env, effects),
+            Timer::Message => (self.direct.sender).on_due(env, members, &self.path_mtu, effects),
             #[cfg(not(feature = "messages"))]
             Timer::Message => {}
         }
@@ -367,24 +374,6 @@ impl Node {
         self.push
             .push_latest(&self.env, &self.members, &mut self.effects, votes);
         self.on_round();
-    }
-
-    /// Returns the next event, or `None` if there is none until the next input.
-    pub fn poll_event(&mut self) -> Option<Event> {
-        let event = self.events.pop();
-        #[cfg(feature = "messages")]
-        let event = event.or_else(|| self.direct.poll_event());
-        event
-    }
-
-    /// Whether an event is ready to be polled.
-    #[must_use]
-    pub fn has_event(&self) -> bool {
-        #[cfg(feature = "messages")]
-        if self.direct.has_event() {
-            return true;
-        }
-        !self.events.is_empty()
     }
 
     /// When to call [`Node::handle_timeout`] next. `None` once the node has left.

@@ -11,7 +11,6 @@ use crate::context::Receiver;
 use crate::protocol::direct::NewMessage;
 use crate::protocol::local::Standing;
 use crate::wire::datagram::Datagram;
-use crate::wire::direct::DirectHead;
 
 impl Node {
     /// Sends a message. `ack` is the id and timeout of an acknowledged one.
@@ -30,18 +29,23 @@ impl Node {
         };
         let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
         let direct = &mut *self.direct;
-        direct
-            .sender
-            .send(env, members, effects, &mut direct.inbox, message)
+        direct.sender.send(
+            env,
+            members,
+            &self.path_mtu,
+            effects,
+            &mut direct.inbox,
+            message,
+        )
     }
 
     /// Passes a datagram to the component. A node that is leaving confirms nothing, because its
     /// application may no longer consume events.
-    pub(super) fn on_direct(&mut self, to: Receiver, datagram: &Datagram<'_>, head: DirectHead) {
+    pub(super) fn on_direct(&mut self, to: Receiver, datagram: &Datagram<'_>) {
         if matches!(self.local.standing(), Standing::Joining | Standing::Up) {
             let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
             self.direct
-                .on_message(env, members, effects, to, datagram, head);
+                .on_message(env, members, &self.path_mtu, effects, to, datagram);
         }
     }
 }

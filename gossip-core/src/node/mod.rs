@@ -60,6 +60,7 @@ mod messages;
 #[cfg(not(feature = "map"))]
 mod no_map;
 mod outbox;
+mod polling;
 #[cfg(feature = "queries")]
 mod queries;
 mod readiness;

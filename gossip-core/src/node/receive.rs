@@ -152,7 +152,7 @@ impl Node {
                 self.on_query_message(source, &datagram);
             }
             #[cfg(feature = "messages")]
-            Message::Direct(head) => self.on_direct(to, &datagram, head),
+            Message::Direct(_) => self.on_direct(to, &datagram),
             #[cfg(not(feature = "messages"))]
             Message::Direct(_) => {}
         }

@@ -189,7 +189,7 @@ impl PathMtu {
         self.limits.get(&to).copied()
     }
 
-    fn set_limit(&mut self, to: SocketAddr, limit: Option<usize>) {
+    pub(crate) fn set_limit(&mut self, to: SocketAddr, limit: Option<usize>) {
         match limit {
             Some(limit) => self.limits.insert(to, limit),
             None => self.limits.remove(&to),

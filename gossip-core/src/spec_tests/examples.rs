@@ -396,6 +396,16 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
         ),
         ("direct-reset", direct(DirectHead::Reset { session }, &[])),
         (
+            "direct-busy",
+            direct(
+                DirectHead::Busy {
+                    session,
+                    number: 300,
+                },
+                &[],
+            ),
+        ),
+        (
             "map-pull",
             from_a(
                 Message::MapPull,

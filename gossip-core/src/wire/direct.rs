@@ -25,4 +25,6 @@ pub(crate) enum DirectHead {
     Receipt { session: SessionId, number: u64 },
     /// The response to `Data` of a session that the receiver does not have.
     Reset { session: SessionId },
+    /// The response to `Data` for which there is no capacity. This number is never delivered.
+    Busy { session: SessionId, number: u64 },
 }

@@ -64,7 +64,10 @@ pub(super) fn overflow<A: Adapter>(stage: &Stage<A>) -> Check {
             ok(receiver.send_acked(b.id, topic, "", FOREVER))?;
         }
         let refused = sender.send_acked(b.id, topic, "", Duration::from_millis(100));
-        equal(refused, Err(SendError::Failed(SendFailure::TimedOut)))?;
+        // It times out instead if an attempt is in flight at the deadline.
+        if refused != Err(SendError::Failed(SendFailure::TimedOut)) {
+            equal(refused, Err(SendError::Failed(SendFailure::Overloaded)))?;
+        }
     }
     ok(sender.send_acked(b.id, "fast", "1", FOREVER))?;
     equal(next(stage, &mut fast)?.payload, value("1")?)?;

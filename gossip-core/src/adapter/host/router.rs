@@ -138,7 +138,7 @@ impl Router {
         if let Some(topic) = self.receivers.remove(&id)
             && !self.receivers.values().any(|other| *other == topic)
         {
-            node.direct().inbox.release(&topic);
+            node.release_topic(&topic);
         }
     }
 

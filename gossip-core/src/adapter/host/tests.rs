@@ -395,3 +395,57 @@ fn events_are_diverted_only_while_a_consumer_exists() {
     drop(subscription);
     assert!(!host.read(Node::is_diverting));
 }
+
+fn send_to_self(host: &Host, topic: &str) -> bool {
+    host.send(host.read(Node::id), topic, Vec::new()).is_ok()
+}
+
+#[test]
+fn the_unread_messages_of_dropped_receivers_are_bounded() {
+    for keeps_events in [true, false] {
+        let (host, events, _driver) = joining(None);
+        let _events = keeps_events.then_some(events);
+        let topics = ["reply/0", "reply/1", "reply/2", "reply/3"];
+        for topic in topics {
+            let _receiver = host.messages(topic).unwrap();
+            assert!((0..1000).all(|_| send_to_self(&host, topic)));
+        }
+        let unread = topics.map(|topic| {
+            let mut receiver = host.messages(topic).unwrap();
+            (0..)
+                .take_while(|_| receiver.poll_next(None).is_ready())
+                .count()
+        });
+        let expected = match keeps_events {
+            true => [1000, 1000, 48, 0],
+            false => [0, 48, 1000, 1000],
+        };
+        assert_eq!(unread, expected);
+        assert_eq!(host.read(|node| node.metrics().messages_refused), 1952);
+    }
+}
+
+#[test]
+fn without_events_only_topics_with_a_receiver_are_accepted() {
+    let (host, events, _driver) = joining(None);
+    assert!(send_to_self(&host, "job"));
+    drop(events);
+    assert!(!send_to_self(&host, "job"));
+    let mut receiver = host.messages("job").unwrap();
+    assert!(receiver.poll_next(None).is_ready());
+    assert!(send_to_self(&host, "job"));
+}
+
+#[test]
+fn without_events_outcomes_do_not_accumulate() {
+    let (host, events, _driver) = joining(None);
+    drop(events);
+    let _receiver = host.messages("job").unwrap();
+    let (id, topic) = (crate::api::message::MessageId(1), Key::new("job").unwrap());
+    let to = host.read(Node::id);
+    let send = Command::send_acked(id, to, topic, Value::default(), Duration::MAX);
+    host.command(send).unwrap();
+    while let Some(event) = host.lock().node.poll_event() {
+        assert!(!matches!(event, crate::Event::MessageDelivered { .. }));
+    }
+}

@@ -103,6 +103,12 @@ impl EventStream {
     }
 }
 
+impl Drop for EventStream {
+    fn drop(&mut self) {
+        self.owner.lock().node.direct().close_events();
+    }
+}
+
 fn next_event(state: &mut State) -> Poll<Option<Event>> {
     match state.node.poll_event() {
         None if !state.has_ended() => Poll::Pending,

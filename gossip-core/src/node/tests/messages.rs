@@ -27,11 +27,15 @@ fn topic() -> Key {
 }
 
 fn acked(number: u64, to: NodeId) -> Command {
+    acked_on(topic(), number, to)
+}
+
+fn acked_on(topic: Key, number: u64, to: NodeId) -> Command {
     let payload = Value::new(number.to_le_bytes()).unwrap();
     Command::send_acked(
         MessageId(number),
         to,
-        topic(),
+        topic,
         payload,
         Duration::from_secs(2),
     )
@@ -146,11 +150,136 @@ fn a_receiver_that_does_not_poll_confirms_only_what_it_can_hold() {
     let outcomes = outcomes(&events(&mut nodes[0]));
     let count = |wanted| outcomes.iter().filter(|(_, it)| *it == wanted).count();
     assert_eq!(
-        (count(Ok(())), count(Err(SendFailure::TimedOut))),
+        (count(Ok(())), count(Err(SendFailure::Overloaded))),
         (1024, 76)
     );
     assert_eq!(delivered(&events(&mut nodes[1])).len(), 1024);
     assert!(nodes[1].metrics().messages_refused >= 76);
+}
+
+/// Fills the common queue of a node.
+fn fill_inbox(node: &mut Node) {
+    let filler = Command::send(node.id(), topic(), Value::default());
+    for _ in 0..1024 {
+        node.handle_command(at(FORMED), filler.clone()).unwrap();
+    }
+}
+
+fn exchange(nodes: &mut [Node; 2], millis: core::ops::Range<u64>) {
+    for now in millis {
+        relay(nodes, 0, now);
+        relay(nodes, 1, now);
+    }
+}
+
+#[cfg(feature = "std")]
+#[test]
+fn a_stalled_topic_blocks_no_other_and_resumes() {
+    let mut nodes = pair();
+    let (to, other) = (nodes[1].id(), Key::new("other").unwrap());
+    fill_inbox(&mut nodes[1]);
+    nodes[1].direct.inbox.claim(&other);
+    for number in 0..1400 {
+        let topic = if number < 400 { topic() } else { other.clone() };
+        let command = acked_on(topic, number, to);
+        nodes[0].handle_command(at(FORMED), command).unwrap();
+    }
+    exchange(&mut nodes, FORMED..FORMED + 500);
+    let confirmed = |numbers: core::ops::Range<u64>| Vec::from_iter(numbers.map(|n| (n, Ok(()))));
+    assert!(outcomes(&events(&mut nodes[0])) == confirmed(400..1400));
+    assert!(
+        nodes[1].metrics().messages_refused < 410,
+        "one probe per backoff"
+    );
+
+    events(&mut nodes[1]);
+    exchange(&mut nodes, FORMED + 500..FORMED + 1000);
+    assert_eq!(outcomes(&events(&mut nodes[0])), confirmed(0..400));
+    assert_eq!(delivered(&events(&mut nodes[1])), Vec::from_iter(0..400));
+}
+
+#[test]
+fn a_late_copy_of_a_refused_message_is_not_delivered() {
+    let mut nodes = pair();
+    let to = nodes[1].id();
+    fill_inbox(&mut nodes[1]);
+    nodes[0].handle_command(at(FORMED), acked(1, to)).unwrap();
+    exchange(&mut nodes, FORMED..FORMED + 1);
+    let (_, copy) = sent(&mut nodes[0], at(FORMED)).pop().unwrap();
+    nodes[1].handle_datagram(at(FORMED), address(1), &copy);
+    relay(&mut nodes, 1, FORMED);
+    events(&mut nodes[1]);
+    nodes[1].handle_datagram(at(FORMED), address(1), &copy);
+    assert!(delivered(&events(&mut nodes[1])).is_empty());
+
+    // The second message uses a new channel, whose numbers must follow those of the retry.
+    let emitted = play(&mut nodes, FORMED, FORMED + 35_000).concat();
+    assert_eq!(delivered(&emitted), [1]);
+    assert_eq!(outcomes(&emitted), [(1, Ok(()))]);
+    let later = FORMED + 35_000;
+    nodes[0].handle_command(at(later), acked(2, to)).unwrap();
+    assert_eq!(delivered(&play(&mut nodes, later, later + 10)[1]), [2]);
+}
+
+#[test]
+fn a_message_above_the_path_mtu_fails_with_that_reason() {
+    let mut nodes = pair();
+    let to = nodes[1].id();
+    for (id, size) in [(1, 800), (2, 700)] {
+        let payload = Value::new(std::vec![0; size]).unwrap();
+        let send = Command::send_acked(MessageId(id), to, topic(), payload, Duration::MAX);
+        nodes[0].handle_command(at(FORMED), send).unwrap();
+    }
+    nodes[0].path_mtu.set_limit(address(2), Some(800));
+    assert_eq!(
+        outcomes(&play(&mut nodes, FORMED, FORMED + 10)[0]),
+        [(1, Err(SendFailure::PathMtuExceeded)), (2, Ok(()))]
+    );
+}
+
+#[test]
+fn messages_and_outcomes_precede_leave_completed() {
+    let mut node = node();
+    node.handle_command(at(1), acked(7, node.id())).unwrap();
+    node.handle_command(at(1), Command::Leave).unwrap();
+    while let Some(due) = node.poll_timeout() {
+        node.handle_timeout(due);
+    }
+    let emitted = events(&mut node);
+    assert_eq!(emitted.last(), Some(&Event::LeaveCompleted));
+    assert_eq!(delivered(&emitted), [7]);
+    assert_eq!(outcomes(&emitted), [(7, Ok(()))]);
+}
+
+#[test]
+fn no_event_queue_starves_another() {
+    let mut node = node();
+    events(&mut node);
+    let mut emitted = Vec::new();
+    for number in 0..20 {
+        node.events.push(Event::Isolated);
+        node.handle_command(at(1), acked(number, node.id()))
+            .unwrap();
+        emitted.extend(node.poll_event());
+    }
+    assert_eq!(emitted[0], Event::Isolated);
+    assert!(delivered(&emitted).len() > 1 && outcomes(&emitted).len() > 1);
+}
+
+#[test]
+fn the_capabilities_do_not_count_against_max_state() {
+    use crate::model::member_log::attribute::{CAPABILITIES, MEMBERSHIP_SETTINGS};
+
+    let mut node = node_with("a", 1, |config| config.max_state = 500);
+    assert!(
+        (0..500)
+            .rev()
+            .any(|len| set(&mut node, "k", &[0; 500][..len]).is_ok())
+    );
+    let log = node.members.table.get(node.id()).unwrap().log();
+    let exempt = [CAPABILITIES, MEMBERSHIP_SETTINGS].map(|key| log.size_of(key));
+    assert!(exempt[0] > 0);
+    assert_eq!(log.size(), 500 + exempt[0] + exempt[1]);
 }
 
 #[test]
@@ -293,4 +422,46 @@ fn an_overloaded_responder_refuses_a_query_if_the_requester_understands_that() {
     nodes[1].handle_datagram(at(FORMED + 20), address(1), &request(1024));
     assert!(sent(&mut nodes[1], at(FORMED + 20)).is_empty());
     assert_eq!(nodes[1].metrics().questions_refused, 2);
+}
+
+/// Starts 100 queries, which the second node answers with 1,000 bytes each before it transmits.
+fn answer_a_burst(nodes: &mut [Node; 2]) {
+    for id in 0..100 {
+        nodes[0].handle_command(at(FORMED), query(id)).unwrap();
+    }
+    (FORMED..FORMED + 10).for_each(|now| relay(nodes, 0, now));
+    for event in events(&mut nodes[1]) {
+        if let Event::Query { token, .. } = event {
+            let payload = Value::new([7; 1000]).unwrap();
+            let answer = Command::Answer { token, payload };
+            nodes[1].handle_command(at(FORMED + 10), answer).unwrap();
+        }
+    }
+}
+
+/// The numbers of answers and of refusals.
+fn responses(events: &[Event]) -> (usize, usize) {
+    let count = |is_match: fn(&&Event) -> bool| events.iter().filter(is_match).count();
+    (
+        count(|event| matches!(event, Event::Answer { .. })),
+        count(|event| matches!(event, Event::QueryRefused { .. })),
+    )
+}
+
+#[test]
+fn every_accepted_answer_is_sent() {
+    let mut nodes = pair();
+    answer_a_burst(&mut nodes);
+    let emitted = play(&mut nodes, FORMED + 10, FORMED + 20);
+    assert_eq!(responses(&emitted[0]), (100, 0));
+}
+
+#[test]
+fn a_retransmitted_query_is_refused_if_its_answer_is_gone() {
+    let mut nodes = pair();
+    answer_a_burst(&mut nodes);
+    let lost = sent(&mut nodes[1], at(FORMED + 10));
+    assert!(lost.len() >= 65);
+    let emitted = play(&mut nodes, FORMED + 10, FORMED + 2000);
+    assert_eq!(responses(&emitted[0]), (65, 35));
 }

@@ -5,9 +5,11 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
+use super::stalls::Stalls;
 use super::window::MESSAGE_WINDOW;
 use crate::base::backoff::Backoff;
 use crate::base::identity::Generation;
+use crate::base::key_value::Key;
 use crate::base::rtt::RttEstimator;
 use crate::base::time::Instant;
 use crate::wire::direct::SessionId;
@@ -38,10 +40,11 @@ pub(super) struct Channel {
     pub(super) generation: Generation,
     link: Link,
     next_number: u64,
-    /// The messages that have never been transmitted.
+    /// The messages that wait for a number.
     queued: BTreeSet<u64>,
     /// The unconfirmed messages by number. All were transmitted under the current session.
     in_flight: BTreeMap<u64, Flight>,
+    stalls: Stalls,
     rtt: RttEstimator,
 }
 
@@ -118,6 +121,7 @@ impl Channel {
             next_number: first_number,
             queued: BTreeSet::new(),
             in_flight: BTreeMap::new(),
+            stalls: Stalls::default(),
             rtt: RttEstimator::new(INITIAL_MESSAGE_RTT),
         }
     }
@@ -126,23 +130,28 @@ impl Channel {
         self.queued.insert(serial);
     }
 
-    /// Withdraws a message, which has `number` if it has been transmitted.
-    pub(super) fn remove(&mut self, serial: u64, number: Option<u64>) {
+    /// Withdraws a message, which has `number` if it is in flight.
+    pub(super) fn remove(&mut self, topic: &Key, serial: u64, number: Option<u64>) {
         match number {
             Some(number) => drop(self.in_flight.remove(&number)),
-            None => drop(self.queued.remove(&serial)),
+            None => {
+                self.queued.remove(&serial);
+                self.stalls.remove(topic, serial);
+            }
         }
     }
 
-    /// All messages of the channel, oldest first.
+    /// All messages of the channel.
     pub(super) fn serials(&self) -> impl Iterator<Item = u64> {
         let in_flight = self.in_flight.values().map(|flight| flight.serial);
-        in_flight.chain(self.queued.iter().copied())
+        in_flight
+            .chain(self.queued.iter().copied())
+            .chain(self.stalls.serials())
     }
 
     /// Whether the channel has neither messages nor a usable session.
     pub(super) fn is_idle(&self, now: Instant) -> bool {
-        self.queued.is_empty() && self.in_flight.is_empty() && !self.has_lease(now)
+        self.serials().next().is_none() && !self.has_lease(now)
     }
 
     fn has_lease(&self, now: Instant) -> bool {
@@ -159,16 +168,20 @@ impl Channel {
 
     /// When [`Channel::poll`] next has something to send.
     pub(super) fn due(&self, now: Instant) -> Option<Instant> {
-        match self.link {
+        let next = match self.link {
             Link::Closed => (!self.queued.is_empty()).then_some(now),
             Link::Opening { retry, .. } => (!self.queued.is_empty()).then_some(retry.due),
             Link::Open { .. } if self.can_start() => Some(now),
             Link::Open { .. } => self.in_flight.values().map(|it| it.retry.due).min(),
-        }
+        };
+        next.into_iter().chain(self.stalls.due()).min()
     }
 
     /// Takes the next datagram that is due. A new message stays in flight until it is removed.
     pub(super) fn poll(&mut self, now: Instant, nonce: impl FnOnce() -> [u8; 4]) -> Option<Step> {
+        while let Some(serial) = self.stalls.poll(now) {
+            self.queued.insert(serial);
+        }
         if self.in_flight.is_empty() {
             if self.queued.is_empty() {
                 return None;
@@ -238,8 +251,8 @@ impl Channel {
         }
     }
 
-    /// Returns the serial number of the message that a receipt confirms.
-    pub(super) fn on_receipt(&mut self, now: Instant, of: SessionId, number: u64) -> Option<u64> {
+    /// Returns the serial number of the message that a `Receipt` or `Busy` refers to.
+    pub(super) fn on_decision(&mut self, now: Instant, of: SessionId, number: u64) -> Option<u64> {
         let Link::Open { session, heard_at } = &mut self.link else {
             return None;
         };
@@ -247,6 +260,20 @@ impl Channel {
         *heard_at = now;
         flight.retry.on_response(now, &mut self.rtt);
         Some(flight.serial)
+    }
+
+    /// Retries more messages of a topic after one has been confirmed.
+    pub(super) fn resume(&mut self, now: Instant, topic: &Key) {
+        let released = self.stalls.on_receipt(now, topic);
+        self.queued.extend(released.into_iter().flatten());
+    }
+
+    /// Frees the number of a message that has been refused `earlier` times before, and retries the
+    /// message later.
+    pub(super) fn park(&mut self, now: Instant, topic: &Key, number: u64, earlier: u32) {
+        if let Some(flight) = self.in_flight.remove(&number) {
+            self.stalls.park(now, topic, flight.serial, earlier);
+        }
     }
 
     /// Closes the session if the member has lost it, and returns the messages in flight. They may

@@ -5,7 +5,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use rand_core::Rng;
 
 use super::output::transmit;
-use super::window::{Seen, Window};
+use super::window::{Decision, Seen, Window};
 use crate::api::event::Event;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::{Key, Value};
@@ -17,8 +17,13 @@ use crate::wire::datagram::read_query;
 use crate::wire::direct::{DirectHead, SessionId};
 
 /// The maximum number of delivered messages that the application has not polled. Further ones are
-/// dropped without a receipt, which makes their senders back off.
+/// refused, which makes their senders back off.
 const MAX_UNPOLLED_MESSAGES: usize = 1024;
+
+/// The maximum length of the common queue with the messages of released topics. One full topic
+/// always fits on top of its own limit.
+#[cfg(feature = "std")]
+const MAX_RETAINED_MESSAGES: usize = 2 * MAX_UNPOLLED_MESSAGES;
 
 /// A session is forgotten after this long without traffic. It is well above the time for which a
 /// sender relies on a session, plus the longest timeout of a message.
@@ -32,6 +37,8 @@ pub(crate) struct Inbox {
     /// The topics that have their own consumer. Each has its own queue and limit, so that a stalled
     /// consumer blocks no other.
     claimed: BTreeMap<Key, Unpolled>,
+    /// Whether the common queue has lost its consumer. It then only keeps messages for later claims.
+    is_closed: bool,
 }
 
 type Unpolled = VecDeque<(NodeId, Key, Value)>;
@@ -109,27 +116,35 @@ impl Inbox {
             return Some(DirectHead::Reset { session });
         };
         open.used_at = env.now;
-        match open.window.seen(number) {
+        let decision = match open.window.seen(number) {
             Seen::Unknown => return None,
-            Seen::Before => {}
+            Seen::Before(decision) => decision,
             Seen::Never if !has_capacity => {
                 log_limited!(warn, effects.logger, env.now, "message",
-                    "refused a message because too many are unread", peer = %from);
+                    "refused a message because its topic is not being read", peer = %from);
                 count(&mut effects.metrics.messages_refused);
-                return None;
+                // The sender retries under a new number, so a late copy must be refused too.
+                open.window.record(number, Decision::Refused);
+                Decision::Refused
             }
             Seen::Never => {
                 let (topic, payload) = content?;
                 let payload = Value::new(payload).ok()?;
-                open.window.record(number);
+                open.window.record(number, Decision::Delivered);
                 self.deliver(effects, from, topic, payload);
+                Decision::Delivered
             }
-        }
-        wants_receipt.then_some(DirectHead::Receipt { session, number })
+        };
+        wants_receipt.then_some(match decision {
+            Decision::Delivered => DirectHead::Receipt { session, number },
+            Decision::Refused => DirectHead::Busy { session, number },
+        })
     }
 
     pub(super) fn has_capacity(&self, topic: &Key) -> bool {
-        self.claimed.get(topic).unwrap_or(&self.unpolled).len() < MAX_UNPOLLED_MESSAGES
+        let common = (!self.is_closed).then_some(&self.unpolled);
+        let queue = self.claimed.get(topic).or(common);
+        queue.is_some_and(|queue| queue.len() < MAX_UNPOLLED_MESSAGES)
     }
 
     /// Queues a message for the application. The caller has checked the capacity.
@@ -145,7 +160,7 @@ impl Inbox {
         queue.push_back((from, topic, payload));
     }
 
-    pub(super) fn poll(&mut self) -> Option<Event> {
+    pub(crate) fn poll(&mut self) -> Option<Event> {
         let (from, topic, payload) = self.unpolled.pop_front()?;
         Some(Event::Message {
             from,
@@ -154,8 +169,16 @@ impl Inbox {
         })
     }
 
-    pub(super) fn has_message(&self) -> bool {
-        !self.unpolled.is_empty()
+    /// The number of messages that wait to become events.
+    pub(crate) fn unpolled(&self) -> usize {
+        match self.is_closed {
+            true => 0,
+            false => self.unpolled.len(),
+        }
+    }
+
+    pub(super) const fn close_events(&mut self) {
+        self.is_closed = true;
     }
 
     /// Forgets the sessions that are idle or whose members are no longer in the table.
@@ -179,11 +202,28 @@ impl Inbox {
         self.claimed.entry(topic.clone()).or_default().extend(own);
     }
 
-    /// Returns a topic's messages to the common queue. They are confirmed, so none is dropped even
-    /// if that exceeds its limit.
-    pub(crate) fn release(&mut self, topic: &Key) {
+    /// Returns a topic's messages to the common queue, up to [`MAX_RETAINED_MESSAGES`].
+    pub(crate) fn release(&mut self, env: &Env, effects: &mut Effects, topic: &Key) {
         self.unpolled
             .extend(self.claimed.remove(topic).unwrap_or_default());
+        let excess = self.unpolled.len().saturating_sub(MAX_RETAINED_MESSAGES);
+        if excess == 0 {
+            return;
+        }
+        match self.is_closed {
+            // Only a later claim can read them, which is least likely for the oldest.
+            true => drop(self.unpolled.drain(..excess)),
+            false => self.unpolled.truncate(MAX_RETAINED_MESSAGES),
+        }
+        crate::context::add(&mut effects.metrics.messages_refused, excess);
+        log_limited!(
+            warn,
+            effects.logger,
+            env.now,
+            "message",
+            "discarded messages that dropped receivers left unread",
+            messages = excess
+        );
     }
 
     pub(crate) fn poll_topic(&mut self, topic: &Key) -> Option<(NodeId, Key, Value)> {

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`sender`] | All outgoing messages: limits, deadlines, pacing and outcomes |
 //! | [`channel`] | The messages to one member: session, numbering and retransmission |
+//! | [`stalls`] | The messages that one member has refused, and their backoff |
 //! | [`inbox`] | Incoming messages: sessions, delivery and receipts |
 //! | [`output`] | Queueing and encoding |
 //! | [`window`] | Deduplication within one session |
@@ -15,8 +16,9 @@
 //!
 //! The first three give at-most-once delivery, whatever the delays and clocks:
 //!
-//! - A message is transmitted under only one session and one number.
-//! - A window delivers each number at most once.
+//! - A message is transmitted under a new session or number only after its previous number has
+//!   been refused.
+//! - A window delivers each number at most once, and never one that it has refused.
 //! - A session ends with its window, and is never issued again.
 //! - A process never uses a number twice for one member, so a receipt proves delivery.
 //! - Each acknowledged message has exactly one outcome, at its timeout at the latest.
@@ -25,12 +27,14 @@ mod channel;
 mod inbox;
 mod output;
 mod sender;
+mod stalls;
 mod window;
 
-use crate::api::event::Event;
 use crate::context::{Effects, Env, Members, Receiver};
+use crate::protocol::path_mtu::PathMtu;
 use crate::wire::datagram::Datagram;
 use crate::wire::direct::DirectHead;
+use crate::wire::message::Message;
 use inbox::Inbox;
 use output::transmit;
 pub(crate) use output::write_direct;
@@ -50,11 +54,14 @@ impl Direct {
         &mut self,
         env: &Env,
         members: &Members,
+        path_mtu: &PathMtu,
         effects: &mut Effects,
         reply_to: Receiver,
         datagram: &Datagram<'_>,
-        head: DirectHead,
     ) {
+        let Message::Direct(head) = datagram.message else {
+            return;
+        };
         let from = datagram.sender;
         match head {
             DirectHead::Open { nonce, .. } => {
@@ -72,20 +79,26 @@ impl Direct {
                     transmit(effects, to, response, None);
                 }
             }
-            DirectHead::Accept { .. } | DirectHead::Receipt { .. } | DirectHead::Reset { .. } => {
-                self.sender.on_response(env, effects, from.id, head);
+            DirectHead::Accept { .. }
+            | DirectHead::Receipt { .. }
+            | DirectHead::Reset { .. }
+            | DirectHead::Busy { .. } => {
+                self.sender
+                    .on_response(env, members, path_mtu, effects, from.id, head);
             }
         }
     }
 
-    /// Takes the next outcome or incoming message. They bypass the node's event queue, so that its
-    /// overflow cannot lose a message that has been confirmed.
-    pub(crate) fn poll_event(&mut self) -> Option<Event> {
-        self.sender.poll_outcome().or_else(|| self.inbox.poll())
+    /// Whether an outcome or incoming message is waiting. They bypass the node's event queue, so
+    /// that its overflow cannot lose a message that has been confirmed.
+    pub(crate) fn has_event(&self) -> bool {
+        self.sender.unpolled() > 0 || self.inbox.unpolled() > 0
     }
 
-    pub(crate) fn has_event(&self) -> bool {
-        self.sender.has_outcome() || self.inbox.has_message()
+    /// Stops producing events, because nothing will poll them. Claims are unaffected.
+    pub(crate) fn close_events(&mut self) {
+        self.sender.close_events();
+        self.inbox.close_events();
     }
 
     /// Forgets idle channels and sessions.

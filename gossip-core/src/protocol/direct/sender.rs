@@ -21,7 +21,9 @@ use crate::context::{Effects, Env, Members, Receiver, Timer, count};
 use crate::model::member_log::attribute::{Declared, STATUS};
 use crate::model::membership::{MemberState, Record};
 use crate::protocol::capabilities;
+use crate::protocol::path_mtu::PathMtu;
 use crate::wire::direct::DirectHead;
+use crate::wire::frame::MAX_FRAME_OVERHEAD_BYTES;
 
 /// The maximum number of datagrams per [`MESSAGE_BURST_PERIOD`], to all members together. A larger
 /// burst of full datagrams would overflow a default socket buffer.
@@ -33,6 +35,10 @@ const MAX_MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a best-effort message waits for a session and its turn before it is dropped.
 const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The maximum bytes of a `Data` datagram besides its topic and payload: the frame, the sender, two
+/// kinds, the session, the number, a flag and the topic's length.
+const DATA_OVERHEAD_BYTES: usize = MAX_FRAME_OVERHEAD_BYTES + 16 + 2 + 8 + 10 + 1 + 2;
 
 /// The parameters of a send command.
 pub(crate) struct NewMessage {
@@ -46,7 +52,7 @@ pub(crate) struct NewMessage {
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Sender {
-    /// The number of messages accepted so far. It exceeds every message number used.
+    /// The number of messages accepted or refused so far. It exceeds every message number used.
     next_serial: u64,
     pending: BTreeMap<u64, Pending>,
     /// The deadline and serial number of each pending message.
@@ -57,6 +63,8 @@ pub(crate) struct Sender {
     /// The messages whose outcome goes to `claimed_outcomes` instead of becoming an event.
     claimed: BTreeSet<MessageId>,
     claimed_outcomes: Vec<(MessageId, Result<(), SendFailure>)>,
+    /// Whether unclaimed outcomes are discarded, because nothing polls them.
+    is_closed: bool,
     /// The datagrams that may still be sent before `refills_at`.
     budget: usize,
     refills_at: Instant,
@@ -70,8 +78,19 @@ struct Pending {
     /// `None` for a best-effort message.
     id: Option<MessageId>,
     deadline: Instant,
-    /// Its number, once it has been transmitted.
+    /// Its number, while it is in flight.
     number: Option<u64>,
+    refusals: u32,
+}
+
+impl Pending {
+    /// The failure at its deadline. Only a message that is not in flight is known to be undelivered.
+    const fn timeout_failure(&self) -> SendFailure {
+        match (self.number, self.refusals) {
+            (None, 1..) => SendFailure::Overloaded,
+            _ => SendFailure::TimedOut,
+        }
+    }
 }
 
 /// When each channel has to be polled next.
@@ -108,6 +127,7 @@ impl Sender {
         &mut self,
         env: &Env,
         members: &Members,
+        path_mtu: &PathMtu,
         effects: &mut Effects,
         inbox: &mut Inbox,
         message: NewMessage,
@@ -150,6 +170,7 @@ impl Sender {
             id,
             deadline,
             number: None,
+            refusals: 0,
         };
         self.pending.insert(serial, pending);
         self.deadlines.insert((deadline, serial));
@@ -157,14 +178,16 @@ impl Sender {
         let channel = channel.or_insert_with(|| Channel::new(generation, serial));
         channel.push(serial);
         self.schedule.advance(to, env.now);
-        self.on_due(env, effects);
+        self.on_due(env, members, path_mtu, effects);
         Ok(())
     }
 
-    /// Handles a member's `Accept`, `Receipt` or `Reset`.
+    /// Handles a member's `Accept`, `Receipt`, `Busy` or `Reset`.
     pub(super) fn on_response(
         &mut self,
         env: &Env,
+        members: &Members,
+        path_mtu: &PathMtu,
         effects: &mut Effects,
         from: NodeId,
         head: DirectHead,
@@ -175,8 +198,22 @@ impl Sender {
         match head {
             DirectHead::Accept { nonce, session } => channel.on_accept(env.now, nonce, session),
             DirectHead::Receipt { session, number } => {
-                if let Some(serial) = channel.on_receipt(env.now, session, number) {
+                if let Some(serial) = channel.on_decision(env.now, session, number)
+                    && let Some(message) = self.pending.get(&serial)
+                {
+                    channel.resume(env.now, &message.topic);
                     self.finish(effects, serial, Ok(()));
+                }
+            }
+            DirectHead::Busy { session, number } => {
+                if let Some(serial) = channel.on_decision(env.now, session, number)
+                    && let Some(message) = self.pending.get_mut(&serial)
+                {
+                    channel.park(env.now, &message.topic, number, message.refusals);
+                    message.number = None;
+                    message.refusals = message.refusals.saturating_add(1);
+                    // The retry uses a further number, which a later channel must not reuse.
+                    self.next_serial = self.next_serial.saturating_add(1);
                 }
             }
             DirectHead::Reset { session } => {
@@ -187,15 +224,25 @@ impl Sender {
             DirectHead::Open { .. } | DirectHead::Data { .. } => return,
         }
         self.schedule.advance(from, env.now);
-        self.on_due(env, effects);
+        self.on_due(env, members, path_mtu, effects);
     }
 
     /// Fails the messages that have timed out, sends what is due, and sets the timer.
-    pub(crate) fn on_due(&mut self, env: &Env, effects: &mut Effects) {
+    pub(crate) fn on_due(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        path_mtu: &PathMtu,
+        effects: &mut Effects,
+    ) {
         let now = env.now;
         while let Some(&(_, serial)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
+            let failure = self
+                .pending
+                .get(&serial)
+                .map_or(SendFailure::TimedOut, Pending::timeout_failure);
             // Its place in the window is free now.
-            if let Some(to) = self.finish(effects, serial, Err(SendFailure::TimedOut)) {
+            if let Some(to) = self.finish(effects, serial, Err(failure)) {
                 self.schedule.advance(to, now);
             }
         }
@@ -209,7 +256,9 @@ impl Sender {
             && let Some(&(_, to)) = self.schedule.by_time.first().filter(|(at, _)| *at <= now)
         {
             self.schedule.remove(to);
-            self.serve(env, effects, to);
+            let address = members.table.get(to).and_then(Record::address);
+            let mtu = address.map_or(usize::MAX, |address| path_mtu.limits(env, address).max);
+            self.serve(env, effects, to, mtu);
         }
         self.set_timer(effects);
     }
@@ -229,13 +278,13 @@ impl Sender {
     }
 
     /// Sends a channel's due datagrams within the budget, and reschedules it.
-    fn serve(&mut self, env: &Env, effects: &mut Effects, to: NodeId) {
+    fn serve(&mut self, env: &Env, effects: &mut Effects, to: NodeId, mtu: usize) {
         while self.budget > 0
             && let Some(channel) = self.channels.get_mut(&to)
             && let Some(step) = channel.poll(env.now, || effects.rng.next_u32().to_le_bytes())
         {
             self.budget = self.budget.saturating_sub(1);
-            self.emit_step(effects, to, step);
+            self.emit_step(effects, to, step, mtu);
         }
         if let Some(due) = self.channels.get(&to).and_then(|it| it.due(env.now)) {
             // A channel that has used up the budget goes behind those that are waiting.
@@ -243,7 +292,7 @@ impl Sender {
         }
     }
 
-    fn emit_step(&mut self, effects: &mut Effects, to: NodeId, step: Step) {
+    fn emit_step(&mut self, effects: &mut Effects, to: NodeId, step: Step, mtu: usize) {
         let to = Receiver::Member(to);
         match step {
             Step::Open { nonce } => {
@@ -260,6 +309,15 @@ impl Sender {
                     return debug_assert!(false, "a channel holds only pending messages");
                 };
                 message.number = Some(number);
+                let size = message
+                    .topic
+                    .as_str()
+                    .len()
+                    .saturating_add(message.payload.as_bytes().len());
+                if size > mtu.saturating_sub(DATA_OVERHEAD_BYTES) {
+                    self.finish(effects, serial, Err(SendFailure::PathMtuExceeded));
+                    return;
+                }
                 let wants_receipt = message.id.is_some();
                 let head = DirectHead::Data {
                     session,
@@ -290,7 +348,7 @@ impl Sender {
         let message = self.pending.remove(&serial)?;
         self.deadlines.remove(&(message.deadline, serial));
         if let Some(channel) = self.channels.get_mut(&message.to) {
-            channel.remove(serial, message.number);
+            channel.remove(&message.topic, serial, message.number);
         }
         if let Err(reason) = outcome {
             log!(debug, effects.logger, "message", "a message failed",
@@ -347,8 +405,8 @@ impl Sender {
     ) {
         match id {
             Some(id) if self.claimed.remove(&id) => self.claimed_outcomes.push((id, outcome)),
-            Some(id) => self.outcomes.push_back((id, to, outcome)),
-            None => {}
+            Some(id) if !self.is_closed => self.outcomes.push_back((id, to, outcome)),
+            _ => {}
         }
     }
 
@@ -368,7 +426,7 @@ impl Sender {
         self.claimed_outcomes.pop()
     }
 
-    pub(super) fn poll_outcome(&mut self) -> Option<Event> {
+    pub(crate) fn poll_outcome(&mut self) -> Option<Event> {
         let (message, to, outcome) = self.outcomes.pop_front()?;
         Some(match outcome {
             Ok(()) => Event::MessageDelivered { message, to },
@@ -380,8 +438,14 @@ impl Sender {
         })
     }
 
-    pub(super) fn has_outcome(&self) -> bool {
-        !self.outcomes.is_empty()
+    /// The number of outcomes that wait to become events.
+    pub(crate) fn unpolled(&self) -> usize {
+        self.outcomes.len()
+    }
+
+    pub(super) fn close_events(&mut self) {
+        self.is_closed = true;
+        self.outcomes.clear();
     }
 
     /// Forgets the channels that have neither messages nor a usable session.

@@ -98,7 +98,9 @@ impl Queries {
         let Source { address, sender } = source;
         self.deferred.remove(sender, request.ticket);
         let ticket = request.ticket;
-        if !self.responder.admit(env, sender, ticket) {
+        if !self.responder.admit(env, sender, ticket)
+            || self.responder.has_lost_answer(env.now, sender, ticket)
+        {
             log_limited!(warn, effects.logger, env.now, "message",
                 "refused a query because too many are open", peer = %sender.id);
             count(&mut effects.metrics.questions_refused);

@@ -61,7 +61,7 @@ pub(crate) struct Queries {
 impl Queries {
     /// Encodes a request or an answer. `None` if it is obsolete or does not fit.
     pub(crate) fn write_message(
-        &self,
+        &mut self,
         env: &Env,
         now: Instant,
         message: &QueryOutgoing,
@@ -85,15 +85,18 @@ impl Queries {
                 requester, ticket, ..
             } => {
                 let payload = self.responder.cached(*requester, *ticket)?.as_bytes();
-                if payload.is_empty() {
-                    *space.buffer.first_chunk_mut()? = ticket.0;
-                    return Some(ticket.0.len());
-                }
                 let ticket = *ticket;
-                let (head, buffer) = Encoder::split(space, sender, Message::Answer { ticket })?;
-                let mut writer = Writer::new(buffer);
-                let fits = writer.append(payload);
-                fits.then(|| head.saturating_add(writer.len()))
+                let len = if payload.is_empty() {
+                    *space.buffer.first_chunk_mut()? = ticket.0;
+                    ticket.0.len()
+                } else {
+                    let (head, buffer) = Encoder::split(space, sender, Message::Answer { ticket })?;
+                    let mut writer = Writer::new(buffer);
+                    let fits = writer.append(payload);
+                    fits.then(|| head.saturating_add(writer.len()))?
+                };
+                self.responder.on_sent(*requester, ticket);
+                Some(len)
             }
         }
     }

@@ -4,7 +4,8 @@
 //! and sent again for each retransmission. The answer is dropped after the requester's timeout, and
 //! the request a little later, when no duplicate can still be in flight.
 //!
-//! Under load, the oldest answered requests are *retired*: only their tickets are kept.
+//! Under load, requests that have expired or whose answer has been sent are *retired*: only their
+//! tickets are kept. An answer that waits to be sent is neither retired nor evicted.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -26,7 +27,7 @@ const MAX_REMEMBERED_REQUESTS: usize = 1024;
 /// The maximum number of retired requests, at about 50 bytes each.
 const MAX_RETIRED_REQUESTS: usize = 65_536;
 
-/// The maximum total size of cached answers. Beyond it, the oldest is evicted and not sent again.
+/// The maximum total size of the answers that have been sent. Beyond it, the oldest is evicted.
 const MAX_CACHED_ANSWER_BYTES: usize = 65_536;
 
 /// The number of intervals after its deadline for which a request is recognised as a duplicate.
@@ -52,8 +53,6 @@ struct ReceivedRequest {
     /// The deadline for the answer.
     until: Instant,
     answer: AnswerState,
-    /// Whether the application has answered, even if the answer has been dropped since.
-    is_answered: bool,
     /// Whether the answer is waiting for address validation.
     is_held: bool,
 }
@@ -62,7 +61,9 @@ struct ReceivedRequest {
 enum AnswerState {
     /// The application has not answered yet.
     Awaited,
-    /// The cached answer.
+    /// The answer waits in the outbox or for address validation.
+    Unsent(Value),
+    /// The answer has been sent, and is kept for retransmissions.
     Cached(Value),
     /// The answer has been evicted or has expired.
     Dropped,
@@ -97,13 +98,28 @@ impl Responder {
         self.forget(env);
         if self.requests.len() >= MAX_REMEMBERED_REQUESTS
             && self.retired.len() < MAX_RETIRED_REQUESTS
-            && let Some(oldest) = self.requests.iter().position(|it| it.is_answered)
+            && let Some(oldest) = self.next_to_retire()
         {
             let request = self.requests.remove(oldest);
             self.retired
                 .insert((request.requester.id, request.ticket), request.until);
         }
         self.requests.len() < MAX_REMEMBERED_REQUESTS
+    }
+
+    /// The oldest request that has no answer left to lose, or else the oldest with a sent answer.
+    fn next_to_retire(&self) -> Option<usize> {
+        let answers = || self.requests.iter().map(|request| &request.answer);
+        (answers().position(|answer| *answer == AnswerState::Dropped))
+            .or_else(|| answers().position(|answer| matches!(answer, AnswerState::Cached(_))))
+    }
+
+    /// Whether a request is still open but its answer has been evicted or retired.
+    pub(crate) fn has_lost_answer(&self, now: Instant, requester: Origin, ticket: Ticket) -> bool {
+        match self.requests.iter().find(|it| it.is(requester, ticket)) {
+            Some(request) => request.answer == AnswerState::Dropped && now < request.until,
+            None => (self.retired.get(&(requester.id, ticket))).is_some_and(|until| now < *until),
+        }
     }
 
     /// Handles a request that [`Responder::admit`] has accepted. Emits it if it is new; for a
@@ -119,6 +135,9 @@ impl Responder {
         let is_known = |request: &&mut ReceivedRequest| request.is(requester, incoming.ticket);
         if let Some(request) = self.requests.iter_mut().find(is_known) {
             (request.requester, request.address) = (requester, address);
+            if let AnswerState::Cached(answer) = &mut request.answer {
+                request.answer = AnswerState::Unsent(core::mem::take(answer));
+            }
             return request.reply();
         }
         if self.retired.contains_key(&(requester.id, incoming.ticket)) {
@@ -138,7 +157,6 @@ impl Responder {
                 .saturating_add(incoming.payload.len()),
             until: env.now.saturating_add(left),
             answer: AnswerState::Awaited,
-            is_answered: false,
             is_held: false,
         });
         effects.emit(Event::Query {
@@ -174,22 +192,29 @@ impl Responder {
         };
         let request = self.requests.iter_mut().find(is_open);
         let request = request.ok_or(CommandError::QuestionOver)?;
-        request.answer = AnswerState::Cached(payload);
-        request.is_answered = true;
-        let reply = request.reply().ok_or(CommandError::QuestionOver)?;
-        self.bound(token);
-        Ok(reply)
+        request.answer = AnswerState::Unsent(payload);
+        request.reply().ok_or(CommandError::QuestionOver)
     }
 
-    /// Evicts the oldest answers, except `but`, until the rest fit in `MAX_CACHED_ANSWER_BYTES`.
-    fn bound(&mut self, but: AnswerToken) {
+    /// Records that an answer has been encoded, after which it may be evicted.
+    pub(super) fn on_sent(&mut self, requester: Origin, ticket: Ticket) {
+        if let Some(request) = self.requests.iter_mut().find(|it| it.is(requester, ticket))
+            && let AnswerState::Unsent(answer) = &mut request.answer
+        {
+            request.answer = AnswerState::Cached(core::mem::take(answer));
+            self.bound();
+        }
+    }
+
+    /// Evicts the oldest sent answers until the rest fit in `MAX_CACHED_ANSWER_BYTES`.
+    fn bound(&mut self) {
         let sizes = self.requests.iter().map(|request| request.cached_bytes());
         let mut held: usize = sizes.fold(0, usize::saturating_add);
         for request in &mut self.requests {
             if held <= MAX_CACHED_ANSWER_BYTES {
                 break;
             }
-            if request.cached_bytes() > 0 && request.ticket != but.ticket {
+            if request.cached_bytes() > 0 {
                 held = held.saturating_sub(request.cached_bytes());
                 request.answer = AnswerState::Dropped;
             }
@@ -230,7 +255,7 @@ impl Responder {
             .find(|request| request.is(requester, ticket))?
             .answer
         {
-            AnswerState::Cached(answer) => Some(answer),
+            AnswerState::Unsent(answer) | AnswerState::Cached(answer) => Some(answer),
             AnswerState::Awaited | AnswerState::Dropped => None,
         }
     }
@@ -279,17 +304,17 @@ impl ReceivedRequest {
         self.is_held && self.requester == requester && self.address == address
     }
 
-    /// The size of its cached answer.
+    /// The size of its answer, if that may be evicted.
     fn cached_bytes(&self) -> usize {
         match &self.answer {
             AnswerState::Cached(answer) => answer.as_bytes().len(),
-            AnswerState::Awaited | AnswerState::Dropped => 0,
+            AnswerState::Awaited | AnswerState::Unsent(_) | AnswerState::Dropped => 0,
         }
     }
 
     /// The reply to send, if an answer is cached.
     fn reply(&self) -> Option<Reply> {
-        let AnswerState::Cached(answer) = &self.answer else {
+        let (AnswerState::Unsent(answer) | AnswerState::Cached(answer)) = &self.answer else {
             return None;
         };
         Some(Reply {

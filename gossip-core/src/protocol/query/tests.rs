@@ -346,6 +346,55 @@ fn a_long_answer_waits_for_address_validation() {
     assert_eq!(responder.release(long.to, long.requester), []);
 }
 
+/// Offers a request from each of 1,100 other members. Returns how many are admitted.
+fn flood(responder: &mut Responder, context: &mut Context) -> usize {
+    let admitted = (100..1200).filter(|number| {
+        let requester = Origin {
+            id: NodeId::from_u64(*number),
+            generation: generation(),
+        };
+        let incoming = QueryRequest {
+            ticket: Ticket([0; 6]),
+            left: 2000,
+            name: key("who"),
+            payload: b"",
+        };
+        let (env, effects) = (&context.env, &mut context.effects);
+        let is_admitted = responder.admit(env, requester, incoming.ticket);
+        if is_admitted {
+            responder.on_request(env, effects, address(1), requester, incoming);
+        }
+        is_admitted
+    });
+    admitted.count()
+}
+
+#[test]
+fn an_unsent_answer_is_not_retired() {
+    let mut context = context(|_| ());
+    let mut responder = Responder::default();
+    ask(&mut responder, &mut context, 1, b"");
+    let token = requests(&mut context)[0];
+    let reply = responder
+        .answer(&context.env, token, value("long"))
+        .unwrap();
+    responder.hold(&reply);
+    assert_eq!(flood(&mut responder, &mut context), 1023);
+    assert_eq!(responder.release(reply.to, reply.requester), [reply]);
+}
+
+#[test]
+fn an_expired_request_is_retired_to_make_room() {
+    let mut context = context(|_| ());
+    let mut responder = Responder::default();
+    ask(&mut responder, &mut context, 1, b"");
+    context.env.now = at(2000);
+    assert_eq!(flood(&mut responder, &mut context), 1024);
+    requests(&mut context);
+    ask(&mut responder, &mut context, 1, b"");
+    assert!(requests(&mut context).is_empty(), "it is still a duplicate");
+}
+
 #[test]
 fn remembered_requests_are_bounded() {
     let mut context = context(|_| ());
@@ -361,29 +410,15 @@ fn remembered_requests_are_bounded() {
                 .unwrap(),
         );
     }
+    for reply in &replies {
+        responder.on_sent(reply.requester, reply.ticket);
+    }
     let kept = |reply: &&Reply| responder.cached(reply.requester, reply.ticket).is_some();
     assert_eq!(replies.iter().filter(kept).count(), 64);
     assert!(!kept(&&replies[5]) && kept(&&replies[6]));
-    let requester = |number| Origin {
-        id: NodeId::from_u64(number),
-        generation: generation(),
-    };
-    let mut admitted = 0;
-    for number in 100..1200 {
-        let ticket = Ticket([0; 6]);
-        if responder.admit(&context.env, requester(number), ticket) {
-            admitted += 1;
-            let incoming = QueryRequest {
-                ticket,
-                left: 2000,
-                name: key("who"),
-                payload: b"",
-            };
-            let (env, effects) = (&context.env, &mut context.effects);
-            responder.on_request(env, effects, address(1), requester(number), incoming);
-        }
-    }
+    let admitted = flood(&mut responder, &mut context);
     assert_eq!((admitted, requests(&mut context).len()), (1024, 1024));
+    assert!(responder.has_lost_answer(at(0), replies[69].requester, replies[69].ticket));
     assert_eq!(ask(&mut responder, &mut context, 0, b""), None);
     assert!(
         requests(&mut context).is_empty(),

@@ -48,6 +48,7 @@ impl fmt::Display for DirectHead {
                 write!(f, "receipt for message {number} of {session}")
             }
             Self::Reset { session } => write!(f, "reset of {session}"),
+            Self::Busy { session, number } => write!(f, "refusal of message {number} of {session}"),
         }
     }
 }

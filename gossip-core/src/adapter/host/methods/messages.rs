@@ -25,10 +25,11 @@ macro_rules! message_methods {
         /// Sends a message to one member, and retransmits it until the member confirms it or
         /// `timeout`, at most one minute, elapses. It is delivered at most once.
         ///
-        /// A confirmation means that the message is in the member's memory, in a queue that never
-        /// drops one. Its application receives it from [`Handle::messages`] or [`Events`], unless
-        /// the process ends or never reads it. It does not mean that the message was processed. A
-        /// member whose queue is full confirms nothing, so the send is retried or times out.
+        /// A confirmation means that the message is in the member's memory. Its application
+        /// receives it from [`Handle::messages`] or [`Events`], unless the process ends or never
+        /// reads it. It does not mean that the message was processed. A member refuses the message
+        /// while the topic's queue is full or has no consumer, and the send is retried with backoff
+        /// until the timeout.
         ///
         /// Abandoning the wait does not recall the message.
         ///
@@ -53,7 +54,8 @@ macro_rules! message_methods {
         /// The topic has its own queue of 1,024 messages. While that is full, the node refuses
         /// further messages of this topic only. If there are several receivers for a topic, each
         /// message goes to one of them. When the last is dropped, unread messages return to
-        /// [`Events`], or to the topic's next receiver.
+        /// [`Events`], or to the topic's next receiver. At most 2,048 wait there, and the excess is
+        /// discarded. Once [`Events`] is dropped, the node refuses topics that have no receiver.
         ///
         /// # Errors
         /// The topic is not a valid key.
