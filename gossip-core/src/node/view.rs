@@ -191,7 +191,7 @@ impl<'a> Member<'a> {
         node.failure.heartbeats(node.env.now, self.record.id())
     }
 
-    /// The size of the member's state in bytes, as counted for `max_state`. O(1).
+    /// The size of the member's state in bytes, including tombstones and the protocol's own entries.
     #[must_use]
     pub fn state_bytes(&self) -> usize {
         self.record.log().size()
