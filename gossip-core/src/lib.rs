@@ -115,10 +115,12 @@
 //!   [`CommandError::NoQueries`] and answers no queries.
 //! - `messages` (default): without it, a node rejects [`Command::Send`] with
 //!   [`CommandError::NoMessages`] and lacks [`Capability::Messages`].
+//! - `broadcast-channel` (default): without it, a node lacks [`Capability::BroadcastChannel`], and
+//!   the whole cluster sends broadcasts through the member logs.
 //! - `coordinates`: network coordinates, through `Config::coordinates` and `Node::estimate_rtt`.
 //! - `store`: persistence through `Node::poll_store` and `Node::restore`.
 //! - `std`: conversions from `std` clock types, the `adapter` module and `Node::rejections`.
-//!   Implies `coordinates`, `map`, `queries`, `messages` and `store`.
+//!   Implies `coordinates`, `map`, `queries`, `messages`, `broadcast-channel` and `store`.
 //! - `encryption`: XChaCha20-Poly1305 with shared keys (`Config::keys`). Without a key, any host
 //!   that can reach the port can act as a member.
 //! - `serde`: `Serialize` for events, commands, members and metrics, and `Deserialize` for those
@@ -199,7 +201,9 @@ pub use crate::base::hlc::Stamp;
 pub use crate::base::identity::{
     Generation, Identity, IdentityError, MAX_NAME, Name, NameError, NodeId, NodeIdError,
 };
-pub use crate::base::key_value::{Key, KeyError, MAX_KEY, MAX_VALUE, Policy, Value, ValueError};
+pub use crate::base::key_value::{
+    Key, KeyError, MAX_KEY, MAX_MAP_KEY, MAX_MAP_VALUE, MAX_VALUE, Policy, Value, ValueError,
+};
 #[doc(hidden)]
 pub use crate::base::logging;
 pub use crate::base::query_id::{AnswerToken, MAX_QUERIES, QueryId, Targets};

@@ -81,6 +81,8 @@ pub(super) fn vary(seed: u64, config: &mut Config, hosts: usize) {
 
     v.vary(&mut config.max_tombstones, &[8, 100, 1_000_000]);
     v.vary(&mut config.max_map, &[4 << 10, 64 << 10, u32::MAX]);
+    v.vary(&mut config.max_key, &[64, 200]);
+    v.vary(&mut config.max_value, &[1 << 10, 4 << 10]);
     v.vary(&mut config.max_state, &[256, 1500, 1 << 20]);
     v.vary(&mut config.max_datagram, &[512, 900, 8192]);
     v.vary(&mut config.safe_datagram, &[512, 900, 8192]);

@@ -1,7 +1,8 @@
 //! Commands from the application to its node.
 //!
 //! Commands are plain data, shared by the adapters, the simulator and the fuzzer. Keys and values
-//! are validated on construction ([`Key::new`], [`Value::new`]), so every command has a valid size.
+//! are validated on construction ([`Key::new`], [`Value::new`]), and the node checks the limits
+//! that depend on the command.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -10,7 +11,7 @@ use core::time::Duration;
 use crate::api::message::{MAX_PENDING_MESSAGES, MessageId};
 use crate::base::capability::{Capability, MemberName};
 use crate::base::identity::NodeId;
-use crate::base::key_value::{Key, Policy, Value};
+use crate::base::key_value::{Key, MAX_KEY, MAX_VALUE, Policy, Value};
 #[cfg(feature = "queries")]
 use crate::base::query_id::MAX_QUERIES;
 use crate::base::query_id::{AnswerToken, QueryId, Targets};
@@ -309,6 +310,18 @@ impl Command {
     }
 }
 
+/// Checks the limits of everything but the shared map.
+pub(crate) fn check_small(key: Option<&Key>, value: Option<&Value>) -> Result<(), CommandError> {
+    if let Some(key) = key.filter(|key| key.is_long()) {
+        let size = key.as_str().len();
+        return Err(CommandError::NameTooLong { size });
+    }
+    match value.filter(|value| value.is_large()) {
+        Some(value) => Err(CommandError::PayloadTooLarge { size: value.len() }),
+        None => Ok(()),
+    }
+}
+
 /// Why a command was rejected. A rejected command has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -400,6 +413,54 @@ pub enum CommandError {
         name: MemberName,
         /// The number of other members concerned that lack it.
         others: usize,
+    },
+    /// The command needs a capability on every member, but this node has not yet learned which
+    /// members there are: it is joining, or its seeds or stored members have not responded.
+    #[error(
+        "this node does not know yet whether all members support {capability}: wait until it has joined its cluster, or set bootstrap if it is the only member"
+    )]
+    #[non_exhaustive]
+    ClusterUnknown {
+        /// The capability that the command needs.
+        capability: Capability,
+    },
+    /// A map key is longer than [`Config::max_key`](crate::Config::max_key).
+    #[error(
+        "the key is {size} bytes long, over the limit of {limit}: shorten it, or raise max_key"
+    )]
+    #[non_exhaustive]
+    KeyTooLong {
+        /// Its length in bytes.
+        size: usize,
+        /// The limit, in bytes.
+        limit: usize,
+    },
+    /// A map value is larger than [`Config::max_value`](crate::Config::max_value).
+    #[error(
+        "the value is {size} bytes long, over the limit of {limit}: shorten it, or raise max_value"
+    )]
+    #[non_exhaustive]
+    ValueTooLarge {
+        /// Its length in bytes.
+        size: usize,
+        /// The limit, in bytes.
+        limit: usize,
+    },
+    /// An attribute key or a topic is longer than [`MAX_KEY`].
+    #[error("the attribute key or topic is {size} bytes long: shorten it to at most {MAX_KEY}")]
+    #[non_exhaustive]
+    NameTooLong {
+        /// Its length in bytes.
+        size: usize,
+    },
+    /// An attribute value or a payload is larger than [`MAX_VALUE`].
+    #[error(
+        "the attribute value or payload is {size} bytes long: shorten it to at most {MAX_VALUE}, or put the data in the shared map"
+    )]
+    #[non_exhaustive]
+    PayloadTooLarge {
+        /// Its length in bytes.
+        size: usize,
     },
     /// The member is down or has left, or its state has not arrived yet.
     #[error("member {0} is not up: wait until it is, or choose another member")]

@@ -228,6 +228,12 @@ pub struct Config {
     /// collected first. Must match on all nodes. Range 4 KiB to 4 GiB. Default 64 MiB, about
     /// 100,000 keys of 500 bytes.
     pub max_map: u32,
+    /// The maximum length in bytes of a map key that this node writes. It does not limit what the
+    /// node receives or deletes. Range 64 to 512. Default 512.
+    pub max_key: u32,
+    /// The maximum size of a map value that this node writes. It does not limit what the node
+    /// receives. Range 1 KiB to 1 MiB. Default 1 MiB.
+    pub max_value: u32,
     /// How long this node keeps a broadcast for members that have not received it. A member that is
     /// unreachable for longer misses it. Range 1 s to 1 h. Default 1 min.
     ///
@@ -316,6 +322,8 @@ impl Config {
             forget_after: Duration::from_secs(30 * 24 * 3600),
             max_tombstones: 1024,
             max_map: 64 << 20,
+            max_key: 512,
+            max_value: 1 << 20,
             broadcast_ttl: Duration::from_secs(60),
             max_datagram: 1400,
             safe_datagram: DEFAULT_SAFE_DATAGRAM,

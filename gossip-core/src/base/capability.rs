@@ -19,17 +19,36 @@ pub enum Capability {
     Messages,
     /// The member understands an overloaded responder's refusal of its query.
     QueryRefusals,
+    /// The member replicates map keys longer than [`MAX_KEY`](crate::MAX_KEY) and map values larger
+    /// than [`MAX_VALUE`](crate::MAX_VALUE).
+    LargeWrites,
+    /// The member applies a batch of map writes atomically.
+    Batches,
+    /// The member receives broadcasts outside the member logs.
+    BroadcastChannel,
 }
+
+/// The bit of an advertised set by which a member declares that it has no shared map.
+const NO_MAP_BIT: u8 = 0x20;
 
 impl Capability {
     /// All capabilities that this version knows.
-    pub const ALL: &[Self] = &[Self::Messages, Self::QueryRefusals];
+    pub const ALL: &[Self] = &[
+        Self::Messages,
+        Self::QueryRefusals,
+        Self::LargeWrites,
+        Self::Batches,
+        Self::BroadcastChannel,
+    ];
 
-    /// The index of its byte in an advertised set, and its mask there. Bits are never reassigned.
-    const fn position(self) -> (usize, u8) {
+    /// Its bit in the first byte of an advertised set. Bits are never reassigned.
+    const fn bit(self) -> u8 {
         match self {
-            Self::Messages => (0, 0b01),
-            Self::QueryRefusals => (0, 0b10),
+            Self::Messages => 0x01,
+            Self::QueryRefusals => 0x02,
+            Self::LargeWrites => 0x04,
+            Self::Batches => 0x08,
+            Self::BroadcastChannel => 0x10,
         }
     }
 
@@ -38,20 +57,48 @@ impl Capability {
         match self {
             Self::Messages => cfg!(feature = "messages"),
             Self::QueryRefusals => cfg!(feature = "queries"),
+            Self::LargeWrites | Self::Batches => cfg!(feature = "map"),
+            Self::BroadcastChannel => cfg!(feature = "broadcast-channel"),
         }
     }
 
     /// Whether an advertised set contains it. Missing bytes are zero, and unknown bits are ignored.
     pub(crate) fn is_in(self, set: &[u8]) -> bool {
-        let (index, mask) = self.position();
-        set.get(index).is_some_and(|byte| byte & mask != 0)
+        set.first().is_some_and(|byte| byte & self.bit() != 0)
     }
 
-    /// The set that this build advertises, or `None` if it is empty.
-    pub(crate) fn own_set() -> Option<[u8; 1]> {
+    /// The set that this build advertises.
+    pub(crate) fn own_set() -> [u8; 1] {
         let built = Self::ALL.iter().filter(|it| it.is_built());
-        let byte = built.fold(0, |byte, it| byte | it.position().1);
-        (byte != 0).then_some([byte])
+        let declared = if cfg!(feature = "map") { 0 } else { NO_MAP_BIT };
+        [built.fold(declared, |byte, it| byte | it.bit())]
+    }
+}
+
+/// A set of capabilities.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CapabilitySet(u8);
+
+impl CapabilitySet {
+    pub(crate) const EMPTY: Self = Self(0);
+
+    /// What a member with this advertised set lacks. One without a map needs no map capability.
+    pub(crate) fn lacking_in(advertised: &[u8]) -> Self {
+        let byte = advertised.first().copied().unwrap_or(0);
+        let exempt = match byte & NO_MAP_BIT {
+            0 => 0,
+            _ => Capability::LargeWrites.bit() | Capability::Batches.bit(),
+        };
+        Self(!(byte | exempt))
+    }
+
+    pub(crate) const fn contains(self, capability: Capability) -> bool {
+        self.0 & capability.bit() != 0
+    }
+
+    /// Records that a capability is in use.
+    pub(crate) const fn mark_in_use(&mut self, capability: Capability) {
+        self.0 |= capability.bit();
     }
 }
 
@@ -60,6 +107,9 @@ impl fmt::Display for Capability {
         f.pad(match self {
             Self::Messages => "direct messages",
             Self::QueryRefusals => "query refusals",
+            Self::LargeWrites => "map keys over 64 bytes or values over 1024 bytes",
+            Self::Batches => "atomic batches",
+            Self::BroadcastChannel => "the broadcast channel",
         })
     }
 }
@@ -78,7 +128,6 @@ pub struct MemberName {
 }
 
 impl MemberName {
-    #[cfg(any(test, feature = "messages"))]
     pub(crate) fn new(name: &str) -> Self {
         let mut ends = (0..=MEMBER_NAME_BYTES).rev();
         let kept = ends.find_map(|end| name.get(..end)).unwrap_or_default();
@@ -125,10 +174,19 @@ mod tests {
         assert!(!Capability::Messages.is_in(&[]));
         assert!(!Capability::Messages.is_in(&[0xfe, 0xff]));
         assert!(Capability::Messages.is_in(&[0x81, 0xff]));
-        let own = Capability::own_set().unwrap_or_default();
+        let own = Capability::own_set();
         for capability in Capability::ALL {
             assert_eq!(capability.is_in(&own), capability.is_built());
         }
+    }
+
+    #[test]
+    fn a_member_without_a_map_lacks_no_map_capability() {
+        let lacking = CapabilitySet::lacking_in(&[NO_MAP_BIT]);
+        assert!(!lacking.contains(Capability::LargeWrites));
+        assert!(!lacking.contains(Capability::Batches));
+        assert!(lacking.contains(Capability::BroadcastChannel));
+        assert!(CapabilitySet::lacking_in(&[]).contains(Capability::LargeWrites));
     }
 
     #[test]

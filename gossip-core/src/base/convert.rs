@@ -174,17 +174,17 @@ mod tests {
     use std::string::ToString;
 
     use super::*;
-    use crate::base::key_value::{MAX_KEY, MAX_VALUE};
+    use crate::base::key_value::{MAX_MAP_KEY, MAX_MAP_VALUE};
 
     #[test]
     fn conversions_validate_their_input() {
         assert_eq!("".parse::<Key>(), Err(KeyError::Empty));
         assert_eq!(Name::try_from("a\n"), Err(NameError::Control));
-        let long = "k".repeat(MAX_KEY + 1);
-        assert_eq!(Key::try_from(long), Err(KeyError::TooLong(MAX_KEY + 1)));
-        let long = "v".repeat(MAX_VALUE + 1);
-        assert_eq!(long.parse::<Value>(), Err(ValueError(MAX_VALUE + 1)));
-        assert_eq!(Value::try_from(long), Err(ValueError(MAX_VALUE + 1)));
+        let long = "k".repeat(MAX_MAP_KEY + 1);
+        assert_eq!(Key::try_from(long), Err(KeyError::TooLong(MAX_MAP_KEY + 1)));
+        let long = "v".repeat(MAX_MAP_VALUE + 1);
+        assert_eq!(long.parse::<Value>(), Err(ValueError(MAX_MAP_VALUE + 1)));
+        assert_eq!(Value::try_from(long), Err(ValueError(MAX_MAP_VALUE + 1)));
         assert_eq!(String::from(Key::try_from("k").unwrap()), "k");
         assert_eq!(Vec::from(Value::try_from(b"v").unwrap()), b"v");
     }

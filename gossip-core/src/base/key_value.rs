@@ -2,21 +2,43 @@
 
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 
-/// The maximum length of a [`Key`] in bytes.
+/// The maximum length in bytes of an attribute key or a topic. Map keys may be longer: see
+/// [`MAX_MAP_KEY`].
 pub const MAX_KEY: usize = 64;
 
-/// The maximum length of a [`Value`] in bytes. With its key and framing, a value fits a 1400-byte
-/// datagram, which avoids IP fragmentation.
+/// The maximum length in bytes of an attribute value or a payload. With its key and framing, it
+/// fits a 1400-byte datagram, which avoids IP fragmentation. Map values may be larger: see
+/// [`MAX_MAP_VALUE`].
 pub const MAX_VALUE: usize = 1024;
 
-/// An attribute key, map key or topic: 1 to [`MAX_KEY`] bytes of UTF-8 without control characters.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Key(heapless::String<MAX_KEY>);
+/// The maximum length of a map key in bytes. A key longer than [`MAX_KEY`] needs
+/// [`Capability::LargeWrites`](crate::Capability::LargeWrites) on every member.
+pub const MAX_MAP_KEY: usize = 512;
+
+/// The maximum length of a map value in bytes. A value larger than [`MAX_VALUE`] needs
+/// [`Capability::LargeWrites`](crate::Capability::LargeWrites) on every member.
+pub const MAX_MAP_VALUE: usize = 1 << 20;
+
+/// An attribute key, map key or topic: 1 to [`MAX_MAP_KEY`] bytes of UTF-8 without control
+/// characters. Commands reject an attribute key or a topic of more than [`MAX_KEY`] bytes.
+///
+/// A key of up to [`MAX_KEY`] bytes does not allocate.
+#[derive(Clone)]
+pub struct Key(KeyText);
+
+#[derive(Clone)]
+enum KeyText {
+    Short(heapless::String<MAX_KEY, u8>),
+    Long(Arc<str>),
+}
+
+const _: () = assert!(size_of::<Key>() <= 72, "most events hold a key");
 
 impl Key {
     /// Parses a key.
@@ -30,21 +52,71 @@ impl Key {
         if text.chars().any(char::is_control) {
             return Err(KeyError::Control);
         }
-        heapless::String::try_from(text)
-            .map(Self)
-            .map_err(|_| KeyError::TooLong(text.len()))
+        match heapless::String::try_from(text) {
+            Ok(short) => Ok(Self(KeyText::Short(short))),
+            Err(_) if text.len() <= MAX_MAP_KEY => Ok(Self(KeyText::Long(text.into()))),
+            Err(_) => Err(KeyError::TooLong(text.len())),
+        }
+    }
+
+    /// Parses an attribute key or a topic.
+    pub(crate) fn short(text: &str) -> Option<Self> {
+        (text.len() <= MAX_KEY).then(|| Self::new(text).ok())?
+    }
+
+    /// Whether the key is longer than [`MAX_KEY`].
+    pub(crate) const fn is_long(&self) -> bool {
+        matches!(self.0, KeyText::Long(_))
     }
 
     /// The text.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.0
+        match &self.0 {
+            KeyText::Short(text) => text,
+            KeyText::Long(text) => text,
+        }
     }
 }
 
+/// Implements equality, ordering and hashing through a view, so that they do not depend on the
+/// representation.
+macro_rules! identify_by {
+    ($own:ty, $view:ident) => {
+        impl PartialEq for $own {
+            fn eq(&self, other: &Self) -> bool {
+                self.$view() == other.$view()
+            }
+        }
+
+        impl Eq for $own {}
+
+        impl PartialOrd for $own {
+            fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+                Some(self.cmp(other))
+            }
+        }
+
+        impl Ord for $own {
+            fn cmp(&self, other: &Self) -> Ordering {
+                self.$view().cmp(other.$view())
+            }
+        }
+
+        impl Hash for $own {
+            fn hash<H: Hasher>(&self, state: &mut H) {
+                self.$view().hash(state);
+            }
+        }
+    };
+}
+
+identify_by!(Key, as_str);
+identify_by!(Value, as_bytes);
+
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
+        f.pad(self.as_str())
     }
 }
 
@@ -59,17 +131,22 @@ impl fmt::Debug for Key {
 #[non_exhaustive]
 pub enum KeyError {
     /// The text is empty.
-    #[error("the key is empty: use 1 to {MAX_KEY} bytes")]
+    #[error("the key is empty: use 1 to {MAX_KEY} bytes, or up to {MAX_MAP_KEY} in the map")]
     Empty,
     /// The text is too long.
-    #[error("the key is {0} bytes long: shorten it to at most {MAX_KEY}")]
+    #[error(
+        "the key is {0} bytes long: shorten it to at most {MAX_KEY}, or {MAX_MAP_KEY} in the map"
+    )]
     TooLong(usize),
     /// The text holds a control character.
     #[error("the key contains a control character: use printable text")]
     Control,
 }
 
-/// An attribute value, map value or payload: up to [`MAX_VALUE`] opaque bytes.
+/// An attribute value, map value or payload: up to [`MAX_MAP_VALUE`] opaque bytes. Commands reject
+/// an attribute value or a payload of more than [`MAX_VALUE`] bytes.
+///
+/// Clones of a value larger than [`MAX_VALUE`] share its bytes.
 ///
 /// ```
 /// use gossip_core::Value;
@@ -82,25 +159,59 @@ pub enum KeyError {
 /// ```
 #[derive(Clone, Default)]
 pub struct Value {
-    bytes: Box<[u8]>,
+    bytes: ValueBytes,
     /// Whether the value was read from a counter. Not part of the value's identity.
     is_counter: bool,
+}
+
+#[derive(Clone)]
+enum ValueBytes {
+    Small(Box<[u8]>),
+    /// Boxed twice, because a thin pointer keeps the enum as small as the other variant.
+    Large(Arc<Box<[u8]>>),
+}
+
+const _: () = assert!(size_of::<Option<Value>>() <= 24, "most events hold a value");
+
+impl ValueBytes {
+    fn new(bytes: Box<[u8]>) -> Self {
+        match bytes.len() > MAX_VALUE {
+            true => Self::Large(Arc::new(bytes)),
+            false => Self::Small(bytes),
+        }
+    }
+}
+
+impl Default for ValueBytes {
+    fn default() -> Self {
+        Self::Small(Box::default())
+    }
 }
 
 impl Value {
     /// Creates a value from bytes.
     ///
     /// # Errors
-    /// [`ValueError`] if there are more than [`MAX_VALUE`] bytes.
+    /// [`ValueError`] if there are more than [`MAX_MAP_VALUE`] bytes.
     pub fn new(bytes: impl Into<Vec<u8>>) -> Result<Self, ValueError> {
         let bytes = bytes.into();
-        if bytes.len() > MAX_VALUE {
+        if bytes.len() > MAX_MAP_VALUE {
             return Err(ValueError(bytes.len()));
         }
         Ok(Self {
-            bytes: bytes.into(),
+            bytes: ValueBytes::new(bytes.into()),
             is_counter: false,
         })
+    }
+
+    /// Copies an attribute value or a payload.
+    pub(crate) fn small(bytes: &[u8]) -> Option<Self> {
+        (bytes.len() <= MAX_VALUE).then(|| Self::new(bytes).ok())?
+    }
+
+    /// Whether the value is larger than [`MAX_VALUE`].
+    pub(crate) const fn is_large(&self) -> bool {
+        matches!(self.bytes, ValueBytes::Large(_))
     }
 
     /// A value read from the map, whose length was checked when it was written or received.
@@ -112,38 +223,46 @@ impl Value {
             }
             _ => bytes.into(),
         };
-        let is_counter = total.is_some();
-        Self { bytes, is_counter }
+        Self {
+            bytes: ValueBytes::new(bytes),
+            is_counter: total.is_some(),
+        }
     }
 
     /// The bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
-        &self.bytes
+        match &self.bytes {
+            ValueBytes::Small(bytes) => bytes,
+            ValueBytes::Large(bytes) => bytes,
+        }
     }
 
     /// Converts the value into its bytes.
     #[must_use]
     pub fn into_bytes(self) -> Vec<u8> {
-        self.bytes.into()
+        match self.bytes {
+            ValueBytes::Small(bytes) => bytes.into(),
+            ValueBytes::Large(bytes) => Arc::unwrap_or_clone(bytes).into(),
+        }
     }
 
     /// The text, or `None` if the bytes are not UTF-8.
     #[must_use]
     pub fn as_str(&self) -> Option<&str> {
-        core::str::from_utf8(&self.bytes).ok()
+        core::str::from_utf8(self.as_bytes()).ok()
     }
 
     /// The length in bytes.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.bytes.len()
+        self.as_bytes().len()
     }
 
     /// Whether the value has no bytes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.bytes.is_empty()
+        self.as_bytes().is_empty()
     }
 
     /// The total, if this value comes from a read or an
@@ -155,7 +274,7 @@ impl Value {
     #[must_use]
     #[doc(alias = "is_counter")]
     pub fn as_counter(&self) -> Option<i64> {
-        self.is_counter.then(|| parse_count(&self.bytes))?
+        self.is_counter.then(|| parse_count(self.as_bytes()))?
     }
 }
 
@@ -164,50 +283,24 @@ pub(crate) fn parse_count(bytes: &[u8]) -> Option<i64> {
     core::str::from_utf8(bytes).ok()?.parse().ok()
 }
 
-impl PartialEq for Value {
-    fn eq(&self, other: &Self) -> bool {
-        self.bytes == other.bytes
-    }
-}
-
-impl Eq for Value {}
-
-impl PartialOrd for Value {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Value {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.bytes.cmp(&other.bytes)
-    }
-}
-
-impl Hash for Value {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.bytes.hash(state);
-    }
-}
-
 /// The bytes as text, with U+FFFD for invalid UTF-8. Nothing is escaped, so use `Debug` to log a
 /// value from another node.
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&String::from_utf8_lossy(&self.bytes))
+        f.pad(&String::from_utf8_lossy(self.as_bytes()))
     }
 }
 
 impl fmt::Debug for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "\"{}\"", self.bytes.escape_ascii())
+        write!(f, "\"{}\"", self.as_bytes().escape_ascii())
     }
 }
 
-/// A value has more than [`MAX_VALUE`] bytes.
+/// A value has too many bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the value is {0} bytes long: shorten it to at most {MAX_VALUE}, or store a reference to the data"
+    "the value is {0} bytes long: shorten it to at most {MAX_VALUE}, or {MAX_MAP_VALUE} in the map"
 )]
 pub struct ValueError(pub usize);
 
@@ -256,10 +349,30 @@ mod tests {
 
     #[test]
     fn invalid_keys_and_values_are_rejected() {
-        assert_eq!(Key::new(&"k".repeat(65)), Err(KeyError::TooLong(65)));
+        assert_eq!(Key::new(&"k".repeat(513)), Err(KeyError::TooLong(513)));
         assert_eq!(Key::new(""), Err(KeyError::Empty));
         assert_eq!(Key::new("a\u{7}"), Err(KeyError::Control));
-        assert_eq!(Value::new([0; 1025]), Err(ValueError(1025)));
-        assert_eq!(Value::new([0; 1024]).unwrap().as_bytes().len(), 1024);
+        let over = MAX_MAP_VALUE + 1;
+        assert_eq!(Value::new(alloc::vec![0; over]), Err(ValueError(over)));
+        assert_eq!(Key::short(&"k".repeat(65)), None);
+        assert_eq!(Value::small(&[0; 1025]), None);
+        assert_eq!(Value::small(&[0; 1024]).unwrap().len(), 1024);
+    }
+
+    #[test]
+    fn long_and_short_keys_sort_as_text() {
+        let texts = ["a".repeat(64), "a".repeat(512), "b".into(), "c".repeat(65)];
+        let keys = texts.each_ref().map(|text| Key::new(text).unwrap());
+        assert!(keys.is_sorted());
+        assert_eq!(keys, texts);
+        assert_eq!(keys.map(|key| key.is_long()), [false, true, false, true]);
+    }
+
+    #[test]
+    fn clones_of_a_large_value_share_its_bytes() {
+        let value = Value::new(alloc::vec![7; MAX_MAP_VALUE]).unwrap();
+        let clone = value.clone();
+        assert_eq!(clone.as_bytes().as_ptr(), value.as_bytes().as_ptr());
+        assert_eq!(clone.into_bytes(), value.into_bytes());
     }
 }

@@ -15,6 +15,7 @@ use super::skew::SkewReports;
 use super::timers::{Timer, Timers};
 use crate::api::event::{ClockDeviation, Event};
 use crate::api::metrics::Metrics;
+use crate::base::capability::CapabilitySet;
 use crate::base::hlc::HybridClock;
 use crate::base::identity::{Name, NodeId};
 use crate::base::logging::Logger;
@@ -54,6 +55,8 @@ pub(crate) struct Effects {
     pub(crate) stale: Stale,
     pub(crate) metrics: Metrics,
     pub(crate) logger: Logger,
+    /// The capabilities that this node has used, or has seen a member use.
+    pub(crate) capabilities: CapabilitySet,
     /// The rate limiter for clock skew events.
     skew: Box<SkewReports>,
     /// The rate limiter for `TableFull`.
@@ -102,6 +105,7 @@ impl Effects {
             stale: Stale::default(),
             metrics: Metrics::default(),
             logger: Logger::default(),
+            capabilities: CapabilitySet::EMPTY,
             skew: Box::default(),
             table_full: Throttle::default(),
             refused: Throttle::default(),

@@ -20,6 +20,8 @@ pub(crate) struct Members {
     pub(crate) table: Table,
     /// The members whose logs changed recently.
     pub(crate) recent_changes: RecentChanges,
+    /// Whether this node has learned which members its cluster has (rule U1a). Never reset.
+    pub(crate) is_learned: bool,
 }
 
 impl Members {
@@ -27,6 +29,7 @@ impl Members {
         Self {
             table,
             recent_changes: RecentChanges::default(),
+            is_learned: false,
         }
     }
 

@@ -15,10 +15,12 @@ impl Member<'_> {
 
 impl Node {
     /// The members to upgrade before all have a capability, in id order. Members that are down
-    /// count, because they may return. Those that have left do not. O(members).
+    /// count, because they may return. Those that have left do not, nor do members without a map
+    /// for a capability of the map. O(members).
     pub fn members_without(&self, capability: Capability) -> impl Iterator<Item = Member<'_>> {
         self.members().filter(move |member| {
-            member.status() != Status::Left && !member.has_capability(capability)
+            let record = self.members.table.get(member.id());
+            member.status() != Status::Left && record.is_some_and(|it| it.lacks(capability))
         })
     }
 

@@ -4,12 +4,16 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::machine::Node;
-use crate::api::command::{Command, CommandError};
+use crate::api::command::{Command, CommandError, check_small};
+#[cfg(feature = "map")]
+use crate::base::capability::Capability;
 use crate::base::identity::{NodeId, is_reachable};
 use crate::base::key_value::Key;
 use crate::base::time::Instant;
 use crate::model::member_log::attribute::{ADDRESS, encode_address};
 use crate::model::membership::MemberState;
+#[cfg(feature = "map")]
+use crate::protocol::capabilities::{check_map_write, is_large_write};
 use crate::protocol::local::Standing;
 use crate::protocol::local::attributes;
 #[cfg(feature = "queries")]
@@ -37,6 +41,38 @@ impl Node {
                 _ => Err(CommandError::Left),
             };
         }
+        check_sizes(&command)?;
+        #[cfg(feature = "map")]
+        if self.check_large_write(&command)? {
+            self.execute(command)?;
+            self.effects
+                .capabilities
+                .mark_in_use(Capability::LargeWrites);
+            return Ok(());
+        }
+        self.execute(command)
+    }
+
+    /// Returns whether a command writes a long key or a large value, if it may.
+    #[cfg(feature = "map")]
+    fn check_large_write(&self, command: &Command) -> Result<bool, CommandError> {
+        let (key, value) = match command {
+            Command::Put { key, value, .. } => (key, Some(value)),
+            Command::Add { key, .. } => (key, None),
+            Command::Resolve {
+                key,
+                value: Some(value),
+            } => (key, Some(value)),
+            // Unlike `Delete`, this writes a tombstone even for a key that does not exist. Deleting
+            // an existing key is always allowed, because the cluster already holds that key.
+            Command::Resolve { key, value: None } if self.get(key).is_none() => (key, None),
+            _ => return Ok(false),
+        };
+        check_map_write(&self.env, &self.members, key, value)?;
+        Ok(is_large_write(key, value))
+    }
+
+    fn execute(&mut self, command: Command) -> Result<(), CommandError> {
         let (env, members, clocks, effects) = (
             &self.env,
             &mut self.members,
@@ -170,6 +206,7 @@ impl Node {
         if matches!(self.local.standing(), Standing::Leaving | Standing::Left) {
             return Err(CommandError::Left);
         }
+        check_small(Some(key), None)?;
         self.local
             .watches
             .begin_wait(&self.env, &mut self.members, &mut self.effects, key)
@@ -234,5 +271,34 @@ impl Node {
         for seed in added {
             effects.begin_exchange(env, seed);
         }
+    }
+}
+
+/// Checks the size of an attribute, topic or payload. `SetMany` checks its own.
+fn check_sizes(command: &Command) -> Result<(), CommandError> {
+    match command {
+        Command::Set { key, value }
+        | Command::Broadcast {
+            name: key,
+            payload: value,
+        }
+        | Command::Query {
+            name: key,
+            payload: value,
+            ..
+        }
+        | Command::Send {
+            topic: key,
+            payload: value,
+            ..
+        }
+        | Command::SendAcked {
+            topic: key,
+            payload: value,
+            ..
+        } => check_small(Some(key), Some(value)),
+        Command::Unset { key } | Command::Watch { key } => check_small(Some(key), None),
+        Command::Answer { payload, .. } => check_small(None, Some(payload)),
+        _ => Ok(()),
     }
 }

@@ -445,6 +445,12 @@ fn set_first_attributes(
             size,
             "a smaller attribute, or raise max_datagram on every node",
         ),
+        CommandError::NameTooLong { size } => {
+            refuse("length of an attribute key", size, "at most 64 bytes")
+        }
+        CommandError::PayloadTooLarge { size } => {
+            refuse("size of an attribute value", size, "at most 1024 bytes")
+        }
         CommandError::StateFull { size, .. } => refuse(
             "size of all attributes",
             size,
@@ -473,9 +479,7 @@ fn first_log(config: &Config, identity: &Identity, generation: Generation) -> Lo
     if config.bridge {
         log.write(0, BRIDGE, Some(&[1]));
     }
-    if let Some(set) = Capability::own_set() {
-        log.write(0, CAPABILITIES, Some(&set));
-    }
+    log.write(0, CAPABILITIES, Some(&Capability::own_set()));
     log.write(0, STATUS, Some(Declared::Joining.encode()));
     log
 }

@@ -67,6 +67,7 @@ impl Node {
     }
 
     pub(super) fn review_readiness(&mut self) {
+        self.local.review_learned(&self.env, &mut self.members);
         self.local
             .review_readiness(&self.env, &self.members, self.map_sync());
     }

@@ -92,6 +92,8 @@ impl Node {
             let other = below(&mut node.effects.rng, known.len());
             known.swap(at, other);
         }
+        let ids = known.iter().map(|(id, _)| *id).collect();
+        node.local.set_stored_members(&node.env, ids);
         for (id, address) in known {
             node.removal.removed_addresses.record(id, address);
         }
@@ -200,8 +202,8 @@ fn read_attributes(mut bytes: &[u8]) -> Result<Vec<(Key, Value)>, Damaged> {
         let ((key, value), rest): ((&str, &[u8]), _) =
             postcard::take_from_bytes(bytes).map_err(|_| Damaged)?;
         bytes = rest;
-        let key = Key::new(key).map_err(|_| Damaged)?;
-        let value = Value::new(value).map_err(|_| Damaged)?;
+        let key = Key::short(key).ok_or(Damaged)?;
+        let value = Value::small(value).ok_or(Damaged)?;
         attributes.push((key, value));
     }
     Ok(attributes)

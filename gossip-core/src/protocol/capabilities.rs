@@ -1,7 +1,12 @@
-//! The check that precedes every command that needs a capability.
+//! The checks that precede every command that needs a capability.
 
 use crate::api::command::CommandError;
 use crate::base::capability::{Capability, MemberName};
+#[cfg(feature = "map")]
+use crate::base::key_value::{Key, Value};
+#[cfg(feature = "map")]
+use crate::context::Env;
+use crate::context::Members;
 use crate::model::membership::Record;
 
 /// Checks that all the members that a command concerns have a capability.
@@ -16,7 +21,7 @@ pub(crate) fn require<'a>(
 ) -> Result<(), CommandError> {
     let mut lacking = concerned
         .into_iter()
-        .filter(|record| !record.has_capability(capability));
+        .filter(|record| record.lacks(capability));
     let Some(first) = lacking.next() else {
         return Ok(());
     };
@@ -26,4 +31,55 @@ pub(crate) fn require<'a>(
         name: MemberName::new(first.display_name().as_str()),
         others: lacking.count(),
     })
+}
+
+/// Whether this node has learned its cluster, and no live or down member lacks a capability (rule
+/// U1a). O(1).
+pub(crate) fn all_have(members: &Members, capability: Capability) -> bool {
+    members.is_learned && !members.table.any_lacks(capability)
+}
+
+/// Like [`all_have`], but says why not. O(members) if it fails.
+///
+/// # Errors
+/// [`CommandError::MissingCapability`] names a member to upgrade. [`CommandError::ClusterUnknown`]
+/// means that there may be one.
+pub(crate) fn require_all(members: &Members, capability: Capability) -> Result<(), CommandError> {
+    if all_have(members, capability) {
+        return Ok(());
+    }
+    require(capability, members.table.outdated(capability))?;
+    Err(CommandError::ClusterUnknown { capability })
+}
+
+/// Whether a map write exceeds the limits of version 0.2.0.
+#[cfg(feature = "map")]
+pub(crate) fn is_large_write(key: &Key, value: Option<&Value>) -> bool {
+    key.is_long() || value.is_some_and(Value::is_large)
+}
+
+/// Checks a local map write against `max_key`, `max_value` and the capabilities of the members.
+///
+/// # Errors
+/// [`CommandError::KeyTooLong`], [`CommandError::ValueTooLarge`], or those of [`require_all`].
+#[cfg(feature = "map")]
+pub(crate) fn check_map_write(
+    env: &Env,
+    members: &Members,
+    key: &Key,
+    value: Option<&Value>,
+) -> Result<(), CommandError> {
+    if !is_large_write(key, value) {
+        return Ok(());
+    }
+    let bytes = |limit| usize::try_from(limit).unwrap_or(usize::MAX);
+    let (size, limit) = (key.as_str().len(), bytes(env.config.max_key));
+    if size > limit {
+        return Err(CommandError::KeyTooLong { size, limit });
+    }
+    let (size, limit) = (value.map_or(0, Value::len), bytes(env.config.max_value));
+    if size > limit {
+        return Err(CommandError::ValueTooLarge { size, limit });
+    }
+    require_all(members, Capability::LargeWrites)
 }

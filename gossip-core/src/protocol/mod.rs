@@ -2,7 +2,6 @@
 //! [context](crate::context) that it needs.
 
 pub(crate) mod anti_entropy;
-#[cfg(feature = "messages")]
 pub(crate) mod capabilities;
 pub(crate) mod clock_skew;
 #[cfg(feature = "coordinates")]

@@ -18,7 +18,7 @@ use super::*;
 use crate::api::command::Command;
 use crate::api::event::{DownReason, Event, JoinCause, SuspicionReason, UpCause};
 use crate::api::message::{MessageId, SendFailure};
-use crate::base::key_value::{MAX_VALUE, Policy};
+use crate::base::key_value::{MAX_MAP_VALUE, Policy};
 use crate::base::origin::Version;
 use crate::base::query_id::{QueryId, Targets};
 use crate::{Config, Encryption, Identity, Instant, MemberSnapshot, Metrics, Node};
@@ -390,7 +390,7 @@ fn invalid_data_is_rejected() {
     for value in [r#"{"hex":"0"}"#, r#"{"hex":"0g"}"#, r#"{"hex":"+1"}"#, "7"] {
         assert!(from_str::<Value>(value).is_err(), "{value}");
     }
-    let long = "x".repeat(MAX_VALUE + 1);
+    let long = "x".repeat(MAX_MAP_VALUE + 1);
     assert!(from_str::<Value>(&format!("\"{long}\"")).is_err());
     let put = r#"{"command":"put","key":"a","value":"b","policy":"last_write_wins","lifetime_s":"#;
     for lifetime in ["-1}", "1e300}"] {

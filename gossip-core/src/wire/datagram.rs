@@ -172,7 +172,7 @@ impl<'a> Datagram<'a> {
 /// Decodes the topic and payload of a query or a direct message.
 pub(crate) fn read_query(bytes: &[u8]) -> Option<(Key, &[u8])> {
     let (name, payload): (&str, _) = codec::take(bytes)?;
-    let name = Key::new(name).ok()?;
+    let name = Key::short(name)?;
     (payload.len() <= MAX_VALUE).then_some((name, payload))
 }
 

@@ -169,6 +169,14 @@ impl Config {
             u32::MAX.into(),
             "4 KiB to 4 GiB",
         )?;
+        whole("max_key", self.max_key, 64, 512, "64 to 512 bytes")?;
+        whole(
+            "max_value",
+            self.max_value,
+            1 << 10,
+            1 << 20,
+            "1 KiB to 1 MiB",
+        )?;
         whole(
             "max_datagram",
             self.max_datagram,

@@ -9,7 +9,7 @@ use super::ownership::{
     ValidationFields,
 };
 use crate::api::config::{DEFAULT_NEIGHBOURS, SettingsDigest};
-use crate::base::capability::Capability;
+use crate::base::capability::{Capability, CapabilitySet};
 use crate::base::identity::{Generation, Name, NodeId, is_reachable};
 use crate::base::time::{Instant, UnixTime};
 use crate::model::member_log::attribute::{
@@ -225,6 +225,22 @@ impl Record {
     pub(crate) fn has_capability(&self, capability: Capability) -> bool {
         let set = self.log().get(CAPABILITIES);
         set.is_some_and(|set| capability.is_in(set))
+    }
+
+    /// The capabilities that the member needs but does not advertise.
+    pub(super) fn lacking(&self) -> CapabilitySet {
+        CapabilitySet::lacking_in(self.log.get(CAPABILITIES).unwrap_or_default())
+    }
+
+    /// Whether the member needs a capability but does not advertise it. A member that declares that
+    /// it has no map needs no map capability.
+    pub(crate) fn lacks(&self, capability: Capability) -> bool {
+        self.lacking().contains(capability)
+    }
+
+    /// Whether the log has arrived up to the status, which follows the capabilities.
+    pub(super) fn has_status(&self) -> bool {
+        self.log.get(STATUS).is_some()
     }
 
     /// How many neighbours the member observes.

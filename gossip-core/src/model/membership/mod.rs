@@ -11,6 +11,7 @@
 //! | [`peers`] | peer selection for a round |
 //! | [`region`], `buckets` | ranges of ids by which exchanges narrow down a difference |
 //! | [`segment`] | ranges of ids that form the push trees |
+//! | `lacking` | how many members lack each capability |
 //! | [`capacity`] | the capacity of the table |
 //!
 //! [`Table`] is part of the [context](crate::context).
@@ -19,6 +20,7 @@ mod buckets;
 pub(crate) mod capacity;
 pub(crate) mod change;
 pub(crate) mod datacenter;
+mod lacking;
 pub(crate) mod member;
 pub(crate) mod observers;
 pub(crate) mod ownership;

@@ -12,6 +12,7 @@
 //! - The table hash is the sum of the contributions of all records, and each bucket that of its
 //!   region.
 //! - `state_bytes` is the sum of the sizes of all logs.
+//! - `lacking` counts the live and down members that lack each capability.
 //! - Iteration follows `slots`, so nothing depends on the order of the hash index.
 //!
 //! # Complexity
@@ -30,11 +31,13 @@ use siphasher::sip::SipHasher13;
 
 use super::buckets::Buckets;
 use super::datacenter::{DatacenterId, Datacenters};
+use super::lacking::Lacking;
 use super::member::{MemberState, Record};
 use super::ownership::{Group, TableFields};
 use super::region::{Region, SPLIT_BITS};
 use super::ring::{IdRing, Liveness};
 use crate::api::config::DEFAULT_NEIGHBOURS;
+use crate::base::capability::{Capability, CapabilitySet};
 use crate::base::growth::grow;
 use crate::base::identity::{Generation, NodeId};
 #[cfg(feature = "encryption")]
@@ -71,6 +74,7 @@ pub(crate) struct Table {
     hash: u128,
     buckets: Buckets,
     state_bytes: usize,
+    lacking: Lacking,
     /// The minimum neighbour count that any member has ever advertised.
     min_neighbours: u8,
     /// The members changed since the last `take_changes`. `None` unless changes are tracked.
@@ -94,6 +98,7 @@ impl Table {
             hash: 0,
             buckets: Buckets::new(),
             state_bytes: 0,
+            lacking: Lacking::new(),
             min_neighbours: DEFAULT_NEIGHBOURS,
             changes: None,
             revision: 0,
@@ -250,6 +255,18 @@ impl Table {
         self.datacenters.down()
     }
 
+    /// Whether a live or down member lacks a capability, or may lack it because its log is
+    /// incomplete. O(1).
+    pub(crate) fn any_lacks(&self, capability: Capability) -> bool {
+        self.lacking.any(capability)
+    }
+
+    /// The live and down members that are known to lack a capability. O(members).
+    pub(crate) fn outdated(&self, capability: Capability) -> impl Iterator<Item = &Record> {
+        self.iter()
+            .filter(move |record| Lacking::of(record).contains(capability) && record.has_status())
+    }
+
     /// Which members are in which datacenter.
     pub(crate) const fn datacenters(&self) -> &Datacenters {
         &self.datacenters
@@ -402,7 +419,10 @@ impl Table {
             return false;
         };
         grow(&mut self.records);
-        self.records.push(Record::new(id, now));
+        let record = Record::new(id, now);
+        self.lacking
+            .update(CapabilitySet::EMPTY, Lacking::of(&record));
+        self.records.push(record);
         self.index.add(&self.records, slot);
         let found = self.position(id);
         debug_assert!(found.is_err(), "the index and the order name the same ids");
@@ -446,7 +466,9 @@ impl Table {
         let record = self.records.get_mut(position(slot))?;
         let before = contribution_of(&self.hash_key, record);
         let size = record.log().size();
+        let lacked = Lacking::of(record);
         let result = record.change_log(TableKey(()), change);
+        self.lacking.update(lacked, Lacking::of(record));
         debug_assert!(size <= self.state_bytes, "the log was counted");
         let grown = record.log().size();
         let after = contribution_of(&self.hash_key, record);
@@ -528,8 +550,10 @@ impl Table {
         if old == state {
             return false;
         }
+        let lacked = Lacking::of(record);
         record.enter(TableKey(()), now, state);
-        let (datacenter, named) = placement(record);
+        let ((datacenter, named), lacks) = (placement(record), Lacking::of(record));
+        self.lacking.update(lacked, lacks);
         self.record_change(id);
         if let Some(liveness) = liveness(old) {
             self.datacenters.leave(datacenter, liveness, id, named);

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use crate::api::command::CommandError;
+use crate::api::command::{CommandError, check_small};
 use crate::api::event::Event;
 use crate::base::key_value::{Key, Value};
 use crate::context::{Effects, Env, Members};
@@ -22,6 +22,9 @@ pub(crate) fn set_many(
     effects: &mut Effects,
     changes: &[(Key, Option<Value>)],
 ) -> Result<(), CommandError> {
+    for (key, value) in changes {
+        check_small(Some(key), value.as_ref())?;
+    }
     let changes = changes.iter().map(|(key, value)| {
         let value = value.as_ref().map(Value::as_bytes);
         (key.as_str().as_bytes(), value)

@@ -288,7 +288,7 @@ impl Broadcasts {
             };
             let expired = clocks_decide && seems_expired(env, &body, earliest);
             has_skipped |= expired && !known;
-            let name = Key::new(broadcast.name).ok()?;
+            let name = Key::short(broadcast.name)?;
             let payload = Value::new(broadcast.payload).ok()?;
             (!known && !expired).then_some(Event::Broadcast {
                 from,

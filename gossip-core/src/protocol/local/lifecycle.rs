@@ -85,6 +85,7 @@ impl Local {
         clocks: &ClockSkew,
         effects: &mut Effects,
     ) {
+        self.on_peer_table();
         if self.standing == Standing::Joining {
             self.joining.cause = JoinCause::Learned;
             self.announce(env, members, clocks, effects);
@@ -143,6 +144,7 @@ impl Local {
         effects: &mut Effects,
     ) {
         if members.table.is_large() {
+            self.on_peer_table();
             self.announce(env, members, clocks, effects);
         }
     }

@@ -183,6 +183,8 @@ settings! {
         max_tombstones: u32 as Plain,
         broadcast_ttl: Duration as Plain,
         max_map: u32 as Size,
+        max_key: u32 as Size,
+        max_value: u32 as Size,
         max_state: u32 as Size,
         max_members: u32 as Plain,
         max_datagram: u16 as Size,
