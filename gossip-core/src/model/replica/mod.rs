@@ -101,6 +101,7 @@ mod version_vector;
 mod watch_set;
 mod work;
 mod write;
+mod write_bytes;
 
 #[cfg(test)]
 mod tests;

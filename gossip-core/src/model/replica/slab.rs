@@ -13,6 +13,7 @@ use super::logs::LogSlot;
 use super::marks::{Marks, Totals};
 use super::paged::Paged;
 use super::write::{Replaces, Write, key_of};
+use super::write_bytes::WriteBytes;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::Policy;
 
@@ -29,7 +30,7 @@ const MAX: WriteSlot = 1 << 31;
 #[derive(Clone, Debug)]
 pub(super) struct Held {
     /// The write in wire format. Empty in a free slot.
-    pub(super) bytes: Box<[u8]>,
+    pub(super) bytes: WriteBytes,
     pub(super) version: u64,
     /// The write's position in the order in which the replica applied its changes.
     pub(super) position: u64,
@@ -154,7 +155,7 @@ impl Slab {
     ) -> Option<WriteSlot> {
         debug_assert!(!bytes.is_empty(), "a slot without bytes is free");
         let held = Held {
-            bytes,
+            bytes: bytes.into(),
             version,
             position: 0,
             log,
@@ -186,7 +187,7 @@ impl Slab {
         };
         debug_assert_eq!(held.key(), key_of(&bytes), "a write keeps its key");
         let before = held.size();
-        held.bytes = bytes;
+        held.bytes = bytes.into();
         let after = held.size();
         self.totals = self.totals.minus(before).plus(after);
         for marks in [&mut self.hidden, &mut self.doomed] {
@@ -201,7 +202,7 @@ impl Slab {
         let free = self.free;
         let entry = self.get_mut(slot)?;
         let vacant = Held {
-            bytes: Box::default(),
+            bytes: Box::<[u8]>::default().into(),
             version: 0,
             position: 0,
             log: 0,

@@ -13,6 +13,9 @@ use crate::base::key_value::{MAX_KEY, MAX_VALUE, Policy};
 use crate::base::origin::Origin;
 use crate::base::{codec, fixed};
 
+const MAX_WRITE_KEY: usize = 512;
+const MAX_WRITE_VALUE: usize = 1 << 20;
+
 /// The wire encoding of [`Policy`], whose own serde form is the public one.
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Policy")]
@@ -38,8 +41,7 @@ pub enum Replaces {
 /// it permanently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Write<'a> {
-    /// The key. It comes first and is shorter than 128 bytes, so it can be read without decoding
-    /// the rest.
+    /// The key. It comes first, so it can be read without decoding the rest.
     #[serde(serialize_with = "codec::bytes")]
     pub key: &'a [u8],
     /// The writer's hybrid logical clock timestamp: later than every one that it had seen, except
@@ -72,12 +74,21 @@ impl<'a> Write<'a> {
         let (write, rest): (Self, _) = codec::take(bytes)?;
         let key = core::str::from_utf8(write.key).ok()?;
         let legal = rest.is_empty()
-            && (1..=MAX_KEY).contains(&key.len())
+            && (1..=MAX_WRITE_KEY).contains(&key.len())
             && !key.chars().any(char::is_control)
             && write.version > 0
-            && write.value.is_none_or(|value| value.len() <= MAX_VALUE)
+            && write
+                .value
+                .is_none_or(|value| value.len() <= MAX_WRITE_VALUE)
             && CausalContext(write.context).is_valid();
         legal.then_some(write)
+    }
+
+    /// Whether the write exceeds what release 0.2.0 can decode. A store that holds such a write has
+    /// format 2.
+    #[must_use]
+    pub fn is_extended(&self) -> bool {
+        self.key.len() > MAX_KEY || self.value.is_some_and(|value| value.len() > MAX_VALUE)
     }
 
     /// Encodes the write.
@@ -127,8 +138,21 @@ impl<'a> Write<'a> {
 
 /// Extracts the key from an encoded write.
 pub(super) fn key_of(bytes: &[u8]) -> &[u8] {
-    let length = bytes.first().map_or(0, |length| usize::from(*length));
-    bytes.get(1..length.saturating_add(1)).unwrap_or_default()
+    // The length is a varint of one or two bytes.
+    let (length, rest) = match bytes {
+        [low @ ..0x80, rest @ ..] => (usize::from(*low), rest),
+        [low, high, rest @ ..] => (usize::from(*low & 0x7f) | usize::from(*high) << 7, rest),
+        _ => (0, bytes),
+    };
+    rest.get(..length).unwrap_or_default()
+}
+
+/// The encoded size above which a write is *large*: it is shared rather than copied.
+const LARGE_WRITE_BYTES: usize = 2048;
+
+/// Whether a write of this encoded size is large.
+pub(super) const fn is_large(bytes: usize) -> bool {
+    bytes > LARGE_WRITE_BYTES
 }
 
 /// The causal context of a write: for each writer, the version up to which the write replaces that
@@ -244,8 +268,8 @@ mod tests {
     #[test]
     fn an_illegal_write_is_not_decoded() {
         assert!(Write::decode(&VALID_WRITE.encode()).is_some());
-        let long = [b'k'; MAX_KEY + 1];
-        let large = [0; MAX_VALUE + 1];
+        let long = [b'k'; MAX_WRITE_KEY + 1];
+        let large = alloc::vec![0; MAX_WRITE_VALUE + 1];
         for wrong in [
             Write {
                 key: b"",
@@ -281,7 +305,19 @@ mod tests {
     }
 
     #[test]
-    fn a_key_length_of_two_bytes_is_refused() {
+    fn keys_of_every_length_are_read_without_decoding() {
+        for length in 1..=MAX_WRITE_KEY {
+            let key = &alloc::vec![b'k'; length];
+            let write = Write { key, ..VALID_WRITE };
+            let bytes = write.encode();
+            assert_eq!(Write::decode(&bytes), Some(write));
+            assert_eq!(key_of(&bytes), key);
+            assert_eq!(write.is_extended(), length > 64);
+        }
+    }
+
+    #[test]
+    fn a_padded_key_length_is_rejected() {
         let mut bytes = VALID_WRITE.encode().into_vec();
         bytes.splice(..1, [0x81, 0]);
         assert_eq!(Write::decode(&bytes), None);
