@@ -179,6 +179,7 @@ mod serde_repr;
 mod spec_tests;
 pub mod split;
 
+pub use crate::api::batch::{AtomicBatch, BatchOperation, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS};
 pub use crate::api::command::{Command, CommandError, MAX_BROADCASTS, MAX_WATCHED};
 #[cfg(feature = "encryption")]
 pub use crate::api::config::secret::{Encryption, MAX_KEYS, SecretKey, SecretKeyError};

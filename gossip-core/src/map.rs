@@ -12,6 +12,7 @@
 //! - Nodes that have received the same writes return the same values.
 //! - A delete outlasts its tombstone: a node that returns with the old value drops it.
 //! - A [counter](crate::Command::Add) reads as the sum of its writers' subtotals.
+//! - An [`AtomicBatch`](crate::AtomicBatch) changes several keys at once on every node.
 //! - Each node expires a value with a TTL independently.
 //!
 //! In the repository, `docs/guarantees.md` lists the exceptions and `docs/protocol/map.md` the

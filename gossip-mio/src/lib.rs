@@ -61,8 +61,9 @@ pub use gossip_core::JsonError;
 pub use gossip_core::SecretKey;
 pub use gossip_core::adapter::{Counter, MapView, SharedSet, WriteError};
 pub use gossip_core::{
-    Command, CommandError, Event, Key, KeyError, Member, MemberSnapshot, Metrics, Name, Node,
-    NodeId, Policy, Readiness, Severity, Status, Targets, Value, ValueError,
+    AtomicBatch, BatchOperation, Command, CommandError, Event, Key, KeyError, Member,
+    MemberSnapshot, Metrics, Name, Node, NodeId, Policy, Readiness, Severity, Status, Targets,
+    Value, ValueError,
 };
 
 pub use gossip_core::adapter::{

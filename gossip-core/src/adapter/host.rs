@@ -21,6 +21,7 @@ mod messages;
 mod methods;
 mod owner;
 mod platform;
+mod prefix_delete;
 mod prefix_watch;
 mod router;
 mod sources;

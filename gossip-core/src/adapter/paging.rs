@@ -9,15 +9,15 @@ use crate::node::Node;
 /// The maximum number of keys without a value that are skipped per lock acquisition.
 const MAX_SKIPPED: usize = 4096;
 
-/// How often reading a page may start over because a peer's changes were merged meanwhile. After
-/// that, the page is read without releasing the lock.
+/// How often reading a page may start over because a delta or an atomic batch was applied
+/// meanwhile. After that, the page is read without releasing the lock.
 const MAX_RESTARTS: u32 = 4;
 
 /// Reads the first `limit` entries of [`Node::entries_after`], each converted by `convert`.
 ///
 /// `read` calls its argument with the node locked. One call is enough unless the page spans
 /// thousands of keys that are deleted, expired or part of a delta that is being merged. A page
-/// never mixes the states before and after a delta.
+/// never mixes the states before and after a delta or an atomic batch.
 pub fn read_page<T>(
     mut read: impl FnMut(&mut dyn FnMut(&Node)),
     (prefix, after): (&str, &str),
@@ -26,11 +26,11 @@ pub fn read_page<T>(
 ) -> Vec<T> {
     let mut page = Vec::new();
     let mut cursor = Some(String::from(after));
-    let (mut deltas, mut restarts) = (None, 0_u32);
+    let (mut seen, mut restarts) = (None, 0_u32);
     while let Some(mut from) = cursor.take() {
         read(&mut |node| {
-            let applied = node.metrics().map_deltas_applied;
-            if deltas
+            let applied = (node.metrics().map_deltas_applied, node.atomic_batches());
+            if seen
                 .replace(applied)
                 .is_some_and(|before| before != applied)
             {

@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use crate::api::batch::{AtomicBatch, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS};
 use crate::api::message::{MAX_PENDING_MESSAGES, MessageId};
 use crate::base::capability::{Capability, MemberName};
 use crate::base::identity::NodeId;
@@ -188,6 +189,13 @@ pub enum Command {
         /// The key.
         key: Key,
     },
+    /// Applies several puts and deletes to the shared map atomically. Construct it with
+    /// [`Command::batch`].
+    #[non_exhaustive]
+    Batch {
+        /// The puts and deletes.
+        operations: AtomicBatch,
+    },
     /// Limits map events to keys that start with one of these prefixes. An empty list restores the
     /// default of events for all keys.
     WatchMap {
@@ -273,7 +281,19 @@ pub enum Command {
     },
 }
 
+impl From<AtomicBatch> for Command {
+    fn from(batch: AtomicBatch) -> Self {
+        Self::batch(batch)
+    }
+}
+
 impl Command {
+    /// A [`Command::Batch`].
+    #[must_use]
+    pub const fn batch(operations: AtomicBatch) -> Self {
+        Self::Batch { operations }
+    }
+
     /// A [`Command::Send`].
     #[must_use]
     pub const fn send(to: NodeId, topic: Key, payload: Value) -> Self {
@@ -356,6 +376,17 @@ pub enum CommandError {
         size: usize,
         /// The limit, in bytes.
         limit: usize,
+    },
+    /// An atomic batch exceeds [`MAX_BATCH_OPERATIONS`] or [`MAX_BATCH_BYTES`].
+    #[error(
+        "the batch has {operations} operations and {bytes} bytes, but the limits are {MAX_BATCH_OPERATIONS} operations and {MAX_BATCH_BYTES} bytes: split it"
+    )]
+    #[non_exhaustive]
+    BatchTooLarge {
+        /// The number of operations.
+        operations: usize,
+        /// The total size of its keys and values.
+        bytes: usize,
     },
     /// This node was built without the shared map.
     #[error("the shared map is disabled: build gossip-core with the `map` feature")]

@@ -1,5 +1,6 @@
 //! Layer 2: the data that an application exchanges with a node.
 
+pub(crate) mod batch;
 pub(crate) mod command;
 pub(crate) mod config;
 #[cfg(feature = "coordinates")]

@@ -118,12 +118,18 @@ impl Node {
                     .resolve(env, members, clocks, effects, &key, value.as_ref())
             }
             #[cfg(feature = "map")]
+            Command::Batch { operations } => {
+                self.shared_map
+                    .batch(env, members, clocks, effects, &operations)
+            }
+            #[cfg(feature = "map")]
             Command::WatchMap { prefixes } => self.shared_map.watch(prefixes),
             #[cfg(not(feature = "map"))]
             Command::Put { .. }
             | Command::Add { .. }
             | Command::Delete { .. }
             | Command::Resolve { .. }
+            | Command::Batch { .. }
             | Command::WatchMap { .. } => Err(CommandError::NoMap),
             Command::Broadcast { name, payload } => self
                 .local

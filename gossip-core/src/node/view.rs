@@ -466,6 +466,25 @@ impl Node {
         self.shared_map.map().is_deleted(key.as_str().as_bytes())
     }
 
+    /// The time until a value of the shared map expires, by this node's wall clock. `None` if it has
+    /// no TTL.
+    ///
+    /// It is zero for a value that is due but still readable: values are hidden once per interval,
+    /// and not before most peers' clocks agree.
+    #[must_use]
+    #[doc(alias = "ttl", alias = "lifetime")]
+    pub fn remaining_ttl(&self, reading: &Reading<'_>) -> Option<core::time::Duration> {
+        let now = self.env.clock.wall(self.env.now).as_millis();
+        let left = reading.expires_at?.as_millis().saturating_sub(now);
+        Some(core::time::Duration::from_millis(left))
+    }
+
+    /// The number of atomic batches written here or applied from pushes.
+    #[cfg(feature = "std")]
+    pub(crate) fn atomic_batches(&self) -> u64 {
+        self.shared_map.map().atomic_batches()
+    }
+
     /// Whether any value is stored under a key, visible or not.
     #[cfg(feature = "std")]
     pub(crate) fn holds_value(&self, key: &Key) -> bool {

@@ -270,6 +270,15 @@ fn commands() -> Vec<Command> {
             by: -3,
         },
         Command::Delete { key: key.clone() },
+        Command::batch(
+            crate::AtomicBatch::new()
+                .put_with_ttl(
+                    key.clone(),
+                    Value::new("v").unwrap(),
+                    Duration::from_secs(90),
+                )
+                .delete(key.clone()),
+        ),
         Command::WatchMap {
             prefixes: vec![key.clone()],
         },

@@ -1,6 +1,7 @@
 //! The public methods of every adapter's `Handle`, with their documentation.
 
 mod basics;
+mod batches;
 mod coordinates;
 mod messages;
 mod streams;
@@ -273,6 +274,7 @@ macro_rules! handle_methods {
             reached.unwrap_or_else(|| wait.timed_out())
         }
 
+        $crate::batch_methods!($mode $($async $await)?);
         $crate::stream_methods!($mode $($async $await)?);
         $crate::message_methods!($mode $($async $await)?);
 

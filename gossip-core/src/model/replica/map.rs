@@ -68,6 +68,8 @@ pub struct Map {
     pub(super) unstored: Unstored,
     /// The number of remote writes applied.
     pub(super) merged: u64,
+    /// The number of atomic batches written locally or applied from pushes.
+    pub(super) atomic_batches: u64,
     /// The number of tombstones collected.
     pub(super) collected: u64,
     pub(super) is_synced: bool,
@@ -115,6 +117,7 @@ impl Map {
             watches: KeyWatches::default(),
             unstored: Unstored::default(),
             merged: 0,
+            atomic_batches: 0,
             collected: 0,
             is_synced: false,
             has_synced_delta: false,
@@ -196,6 +199,12 @@ impl Map {
     #[must_use]
     pub const fn merged(&self) -> u64 {
         self.merged
+    }
+
+    /// The number of atomic batches written locally or applied from pushes.
+    #[must_use]
+    pub const fn atomic_batches(&self) -> u64 {
+        self.atomic_batches
     }
 
     /// The number of tombstones and expired writes collected.

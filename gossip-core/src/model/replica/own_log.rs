@@ -1,5 +1,7 @@
 //! The state of a replica's own log, which may need [reopening](super::reopen).
 
+use alloc::collections::BTreeMap;
+
 use super::slab::WriteSlot;
 use crate::base::origin::Origin;
 
@@ -16,10 +18,12 @@ pub enum OwnLog {
 }
 
 /// This node's log of an earlier generation, whose writes are being moved to the current one.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct RetiringLog {
     pub(super) origin: Origin,
     pub(super) log_state: OwnLog,
     /// The slot at which the search for its writes continues.
     pub(super) next: WriteSlot,
+    /// The writes that the search has found and that have yet to move, by version.
+    pub(super) found: BTreeMap<u64, WriteSlot>,
 }

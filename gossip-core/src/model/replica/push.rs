@@ -8,16 +8,21 @@
 //! The replica stops at the first write whose context is not covered. It does not defer the whole
 //! batch, because two batches may each contain a write that depends on the other batch.
 //!
+//! The writes of an atomic batch, which share a stamp, count as one: a `Run` contains all of them or
+//! none, and so does the part that a replica applies (rule M24a).
+//!
 //! The remainder is *early*, and is buffered among the [recent batches](super::recent_batches).
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use postcard::take_from_bytes;
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use super::map::Map;
 use super::overhead;
-use super::unpushed::UnpushedWrite;
+use super::unpushed::{BatchStamp, UnpushedWrite};
 use super::write::{CausalContext, Write};
 use crate::base::codec;
 use crate::base::memory_budget::MemoryBudget;
@@ -73,7 +78,11 @@ impl<'a> Run<'a> {
                 return false;
             }
             last = write.version;
-            let prefix = if bytes.len() < 128 { 1 } else { 2 };
+            let prefix = match bytes.len() {
+                ..0x80 => 1,
+                0x80..0x4000 => 2,
+                _ => 3,
+            };
             read = read.saturating_add(bytes.len()).saturating_add(prefix);
         }
         read == self.writes.len() && last == self.upto && self.after < self.upto
@@ -105,8 +114,8 @@ impl Map {
         !self.unpushed.writes.is_empty()
     }
 
-    /// The number of local writes that were not pushed, because the queue overflowed or a write was
-    /// larger than a datagram.
+    /// The number of local writes that were not pushed, because the queue overflowed or a write or
+    /// atomic batch did not fit a datagram.
     #[must_use]
     pub const fn skipped_pushes(&self) -> u64 {
         self.unpushed.skipped
@@ -118,61 +127,71 @@ impl Map {
     }
 
     /// Encodes the next batch into `buffer`: at most `target_bytes` bytes of writes, or a single
-    /// write of at most `max_bytes` bytes. `None` if the queue is empty, or if the next write is
-    /// too large, in which case the queue is left to anti-entropy.
+    /// write or atomic batch of at most `max_bytes` bytes. Larger ones are skipped and left to
+    /// anti-entropy. `None` if the queue is empty.
     pub fn poll_push<'b>(
         &mut self,
         target_bytes: usize,
         max_bytes: usize,
         buffer: &'b mut Vec<u8>,
     ) -> Option<Run<'b>> {
-        buffer.clear();
-        let first = self.unpushed.writes.front()?.0;
-        let after = first.saturating_sub(1);
-        let mut upto = after;
-        let mut len = 0;
-        let mut overhead_bytes = overhead::LOG_OVERHEAD_BYTES;
-        for (version, write) in &self.unpushed.writes {
-            let bytes: &[u8] = match write {
-                UnpushedWrite::Dead(bytes) => bytes,
-                UnpushedWrite::Held(slot) => match self.slab.get(*slot) {
-                    Some(held) => &held.bytes,
-                    None => break,
-                },
-            };
-            debug_assert_eq!(
-                Write::decode(bytes).map(|write| write.version),
-                Some(*version)
-            );
-            codec::append(buffer, &bytes);
-            overhead_bytes =
-                overhead_bytes.saturating_add(overhead::of_write(Write::decode(bytes).as_ref()));
-            let limit = if len == 0 { max_bytes } else { target_bytes };
-            if buffer.len() > limit || overhead_bytes > MemoryBudget::of(buffer.len()).left() {
-                break;
+        loop {
+            let after = self.unpushed.writes.front()?.version.saturating_sub(1);
+            let taken = self.encode_units(target_bytes, max_bytes, buffer);
+            let last = self.unpushed.writes.drain(..taken).next_back();
+            if let Some(last) = last {
+                return Some(Run {
+                    origin: self.own,
+                    after,
+                    upto: last.version,
+                    writes: buffer,
+                });
             }
-            (upto, len) = (*version, buffer.len());
+            self.unpushed.skip(self.unpushed.end_of_unit(0));
         }
-        if upto == after {
-            self.unpushed.skip();
-            return None;
-        }
-        self.unpushed.writes.drain(
-            ..self
-                .unpushed
-                .writes
-                .partition_point(|(version, _)| *version <= upto),
-        );
-        buffer.truncate(len);
-        Some(Run {
-            origin: self.own,
-            after,
-            upto,
-            writes: buffer,
-        })
     }
 
-    /// Applies a valid batch up to the first write with an unknown dependency.
+    /// Encodes as many whole units of the push queue as fit. Returns the number of their writes.
+    fn encode_units(&self, target_bytes: usize, max_bytes: usize, buffer: &mut Vec<u8>) -> usize {
+        buffer.clear();
+        let mut overhead_bytes = overhead::LOG_OVERHEAD_BYTES;
+        let mut taken = 0;
+        while taken < self.unpushed.writes.len() {
+            let (end, len) = (self.unpushed.end_of_unit(taken), buffer.len());
+            let limit = if taken == 0 { max_bytes } else { target_bytes };
+            let added = self.encode_unit(taken..end, limit, buffer);
+            overhead_bytes = overhead_bytes.saturating_add(added.unwrap_or(0));
+            if added.is_none() || overhead_bytes > MemoryBudget::of(buffer.len()).left() {
+                buffer.truncate(len);
+                break;
+            }
+            taken = end;
+        }
+        taken
+    }
+
+    /// Appends queued writes to `buffer`, and returns their memory overhead. `None` if the buffer
+    /// would exceed `limit`.
+    fn encode_unit(&self, unit: Range<usize>, limit: usize, buffer: &mut Vec<u8>) -> Option<usize> {
+        let mut overhead_bytes = 0_usize;
+        for queued in self.unpushed.writes.range(unit) {
+            let bytes: &[u8] = match &queued.write {
+                UnpushedWrite::Held(slot) => &self.slab.get(*slot)?.bytes,
+                UnpushedWrite::Dead(bytes) => bytes,
+                UnpushedWrite::Lost => return None,
+            };
+            if buffer.len().saturating_add(bytes.len()) > limit {
+                return None;
+            }
+            let write = Write::decode(bytes);
+            debug_assert_eq!(write.map(|write| write.version), Some(queued.version));
+            codec::append(buffer, &bytes);
+            overhead_bytes = overhead_bytes.saturating_add(overhead::of_write(write.as_ref()));
+        }
+        (buffer.len() <= limit).then_some(overhead_bytes)
+    }
+
+    /// Applies a valid batch up to the first write or atomic batch with an unknown dependency.
     pub fn apply_push(&mut self, batch: &Run<'_>) -> Pushed {
         let known = self.known(batch.origin);
         if batch.upto <= known {
@@ -197,27 +216,33 @@ impl Map {
             .filter_map(|bytes| Some((Write::decode(bytes)?, bytes)))
             .skip_while(|(write, _)| write.version <= known)
             .peekable();
-        let first = writes.peek();
-        if let Some((origin, version)) =
-            first.and_then(|(write, _)| self.lacks_context_of(batch.origin, write))
-        {
-            return Pushed::Early(origin, version);
-        }
-        let Some(log) = self.open(batch.origin) else {
-            return Pushed::Refused;
-        };
-        let (mut applied, mut pushed) = (known, Pushed::Applied);
-        for (write, bytes) in writes {
+        let mut unit: SmallVec<[&[u8]; 8]> = SmallVec::new();
+        let (mut applied, mut pushed) = (None, Pushed::Applied);
+        while let Some((write, bytes)) = writes.next() {
             if let Some((origin, version)) = self.lacks_context_of(batch.origin, &write) {
                 pushed = Pushed::Early(origin, version);
                 break;
             }
-            self.merged = self.merged.saturating_add(1);
-            self.insert(log, bytes.into());
-            applied = write.version;
+            unit.push(bytes);
+            let stamp = BatchStamp::of(&write);
+            if (writes.peek()).is_some_and(|(next, _)| BatchStamp::of(next).continues(stamp)) {
+                continue;
+            }
+            let log = applied.map(|(log, _)| log);
+            let Some(log) = log.or_else(|| self.open(batch.origin)) else {
+                return Pushed::Refused;
+            };
+            self.atomic_batches = self.atomic_batches.saturating_add((unit.len() > 1).into());
+            for bytes in unit.drain(..) {
+                self.merged = self.merged.saturating_add(1);
+                self.insert(log, bytes.into());
+            }
+            applied = Some((log, write.version));
         }
-        debug_assert!(pushed != Pushed::Applied || applied == batch.upto);
-        self.raise(log, applied);
+        if let Some((log, version)) = applied {
+            debug_assert!(pushed != Pushed::Applied || version == batch.upto);
+            self.raise(log, version);
+        }
         pushed
     }
 

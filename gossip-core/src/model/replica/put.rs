@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use super::key_index::KeyPosition;
 use super::map::Map;
 use super::slab::WriteSlot;
+use super::unpushed::BatchStamp;
 use super::write::{CausalContext, DotList, Replaces, Write};
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy};
@@ -78,8 +79,26 @@ impl Map {
     /// Writes a key and returns the new version. The write replaces all known writes of the key,
     /// except last-write-wins losers beyond the newest 32.
     pub fn put(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
+        self.move_retiring_key(key.as_str().as_bytes());
+        self.replace(stamp, key, put)
+    }
+
+    /// Writes distinct keys as an atomic batch: consecutive versions with one stamp, which must be
+    /// later than that of the previous write (rule M24). Returns the last version.
+    pub fn put_all(&mut self, stamp: Stamp, writes: &[(&Key, Put<'_>)]) -> u64 {
+        // Moved writes take versions too, which must not fall inside the batch.
+        for (key, _) in writes {
+            self.move_retiring_key(key.as_str().as_bytes());
+        }
+        for (key, put) in writes {
+            self.replace(stamp, key, *put);
+        }
+        self.atomic_batches = (self.atomic_batches).saturating_add((writes.len() > 1).into());
+        self.known(self.own)
+    }
+
+    fn replace(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
         let key = key.as_str().as_bytes();
-        self.move_retiring_key(key);
         let key_pos = self.key_index.find(&self.slab, key);
         let dots = match key_pos {
             Ok(key_pos) => self.context_to_replace(self.key_index.first(key_pos), stamp),
@@ -150,7 +169,7 @@ impl Map {
             }
         }
         (freed > 0).then(|| Overwrite {
-            added: write.encode().len(),
+            added: postcard::experimental::serialized_size(&write).unwrap_or(usize::MAX),
             freed,
             freed_value_bytes,
         })
@@ -263,7 +282,7 @@ impl Map {
         self.raise(log, version);
         debug_assert!(slot.is_some(), "nothing replaces the latest write");
         if let Some(slot) = slot {
-            self.unpushed.add(version, slot);
+            self.unpushed.add(version, slot, BatchStamp::of(&write));
         }
         version
     }

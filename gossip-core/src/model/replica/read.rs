@@ -11,6 +11,7 @@ use super::write::Write;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Policy, Value, parse_count};
 use crate::base::origin::Origin;
+use crate::base::time::UnixTime;
 
 /// A value with its metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +29,9 @@ pub struct Reading<'a> {
     /// The sum of all writers' subtotals, if the key is a counter. Always `None` in the result of
     /// `siblings`, which lists the subtotals themselves.
     pub total: Option<i64>,
+    /// When the value expires, or `None` if it has no TTL. `Node::remaining_ttl` gives the time
+    /// that is left.
+    pub expires_at: Option<UnixTime>,
 }
 
 impl Reading<'_> {
@@ -213,6 +217,7 @@ impl Map {
             stamp: write.stamp,
             policy: write.policy,
             total: None,
+            expires_at: write.dies_at().map(UnixTime::from_millis),
         })
     }
 

@@ -3,8 +3,9 @@
 //! The writes of a pruned or contested log move to the new log in [steps](super::work). Each moved
 //! write is equivalent to the old one, so readers and stores may see any intermediate state. Peers
 //! see none, because the replica serves no delta until the old log has left the version vector.
+//! The writes of an atomic batch move in one step, because a restart may drop those left behind.
 
-use alloc::vec::Vec;
+use alloc::collections::BTreeMap;
 
 use smallvec::SmallVec;
 
@@ -17,6 +18,11 @@ use super::write::{CausalContext, DotList, Write};
 use crate::base::hlc::Stamp;
 use crate::base::identity::Generation;
 use crate::base::origin::Origin;
+
+/// The work of moving a write: one is removed and one is inserted.
+fn move_cost(held: &Held) -> usize {
+    write_cost(held.bytes.len()).saturating_mul(2)
+}
 
 impl Map {
     /// Opens a new own log under a later generation. Unless the old log is [`OwnLog::Sound`], its
@@ -42,6 +48,7 @@ impl Map {
                 origin: old,
                 log_state,
                 next: 0,
+                found: BTreeMap::new(),
             });
             self.continue_retiring(&mut self.budget());
         }
@@ -50,33 +57,48 @@ impl Map {
     /// Whether `origin` is this node's current generation, or an earlier one whose writes are being
     /// moved to the current log.
     pub(super) fn is_own(&self, origin: Origin) -> bool {
-        origin == self.own || self.retiring.is_some_and(|old| old.origin == origin)
+        origin == self.own || (self.retiring.as_ref()).is_some_and(|old| old.origin == origin)
     }
 
     /// Continues to move the writes of this node's earlier log to the current one, and removes the
     /// earlier log after the last write.
     pub(super) fn continue_retiring(&mut self, budget: &mut Budget) {
-        let Some(mut old) = self.retiring else { return };
-        let is_first_step = old.next == 0;
-        let mut found: Vec<(u64, Vec<u8>)> = Vec::new();
-        while budget.has_remaining() && old.next < self.slab.end() {
+        let Some(old) = &mut self.retiring else {
+            return;
+        };
+        let (origin, log_state, mut next) = (old.origin, old.log_state, old.next);
+        let mut found = core::mem::take(&mut old.found);
+        let is_first_step = next == 0;
+        // The writes of an atomic batch may be in any slots, so none can move before the search has
+        // ended. Without batches, each step moves what it finds and the list stays short.
+        let has_batches = self.atomic_batches > 0;
+        while budget.has_remaining() && next < self.slab.end() {
             budget.spend(SCAN_COST);
-            if let Some(held) = self.slab.get_visible(old.next)
-                && self.origin_of(held) == Some(old.origin)
+            if let Some(held) = self.slab.get_visible(next)
+                && self.origin_of(held) == Some(origin)
             {
-                // One write is removed and one is inserted.
-                budget.spend(write_cost(held.bytes.len()).saturating_mul(2));
-                found.push((held.version, held.key().to_vec()));
+                budget.spend(if has_batches {
+                    write_cost(0)
+                } else {
+                    move_cost(held)
+                });
+                found.insert(held.version, next);
             }
-            old.next = old.next.saturating_add(1);
+            next = next.saturating_add(1);
         }
-        let is_done = old.next >= self.slab.end();
-        found.sort_unstable();
-        for (_, key) in found {
-            self.move_retiring_key(&key);
+        let has_searched = next >= self.slab.end();
+        if !has_batches {
+            self.move_found(origin, &mut found, &mut Budget::new(usize::MAX));
+        } else if has_searched {
+            self.move_found(origin, &mut found, budget);
         }
-        self.retiring = (!is_done).then_some(old);
-        if !is_done {
+        self.retiring = (!has_searched || !found.is_empty()).then_some(RetiringLog {
+            origin,
+            log_state,
+            next,
+            found,
+        });
+        if self.retiring.is_some() {
             return;
         }
         if !is_first_step {
@@ -84,27 +106,62 @@ impl Map {
             // restarts from it needs a marker that it does not know yet.
             self.write_prune_marker();
         }
-        if old.log_state == OwnLog::Pruned {
-            self.prune_log(old.origin);
+        if log_state == OwnLog::Pruned {
+            self.prune_log(origin);
         } else {
-            self.remove_log(old.origin);
+            self.remove_log(origin);
+        }
+    }
+
+    /// Moves writes of the log `origin` in version order until the budget is spent, but never stops
+    /// inside an atomic batch.
+    fn move_found(
+        &mut self,
+        origin: Origin,
+        found: &mut BTreeMap<u64, WriteSlot>,
+        budget: &mut Budget,
+    ) {
+        let mut previous = None;
+        while let Some(entry) = found.first_entry() {
+            // A local write of the key may have moved it already.
+            let held = (self.slab.get(*entry.get())).filter(|held| {
+                held.version == *entry.key() && self.origin_of(held) == Some(origin)
+            });
+            let Some(held) = held else {
+                entry.remove();
+                continue;
+            };
+            let stamp = Some(held.write().stamp);
+            if !budget.has_remaining() && stamp != previous {
+                return;
+            }
+            entry.remove();
+            previous = stamp;
+            budget.spend(move_cost(held));
+            let key = held.key().to_vec();
+            self.move_retiring_key(&key);
         }
     }
 
     /// Moves the writes of one key from this node's earlier log to the current one, oldest first. A
     /// local write of the key must come after them.
     pub(super) fn move_retiring_key(&mut self, key: &[u8]) {
-        let Some(old) = self.retiring else { return };
+        let Some(&RetiringLog {
+            origin, log_state, ..
+        }) = self.retiring.as_ref()
+        else {
+            return;
+        };
         let Some(first) = self.first_of(key) else {
             return;
         };
         let mut writes: SmallVec<[(u64, WriteSlot); 2]> = (self.slab.siblings(first))
-            .filter(|(_, held)| self.origin_of(held) == Some(old.origin))
+            .filter(|(_, held)| self.origin_of(held) == Some(origin))
             .map(|(slot, held)| (held.version, slot))
             .collect();
         writes.sort_unstable();
         for (version, slot) in writes {
-            self.move_write((old.origin, version), slot, old.log_state);
+            self.move_write((origin, version), slot, log_state);
         }
     }
 

@@ -1,5 +1,6 @@
 //! The application's map commands and change events.
 
+use alloc::collections::BTreeSet;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -7,13 +8,16 @@ use core::time::Duration;
 use super::limits::{max_map, used_bytes};
 use super::machine::SharedMap;
 use super::upkeep::keep_own_log_open;
+use crate::api::batch::{AtomicBatch, BatchOperation, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS};
 use crate::api::command::{CommandError, MAX_WATCHED};
 use crate::api::event::Event;
+use crate::base::capability::Capability;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy, Value};
 use crate::base::time::millis;
 use crate::context::{Effects, Env, Members, count};
 use crate::model::replica::{DroppedValue, MapChange, OwnLog, Put};
+use crate::protocol::capabilities::{check_map_write, is_large_write, require_all};
 use crate::protocol::clock_skew::ClockSkew;
 
 /// An overwrite whose value is no longer than those that it replaces may exceed `max_map` by
@@ -131,6 +135,67 @@ impl SharedMap {
         self.write(env, members, clocks, effects, write)
     }
 
+    /// Applies an atomic batch, or nothing if any of its operations is rejected.
+    pub(crate) fn batch(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        batch: &AtomicBatch,
+    ) -> Result<(), CommandError> {
+        let (operations, bytes) = (batch.len(), batch.bytes());
+        if operations > MAX_BATCH_OPERATIONS || bytes > MAX_BATCH_BYTES {
+            return Err(CommandError::BatchTooLarge { operations, bytes });
+        }
+        let mut keys = BTreeSet::new();
+        let (mut writes, mut has_large_write) = (Vec::new(), false);
+        for operation in (batch.iter().rev()).filter(|operation| keys.insert(operation.key())) {
+            let (key, value) = (operation.key(), operation.value());
+            // A value that another node wrote can be deleted whatever the local limits are.
+            if value.is_some() || self.policy_of(key).is_none() {
+                check_map_write(env, members, key, value)?;
+            }
+            has_large_write |= is_large_write(key, value);
+            writes.push(self.write_of(operation));
+        }
+        match writes.len() {
+            0 => return Ok(()),
+            1 => {}
+            _ => require_all(members, Capability::Batches)?,
+        }
+        writes.reverse();
+        let stamp = self.admit(env, members, clocks, effects, &writes)?;
+        let writes: Vec<_> = writes.iter().map(|write| (write.key, write.put)).collect();
+        self.map.put_all(stamp, &writes);
+        if has_large_write {
+            effects.capabilities.mark_in_use(Capability::LargeWrites);
+        }
+        self.on_written(env, effects);
+        Ok(())
+    }
+
+    fn write_of<'a>(&self, operation: &'a BatchOperation) -> LocalWrite<'a> {
+        let put = match operation {
+            BatchOperation::Put {
+                value,
+                policy,
+                lifetime,
+                ..
+            } => Put {
+                value: Some(value.as_bytes()),
+                policy: *policy,
+                lifetime: lifetime.map(millis),
+            },
+            BatchOperation::Delete { key } => Put::delete(self.policy_of(key).unwrap_or_default()),
+        };
+        LocalWrite {
+            key: operation.key(),
+            put,
+            others: sibling_rule(put.policy),
+        }
+    }
+
     /// Replaces all concurrent values of a key with `value`, or deletes them.
     pub(crate) fn resolve(
         &mut self,
@@ -162,38 +227,67 @@ impl SharedMap {
         read.or_else(|| self.map.held_policy(key))
     }
 
-    /// Rejects a value that would grow the map beyond `max_map`. `max_bytes` is an upper bound on
-    /// the size of the write.
+    /// Rejects writes that would together grow the map beyond `max_map`. `max_bytes` is an upper
+    /// bound on the size of those that have a value.
     fn check_capacity(
         &self,
         env: &Env,
-        (stamp, key, put): (Stamp, &Key, Put<'_>),
-        others: Siblings,
+        stamp: Stamp,
+        writes: &[LocalWrite<'_>],
         max_bytes: usize,
     ) -> Result<(), CommandError> {
         let (used, limit) = (used_bytes(env, &self.map), max_map(env));
-        let size = used.saturating_add(max_bytes);
-        let Some(value) = put.value.filter(|_| size > limit) else {
+        if max_bytes == 0 || used.saturating_add(max_bytes) <= limit {
             return Ok(());
-        };
-        let overwrite = match others {
-            Siblings::Keep => self.map.overwrite_beside(stamp, key, put),
-            Siblings::Refuse | Siblings::Replace => self.map.overwrite(stamp, key, put),
-        };
-        let Some(overwrite) = overwrite else {
-            return Err(CommandError::MapFull { size, limit });
-        };
-        let size = used
-            .saturating_add(overwrite.added)
-            .saturating_sub(overwrite.freed);
-        let slack = match value.len() <= overwrite.freed_value_bytes {
-            true => limit.div_euclid(OVERWRITE_SLACK_DIVISOR),
-            false => 0,
-        };
+        }
+        let (mut size, mut slack) = (used, limit.div_euclid(OVERWRITE_SLACK_DIVISOR));
+        for &LocalWrite { key, put, others } in writes {
+            let overwrite = match others {
+                Siblings::Keep => self.map.overwrite_beside(stamp, key, put),
+                Siblings::Refuse | Siblings::Replace => self.map.overwrite(stamp, key, put),
+            };
+            if let Some(value) = put.value {
+                let estimate = || self.map.estimate_write(stamp, key, put.value).1;
+                size = size.saturating_add(overwrite.map_or_else(estimate, |old| old.added));
+                if overwrite.is_none_or(|old| value.len() > old.freed_value_bytes) {
+                    slack = 0;
+                }
+            }
+            if let Some(overwrite) = overwrite {
+                size = size.saturating_sub(overwrite.freed);
+            }
+        }
         if size > used && size > limit.saturating_add(slack) {
             return Err(CommandError::MapFull { size, limit });
         }
         Ok(())
+    }
+
+    /// Checks writes of distinct keys as a whole. If all are acceptable, returns their stamp.
+    fn admit(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        writes: &[LocalWrite<'_>],
+    ) -> Result<Stamp, CommandError> {
+        if let Some(ahead) = clocks.next_stamp_excess(env, members, effects) {
+            return Err(CommandError::ClockAhead { ahead });
+        }
+        let next = effects.hlc.next(&env.clock, env.now);
+        let mut max_bytes = 0_usize;
+        for &LocalWrite { key, put, others } in writes {
+            let (siblings, size) = self.map.estimate_write(next, key, put.value);
+            if siblings > 1 && others == Siblings::Refuse {
+                return Err(CommandError::Unresolved { siblings });
+            }
+            max_bytes = max_bytes.saturating_add(put.value.map_or(0, |_| size));
+        }
+        self.check_capacity(env, next, writes, max_bytes)?;
+        keep_own_log_open(env, effects, &mut self.map, OwnLog::Sound);
+        debug_assert!(!self.map.is_outdated(), "other nodes accept the own log");
+        Ok(effects.hlc.tick(&env.clock, env.now))
     }
 
     fn write(
@@ -204,28 +298,20 @@ impl SharedMap {
         effects: &mut Effects,
         write: LocalWrite<'_>,
     ) -> Result<(), CommandError> {
-        let LocalWrite { key, put, others } = write;
-        if let Some(ahead) = clocks.next_stamp_excess(env, members, effects) {
-            return Err(CommandError::ClockAhead { ahead });
-        }
-        let next = effects.hlc.next(&env.clock, env.now);
-        let (siblings, size) = self.map.estimate_write(next, key, put.value);
-        if siblings > 1 && others == Siblings::Refuse {
-            return Err(CommandError::Unresolved { siblings });
-        }
-        self.check_capacity(env, (next, key, put), others, size)?;
-        keep_own_log_open(env, effects, &mut self.map, OwnLog::Sound);
-        debug_assert!(!self.map.is_outdated(), "other nodes accept the own log");
-        let stamp = effects.hlc.tick(&env.clock, env.now);
-        if others == Siblings::Keep {
-            self.map.put_beside(stamp, key, put);
+        let stamp = self.admit(env, members, clocks, effects, &[write])?;
+        if write.others == Siblings::Keep {
+            self.map.put_beside(stamp, write.key, write.put);
         } else {
-            self.map.put(stamp, key, put);
+            self.map.put(stamp, write.key, write.put);
         }
+        self.on_written(env, effects);
+        Ok(())
+    }
+
+    fn on_written(&mut self, env: &Env, effects: &mut Effects) {
         self.reclaim.enforce_limit(env, &mut self.map);
         effects.flush_soon(env);
         self.emit_changes(effects);
-        Ok(())
     }
 
     /// Limits change events to keys with one of these prefixes.
@@ -239,6 +325,9 @@ impl SharedMap {
 
     /// Emits events for the replica's queued changes.
     pub(super) fn emit_changes(&mut self, effects: &mut Effects) {
+        if self.map.atomic_batches() > 0 {
+            effects.capabilities.mark_in_use(Capability::Batches);
+        }
         while let Some(change) = self.map.poll_change() {
             let event = match change {
                 MapChange::Value(changed) => Event::MapChanged {
