@@ -4,7 +4,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use gossip_mio::gossip_core::{self, MAX_KEY, MAX_VALUE};
+use gossip_mio::gossip_core::{self, MAX_KEY, MAX_MAP_KEY, MAX_MAP_VALUE, MAX_VALUE};
 use gossip_mio::{
     CommandError, Config, Event, Events, Handle, Key, KeyError, NodeId, Value, ValueError,
     WriteError, spawn,
@@ -83,8 +83,12 @@ fn attributes_and_broadcasts_reach_a_peer() {
 fn writes_report_invalid_arguments_and_a_stopped_node() {
     let (a, _events) = start("a", None);
     assert_eq!(a.set("", "v"), Err(WriteError::Key(KeyError::Empty)));
-    let too_long = WriteError::Value(ValueError(MAX_VALUE + 1));
-    assert_eq!(a.broadcast("t", vec![0; MAX_VALUE + 1]), Err(too_long));
+    let too_long = WriteError::Value(ValueError(MAX_MAP_VALUE + 1));
+    assert_eq!(a.broadcast("t", vec![0; MAX_MAP_VALUE + 1]), Err(too_long));
+    let error = a.broadcast("t", vec![0; MAX_VALUE + 1]).unwrap_err();
+    assert!(error.to_string().contains("at most 1024"), "{error}");
+    assert!(a.messages(&"t".repeat(MAX_KEY + 1)).is_err());
+    assert!(a.queries(&"t".repeat(MAX_KEY + 1)).is_err());
     a.shutdown();
     assert_eq!(
         a.unset("k"),
@@ -155,10 +159,10 @@ fn sets_with_overlapping_names_stay_separate() {
     for name in ["a#b", ""] {
         assert_eq!(a.shared_set(name).insert("x"), Err(WriteError::SetName));
     }
-    let element = "e".repeat(MAX_KEY);
+    let element = "e".repeat(MAX_MAP_KEY);
     assert_eq!(
         short.insert(&element),
-        Err(KeyError::TooLong(MAX_KEY + 2).into())
+        Err(KeyError::TooLong(MAX_MAP_KEY + 2).into())
     );
     assert!(!short.contains(&element));
 }
@@ -177,7 +181,7 @@ fn json_documents_round_trip_or_fail_with_the_reason() {
         Err(JsonError::Decode(_))
     ));
     assert!(matches!(a.get_json::<String>(""), Err(JsonError::Key(_))));
-    let long = "v".repeat(MAX_VALUE);
+    let long = "v".repeat(MAX_MAP_VALUE);
     assert!(matches!(
         a.put_json("ports", &long),
         Err(JsonError::Value(_))

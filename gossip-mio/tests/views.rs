@@ -41,7 +41,9 @@ fn an_invalid_name_fails_writes_and_reads_as_empty() -> Outcome {
     assert_eq!(node.map().delete(""), Err(empty));
     assert_eq!(node.counter("").increment(1), Err(empty));
     assert_eq!((node.map().get(""), node.counter("").get()), (None, 0));
-    let too_long = node.map().put("key", [0; 1025]);
+    let too_long = node
+        .map()
+        .put("key", vec![0; gossip_core::MAX_MAP_VALUE + 1]);
     assert!(matches!(too_long, Err(WriteError::Value(_))));
 
     // The key `a#b#c` belongs to the set `a` alone.

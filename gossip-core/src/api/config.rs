@@ -263,6 +263,8 @@ pub struct Config {
     pub max_state: u32,
     /// The capacity of the event queue. On overflow, one [`Event::Lagged`](crate::Event::Lagged)
     /// replaces the queued events. Range 16 to 65,535. Default 4096, enough for 1000 nodes joining.
+    ///
+    /// Map events also overflow when their values exceed 16 MiB plus 2 KiB per slot.
     pub event_queue: u16,
     /// The capacity of the send queue, in messages. When it is full, repair messages are dropped.
     /// Most messages are one datagram; a response is up to 12 and a large push up to 128. Range 64

@@ -11,6 +11,7 @@ use core::time::Duration;
 use crate::api::config::SettingsDigest;
 #[cfg(feature = "messages")]
 use crate::api::message::{MessageId, SendFailure};
+use crate::base::capability::Capability;
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, Name, NodeId};
 use crate::base::key_value::{Key, Value};
@@ -437,6 +438,21 @@ pub enum Event {
     MapOverflow {
         /// The peer.
         id: NodeId,
+    },
+    /// A live member lacks a capability that the cluster already uses: it was downgraded, or joined
+    /// with an older release. Until it is upgraded it misses data, or applies batches partially, and
+    /// commands that need the capability fail.
+    ///
+    /// Emitted at most once in 60 intervals per capability, for one member.
+    /// [`Node::members_without`](crate::Node::members_without) lists all of them.
+    #[non_exhaustive]
+    MemberOutdated {
+        /// The member.
+        id: NodeId,
+        /// Its name.
+        name: Name,
+        /// The capability that it lacks.
+        capability: Capability,
     },
 }
 

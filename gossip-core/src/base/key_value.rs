@@ -61,7 +61,15 @@ impl Key {
 
     /// Parses an attribute key or a topic.
     pub(crate) fn short(text: &str) -> Option<Self> {
-        (text.len() <= MAX_KEY).then(|| Self::new(text).ok())?
+        Self::parse_short(text).ok()
+    }
+
+    /// Like [`Key::short`], but says which rule the text breaks.
+    pub(crate) fn parse_short(text: &str) -> Result<Self, KeyError> {
+        match text.len() > MAX_KEY {
+            true => Err(KeyError::TooLong(text.len())),
+            false => Self::new(text),
+        }
     }
 
     /// Whether the key is longer than [`MAX_KEY`].

@@ -15,14 +15,14 @@ use super::skew::SkewReports;
 use super::timers::{Timer, Timers};
 use crate::api::event::{ClockDeviation, Event};
 use crate::api::metrics::Metrics;
-use crate::base::capability::CapabilitySet;
+use crate::base::capability::{Capability, CapabilitySet};
 use crate::base::hlc::HybridClock;
 use crate::base::identity::{Name, NodeId};
 use crate::base::logging::Logger;
 use crate::base::rng::jitter;
 use crate::base::throttle::Throttle;
 use crate::base::time::Instant;
-use crate::model::membership::Record;
+use crate::model::membership::{MemberState, Record};
 
 /// Local writes within this time share datagrams.
 const WRITE_BATCH_DELAY: Duration = Duration::from_millis(2);
@@ -65,6 +65,8 @@ pub(crate) struct Effects {
     refused: Throttle,
     /// The rate limiter for `VersionMismatch`.
     version_mismatch: Throttle,
+    /// The rate limiter for `MemberOutdated`.
+    outdated: Throttle,
     messages: Vec<Outgoing>,
     events: Vec<Event>,
 }
@@ -110,6 +112,7 @@ impl Effects {
             table_full: Throttle::default(),
             refused: Throttle::default(),
             version_mismatch: Throttle::default(),
+            outdated: Throttle::default(),
             messages: Vec::new(),
             events: Vec::new(),
         }
@@ -292,6 +295,32 @@ impl Effects {
     pub(crate) fn emit_version_mismatch(&mut self, env: &Env, address: SocketAddr, version: u8) {
         if self.version_mismatch.admit(env.now, report_period(env)) {
             self.emit(Event::VersionMismatch { address, version });
+        }
+    }
+
+    /// Emits [`Event::MemberOutdated`] for each capability in use that a live member lacks,
+    /// rate-limited (rule U1b).
+    pub(crate) fn emit_outdated(&mut self, env: &Env, members: &Members) {
+        let mut is_due = false;
+        for capability in Capability::ALL.iter().copied() {
+            if !self.capabilities.contains(capability) || !members.table.any_lacks(capability) {
+                continue;
+            }
+            let is_live_peer =
+                |it: &&Record| it.state() == MemberState::Live && it.id() != env.own_id;
+            let Some(record) = members.table.outdated(capability).find(is_live_peer) else {
+                continue;
+            };
+            is_due = is_due || self.outdated.admit(env.now, report_period(env));
+            if !is_due {
+                return;
+            }
+            let (id, name) = (record.id(), record.display_name());
+            self.emit(Event::MemberOutdated {
+                id,
+                name,
+                capability,
+            });
         }
     }
 

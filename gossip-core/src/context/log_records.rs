@@ -137,6 +137,14 @@ fn log_fault(env: &Env, logger: &mut Logger, event: &Event) {
         Event::PathWidened { address } => {
             log_limited!(info, logger, now, "datagram", "restored a path MTU", address = %address);
         }
+        Event::MemberOutdated {
+            id,
+            name,
+            capability,
+        } => {
+            log_limited!(warn, logger, now, "member", "member lacks a feature in use; upgrade it",
+                member = %id, name = escape(name.as_str()), capability = ?capability);
+        }
         Event::MapOverflow { id } => {
             log_limited!(warn, logger, now, "repair", "a peer's map does not fit; raise max_map",
                 peer = %id);

@@ -4,7 +4,7 @@
 //! of the queue. Beyond that, one [`Event::MapLagged`] replaces only them, so a flood of writes
 //! cannot displace membership events.
 //!
-//! A subscription's queue is also limited in bytes, and overflows in the same way.
+//! The queue is also limited in bytes, and overflows in the same way.
 //!
 //! # Invariants
 //!
@@ -14,7 +14,7 @@
 use alloc::collections::VecDeque;
 
 use crate::api::event::Event;
-use crate::base::key_value::Value;
+use crate::base::key_value::{MAX_VALUE, Value};
 use crate::context::add;
 
 /// The capacity that an empty queue keeps allocated.
@@ -31,6 +31,9 @@ pub(super) struct Pass {
     pub(super) outcomes: usize,
     pub(super) messages: usize,
 }
+
+/// The bytes that a node's queue holds for large map values, beyond what small ones can take.
+const LARGE_VALUE_QUEUE_BYTES: usize = 16 << 20;
 
 /// The queue.
 #[derive(Debug)]
@@ -56,11 +59,14 @@ impl Events {
             lost: 0,
             map_bytes: 0,
             other_bytes: 0,
-            max_bytes: usize::MAX,
+            // A change has an old and a new value.
+            max_bytes: capacity
+                .saturating_mul(2 * MAX_VALUE)
+                .saturating_add(LARGE_VALUE_QUEUE_BYTES),
         }
     }
 
-    /// A queue that also overflows at `max_bytes` of payload, half of which is for map events.
+    /// A queue that overflows at `max_bytes` of payload, half of which is for map events.
     #[cfg(any(test, feature = "std"))]
     pub(crate) fn with_byte_limit(capacity: usize, max_bytes: usize) -> Self {
         Self {
@@ -208,6 +214,25 @@ mod tests {
         (0..3).for_each(|_| events.push(large()));
         assert_eq!(events.pop(), Some(Event::Lagged));
         assert_eq!((events.pop(), events.pop()), (Some(large()), None));
+    }
+
+    #[test]
+    fn unread_large_values_overflow_the_queue_of_a_node() {
+        let value = Value::new(alloc::vec![0; crate::MAX_MAP_VALUE]).unwrap();
+        let mut events = Events::new(4096);
+        events.push(Event::Isolated);
+        for _ in 0..100 {
+            events.push(Event::MapChanged {
+                key: crate::Key::new("k").unwrap(),
+                old: None,
+                new: Some(value.clone()),
+                writer: crate::NodeId::from_u64(1),
+                stamp: crate::Stamp::ZERO,
+            });
+            assert!(events.queue.len() < 30);
+        }
+        assert_eq!(events.pop(), Some(Event::Isolated));
+        assert_eq!(events.pop(), Some(Event::MapLagged));
     }
 
     #[test]

@@ -4,6 +4,8 @@
 //! loss; the simulator covers everything else.
 
 mod broadcasts;
+#[cfg(all(feature = "std", feature = "unstable"))]
+mod capabilities;
 mod exchange_cost;
 mod identity;
 pub(crate) mod inputs;

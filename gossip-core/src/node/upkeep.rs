@@ -52,6 +52,7 @@ impl Node {
             &mut self.effects,
             required_pings,
         );
+        self.effects.emit_outdated(&self.env, &self.members);
         self.failure
             .sweep(&self.env, &self.members, &mut self.effects);
         // Verdicts also depend on time: evidence expires, and down observers are replaced.

@@ -216,6 +216,11 @@ fn events() -> Vec<Event> {
             attributes: [(Key::new("role").unwrap(), text("db"))].into(),
         },
         Event::MapOverflow { id },
+        Event::MemberOutdated {
+            id,
+            name: Name::new("a").unwrap(),
+            capability: crate::Capability::LargeWrites,
+        },
     ]
 }
 

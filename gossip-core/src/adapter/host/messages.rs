@@ -82,7 +82,7 @@ impl Host {
     /// # Errors
     /// The topic is not a valid key.
     pub fn messages(&self, topic: &str) -> Result<MessageSource, KeyError> {
-        let topic = Key::new(topic)?;
+        let topic = Key::parse_short(topic)?;
         let waiter = Waiter::new(self, Interest::Item);
         let state = &mut *self.lock();
         (state.router).receive(&mut state.node, topic.clone(), waiter.id());

@@ -170,7 +170,7 @@ impl Host {
     /// # Errors
     /// The topic is not a valid key.
     pub fn queries(&self, topic: &str) -> Result<QuerySource, KeyError> {
-        let topic = Key::new(topic)?;
+        let topic = Key::parse_short(topic)?;
         let waiter = Waiter::new(self, Interest::Item);
         let state = &mut *self.lock();
         (state.router).serve(&mut state.node, topic.clone(), waiter.id());

@@ -207,6 +207,14 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
                 "stored attributes did not fit and were discarded: {count}"
             )
         }
+        Event::MemberOutdated {
+            name, capability, ..
+        } => {
+            write!(
+                f,
+                "member {name} does not support {capability}, which the cluster uses: upgrade it"
+            )
+        }
         Event::MapOverflow { id } => {
             write!(
                 f,

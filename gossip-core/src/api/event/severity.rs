@@ -83,6 +83,7 @@ impl Event {
             | Self::ClockSkew { .. }
             | Self::OwnClockDeviates { .. }
             | Self::SettingsDiffer { .. }
+            | Self::MemberOutdated { .. }
             | Self::TableFull { .. }
             | Self::VersionMismatch { .. }
             | Self::PathNarrowed { .. }

@@ -203,6 +203,8 @@ impl Line {
                 .with_details("this node has a full copy of the shared map"),
             Event::MapLagged => line("map_lagged", "lagged", Tone::Doubt)
                 .with_details("map events were dropped because this output was read too slowly"),
+            Event::MemberOutdated { capability, .. } => line("member_outdated", "outdated", Tone::Bad)
+                .with_details(format!("does not support {capability}, which the cluster uses: upgrade it")),
             Event::MapOverflow { .. } => line("map_overflow", "map overflow", Tone::Bad).with_details(
                 "has keys that do not fit this node's map: delete keys, or raise max_map on every node",
             ),

@@ -1,0 +1,259 @@
+//! The size limits of commands, and the capability check for long keys and large values.
+
+use std::string::ToString;
+
+use super::*;
+use crate::base::capability::Capability;
+use crate::base::key_value::{MAX_KEY, MAX_VALUE};
+use crate::base::query_id::{QueryId, Targets};
+use crate::model::member_log::attribute::CAPABILITIES;
+use crate::model::membership::MemberState;
+use crate::wire::datagram::read_query;
+
+const UNKNOWN: Result<(), CommandError> = Err(CommandError::ClusterUnknown {
+    capability: Capability::LargeWrites,
+});
+
+fn key(len: usize) -> Key {
+    Key::new(&"k".repeat(len)).unwrap()
+}
+
+fn value(len: usize) -> Value {
+    Value::new(std::vec![b'v'; len]).unwrap()
+}
+
+fn run(node: &mut Node, command: Command) -> Result<(), CommandError> {
+    node.handle_command(node.env.now, command)
+}
+
+fn put_large(node: &mut Node) -> Result<(), CommandError> {
+    run(node, Command::put(key(1), value(MAX_VALUE + 1)))
+}
+
+fn pair() -> [Node; 2] {
+    let mut nodes = [node_with("a", 1, |_| {}), node_with_seed("b", 2, 1)];
+    play(&mut nodes, 0, 2000);
+    nodes
+}
+
+#[test]
+fn only_the_map_accepts_long_keys_and_large_values() {
+    let mut node = node_with("a", 1, |config| config.max_datagram = 8192);
+    let (to, timeout) = (node.id(), Duration::from_secs(1));
+    let (long, large) = (MAX_KEY + 1, MAX_VALUE + 1);
+    for (key, value, expected) in [
+        (
+            key(long),
+            value(1),
+            CommandError::NameTooLong { size: long },
+        ),
+        (
+            key(1),
+            value(large),
+            CommandError::PayloadTooLarge { size: large },
+        ),
+    ] {
+        let (name, payload) = (|| key.clone(), || value.clone());
+        for command in [
+            Command::Set {
+                key: name(),
+                value: payload(),
+            },
+            Command::SetMany {
+                changes: [(name(), Some(payload()))].into(),
+            },
+            Command::Broadcast {
+                name: name(),
+                payload: payload(),
+            },
+            Command::Query {
+                id: QueryId(1),
+                targets: Targets::All,
+                name: name(),
+                payload: payload(),
+                timeout,
+            },
+            Command::send(to, name(), payload()),
+            Command::send_acked(crate::MessageId(1), to, name(), payload(), timeout),
+        ] {
+            assert_eq!(run(&mut node, command), Err(expected));
+        }
+        let config = config(|config| config.attributes = [(name(), payload())].into());
+        let identity = Identity::new("b", address(2)).unwrap();
+        let error = Node::new(config, identity, [1; 32], at(0), WALL).unwrap_err();
+        assert!(error.allowed.starts_with("at most"), "{error}");
+        assert_eq!(run(&mut node, Command::put(key, value)), Ok(()));
+    }
+    assert!(run(&mut node, Command::Watch { key: key(long) }).is_err());
+    assert!(node.begin_wait(&key(long)).is_err());
+    let query = |len: u8| [&[len][..], key(len.into()).as_str().as_bytes()].concat();
+    assert!(read_query(&query(64)).is_some() && read_query(&query(65)).is_none());
+}
+
+#[test]
+fn the_configured_limits_apply_to_local_writes_only() {
+    let strict = node_with("b", 2, |config| {
+        config.seeds = [address(1)].into();
+        (config.max_key, config.max_value) = (100, 2000);
+    });
+    let mut nodes = [node(), strict];
+    run(&mut nodes[0], Command::put(key(101), value(2001))).unwrap();
+    play(&mut nodes, 0, 3000);
+    let strict = &mut nodes[1];
+    assert_eq!(strict.get(&key(101)).unwrap().value.len(), 2001);
+    assert_eq!(run(strict, Command::put(key(100), value(2000))), Ok(()));
+    assert_eq!(
+        run(strict, Command::put(key(101), value(1))),
+        Err(CommandError::KeyTooLong {
+            size: 101,
+            limit: 100
+        })
+    );
+    assert_eq!(
+        put_error(strict, 2001),
+        "the value is 2001 bytes long, over the limit of 2000: shorten it, or raise max_value"
+    );
+    assert_eq!(run(strict, Command::Delete { key: key(101) }), Ok(()));
+    assert!(strict.get(&key(101)).is_none());
+}
+
+fn put_error(node: &mut Node, len: usize) -> std::string::String {
+    run(node, Command::put(key(1), value(len)))
+        .unwrap_err()
+        .to_string()
+}
+
+#[test]
+fn an_old_member_blocks_large_writes_until_it_has_left() {
+    let mut nodes = pair();
+    for len in [70, 71] {
+        run(&mut nodes[0], Command::put(key(len), value(1))).unwrap();
+    }
+    nodes[1].withdraw_capabilities();
+    play(&mut nodes, 2000, 3000);
+    let [node, old] = &mut nodes;
+    assert_eq!(
+        put_error(node, MAX_VALUE + 1),
+        "member b does not support map keys over 64 bytes or values over 1024 bytes: upgrade it"
+    );
+    for command in [
+        Command::put(key(70), value(1)),
+        Command::Add {
+            key: key(65),
+            by: 1,
+        },
+        Command::Resolve {
+            key: key(65),
+            value: None,
+        },
+        Command::Resolve {
+            key: key(1),
+            value: Some(value(2000)),
+        },
+    ] {
+        let result = run(node, command);
+        assert!(matches!(
+            result,
+            Err(CommandError::MissingCapability { .. })
+        ));
+    }
+    for command in [
+        Command::put(key(MAX_KEY), value(MAX_VALUE)),
+        Command::Delete { key: key(70) },
+        Command::Resolve {
+            key: key(71),
+            value: None,
+        },
+    ] {
+        assert_eq!(run(node, command), Ok(()));
+    }
+    for (state, counts) in [
+        (MemberState::Down, true),
+        (MemberState::Left, false),
+        (MemberState::Live, true),
+        (MemberState::Removed, false),
+    ] {
+        node.members.table.set_state(old.id(), at(3000), state);
+        assert_eq!(
+            node.members.table.any_lacks(Capability::LargeWrites),
+            counts
+        );
+    }
+}
+
+#[test]
+fn a_member_that_declares_no_map_does_not_block_large_writes() {
+    let mut nodes = pair();
+    let other = &mut nodes[1];
+    (other.effects).publish(&other.env, &mut other.members, CAPABILITIES, Some(&[0x20]));
+    play(&mut nodes, 2000, 3000);
+    assert_eq!(put_large(&mut nodes[0]), Ok(()));
+    assert_eq!(nodes[0].members_without(Capability::LargeWrites).count(), 0);
+    assert_eq!(nodes[0].members_without(Capability::Messages).count(), 1);
+}
+
+#[test]
+fn a_node_with_silent_seeds_accepts_no_large_write() {
+    for (ports, bootstrap, expected) in [
+        (&[1][..], false, UNKNOWN),
+        (&[2, 1], false, UNKNOWN),
+        (&[2], false, Ok(())),
+        (&[1], true, Ok(())),
+    ] {
+        let mut nodes = [node_with("b", 2, |config| {
+            config.seeds = ports.iter().copied().map(address).collect();
+            config.bootstrap = bootstrap;
+        })];
+        assert_eq!(put_large(&mut nodes[0]), UNKNOWN, "joining");
+        play(&mut nodes, 0, 4000);
+        assert_eq!(put_large(&mut nodes[0]), expected, "{ports:?}");
+        let [alone] = nodes;
+        let mut nodes = [alone, node()];
+        play(&mut nodes, 4000, 9000);
+        assert_eq!(put_large(&mut nodes[0]), Ok(()), "{ports:?}");
+    }
+}
+
+#[test]
+fn a_restored_node_accepts_no_large_write_until_a_stored_member_responds() {
+    let restore = |records: &[(Vec<u8>, Vec<u8>)]| {
+        let identity = Identity::new("a", address(1)).unwrap();
+        let wall = WALL.saturating_add(Duration::from_secs(u64::from(!records.is_empty())));
+        let records = records.iter().cloned();
+        Node::restore(config(|_| {}), identity, [2; 32], at(0), wall, records).unwrap()
+    };
+    let mut nodes = [restore(&[]), node_with_seed("b", 2, 1)];
+    play(&mut nodes, 0, 2000);
+    let batch = nodes[0].poll_store().unwrap();
+    let records = batch
+        .iter()
+        .filter_map(|(key, value)| Some((key.to_vec(), value?.to_vec())));
+    nodes[0] = restore(&records.collect::<Vec<_>>());
+    play(&mut nodes[..1], 2000, 40_000);
+    assert!(nodes[0].readiness().is_ready());
+    assert_eq!(put_large(&mut nodes[0]), UNKNOWN);
+    play(&mut nodes, 40_000, 46_000);
+    assert_eq!(put_large(&mut nodes[0]), Ok(()));
+}
+
+#[test]
+fn an_old_member_is_reported_once_a_minute_if_a_capability_is_in_use() {
+    for is_in_use in [false, true] {
+        let mut nodes = [node(), node_with_seed("b", 2, 1)];
+        if is_in_use {
+            put_large(&mut nodes[0]).unwrap();
+        }
+        nodes[1].withdraw_capabilities();
+        let emitted = play(&mut nodes, 0, 70_000).swap_remove(0);
+        let reports = emitted
+            .iter()
+            .filter(|it| matches!(it, Event::MemberOutdated { .. }));
+        let reports: Vec<_> = reports.map(Event::to_string).collect();
+        assert_eq!(reports.len(), if is_in_use { 2 } else { 0 }, "{reports:?}");
+        assert!(
+            reports
+                .iter()
+                .all(|it| it.starts_with("member b does not support map keys"))
+        );
+    }
+}
